@@ -7,7 +7,8 @@ use serde_json::{Map, Value, json};
 
 use super::Service::Ec2;
 use super::{
-    Calls, Refusal, ServiceOnly, ServiceType, Step, Stop, items, made_by_others, pick, small_initials, text,
+    Calls, Look, Refusal, ServiceOnly, ServiceType, Step, Stop, is_on, items, made_by_others, pick,
+    small_initials, text,
 };
 use crate::schema::{same, scalar};
 
@@ -45,18 +46,25 @@ pub(super) const ONLY: ServiceOnly = ServiceOnly {
     },
 };
 
+pub(super) const LOOK: Look = Look {
+    name: TYPE.name,
+    find: |calls, entry| {
+        let identifier = identifier(entry);
+        Ok(find(calls, place(&identifier)?)?.map(|_| identifier))
+    },
+};
+
 const NO_ACL: &str = "InvalidNetworkAclID.NotFound";
 
 fn create(calls: &mut Calls<'_>, entry: &Value) -> Step<Value> {
     let input = parameters(entry);
-    let number = input["RuleNumber"].as_u64().unwrap_or_default();
-    let (acl, egress) = (text(entry, "NetworkAclId"), input["Egress"] == true);
+    let identifier = identifier(entry);
     match calls.attempt(Ec2, "CreateNetworkAclEntry", Value::Object(input.clone()))? {
         Ok(_) => {}
         Err(refusal) if refusal.code == "NetworkAclEntryAlreadyExists" => {
             // Entries have no tags. If an earlier try was not answered, an entry that is the same was made by
             // it.
-            let there = if calls.task.again { find(calls, (acl, number, egress))? } else { None };
+            let there = if calls.task.again { find(calls, place(&identifier)?)? } else { None };
             let wanted = small_initials(&input);
             let is_same = |there: &Value| {
                 wanted.iter().all(|(name, value)| name == "networkAclId" || same(&there[name], value))
@@ -67,7 +75,12 @@ fn create(calls: &mut Calls<'_>, entry: &Value) -> Step<Value> {
         }
         Err(refusal) => return Err(Stop::Refused(refusal)),
     }
-    Ok(json!({ "Id": format!("{acl}|{number}|{egress}") }))
+    Ok(json!({ "Id": identifier }))
+}
+
+fn identifier(entry: &Value) -> String {
+    let number = entry["RuleNumber"].as_u64().or_else(|| text(entry, "RuleNumber").parse().ok());
+    format!("{}|{}|{}", text(entry, "NetworkAclId"), number.unwrap_or_default(), is_on(entry, "Egress"))
 }
 
 /// Returns the ACL, the number of the rule, and whether it is one for outgoing traffic.

@@ -6,7 +6,7 @@
 use serde_json::{Value, json};
 
 use super::Service::Iam;
-use super::{Calls, Change, ServiceType, Step, Stop, document, text};
+use super::{Calls, Change, Look, ServiceType, Step, Stop, document, text};
 
 pub(super) const OF_ROLE: ServiceType = ServiceType {
     name: "AWS::IAM::RolePolicy",
@@ -32,17 +32,42 @@ pub(super) const OF_GROUP: ServiceType = ServiceType {
     delete: Some(|calls, identifier| delete(calls, identifier, &GROUP)),
 };
 
+pub(super) const LOOK_AT_ROLE: Look =
+    Look { name: OF_ROLE.name, find: |calls, policy| find(calls, policy, &ROLE) };
+pub(super) const LOOK_AT_USER: Look =
+    Look { name: OF_USER.name, find: |calls, policy| find(calls, policy, &USER) };
+pub(super) const LOOK_AT_GROUP: Look =
+    Look { name: OF_GROUP.name, find: |calls, policy| find(calls, policy, &GROUP) };
+
 /// The names of parameters and actions for one kind of principal.
 struct Principal {
     name: &'static str,
+    get: &'static str,
     put: &'static str,
     delete: &'static str,
 }
 
-const ROLE: Principal = Principal { name: "RoleName", put: "PutRolePolicy", delete: "DeleteRolePolicy" };
-const USER: Principal = Principal { name: "UserName", put: "PutUserPolicy", delete: "DeleteUserPolicy" };
-const GROUP: Principal = Principal { name: "GroupName", put: "PutGroupPolicy", delete: "DeleteGroupPolicy" };
+const ROLE: Principal =
+    Principal { name: "RoleName", get: "GetRolePolicy", put: "PutRolePolicy", delete: "DeleteRolePolicy" };
+const USER: Principal =
+    Principal { name: "UserName", get: "GetUserPolicy", put: "PutUserPolicy", delete: "DeleteUserPolicy" };
+const GROUP: Principal = Principal {
+    name: "GroupName",
+    get: "GetGroupPolicy",
+    put: "PutGroupPolicy",
+    delete: "DeleteGroupPolicy",
+};
 
+fn find(calls: &mut Calls<'_>, policy: &Value, of: &Principal) -> Step<Option<String>> {
+    let (name, principal) = (text(policy, "PolicyName"), text(policy, of.name));
+    match calls.attempt(Iam, of.get, json!({ of.name: principal, "PolicyName": name }))? {
+        Ok(_) => Ok(Some(format!("{name}|{principal}"))),
+        Err(refusal) if refusal.code == "NoSuchEntity" => Ok(None),
+        Err(refusal) => Err(Stop::Refused(refusal)),
+    }
+}
+
+/// IAM overwrites a policy of the same name without a word. Only [`find`] tells whether there is one.
 fn create(calls: &mut Calls<'_>, policy: &Value, of: &Principal) -> Step<Value> {
     put(calls, of, text(policy, of.name), text(policy, "PolicyName"), &policy["PolicyDocument"])?;
     Ok(json!({}))

@@ -26,6 +26,9 @@ pub(super) const TYPE: ServiceType = ServiceType {
     delete: Some(delete),
 };
 
+/// How many seconds a session may last if the template does not say it.
+const DEFAULT_SESSION: u32 = 3600;
+
 fn create(calls: &mut Calls<'_>, role: &Value) -> Step<Value> {
     let name = text(role, "RoleName");
     let mut input =
@@ -54,8 +57,9 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         calls.call(Iam, "UpdateAssumeRolePolicy", input)?;
     }
     if change.of_any(&["Description", "MaxSessionDuration"]) {
-        // What is missing here gets its default value.
+        // `UpdateRole` keeps what a request does not mention.
         let mut input = pick(role, &["MaxSessionDuration"]);
+        input.entry("MaxSessionDuration").or_insert(json!(DEFAULT_SESSION));
         input.insert("RoleName".into(), json!(name));
         input.insert("Description".into(), json!(text(role, "Description")));
         calls.call(Iam, "UpdateRole", Value::Object(input))?;
@@ -67,7 +71,8 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
                 calls.call(Iam, "PutRolePermissionsBoundary", input)?;
             }
             None => {
-                calls.call(Iam, "DeleteRolePermissionsBoundary", json!({ "RoleName": name }))?;
+                let input = json!({ "RoleName": name });
+                calls.remove((Iam, "DeleteRolePermissionsBoundary"), input, &["NoSuchEntity"])?;
             }
         }
     }

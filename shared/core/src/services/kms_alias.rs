@@ -5,7 +5,7 @@
 use serde_json::{Value, json};
 
 use super::Service::Kms;
-use super::{Calls, ServiceType, Step, Stop, items, made_by_others};
+use super::{Calls, Look, ServiceType, Step, Stop, items, made_by_others, text};
 
 pub(super) const TYPE: ServiceType = ServiceType {
     name: "AWS::KMS::Alias",
@@ -21,17 +21,46 @@ pub(super) const TYPE: ServiceType = ServiceType {
     }),
 };
 
+pub(super) const LOOK: Look = Look {
+    name: TYPE.name,
+    find: |calls, alias| {
+        let name = text(alias, "AliasName");
+        let exists = match calls.attempt(Kms, "DescribeKey", json!({ "KeyId": name }))? {
+            Ok(_) => true,
+            Err(refusal) if refusal.code == "NotFoundException" => false,
+            // The policy of a key can hide the key, but not its aliases.
+            Err(refusal) if refusal.code == "AccessDeniedException" => {
+                is_listed(calls, name, json!({ "Limit": 100 }))?
+            }
+            Err(refusal) => return Err(Stop::Refused(refusal)),
+        };
+        Ok(exists.then(|| name.to_owned()))
+    },
+};
+
 fn create(calls: &mut Calls<'_>, alias: &Value) -> Step<Value> {
-    let (name, key) = (&alias["AliasName"], &alias["TargetKeyId"]);
+    let (name, key) = (text(alias, "AliasName"), &alias["TargetKeyId"]);
     let input = json!({ "AliasName": name, "TargetKeyId": key });
     match calls.attempt(Kms, "CreateAlias", input)? {
         Ok(_) => Ok(json!({})),
         Err(refusal) if refusal.code == "AlreadyExistsException" => {
-            // Aliases have no tags. One that leads to the key of this template was made by an earlier try.
-            let there = calls.call(Kms, "ListAliases", json!({ "KeyId": key }))?;
-            let is_ours = items(&there, "Aliases").iter().any(|known| known["AliasName"] == *name);
+            // Aliases have no tags. If an earlier try was not answered, it has made the one that leads to the
+            // key of this template.
+            let is_ours = calls.task.again && is_listed(calls, name, json!({ "KeyId": key }))?;
             if is_ours { Ok(json!({})) } else { Err(made_by_others()) }
         }
         Err(refusal) => Err(Stop::Refused(refusal)),
+    }
+}
+
+/// Whether an alias is on any page that `ListAliases` returns for this input.
+fn is_listed(calls: &mut Calls<'_>, name: &str, mut input: Value) -> Step<bool> {
+    loop {
+        let page = calls.call(Kms, "ListAliases", input.clone())?;
+        let is_there = items(&page, "Aliases").iter().any(|known| known["AliasName"] == name);
+        if is_there || page["Truncated"] != true {
+            return Ok(is_there);
+        }
+        input["Marker"] = page["NextMarker"].clone();
     }
 }

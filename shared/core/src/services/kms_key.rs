@@ -144,6 +144,8 @@ fn delete(calls: &mut Calls<'_>, id: &str) -> Step<()> {
 /// Returns the parameters of `EnableKeyRotation`.
 fn rotation(id: &str, key: &Value) -> Value {
     let mut input = pick(key, &["RotationPeriodInDays"]);
+    // The default is named, so that the period of an earlier template does not stay.
+    input.entry("RotationPeriodInDays").or_insert(json!(365));
     input.insert("KeyId".into(), json!(id));
     Value::Object(input)
 }

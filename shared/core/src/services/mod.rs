@@ -37,6 +37,8 @@ mod iam_role;
 mod kms_alias;
 mod kms_key;
 mod logs_log_group;
+#[cfg(test)]
+mod look_tests;
 mod s3_bucket;
 mod sns_subscription;
 mod sns_topic;
@@ -78,9 +80,11 @@ const ONLY_ONCE: &[&str] = &[
     "AllocateAddress",
     "AuthorizeSecurityGroupEgress",
     "AuthorizeSecurityGroupIngress",
+    "CreateAlias",
     "CreateBucket",
     "CreateInternetGateway",
     "CreateKey",
+    "CreateNetworkAclEntry",
     "CreateRouteTable",
     "CreateSecurityGroup",
     "CreateVpc",
@@ -202,6 +206,58 @@ struct ServiceOnly {
 
 const ONLY: &[ServiceOnly] = &[codebuild_project::ONLY, ec2_network_acl_entry::ONLY];
 
+/// How to find what a create would overwrite or take over, for a type whose create cannot go by the mark.
+struct Look {
+    name: &'static str,
+    /// Returns the identifier of what exists in the place of a resource with these properties.
+    find: fn(&mut Calls<'_>, &Value) -> Step<Option<String>>,
+}
+
+const LOOKS: &[Look] = &[
+    ec2_network_acl_entry::LOOK,
+    iam_inline_policy::LOOK_AT_GROUP,
+    iam_inline_policy::LOOK_AT_ROLE,
+    iam_inline_policy::LOOK_AT_USER,
+    kms_alias::LOOK,
+    s3_bucket::LOOK,
+    sns_subscription::LOOK,
+];
+
+/// Whether [`next_to_look`] knows a type. The creates of the other types refuse what lacks their mark.
+pub fn looks(type_name: &str) -> bool {
+    LOOKS.iter().any(|look| look.name == type_name)
+}
+
+/// Returns the region that a task for [`next_to_look`] must have, if the properties decide it. A subscription
+/// is in the region of its topic, which need not be that of its stack.
+pub fn region_to_look(type_name: &str, desired: &Value) -> Option<Region> {
+    sns_subscription::region(desired).filter(|_| type_name == sns_subscription::TYPE.name)
+}
+
+/// Returns what follows after the answers so far, to find out whether the thing exists already that a create
+/// of `task.desired` would make. All requests only read. `task.region` must be that of [`region_to_look`], if
+/// that names one.
+///
+/// At the end, the model is `{}` and the identifier is that of the thing. The model is `Null` if the thing or
+/// its parent does not exist. Only the properties that name the thing count, so the look also serves a create
+/// through Cloud Control.
+pub fn next_to_look(task: &Task<'_>, answers: &[ServiceAnswer]) -> Next {
+    let Some(look) = LOOKS.iter().find(|look| look.name == task.type_name) else {
+        return Next::ByCloudControl;
+    };
+    let mut calls = Calls { task, answers: answers.iter(), made: None };
+    match (look.find)(&mut calls, task.desired) {
+        Ok(Some(identifier)) => Next::Done { identifier, model: json!({}) },
+        Ok(None) => Next::Done { identifier: String::new(), model: Value::Null },
+        Err(stop) => calls.stopped(stop),
+    }
+}
+
+/// Returns each type that this module knows, with the properties that it knows of it.
+pub fn types() -> impl Iterator<Item = (&'static str, &'static [&'static str])> {
+    TYPES.iter().map(|known| (known.name, known.properties))
+}
+
 /// Whether this module knows the requests for resources of a type.
 pub fn knows(type_name: &str) -> bool {
     TYPES.iter().any(|known| known.name == type_name)
@@ -264,7 +320,8 @@ pub fn next_to_find(task: &Task<'_>, answers: &[ServiceAnswer]) -> Next {
     }
 }
 
-/// Returns what follows after the answers so far.
+/// Returns what follows after the answers so far. [`Next::ByCloudControl`] comes only before the first request,
+/// so `next(task, &[])` tells who carries out a task.
 pub fn next(task: &Task<'_>, answers: &[ServiceAnswer]) -> Next {
     let known = TYPES.iter().find(|known| known.name == task.type_name);
     let Some(known) = known.filter(|known| known.knows_all(task.desired)) else {
@@ -273,7 +330,7 @@ pub fn next(task: &Task<'_>, answers: &[ServiceAnswer]) -> Next {
     let mut calls = Calls { task, answers: answers.iter(), made: None };
     let done = match (task.operation, known.create, known.update, known.delete) {
         (Operation::Create, Some(create), ..) => create(&mut calls, task.desired),
-        (Operation::Update, _, Some(update), _) => {
+        (Operation::Update, _, Some(update), _) if !known.loses_unknown(task.before) => {
             let change = Change { identifier: task.identifier, before: task.before, desired: task.desired };
             update(&mut calls, &change).map(|()| task.before.clone())
         }
@@ -294,6 +351,11 @@ pub fn next(task: &Task<'_>, answers: &[ServiceAnswer]) -> Next {
             };
             Next::Done { identifier: identifier.unwrap_or_default(), model }
         }
+        Err(Stop::ByCloudControl) if calls.answers.len() < answers.len() => Next::Failed {
+            identifier: calls.made,
+            code: "InternalFailure",
+            message: "the service was called already, so Cloud Control cannot take over".to_owned(),
+        },
         Err(stop) => calls.stopped(stop),
     }
 }
@@ -339,6 +401,18 @@ impl ServiceType {
     fn knows_all(&self, properties: &Value) -> bool {
         let mut names = properties.as_object().into_iter().flatten().map(|(name, _)| name.as_str());
         names.all(|name| self.properties.contains(&name))
+    }
+
+    /// Whether an update to known properties removes one that only Cloud Control knows. `before` also has the
+    /// attributes, which no update removes.
+    fn loses_unknown(&self, before: &Value) -> bool {
+        let Some(schema) = schema::lookup(self.name).filter(|_| !is_only_way(self.name)) else {
+            return false;
+        };
+        let mut names = before.as_object().into_iter().flatten().map(|(name, _)| name.as_str());
+        names.any(|name| {
+            !self.properties.contains(&name) && !schema.is_read_only(&schema::PropertyPath::new([name]))
+        })
     }
 }
 

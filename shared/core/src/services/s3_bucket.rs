@@ -5,7 +5,7 @@
 use serde_json::{Value, json};
 
 use super::Service::S3;
-use super::{ALREADY_EXISTS, Calls, Refusal, ServiceType, Step, Stop, items, made_by_others, text};
+use super::{ALREADY_EXISTS, Calls, Look, Refusal, ServiceType, Step, Stop, items, made_by_others, text};
 
 pub(super) const TYPE: ServiceType = ServiceType {
     name: "AWS::S3::Bucket",
@@ -21,6 +21,22 @@ pub(super) const TYPE: ServiceType = ServiceType {
     update: None,
     delete: None,
 };
+
+pub(super) const LOOK: Look = Look {
+    name: TYPE.name,
+    find: |calls, bucket| {
+        // A bucket without a name gets one that is free.
+        let Some(name) = bucket["BucketName"].as_str() else { return Ok(None) };
+        match calls.attempt(S3, "GetBucketTagging", json!({ "Bucket": name }))? {
+            Err(refusal) if refusal.code == "NoSuchBucket" => Ok(None),
+            Err(refusal) if !EXISTS.contains(&refusal.code.as_str()) => Err(Stop::Refused(refusal)),
+            _ => Ok(Some(name.to_owned())),
+        }
+    },
+};
+
+/// What S3 says of a bucket without tags, and of one in another region.
+const EXISTS: &[&str] = &["NoSuchTagSet", "PermanentRedirect"];
 
 fn create(calls: &mut Calls<'_>, bucket: &Value) -> Step<Value> {
     let name = text(bucket, "BucketName");
@@ -80,6 +96,13 @@ fn make(calls: &mut Calls<'_>, name: &str) -> Step<()> {
         input["CreateBucketConfiguration"] = json!({ "LocationConstraint": region });
     }
     match calls.attempt(S3, "CreateBucket", input)? {
+        Err(refusal) if refusal.code == "BucketAlreadyOwnedByYou" => {
+            if calls.task.again {
+                Ok(())
+            } else {
+                Err(made_by_others())
+            }
+        }
         Err(Refusal { code, message }) if code == "BucketAlreadyExists" => {
             Err(Stop::Refused(Refusal { code: ALREADY_EXISTS.to_owned(), message }))
         }

@@ -5,7 +5,10 @@
 use serde_json::{Value, json};
 
 use super::Service::Sns;
-use super::{Calls, Change, Refusal, ServiceType, Step, Stop, document, items, pick};
+use super::{
+    Calls, Change, Look, Refusal, ServiceType, Step, Stop, document, items, made_by_others, pick, text,
+};
+use crate::name::Region;
 
 pub(super) const TYPE: ServiceType = ServiceType {
     name: "AWS::SNS::Subscription",
@@ -28,13 +31,66 @@ pub(super) const TYPE: ServiceType = ServiceType {
         input.insert("Attributes".into(), attributes);
         // Otherwise the answer has no ARN until the receiver has confirmed the subscription.
         input.insert("ReturnSubscriptionArn".into(), json!(true));
-        // This also succeeds if the subscription exists. An earlier try may have made it.
-        let made = calls.call(Sns, "Subscribe", Value::Object(input))?;
-        Ok(json!({ "Arn": made["SubscriptionArn"] }))
+        // This also succeeds if the subscription exists. Only `find` tells whether it does.
+        match calls.attempt(Sns, "Subscribe", Value::Object(input))? {
+            Ok(made) => Ok(json!({ "Arn": made["SubscriptionArn"] })),
+            Err(refusal) if refusal.message.contains("already exists") => Err(made_by_others()),
+            Err(refusal) => Err(Stop::Refused(refusal)),
+        }
     }),
     update: Some(update),
     delete: Some(delete),
 };
+
+pub(super) const LOOK: Look = Look { name: TYPE.name, find };
+
+/// Returns the region of the topic.
+pub(super) fn region(subscription: &Value) -> Option<Region> {
+    text(subscription, "TopicArn").split(':').nth(3)?.parse().ok()
+}
+
+fn find(calls: &mut Calls<'_>, subscription: &Value) -> Step<Option<String>> {
+    if let Some(region) = region(subscription).filter(|region| region != calls.task.region) {
+        let message = format!("the subscriptions of a topic in {region} can be listed only there");
+        return Err(Stop::Refused(Refusal { code: "InvalidRequest".to_owned(), message }));
+    }
+    let topic = json!({ "TopicArn": subscription["TopicArn"] });
+    match search(calls, "ListSubscriptionsByTopic", topic, subscription) {
+        Err(Stop::Refused(refusal)) if refusal.code == GONE => Ok(None),
+        // A topic of another account may allow nothing but to subscribe. This lists those of the caller.
+        Err(Stop::Refused(refusal)) if refusal.code == "AuthorizationError" => {
+            search(calls, "ListSubscriptions", json!({}), subscription)
+        }
+        found => found,
+    }
+}
+
+/// Returns the ARN of the subscription with the same topic, protocol and endpoint, from any page of a list.
+///
+/// One that nobody has confirmed has a word in place of its ARN. It does not count, because it delivers nothing
+/// and also outlives the stack that has made it (rule P20).
+fn search(
+    calls: &mut Calls<'_>,
+    action: &'static str,
+    mut input: Value,
+    wanted: &Value,
+) -> Step<Option<String>> {
+    let is_same = |there: &&Value| {
+        text(there, "SubscriptionArn").starts_with("arn:")
+            && text(there, "Protocol").eq_ignore_ascii_case(text(wanted, "Protocol"))
+            && ["TopicArn", "Endpoint"].iter().all(|name| text(there, name) == text(wanted, name))
+    };
+    loop {
+        let page = calls.call(Sns, action, input.clone())?;
+        if let Some(there) = items(&page, "Subscriptions").iter().find(is_same) {
+            return Ok(Some(text(there, "SubscriptionArn").to_owned()));
+        }
+        match text(&page, "NextToken") {
+            "" => return Ok(None),
+            token => input["NextToken"] = json!(token),
+        }
+    }
+}
 
 /// The properties that are attributes of the subscription under the same name.
 const ATTRIBUTES: &[&str] = &[

@@ -64,12 +64,12 @@ fn said(action: &str) -> String {
     if action == "CreateTopic" { "Topic already exists with different tags" } else { "said" }.to_owned()
 }
 
-/// Carries out a task to its end. `refusals` says which actions are refused, and with which codes. Returns the requests and the
-/// end.
-fn shown(request: &ServiceRequest) -> String {
+pub(super) fn shown(request: &ServiceRequest) -> String {
     format!("{:?} {} {}", request.service, request.action, request.input)
 }
 
+/// Carries out a task to its end. `refusals` says which actions are refused, and with which codes. Returns the requests and the
+/// end.
 fn carry_out(
     (operation, type_name, identifier): (Operation, &str, &str),
     (before, desired): (&Value, &Value),
@@ -174,6 +174,68 @@ fn with_other_filters(mut project: Value) -> Value {
     let scope = project["Triggers"]["ScopeConfiguration"].take();
     project["Triggers"] = json!({"Webhook": true, "ScopeConfiguration": scope});
     project
+}
+
+/// Returns all values that differ from this one by one field that is missing or unknown, at any depth.
+fn variants(value: &Value) -> Vec<Value> {
+    let mut all = Vec::new();
+    let mut vary = |change: &dyn Fn(&mut Value)| {
+        let mut variant = value.clone();
+        change(&mut variant);
+        all.push(variant);
+    };
+    if let Some(fields) = value.as_object() {
+        vary(&|it| it["Unknown"] = json!(1));
+        for (name, field) in fields {
+            vary(&|it| drop(it.as_object_mut().unwrap().shift_remove(name)));
+            for inner in variants(field) {
+                vary(&|it| it[name] = inner.clone());
+            }
+        }
+    }
+    for (at, item) in value.as_array().into_iter().flatten().enumerate() {
+        for inner in variants(item) {
+            vary(&|it| it[at] = inner.clone());
+        }
+    }
+    all
+}
+
+/// Checks that no variant of a task turns to Cloud Control after its first request.
+fn check_that_the_way_is_chosen_first(
+    task: (Operation, &str, &str),
+    (before, desired): (&Value, &Value),
+    refusals: &[(&str, &str)],
+) {
+    let earlier = variants(before).into_iter().map(|before| (before, desired.clone()));
+    let later = variants(desired).into_iter().map(|desired| (before.clone(), desired));
+    for (before, desired) in earlier.chain(later) {
+        let (requests, end) = carry_out(task, (&before, &desired), refusals);
+        let gives_up = matches!(end, Next::ByCloudControl | Next::Failed { code: "InternalFailure", .. });
+        assert!(requests.is_empty() || !gives_up, "{task:?} from {before} to {desired}");
+    }
+}
+
+#[test]
+fn a_setting_that_is_removed_gets_its_default_value() {
+    let table = [
+        (
+            "AWS::IAM::Role",
+            json!({"MaxSessionDuration": 7200, "Arn": "arn:role", "RoleId": "AROA1"}),
+            json!({}),
+            r#""MaxSessionDuration":3600"#,
+        ),
+        (
+            "AWS::KMS::Key",
+            json!({"EnableKeyRotation": true, "RotationPeriodInDays": 90, "KeyId": "k"}),
+            json!({"EnableKeyRotation": true}),
+            r#""RotationPeriodInDays":365"#,
+        ),
+    ];
+    for (type_name, before, desired, expected) in table {
+        let (requests, _) = carry_out((UPDATE, type_name, "it"), (&before, &desired), &[]);
+        assert!(requests.concat().contains(expected), "{type_name}: {requests:?}");
+    }
 }
 
 #[test]
@@ -385,6 +447,7 @@ fn the_requests_for_each_type() {
         ((DELETE, "AWS::Logs::LogGroup", "g"), none(), Value::Null, vec![]),
     ];
     let told = table.into_iter().map(|(task, before, desired, refusals)| {
+        check_that_the_way_is_chosen_first(task, (&before, &desired), &refusals);
         let (requests, end) = carry_out(task, (&before, &desired), &refusals);
         let Next::Done { identifier, model } = end else { panic!("{task:?}: {end:?}") };
         let attributes =
@@ -504,6 +567,8 @@ fn what_the_code_of_a_type_does_not_know_goes_through_cloud_control() {
         ((CREATE, "AWS::Events::Rule", ""), json!({}), rule(ecs)),
         ((UPDATE, "AWS::SQS::Queue", "u"), queue(Some(5)), queue(None)),
         ((UPDATE, "AWS::SNS::Topic", "t"), json!({"DisplayName": "n"}), json!({})),
+        ((UPDATE, "AWS::SNS::Topic", "t"), json!({"Subscription": [], "TopicArn": "t"}), json!({})),
+        ((UPDATE, "AWS::Logs::LogGroup", "g"), json!({"DataProtectionPolicy": {}}), json!({})),
         ((DELETE, "AWS::DynamoDB::Table", "t"), json!({}), Value::Null),
         ((CREATE, "AWS::S3::Bucket", ""), json!({}), encrypted(json!({"BlockedEncryptionTypes": {}}))),
     ];
