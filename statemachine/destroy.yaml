@@ -3,7 +3,8 @@ Comment: "Destroys stacks that cdkd deployed. Payloads: docs/contracts.md."
 steps:
 
 - on error: Abort all
-- Lock stacks: Finds the records, orders the stacks in levels, takes lock and fence of all or none
+- Lock stacks: Finds the records, orders the stacks in levels, takes lock and fence of all or none; a dry run
+    locks nothing
   call: save-state begin
   payload: {execution: $execution.Id, name: $execution.Name, input: $execution.Input, started: $started}
   Assign: {run: $answer.run, stacks: $lockedStacksOfLevels, depth: $count($answer.levels), level: 0, rows: [],
@@ -12,7 +13,14 @@ steps:
   # `Abort all` needs a run and its stacks, and there are none yet.
   on error: {Assign: {stacks: [],
     run: {execution: $execution.Id, name: $execution.Name, operation: destroy, dryRun: false}}}
-- May the run go on?
+- May the run go on?:
+  like: May the run go on?
+  choose: {$run.dryRun: Plan destroy}    # a dry run neither waits nor recovers
+# By the name of this state, `cdkdctl` knows that an installation has the dry run.
+- Plan destroy: "Dry run: says what a destroy would delete, retain and be refused for. No lock, nothing recorded"
+  call: resolve
+  end: $answer.answer
+  on error: {Next: Explain error}
 - Wait in line
 - Recover stacks
 - Did all recover?

@@ -15,13 +15,14 @@ use cdkd_aws::edge::Invocation;
 use cdkd_aws::registry::Repository;
 use cdkd_core::assets::marker::{Marker, check_not_reserved, choose_storage};
 use cdkd_core::assets::table::Storage;
+use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::name::Region;
 use cdkd_core::{Code, Error, Result};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 #[derive(Deserialize, Default)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[serde(rename_all = "camelCase")]
 #[expect(clippy::struct_excessive_bools, reason = "these are independent options of the input")]
 pub(crate) struct Payload {
     region: Option<String>,
@@ -52,6 +53,7 @@ enum Action {
 
 /// Handles one request. The module documentation describes the input.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
+    let warnings = check_fields(&payload, &forms::BOOTSTRAP)?;
     let payload: Payload = serde_json::from_value(payload).map_err(|error| {
         Error::new(Code::InvalidInput, format!("the payload of bootstrap: {error}"))
             .hint("`action` is `create`, `info` or `destroy`")
@@ -65,11 +67,12 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         )
         .hint("install cdkd in that partition"));
     }
-    match payload.action {
+    let answered = match payload.action {
         Action::Create => create(&payload, &invocation, &region).await,
         Action::Info => info::info(&invocation).await,
         Action::Destroy => destroy::destroy(&payload, &invocation, &region).await,
-    }
+    }?;
+    Ok(with_warnings(answered, &warnings))
 }
 
 async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> Result<Value> {

@@ -12,6 +12,7 @@ use cdkd_aws::settings;
 use cdkd_core::assets::garbage::{Count, Protection, Reason, StoredAsset, count, images, parse_age};
 use cdkd_core::assets::published::PublishedAssets;
 use cdkd_core::assets::table::Storage;
+use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::name::Region;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
@@ -28,7 +29,7 @@ const DELETES_FOR: Duration = Duration::from_mins(1);
 const AFTERMATH: Duration = Duration::from_secs(15);
 
 #[derive(Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[serde(rename_all = "camelCase")]
 struct Payload {
     region: String,
     older_than: String,
@@ -59,10 +60,15 @@ struct Row<'a> {
 
 /// See `docs/contracts.md` for payloads and answers.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
+    let warnings = check_fields(&payload, &forms::COLLECT_GARBAGE)?;
     let payload: Payload = serde_json::from_value(payload).map_err(|error| {
         Error::new(Code::InvalidInput, format!("the payload of collect-garbage: {error}"))
             .hint("give `{\"region\": \"eu-west-1\", \"olderThan\": \"30d\"}`, with `\"dryRun\": true` to change nothing")
     })?;
+    Ok(with_warnings(clean_region(payload, invocation).await?, &warnings))
+}
+
+async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value> {
     let region: Region = payload.region.parse()?;
     let older_than = parse_age(&payload.older_than)?;
     let now = settings::now();

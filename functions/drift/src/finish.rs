@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 /// Returns `{answer}`, or `{error, cause}` if the execution has to fail.
 pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> {
     let plan = invocation.documents(run).read::<CheckPlan>().await?;
-    let mut report = Report { stacks: Vec::new(), warnings: Vec::new() };
+    let mut report = Report { stacks: Vec::new(), warnings: plan.warnings };
     for batch in 0..plan.batches {
         report.stacks.extend(checked_in(invocation, run, batch).await?);
     }

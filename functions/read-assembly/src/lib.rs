@@ -83,7 +83,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
             publish_only: false,
             cloudformation_stacks: adoption.cloudformation_stacks,
             notices: vec!["the stacks are on record already".to_owned()],
-            warnings: Vec::new(),
+            warnings: input.warnings,
         });
     }
     let source = Source::open(&invocation, &location).await?;
@@ -121,7 +121,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
             }),
             levels: levels(&selection),
             notices: selection.notices.clone(),
-            warnings: selection.warnings.clone(),
+            warnings: input.warnings.iter().chain(&selection.warnings).cloned().collect(),
         },
     };
     let run = invocation.documents(&run).write(&document).await?;

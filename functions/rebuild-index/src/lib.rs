@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aws_lambda_events::sqs::SqsBatchResponse;
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::estate::{DeletedRecords, Read};
+use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::index::Index;
 use cdkd_core::{Code, Error, Result};
@@ -24,12 +25,13 @@ pub async fn handle(event: Value, invocation: Invocation) -> Result<Value> {
     if event.get("Records").is_some() || event.get("detail").is_some() {
         return follow(&event, &invocation).await;
     }
+    let warnings = check_fields(&event, &forms::REBUILD_INDEX)?;
     let region = event["region"].as_str().map(str::parse::<Region>).transpose()?;
     if region.is_none() && event["all"] != true {
         return Err(Error::new(Code::InvalidInput, "the payload of rebuild-index names nothing to rebuild")
             .hint("give `{\"region\": \"eu-west-1\"}` or `{\"all\": true}`"));
     }
-    rebuild(region.as_ref(), &invocation).await
+    Ok(with_warnings(rebuild(region.as_ref(), &invocation).await?, &warnings))
 }
 
 /// Updates the documents for the records that the events name. Returns the messages whose record or index

@@ -11,6 +11,7 @@
 //! `provision` reads the plan from `plan.json` in the runs bucket. It is in stored form, so it contains no
 //! secret.
 
+mod dry_run;
 mod intent;
 mod prepare;
 mod read;
@@ -19,12 +20,12 @@ use std::collections::BTreeMap;
 
 use cdkd_aws::edge::{Invocation, answer};
 use cdkd_aws::references::View;
-use cdkd_core::plan::{self, Plan, show};
+use cdkd_core::plan;
 use cdkd_core::references::export_state::ReleasedExports;
 use cdkd_core::references::forecast::Forecast;
 use cdkd_core::run::assets::UnpublishedAssets;
 use cdkd_core::run::config::RunConfig;
-use cdkd_core::run::finish::{Answer, Outcome, RunResult, StackResult, StackSummary, first_items};
+use cdkd_core::run::finish::Answer;
 use cdkd_core::run::prepare::Prepared;
 use cdkd_core::run::resolve::{PlanDocument, Resolved};
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
@@ -35,9 +36,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::prepare::RunPlans;
-
-/// How many stacks a refusal names.
-const NAMED: usize = 20;
 
 #[derive(Deserialize)]
 #[serde(untagged)]
@@ -92,7 +90,11 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         }
         Payload::One { run, stack } => answer(&Box::pin(deploy(&invocation, &run, &stack)).await?),
         Payload::DryRun { run, stacks } => {
-            let of_execution = Box::pin(dry_run(&invocation, &run, &stacks)).await?;
+            let of_execution = if run.operation == RunOperation::Destroy {
+                Box::pin(dry_run::destroy(&invocation, &run, &stacks)).await?
+            } else {
+                Box::pin(dry_run::deploy(&invocation, &run, &stacks)).await?
+            };
             answer(&DryRunAnswer { answer: of_execution })
         }
     }
@@ -155,78 +157,4 @@ async fn write(
     let (document, stack) =
         invocation.documents(run).write_once(stack, PlanDocument::NAME, document, first).await?;
     Ok(Resolved::new(&document.into_plan(), stack))
-}
-
-/// Plans all stacks, each as if those before it were deployed. No stack is locked, and no record changes.
-async fn dry_run(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<Answer> {
-    let documents = invocation.documents(run);
-    let config = documents.read::<RunConfig>().await?;
-    let mut outlook = Box::pin(RunPlans::new(invocation, run, &config, stacks)).await?;
-    outlook.warn().await;
-    let (mut rows, mut plans, mut shown) = (Vec::new(), Vec::new(), Vec::new());
-    let mut warnings = config.warnings.clone();
-    for (stack, planned) in &outlook.stacks {
-        let plan: &Plan = &planned.plan;
-        let document = planned.document(&run.execution);
-        documents.write_of(&StackRef::from(&plan.key), &document).await?;
-        let difference = planned.difference();
-        let names =
-            difference.changed.iter().cloned().chain(difference.withdrawn_names()).collect::<Vec<_>>();
-        let consumers = outlook.consumers(&plan.key, &names).await;
-        let one = show::document(plan, &stack.around(planned, &consumers));
-        rows.push(StackSummary {
-            changes: one["changes"].as_bool(),
-            counts: Some(plan.counts()),
-            ..StackSummary::new(&plan.key, Outcome::Planned)
-        });
-        warnings.extend(plan.warnings.iter().cloned());
-        plans.push(document);
-        shown.push(one);
-    }
-    let (result, text) = (run.document(RunResult::NAME), run.document("plan.txt"));
-    let answer = Answer {
-        outcome: Outcome::Planned,
-        stacks: rows.clone(),
-        notices: first_items(&config.notices),
-        warnings: first_items(&warnings),
-        result: result.clone(),
-        plan: Some(text.clone()),
-    };
-    invocation.write_text(&text, show::text(&shown)).await?;
-    let whole = RunResult {
-        run: run.without_documents(),
-        answer: Some(answer.clone()),
-        outcome: Outcome::Planned,
-        stacks: rows.iter().cloned().map(|row| StackResult::new(row, None)).collect(),
-        notices: config.notices.clone(),
-        warnings,
-        timeline: None,
-        shown: Some(shown),
-        plans: Some(plans),
-        error: None,
-    };
-    documents.write(&whole).await?;
-    if config.deploy()?.fail {
-        no_changes(&rows, &text, &result)?;
-    }
-    Ok(answer)
-}
-
-/// Fails if a plan has changes. Pipelines use this to check that the deployed stacks are as the app says.
-fn no_changes(rows: &[StackSummary], plan: &str, result: &str) -> Result<()> {
-    let changed: Vec<String> =
-        rows.iter().filter(|row| row.changes == Some(true)).map(|row| row.key().to_string()).collect();
-    if changed.is_empty() {
-        return Ok(());
-    }
-    let named = changed.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ");
-    let more =
-        if changed.len() > NAMED { format!(" and {} more", changed.len() - NAMED) } else { String::new() };
-    Err(Error::new(
-        Code::PlanHasChanges,
-        format!("a deploy would change {} of {} stacks: {named}{more}", changed.len(), rows.len()),
-    )
-    .hint(format!("read {plan} in the runs bucket"))
-    .detail("plan", plan)
-    .detail("result", result))
 }

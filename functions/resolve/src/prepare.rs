@@ -177,6 +177,6 @@ pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stacks: &[StackR
 }
 
 /// Does the same work for each stack, several at a time. Returns the results in the order of the stacks.
-async fn each<'i, T, F: Future>(items: &'i [T], work: impl FnMut(&'i T) -> F) -> Vec<F::Output> {
+pub(crate) async fn each<'i, T, F: Future>(items: &'i [T], work: impl FnMut(&'i T) -> F) -> Vec<F::Output> {
     futures::stream::iter(items.iter().map(work)).buffered(AT_ONCE).collect().await
 }

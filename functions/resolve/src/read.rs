@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::stack::read_journal;
 use cdkd_core::name::RecordKey;
+use cdkd_core::protocol::journal::Change;
 use cdkd_core::references::imported::Imported;
 use cdkd_core::run::begin::Begun;
 use cdkd_core::run::config::RunConfig;
@@ -70,6 +71,15 @@ pub(crate) async fn plan(
 /// Reads the records as the next steps will find them, with the changes in the journal of an earlier run.
 pub(crate) async fn records(invocation: &Invocation, run: &Run, key: &RecordKey) -> Result<FoundRecords> {
     let changes = if run.dry_run { Vec::new() } else { read_journal(invocation, key).await?.changes };
+    records_with(invocation, key, changes).await
+}
+
+/// Reads the records, and applies these changes of a journal to them.
+pub(crate) async fn records_with(
+    invocation: &Invocation,
+    key: &RecordKey,
+    changes: Vec<Change>,
+) -> Result<FoundRecords> {
     let documents = invocation.records().tree(key, &changes).await?;
     let mut root = documents.merged();
     for change in changes {

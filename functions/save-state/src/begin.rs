@@ -1,5 +1,5 @@
 //! `begin` locks all stacks of a run or none, stores a fence in each, and reads their records. If the run has to wait for
-//! others, it does none of this.
+//! others, or is the dry run of a destroy, it does none of this.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use cdkd_aws::references::View;
 use cdkd_aws::settings;
 use cdkd_aws::stack::{Session, Taken};
 use cdkd_core::assembly::input::DestroyInput;
-use cdkd_core::error::nearest;
+use cdkd_core::error::{Cause, nearest};
 use cdkd_core::name::{LogicalId, RecordKey, Region, StackName};
 use cdkd_core::protocol::journal::{Change, Journal};
 use cdkd_core::references::export_state::{self, lock_of};
@@ -23,12 +23,12 @@ use cdkd_core::run::stack::new_stack_id;
 use cdkd_core::run::{Run, RunOperation, StackRef};
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::{NESTED, settling_resources, unfinished_resources};
-use cdkd_core::{Code, Error, Result};
+use cdkd_core::{Code, Error, Kind, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::each;
-use crate::line::{Attempt, Line, give_back, holds_any};
+use crate::line::{Attempt, Line, give_back, holds_any, lock_refusal};
 
 #[derive(Deserialize)]
 #[serde(untagged)]
@@ -98,6 +98,12 @@ pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<B
         }
         Payload::Destroy { execution, name, input, started } => {
             let input = DestroyInput::parse(&input)?;
+            if input.dry_run {
+                let run = Run { dry_run: true, ..Run::new(execution, name, RunOperation::Destroy) };
+                let (run, config) = Box::pin(lay_out(invocation, &run, input)).await?;
+                let stacks = config.stacks().iter().map(|key| StackAnswer::new(key.into())).collect();
+                return Ok(BeginAnswer { run, stacks, levels: Some(config.levels), recover: false, wait: 0 });
+            }
             let patience = Patience { lock_wait_seconds: input.lock_wait_seconds, supersede: false };
             let line = Line::look(invocation, Place { started, execution: execution.clone() });
             let run = Run::new(execution, name, RunOperation::Destroy);
@@ -241,7 +247,7 @@ async fn uses(invocation: &Invocation, begun: &[LockedStack]) -> Uses {
 }
 
 /// Finds the stacks that a destroy names, refuses what consumers outside of it forbid (rule E34), and writes
-/// the document of the run. Nothing is locked or changed so far.
+/// the document of the run. Nothing is locked or changed so far. A dry run notes the refusals and goes on.
 async fn lay_out(invocation: &Invocation, run: &Run, input: DestroyInput) -> Result<(Run, RunConfig)> {
     let documents = invocation.documents(run);
     // A retry continues with the stacks that the first try found, if that has taken their locks. This is so even if some of
@@ -256,7 +262,23 @@ async fn lay_out(invocation: &Invocation, run: &Run, input: DestroyInput) -> Res
     let (keys, notices) = find_all(invocation, &estate, &input).await?;
     let records = read_own(invocation, &estate, &keys).await;
     check_retain(invocation, &keys, &records, &input.retain).await?;
-    refuse(invocation, &estate, &keys, &records).await?;
+    let scanned = refuse(invocation, &estate, &keys, &records).await;
+    let mut refusals = Vec::new();
+    match scanned {
+        Err(error) if run.dry_run && error.kind() != Kind::Retryable => refusals.push(Cause::from(&error)),
+        other => other?,
+    }
+    let mut warnings = input.warnings;
+    if run.dry_run {
+        let locks = Error::collect(each(&keys, |key| lock_refusal(invocation, run, key)).await)?;
+        for locked in locks.iter().flatten() {
+            if input.lock_wait_seconds == 0 {
+                refusals.push(Cause::from(locked));
+            } else {
+                warnings.push(format!("a destroy would wait in line: {}", locked.message()));
+            }
+        }
+    }
 
     let readable = records.iter().filter_map(|(key, record)| Some((key, record.as_ref().ok()?)));
     let uses = Uses::on_record(keys.iter().cloned(), readable, Reads::All);
@@ -265,10 +287,10 @@ async fn lay_out(invocation: &Invocation, run: &Run, input: DestroyInput) -> Res
     };
     let config = RunConfig {
         run: run.clone(),
-        task: Task::Destroy(DestroyTask { retain: input.retain, retain_all: input.retain_all }),
+        task: Task::Destroy(DestroyTask { retain: input.retain, retain_all: input.retain_all, refusals }),
         levels: uses.levels().into_iter().map(level).collect(),
         notices,
-        warnings: Vec::new(),
+        warnings,
     };
     Ok((documents.write(&config).await?, config))
 }
@@ -311,7 +333,7 @@ async fn find_all(
         }
     }
     // Errors that may pass by themselves come first.
-    errors.sort_by_key(|error| error.kind() != cdkd_core::Kind::Retryable);
+    errors.sort_by_key(|error| error.kind() != Kind::Retryable);
     Error::all(errors)?;
     Ok((keys, gone))
 }
@@ -533,7 +555,7 @@ mod tests {
             let retain = retain.iter().map(|id| id.parse().unwrap()).collect();
             let earlier = RunConfig {
                 run: Run::new("e".into(), "e".into(), RunOperation::Destroy),
-                task: Task::Destroy(DestroyTask { retain, retain_all: false }),
+                task: Task::Destroy(DestroyTask { retain, retain_all: false, refusals: Vec::new() }),
                 levels: vec![stacks.iter().map(|key| StackOfLevel::new(key, [])).collect()],
                 notices: Vec::new(),
                 warnings: Vec::new(),

@@ -28,6 +28,7 @@ mod tidy;
 mod unlock;
 
 use cdkd_aws::edge::{Invocation, answer};
+use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::{Code, Error, Result};
 use futures::StreamExt as _;
@@ -63,11 +64,18 @@ struct Nothing {}
 
 /// See `docs/contracts.md` for payloads and answers.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
+    let warnings = match payload["action"].as_str() {
+        Some("unlock") | None => check_fields(&payload, &forms::UNLOCK)?,
+        Some("sweep") => check_fields(&payload, &forms::SWEEP)?,
+        Some("notify") => check_fields(&payload, &forms::NOTIFY)?,
+        // The state machines write the payloads of all other actions.
+        Some(_) => Vec::new(),
+    };
     let payload: Payload = serde_json::from_value(payload).map_err(|error| {
         Error::new(Code::InvalidInput, format!("the payload of save-state: {error}"))
             .hint("`action` is one of begin, publish, commit, abort, release, finish, unlock, sweep, notify")
     })?;
-    match payload {
+    let answered = match payload {
         Payload::Begin(payload) => answer(&begin::begin(payload, &invocation).await?),
         Payload::Publish(on) => answer(&Box::pin(commit::publish(&invocation, &on.run, on.stack)).await?),
         Payload::Commit(payload) => answer(&Box::pin(commit::commit(payload, &invocation)).await?),
@@ -80,7 +88,8 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         Payload::Unlock(stack) => answer(&unlock::unlock(&stack, &invocation).await?),
         Payload::Sweep(payload) => answer(&sweep::sweep(payload, &invocation).await?),
         Payload::Notify(payload) => answer(&notify::notify(payload, &invocation).await?),
-    }
+    }?;
+    Ok(with_warnings(answered, &warnings))
 }
 
 /// Does the same work for each item, several at a time. Returns the results in the order of the items. Each

@@ -13,8 +13,8 @@ use cdkd_aws::store::Condition;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::line::{Patience, Place, Turn, WaitingRun, decide};
 use cdkd_core::run::{Run, RunOperation};
-use cdkd_core::state::lock::{Holder, Liveness};
-use cdkd_core::{Code, Result};
+use cdkd_core::state::lock::{self, Decision, Holder, Liveness};
+use cdkd_core::{Code, Error, Result};
 
 use crate::{all_of, each};
 
@@ -189,6 +189,36 @@ pub(crate) async fn held_by(invocation: &Invocation, run: &Run, key: &RecordKey)
     Ok(own.map(|lock| lock.nonce().unwrap_or_default().to_owned()))
 }
 
+/// Returns the error with which the lock of a stack would be refused now, without trying to take it.
+pub(crate) async fn lock_refusal(
+    invocation: &Invocation,
+    run: &Run,
+    key: &RecordKey,
+) -> Result<Option<Error>> {
+    let Some(found) = invocation.records().read_lock(key).await? else { return Ok(None) };
+    let asked = match found.execution() {
+        Some(execution) => Some((execution, invocation.aws.executions.liveness(execution).await?)),
+        None => None,
+    };
+    Ok(match lock::decide(Some(&found), &holder(run)?, key, settings::now(), asked) {
+        Decision::Refuse(error) if !is_soon_free(&error) => Some(error),
+        _ => None,
+    })
+}
+
+fn holder(run: &Run) -> Result<Holder> {
+    Ok(Holder {
+        execution: run.execution.clone(),
+        operation: run.operation.to_string(),
+        nonce: settings::nonce()?,
+    })
+}
+
+/// Whether a lock was refused because of a run that holds it only for a moment.
+fn is_soon_free(refused: &Error) -> bool {
+    [RunOperation::Scrub, RunOperation::Drift].iter().any(|it| refused.details()["operation"] == it.name())
+}
+
 /// Takes all locks or none.
 ///
 /// They are usually free, so all are tried at once. If any is not, those that were taken are released, and
@@ -227,19 +257,13 @@ pub(crate) async fn give_back(invocation: &Invocation, run: &Run, held: &[(Recor
 /// Takes the lock of a stack. A run that only corrects the record holds the lock for a moment, so it is
 /// always waited for, as long as this invocation lasts.
 async fn lock(invocation: &Invocation, run: &Run, key: &RecordKey) -> Result<Taken> {
-    let holder = Holder {
-        execution: run.execution.clone(),
-        operation: run.operation.to_string(),
-        nonce: settings::nonce()?,
-    };
+    let holder = holder(run)?;
     loop {
         let refused = match take_lock(invocation, key, &holder).await {
             Err(error) if error.code() == Code::StackLocked => error,
             other => return other,
         };
-        let examining = [RunOperation::Scrub, RunOperation::Drift];
-        let soon_free = examining.iter().any(|it| refused.details()["operation"] == it.name());
-        if !soon_free || invocation.left(Duration::from_secs(10)) == Duration::ZERO {
+        if !is_soon_free(&refused) || invocation.left(Duration::from_secs(10)) == Duration::ZERO {
             return Err(refused);
         }
         tokio::time::sleep(settings::jitter(Duration::from_millis(200))).await;

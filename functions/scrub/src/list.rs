@@ -46,7 +46,7 @@ pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Resul
         batches: batches.len(),
         unchanged,
         indexes,
-        warnings: Vec::new(),
+        warnings: input.warnings,
     };
     let run = documents.write(&plan).await?;
     let of = |(batch, digest)| BatchRef { run: run.without_documents(), batch, digest };

@@ -7,6 +7,7 @@
 
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::references::View;
+use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::picture::{self, Format};
 use cdkd_core::references::scan::{Intent, refuse};
@@ -38,18 +39,20 @@ enum Graph {
 /// `dot`, `mermaid` and `html`. Instead of an answer that is too large, returns its place in the runs bucket
 /// as `{answer, bucket}`.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
+    let warnings = check_fields(&payload, &forms::SCAN)?;
     let payload: Payload = serde_json::from_value(payload).map_err(|_| {
         Error::new(Code::InvalidInput, "the payload of strong-ref-scan names neither a stack nor an action").hint(
             "give `{\"stack\": \"Net\", \"region\": \"eu-west-1\"}`, with `exports` if only some of them are meant, \
              or `{\"action\": \"graph\"}`, with `format` for another than JSON",
         )
     })?;
-    match payload {
+    let answered = match payload {
         Payload::Graph { action: Graph::Graph, format } => graph(format.as_deref(), &invocation).await,
         Payload::Scan { stack, region, exports } => {
             scan(&RecordKey::parse(&stack, &region)?, exports.as_deref(), &invocation).await
         }
-    }
+    }?;
+    Ok(with_warnings(answered, &warnings))
 }
 
 async fn scan(producer: &RecordKey, exports: Option<&[String]>, invocation: &Invocation) -> Result<Value> {

@@ -121,6 +121,20 @@ impl Client {
         Ok(started.execution_arn)
     }
 
+    /// Whether the installed `cdkd-destroy` has a dry run. One that has none ignores `dryRun`, and destroys for real.
+    ///
+    /// # Errors
+    /// Fails if Step Functions refuses to describe the state machine.
+    pub async fn plans_destroys(&self) -> Result<bool> {
+        let describe = self.states.describe_state_machine().state_machine_arn(self.machine(Machine::Destroy));
+        let machine = describe
+            .send()
+            .await
+            .map_err(|error| self.explain(Failure::of(&error), "describe `cdkd-destroy`"))?;
+        let definition: Value = serde_json::from_str(&machine.definition).unwrap_or_default();
+        Ok(definition["States"]["Plan destroy"].is_object())
+    }
+
     /// Waits until an execution has ended. Dropping the future stops only the waiting.
     ///
     /// # Errors

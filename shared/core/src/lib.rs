@@ -10,6 +10,7 @@ pub mod assets;
 pub mod drift;
 pub mod error;
 mod html;
+pub mod input;
 pub mod json;
 pub mod name;
 pub mod plan;

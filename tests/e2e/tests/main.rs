@@ -19,6 +19,7 @@ mod garbage;
 mod greeter;
 mod images;
 mod index;
+mod inputs;
 mod kills;
 mod language;
 mod leaks;

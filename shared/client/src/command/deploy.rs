@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use cdkd_client::{Client, Consumer, Machine, Result};
 use cdkd_core::Code;
+use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::show::page;
 use clap::Args;
@@ -263,7 +264,7 @@ pub struct Destroy {
     /// Waits so many seconds for other runs that work on the stacks
     #[arg(long, value_name = "SECONDS")]
     wait_in_line: Option<u32>,
-    /// Shows only what would go
+    /// Shows only what would go and what would stay, and fails if a destroy would be refused
     #[arg(long)]
     dry_run: bool,
     /// Does not ask before it starts
@@ -287,9 +288,24 @@ impl Destroy {
         if let Some(seconds) = self.wait_in_line {
             input["lockWaitSeconds"] = json!(seconds);
         }
+        if self.dry_run {
+            input["dryRun"] = json!(true);
+        }
         if output.print {
+            if self.dry_run && client.plans_destroys().await == Ok(false) {
+                let message = "the installed `cdkd-destroy` has no dry run, and would destroy for real";
+                return Err(cdkd_core::Error::new(Code::InvalidInput, message)
+                    .hint("run `cdkdctl upgrade`, or leave out `--print`")
+                    .into());
+            }
             terminal.print(&print::start(&client, Machine::Destroy, &input));
             return Ok(());
+        }
+        if self.dry_run
+            && let Some(execution) = start_dry_run(&client, &input, terminal).await?
+        {
+            let ended = watch(&client, &execution, terminal).await?.succeeded()?;
+            return self.show_dry_run(&ended, output, terminal);
         }
         if self.dry_run || !self.yes {
             let mut keys = Vec::new();
@@ -315,6 +331,23 @@ impl Destroy {
         let ended = watch(&client, &execution, terminal).await?.succeeded()?;
         terminal.print(&show::result(&ended.result, output.json, terminal));
         Ok(())
+    }
+
+    /// Prints what a destroy would do, and fails as it would.
+    fn show_dry_run(&self, ended: &Ended, output: &Output, terminal: &Terminal) -> Result<()> {
+        terminal.print(&match &ended.plan {
+            Some(plan) if !output.json => show::colored_plan(plan, terminal),
+            // Counts in words would read as if something had been deleted.
+            _ => format!("{:#}", ended.result),
+        });
+        let first = &ended.result["destroy"]["refusals"][0];
+        let Ok(refusal) = serde_json::from_value::<Cause>(first.clone()) else { return Ok(()) };
+        let consumers = show::items(&first["details"]["consumers"]).filter_map(|it| it["stack"].as_str());
+        let consumers: BTreeSet<String> = consumers.map(str::to_owned).collect();
+        if consumers.is_empty() {
+            return Err(refusal.into());
+        }
+        Err(self.refused(&consumers.into_iter().collect::<Vec<_>>()).into())
     }
 
     /// Explains that these stacks have to go before or together with those that were named.
@@ -369,6 +402,21 @@ impl Destroy {
         lines.extend(warnings.iter().map(|warning| terminal.fit_result(&format!("  {warning}"))));
         Ok((lines.join("\n"), imports.into_keys().map(|(stack, _)| stack.to_owned()).collect()))
     }
+}
+
+/// Starts the dry run of a destroy. Returns `None` if the installation has none, or if the caller may not start it.
+async fn start_dry_run(client: &Client, input: &Value, terminal: &Terminal) -> Result<Option<String>> {
+    let started = match client.plans_destroys().await {
+        Ok(true) => client.start(Machine::Destroy, input).await.map(Some),
+        other => other.map(|_| None),
+    };
+    let why = match started {
+        Ok(None) => "the installed `cdkd-destroy` has no dry run".to_owned(),
+        Err(error) if error.code == Code::AccessDenied.name() => error.message.clone(),
+        other => return other,
+    };
+    terminal.note(&format!("only records and imports are looked at: {why}"));
+    Ok(None)
 }
 
 #[cfg(test)]

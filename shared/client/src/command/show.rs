@@ -124,7 +124,11 @@ pub fn runs(rows: &[RunRow], as_json: bool) -> String {
         let stacks: Vec<&str> = items(&row.input["stacks"]).filter_map(Value::as_str).collect();
         let stacks = if stacks.is_empty() { "all stacks".to_owned() } else { stacks.join(" ") };
         let is_plan = row.input["options"]["dryRun"] == true;
-        let operation = if is_plan { "plan" } else { row.machine.trim_start_matches("cdkd-") };
+        let operation = match row.machine.trim_start_matches("cdkd-") {
+            "deploy" if is_plan => "plan",
+            "destroy" if row.input["dryRun"] == true && row.result != "destroyed" => "plan to destroy",
+            other => other,
+        };
         vec![
             short(&row.name).to_owned(),
             instant(row.started * 1000),

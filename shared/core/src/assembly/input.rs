@@ -1,6 +1,6 @@
 //! This module reads the inputs of the state machines, which `docs/executions.md` describes.
 //!
-//! Unknown fields are ignored, and `null` counts as absent. A field of the wrong form is refused with
+//! [`crate::input`] judges unknown fields, and `null` counts as absent. A field of the wrong form is refused with
 //! `InvalidInput`. The error names the field and the form that it should have, but never the value.
 
 use std::fmt;
@@ -12,6 +12,7 @@ use serde_json::Value;
 use super::fields::{Fields, scalar_text};
 use super::selection::Selection;
 use crate::error::{Code, Error, Result, nearest};
+use crate::input::{check_fields, forms};
 use crate::name::{LogicalId, Region, StackName};
 use crate::run::line::{LONGEST_WAIT, Patience};
 use crate::scrub::inventory;
@@ -31,6 +32,8 @@ pub struct DeployInput {
     /// The logical ids of resources that leave the record but stay in AWS, if the last deploy is repeated.
     pub forget: Vec<LogicalId>,
     pub options: Options,
+    /// The warnings about unknown fields.
+    pub warnings: Vec<String>,
 }
 
 /// Where the templates of a deploy come from.
@@ -135,6 +138,10 @@ pub struct DestroyInput {
     pub retain_all: bool,
     /// How many seconds to wait in line for stacks that other runs work on or wait for.
     pub lock_wait_seconds: u32,
+    /// Whether the destroy is only planned.
+    pub dry_run: bool,
+    /// The warnings about unknown fields.
+    pub warnings: Vec<String>,
 }
 
 /// The input of `cdkd-scrub`.
@@ -146,6 +153,8 @@ pub struct ScrubInput {
     pub dry_run: bool,
     /// Whether the run fails if it finds a secret in plain text.
     pub fail: bool,
+    /// The warnings about unknown fields.
+    pub warnings: Vec<String>,
 }
 
 /// The input of `cdkd-drift`.
@@ -157,21 +166,24 @@ pub struct DriftInput {
     pub accept: bool,
     /// Whether the run fails if anything has changed.
     pub fail: bool,
+    /// The warnings about unknown fields.
+    pub warnings: Vec<String>,
 }
 
 /// How messages call the input of a deploy.
-const DEPLOY: &str = "the input of `cdkd-deploy`";
+const DEPLOY: &str = forms::DEPLOY.name;
 /// How messages call the input of a destroy.
-const DESTROY: &str = "the input of `cdkd-destroy`";
+const DESTROY: &str = forms::DESTROY.name;
 /// How messages call the input of a search for secrets.
-const SCRUB: &str = "the input of `cdkd-scrub`";
+const SCRUB: &str = forms::SCRUB.name;
 /// How messages call the input of a search for changes.
-const DRIFT: &str = "the input of `cdkd-drift`";
+const DRIFT: &str = forms::DRIFT.name;
 
 impl DeployInput {
     /// Parses an execution's input.
     pub fn parse(input: &Value) -> Result<Self> {
         let fields = Fields::root(input, Code::InvalidInput, DEPLOY)?;
+        let warnings = check_fields(input, &forms::DEPLOY)?;
         let options = fields.object("options")?.as_ref().map(read_options).transpose()?.unwrap_or_default();
         let adopts_resources = input["adopt"].is_object();
         let is_adoption = !adopts_resources && fields.flag("adopt")?.unwrap_or(false);
@@ -203,6 +215,7 @@ impl DeployInput {
             },
             forget: read_logical_ids(&fields, "forget")?,
             options,
+            warnings,
         };
         if !input.forget.is_empty() && input.source != AssemblySource::Records {
             let message = format!("{DEPLOY} has `forget` without `redeploy`");
@@ -331,6 +344,7 @@ impl DestroyInput {
     /// Parses an execution's input.
     pub fn parse(input: &Value) -> Result<Self> {
         let fields = Fields::root(input, Code::InvalidInput, DESTROY)?;
+        let warnings = check_fields(input, &forms::DESTROY)?;
         let expected = "a list of at least one stack name";
         let stacks = read_stack_names(&fields, expected)?;
         if stacks.is_empty() {
@@ -344,6 +358,8 @@ impl DestroyInput {
             retain: read_logical_ids(&fields, "retain")?,
             retain_all: fields.flag("retainAll")?.unwrap_or(false),
             lock_wait_seconds: read_lock_wait_seconds(&fields)?,
+            dry_run: fields.flag("dryRun")?.unwrap_or(false),
+            warnings,
         })
     }
 }
@@ -352,11 +368,13 @@ impl ScrubInput {
     /// Parses an execution's input. A schedule passes none of the fields.
     pub fn parse(input: &Value) -> Result<Self> {
         let fields = Fields::root(input, Code::InvalidInput, SCRUB)?;
+        let warnings = check_fields(input, &forms::SCRUB)?;
         let stacks = read_stack_names(&fields, "a list of stack names")?;
         Ok(Self {
             selection: inventory::Selection { region: read_region(&fields)?, stacks },
             dry_run: fields.flag("dryRun")?.unwrap_or(false),
             fail: fields.flag("fail")?.unwrap_or(false),
+            warnings,
         })
     }
 }
@@ -365,11 +383,13 @@ impl DriftInput {
     /// Parses an execution's input. A schedule passes none of the fields.
     pub fn parse(input: &Value) -> Result<Self> {
         let fields = Fields::root(input, Code::InvalidInput, DRIFT)?;
+        let warnings = check_fields(input, &forms::DRIFT)?;
         let stacks = read_stack_names(&fields, "a list of stack names")?;
         Ok(Self {
             selection: inventory::Selection { region: read_region(&fields)?, stacks },
             accept: fields.flag("accept")?.unwrap_or(false),
             fail: fields.flag("fail")?.unwrap_or(false),
+            warnings,
         })
     }
 }
@@ -490,6 +510,7 @@ mod tests {
                 "wait": "settled", "serviceCalls": false, "lockWaitSeconds": 60, "supersede": true},
         }))
         .unwrap();
+        assert_eq!(input.warnings, [""; 0]);
         let AssemblySource::Upload(assembly) = input.source else { panic!("an upload") };
         assert_eq!(assembly.to_string(), "s3://bucket/apps/web/");
         assert_eq!(assembly.key_of("manifest.json"), "apps/web/manifest.json");
@@ -602,6 +623,7 @@ mod tests {
             (json!({"stacks": []}), "`stacks`"),
             (json!({"stacks": ["A*"]}), "`stacks`"),
             (json!({"stacks": ["A"], "retain": ["a-b"]}), "`retain`"),
+            (json!({"stacks": ["A"], "dryRun": "true"}), "`dryRun`"),
             (json!({"stacks": ["A"], "region": 1}), "`region`"),
             (json!({"stacks": ["A"], "lockWaitSeconds": 86_401}), "`lockWaitSeconds`"),
         ];

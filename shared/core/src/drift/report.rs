@@ -6,8 +6,10 @@ use serde_json::{Value, json};
 use super::compare::{Difference, Differences};
 use super::shown::HIDDEN;
 use crate::error::{Cause, Code, Error, Result};
+use crate::input::with_warnings;
 use crate::name::RecordKey;
 use crate::references::abridged;
+use crate::run::finish::first_items;
 use crate::text::{several, wrap};
 
 /// How many stacks the answer of an execution lists. The report has all.
@@ -152,6 +154,7 @@ impl Report {
         let answer = json!({
             "outcome": outcome, "counts": self.counts(), "stacks": stacks.collect::<Vec<_>>(), "report": report, "text": text,
         });
+        let answer = with_warnings(answer, &first_items(&self.warnings));
         let failed = self.stacks.iter().filter_map(|stack| Some((&stack.key, stack.error.as_ref()?)));
         let failed: Vec<String> = failed.map(|(key, error)| format!("{key}: {}", error.message)).collect();
         if !failed.is_empty() {

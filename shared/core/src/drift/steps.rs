@@ -22,6 +22,8 @@ pub struct CheckPlan {
     /// Whether the execution fails if anything has changed.
     pub fail: bool,
     pub batches: usize,
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 /// The stacks that are checked one after the other.

@@ -9,7 +9,7 @@ use super::line::Patience;
 use super::{Digest, Document, Run, order};
 use crate::assembly::input::{OnExportChange, Wait};
 use crate::assets::table::AssetRedirections;
-use crate::error::{Code, Error, Result};
+use crate::error::{Cause, Code, Error, Result};
 use crate::name::{LogicalId, RecordKey, Region, StackName};
 use crate::plan::Retained;
 use crate::template::Lookups;
@@ -62,13 +62,16 @@ pub struct DeployTask {
     pub stacks: Vec<StackConfig>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DestroyTask {
     /// The resources to leave in AWS, in whichever stacks have them.
     pub retain: Vec<LogicalId>,
     /// Whether all resources stay there.
     #[serde(default)]
     pub retain_all: bool,
+    /// Only in a dry run: the errors with which `begin` would refuse a real destroy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refusals: Vec<Cause>,
 }
 
 /// A stack, with the stacks of the run on which it depends.

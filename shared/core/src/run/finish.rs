@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::apply::DoneStep;
 use super::config::RunConfig;
+use super::destroy::DestroyOutlook;
 use super::resolve::PlanDocument;
 use super::{Document, Run, RunOperation, timeline};
 use crate::error::{Cause, Error};
@@ -117,6 +118,9 @@ pub struct Answer {
     /// Only in a dry run: the key of `plan.txt`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<String>,
+    /// Only in the dry run of a destroy: what a real one would do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub destroy: Option<DestroyOutlook>,
 }
 
 /// The document `result.json`: the complete result of a run.
@@ -139,6 +143,9 @@ pub struct RunResult {
     /// Only in a dry run: the plans themselves.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plans: Option<Vec<PlanDocument>>,
+    /// Only in the dry run of a destroy: what a real one would do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub destroy: Option<DestroyOutlook>,
     /// Only failed runs have one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<Cause>,
@@ -189,7 +196,7 @@ impl StackResult {
 }
 
 /// Returns the first items of a list, as many as an answer may have.
-pub fn first_items(list: &[String]) -> Vec<String> {
+pub fn first_items<T: Clone>(list: &[T]) -> Vec<T> {
     list.iter().take(TOLD).cloned().collect()
 }
 
@@ -213,6 +220,7 @@ impl Ending<'_> {
             warnings: first_items(&warnings),
             result: self.run.document(RunResult::NAME),
             plan: None,
+            destroy: None,
         };
         (answer.clone(), self.result(Some(answer), None))
     }
@@ -235,6 +243,7 @@ impl Ending<'_> {
             timeline: did_anything.then(|| self.run.document(timeline::NAME)),
             shown: None,
             plans: None,
+            destroy: None,
             error,
         }
     }

@@ -13,6 +13,7 @@
 //! | [`begin`] | `begun.json` | whether the run waits in line ([`line`]), and the order of its clean-up ([`order`]) |
 //! | [`prepare`] | `prepared.json` | which exports stay until the clean-up |
 //! | [`resolve`] | `plan.json` | the plan of a stack, and what its records say before it is carried out ([`intent`]) |
+//! | `resolve` of a dry run | `plan.txt`, `result.json` | what a destroy would delete, retain and be refused for ([`destroy`]) |
 //! | [`apply`] | `done/` | what happens after a resource failed |
 //! | [`publish`] | | which outputs, exports and imports the records have |
 //! | [`clean_up`] | `released.json` | how exports that were held are withdrawn |
@@ -32,6 +33,7 @@ pub mod begin;
 pub mod clean_up;
 pub mod commit;
 pub mod config;
+pub mod destroy;
 pub mod finish;
 pub mod intent;
 pub mod line;

@@ -31,7 +31,7 @@ impl EndedExecution {
             self.input.as_deref().and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
         let is_superseded = self.error.as_deref() == Some(Code::Superseded.name());
         let has_failed = ["FAILED", "TIMED_OUT"].contains(&self.status.as_str());
-        has_failed && !is_superseded && input["options"]["dryRun"] != true
+        has_failed && !is_superseded && !asks_for_dry_run(&input)
     }
 }
 
@@ -53,7 +53,7 @@ impl Notice {
             text.as_deref().and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
         };
         let (input, output) = (parse(&ended.input), parse(&ended.output));
-        if run.operation.only_examines() || input["options"]["dryRun"] == true {
+        if run.operation.only_examines() || asks_for_dry_run(&input) {
             return None;
         }
         let cause: Option<Cause> = serde_json::from_value(parse(&ended.cause)).ok();
@@ -117,6 +117,12 @@ impl Notice {
         let is_printable = |letter: &char| (' '..='~').contains(letter);
         Some(Self { title: title.chars().filter(is_printable).collect(), text: text.join("\n"), chat })
     }
+}
+
+/// Whether the input of a deploy or a destroy asks for a dry run. With the field in the wrong one of the two places, the
+/// run is refused, and changes nothing either.
+fn asks_for_dry_run(input: &Value) -> bool {
+    input["options"]["dryRun"] == true || input["dryRun"] == true
 }
 
 fn named(names: &[String]) -> String {

@@ -10,9 +10,11 @@ use super::clean::CleanStack;
 use super::cleaner::{Finding, Obstacle};
 use super::inventory::{Owner, StoredObject};
 use crate::error::{Cause, Code, Error, Result};
+use crate::input::with_warnings;
 use crate::name::RecordKey;
 use crate::plan::dependencies_first;
 use crate::references::abridged;
+use crate::run::finish::first_items;
 use crate::state::lock::instant;
 use crate::text::{several, wrap};
 use crate::value::Secret;
@@ -308,6 +310,7 @@ impl Report {
             "outcome": self.outcome(), "counts": self.counts(), "secrets": listed.collect::<Vec<_>>(),
             "report": report, "text": text,
         });
+        let answer = with_warnings(answer, &first_items(&self.warnings));
         let unknown = self.not_examined();
         if !unknown.is_empty() {
             let reasons: Vec<String> = unknown.iter().map(|examined| explained(examined)).collect();

@@ -524,6 +524,12 @@ fn destroys() {
         ),
     );
 
+    let planned = "Lock stacks, May the run go on?, Plan destroy";
+    let mut dry = json!({"levels": levels("Web"), "dryRun": true});
+    machines.check("cdkd-destroy", &dry, planned);
+    dry["script"] = json!({"resolve": [failure("InvalidState")]});
+    machines.check("cdkd-destroy", &dry, &format!("{planned}, Explain error, Destroy failed"));
+
     // The stacks are a chain. Consumers are destroyed first.
     let run = destroy(
         "Edge Web; Web Db; Db",

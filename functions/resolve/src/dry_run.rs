@@ -1,0 +1,148 @@
+//! A dry run plans all stacks of a deploy or a destroy. No stack is locked, and no record changes.
+
+use cdkd_aws::edge::Invocation;
+use cdkd_aws::stack::read_journal;
+use cdkd_core::plan::{Plan, show};
+use cdkd_core::run::config::RunConfig;
+use cdkd_core::run::destroy::DestroyOutlook;
+use cdkd_core::run::finish::{Answer, Outcome, RunResult, StackResult, StackSummary, first_items};
+use cdkd_core::run::resolve::PlanDocument;
+use cdkd_core::run::{Document as _, Run, StackRef};
+use cdkd_core::state::Record;
+use cdkd_core::{Code, Error, Result};
+use serde_json::Value;
+
+use crate::prepare::{RunPlans, each};
+use crate::read;
+
+/// How many stacks a refusal names.
+const NAMED: usize = 20;
+/// The name of the document that has the plans as text.
+const TEXT: &str = "plan.txt";
+
+/// Plans all stacks, each as if those before it were deployed.
+pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<Answer> {
+    let config = invocation.documents(run).read::<RunConfig>().await?;
+    let mut outlook = Box::pin(RunPlans::new(invocation, run, &config, stacks)).await?;
+    outlook.warn().await;
+    let mut findings = Findings::default();
+    for (stack, planned) in &outlook.stacks {
+        let difference = planned.difference();
+        let names =
+            difference.changed.iter().cloned().chain(difference.withdrawn_names()).collect::<Vec<_>>();
+        let consumers = outlook.consumers(&planned.plan.key, &names).await;
+        let shown = show::document(&planned.plan, &stack.around(planned, &consumers));
+        findings.add(&planned.plan, planned.document(&run.execution), shown);
+    }
+    let answer = findings.write(invocation, run, &config, None).await?;
+    if config.deploy()?.fail {
+        no_changes(&answer.stacks, &run.document(TEXT), &answer.result)?;
+    }
+    Ok(answer)
+}
+
+/// Plans the deletes of all stacks, also of resources that are only in the journal of a run that died.
+pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<Answer> {
+    let config = invocation.documents(run).read::<RunConfig>().await?;
+    let task = config.destroy()?;
+    let found = each(stacks, |stack| async move {
+        let key = stack.key();
+        let journal = read_journal(invocation, &key).await?;
+        let found = read::records_with(invocation, &key, journal.changes).await?;
+        let open: Vec<String> = journal.open.iter().map(|open| open.intent.logical_id.clone()).collect();
+        Ok((found.root.unwrap_or_else(|| Record::new(&key)), key, open))
+    });
+    let (mut outlook, mut findings) = (DestroyOutlook::new(task), Findings::default());
+    for (record, key, open) in Error::collect(found.await)? {
+        let plan = outlook.plan(task, &key, &record, &open)?;
+        let mut shown = show::document(&plan, &show::Around::default());
+        // Even a stack without resources loses its record.
+        shown["changes"] = true.into();
+        findings.add(&plan, PlanDocument::new(&run.execution, plan.clone(), None), shown);
+    }
+    findings.write(invocation, run, &config, Some(outlook)).await
+}
+
+/// What a dry run has found out about its stacks, in their order.
+#[derive(Default)]
+struct Findings {
+    rows: Vec<StackSummary>,
+    plans: Vec<PlanDocument>,
+    shown: Vec<Value>,
+}
+
+impl Findings {
+    fn add(&mut self, plan: &Plan, document: PlanDocument, shown: Value) {
+        self.rows.push(StackSummary {
+            changes: shown["changes"].as_bool(),
+            counts: Some(plan.counts()),
+            ..StackSummary::new(&plan.key, Outcome::Planned)
+        });
+        self.plans.push(document);
+        self.shown.push(shown);
+    }
+
+    /// Writes the plans, their text and the result. Returns the answer of the execution.
+    async fn write(
+        self,
+        invocation: &Invocation,
+        run: &Run,
+        config: &RunConfig,
+        destroy: Option<DestroyOutlook>,
+    ) -> Result<Answer> {
+        let Self { rows, plans, shown } = self;
+        let documents = invocation.documents(run);
+        let refused = destroy.as_ref().map(DestroyOutlook::warnings).unwrap_or_default();
+        let mut warnings: Vec<String> = config.warnings.iter().chain(&refused).cloned().collect();
+        for (row, plan) in rows.iter().zip(&plans) {
+            documents.write_of(&StackRef::from(&row.key()), plan).await?;
+            warnings.extend(plan.warnings.iter().cloned());
+        }
+        let answer = Answer {
+            outcome: Outcome::Planned,
+            stacks: rows.clone(),
+            notices: first_items(&config.notices),
+            warnings: first_items(&warnings),
+            result: run.document(RunResult::NAME),
+            plan: Some(run.document(TEXT)),
+            destroy: destroy.as_ref().map(DestroyOutlook::abridged),
+        };
+        let mut text = show::text(&shown);
+        text.extend(destroy.as_ref().map(|outlook| outlook.text(&config.warnings)));
+        invocation.write_text(&run.document(TEXT), text).await?;
+        let whole = RunResult {
+            run: run.without_documents(),
+            answer: Some(answer.clone()),
+            outcome: Outcome::Planned,
+            stacks: rows.into_iter().map(|row| StackResult::new(row, None)).collect(),
+            notices: config.notices.clone(),
+            warnings,
+            timeline: None,
+            shown: Some(shown),
+            plans: Some(plans),
+            destroy,
+            error: None,
+        };
+        documents.write(&whole).await?;
+        Ok(answer)
+    }
+}
+
+/// Fails if a plan has changes. Pipelines use this to check that the deployed stacks are as the app says.
+fn no_changes(rows: &[StackSummary], plan: &str, result: &str) -> Result<()> {
+    let changed: Vec<String> =
+        rows.iter().filter(|row| row.changes == Some(true)).map(|row| row.key().to_string()).collect();
+    if changed.is_empty() {
+        return Ok(());
+    }
+    let named = changed.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ");
+    let more =
+        if changed.len() > NAMED { format!(" and {} more", changed.len() - NAMED) } else { String::new() };
+    Err(Error::new(
+        Code::PlanHasChanges,
+        format!("a deploy would change {} of {} stacks: {named}{more}", changed.len(), rows.len()),
+    )
+    .hint(format!("read {plan} in the runs bucket"))
+    .detail("plan", plan)
+    .detail("result", result))
+}

@@ -1,0 +1,98 @@
+use serde_json::json;
+
+use super::forms::{
+    BOOTSTRAP, COLLECT_GARBAGE, DEPLOY, DESTROY, DRIFT, NOTIFY, REBUILD_INDEX, SCAN, SCRUB, SWEEP, UNLOCK,
+};
+use super::*;
+
+const ALL: [Form; 11] =
+    [BOOTSTRAP, COLLECT_GARBAGE, DEPLOY, DESTROY, DRIFT, NOTIFY, REBUILD_INDEX, SCAN, SCRUB, SWEEP, UNLOCK];
+
+#[test]
+fn f5_a_field_that_resembles_a_known_one_is_refused() {
+    let table = [
+        (DESTROY, json!({"retainall": true}), "retainAll"),
+        (DESTROY, json!({"retianAl": true}), "retainAll"),
+        (DESTROY, json!({"--dry-run": true}), "dryRun"),
+        (DESTROY, json!({"dry.run": true}), "dryRun"),
+        (DESTROY, json!({"isDryRun": true}), "dryRun"),
+        (DESTROY, json!({"options": {"dryRun": true}}), "dryRun"),
+        (DESTROY, json!({"dryRun": false, "options": {"dryRun": true}}), "dryRun"),
+        (DESTROY, json!({"each": [{"Web": {"retain": ["hunter2"]}}]}), "retain"),
+        (DEPLOY, json!({"dryRun": true}), "options.dryRun"),
+        (DEPLOY, json!({"options.rollback": false}), "options.rollback"),
+        (DEPLOY, json!({"options": {"dryrun": true}}), "options.dryRun"),
+        (DEPLOY, json!({"options": {"Web": {"dry_run": true}}}), "options.dryRun"),
+        (DEPLOY, json!({"options": {"stacks": ["hunter2"]}}), "stacks"),
+        (DEPLOY, json!({"option": {}}), "options"),
+        (SCRUB, json!({"stack": "hunter2"}), "stacks"),
+    ];
+    for (form, input, meant) in table {
+        let error = check_fields(&input, &form).unwrap_err();
+        assert_eq!(error.code(), Code::InvalidInput);
+        assert!(error.hint_text().unwrap().starts_with(&format!("did you mean `{meant}`?")), "{input}");
+        assert!(!error.cause().to_string().contains("hunter2"), "{error}");
+    }
+}
+
+#[test]
+fn f5_no_slip_in_any_field_of_any_input_is_ignored() {
+    for form in ALL {
+        for (place, name) in form.paths().map(split) {
+            let check = |name: &str| {
+                let field = json!({ name: true });
+                check_fields(&if place.is_empty() { field } else { json!({ place: field }) }, &form)
+            };
+            assert_eq!(check(name), Ok(Vec::new()));
+            let mut slips = vec![name.to_uppercase()];
+            for position in 0..name.len() {
+                let (before, rest) = name.split_at(position);
+                let (letter, after) = rest.split_at(1);
+                let (next, last) = after.split_at(after.len().min(1));
+                slips.extend([
+                    format!("{before}{after}"),
+                    format!("{before}{letter}{rest}"),
+                    format!("{before}_{rest}"),
+                    format!("{before}{next}{letter}{last}"),
+                ]);
+            }
+            for slip in slips.iter().filter(|slip| *slip != name) {
+                assert!(check(slip).is_err(), "`{slip}` in {}", form.name);
+            }
+        }
+    }
+}
+
+#[test]
+fn f5_other_unknown_fields_get_a_warning() {
+    for form in ALL {
+        for name in
+            ["Comment", "ticket", "reason", "stage", "mail", "callback", "startedAt", "account", "", "ü"]
+        {
+            let warnings = check_fields(&json!({ name: {"id": 7}, "dryrun": null }), &form).unwrap();
+            assert_eq!(warnings, [format!("{} has the unknown field `{name}`, which is ignored", form.name)]);
+        }
+    }
+    let input = json!({"region": "r", "job": {"region": "r"}, "parameters": {"Stacks": {"DryRun": "x"}}});
+    assert_eq!(check_fields(&input, &DEPLOY).unwrap().len(), 1);
+    let many: Value = (0..500).map(|number| (format!("{number:0999}"), 1)).collect();
+    assert!(check_fields(&many, &DEPLOY).unwrap().concat().len() < 2000);
+}
+
+#[test]
+fn f5_a_dry_run_is_refused_where_there_is_none() {
+    for form in [DRIFT, NOTIFY, REBUILD_INDEX, SWEEP, UNLOCK] {
+        for input in [json!({"dryRun": true}), json!({"dry.run": 1}), json!({"options": {"dry_run": "yes"}})]
+        {
+            assert!(check_fields(&input, &form).unwrap_err().message().contains("no dry run"));
+        }
+        assert_eq!(check_fields(&json!({"dryRun": false}), &form).unwrap().len(), 1);
+    }
+    assert_eq!(check_fields(&json!({"dryRun": true}), &SCAN).unwrap().len(), 1);
+}
+
+#[test]
+fn an_answer_keeps_its_own_warnings() {
+    assert_eq!(with_warnings(json!({}), &[]), json!({}));
+    assert_eq!(with_warnings(json!({"warnings": ["b"]}), &["a".to_owned()]), json!({"warnings": ["a", "b"]}));
+}

@@ -1,0 +1,100 @@
+//! The dry run of a destroy says what a real one would delete and retain, and why it would be refused (rule F9).
+
+use serde::{Deserialize, Serialize};
+use serde_json::Map;
+
+use super::config::DestroyTask;
+use super::finish::first_items;
+use super::prepare::protection;
+use crate::error::{Cause, Result};
+use crate::name::{RecordKey, Region, StackName};
+use crate::plan::{self, Operation, Plan};
+use crate::state::Record;
+use crate::text::wrap;
+
+/// What a destroy would do.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DestroyOutlook {
+    pub deletes: Vec<Resource>,
+    pub retains: Vec<Resource>,
+    /// The errors in the order in which a destroy would meet them. It would fail with the first, and delete nothing.
+    pub refusals: Vec<Cause>,
+}
+
+/// A resource that would leave the record of its stack.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Resource {
+    pub stack: StackName,
+    pub region: Region,
+    pub logical_id: String,
+    #[serde(rename = "type")]
+    pub type_name: String,
+}
+
+impl DestroyOutlook {
+    /// Begins with the refusals that `begin` has found.
+    pub fn new(task: &DestroyTask) -> Self {
+        Self { deletes: Vec::new(), retains: Vec::new(), refusals: task.refusals.clone() }
+    }
+
+    /// Adds a stack, and returns its plan. `open` are the resources for which another run has calls without an outcome.
+    ///
+    /// # Errors
+    /// Returns the errors of [`plan::destroy`].
+    pub fn plan(
+        &mut self,
+        task: &DestroyTask,
+        key: &RecordKey,
+        record: &Record,
+        open: &[String],
+    ) -> Result<Plan> {
+        let mut plan = plan::destroy(key, record, &task.retained())?;
+        if !task.retain_all {
+            self.refusals.extend(protection(key, record).as_ref().map(Cause::from));
+        }
+        for step in plan.steps() {
+            let list = match step.operation {
+                Operation::Delete => &mut self.deletes,
+                Operation::Retain => &mut self.retains,
+                _ => continue,
+            };
+            let RecordKey { stack, region } = key.clone();
+            list.push(Resource {
+                stack,
+                region,
+                logical_id: step.logical_id.clone(),
+                type_name: step.type_name.clone(),
+            });
+        }
+        plan.warnings.extend(open.iter().map(|id| {
+            format!("a call for `{id}` of {key} has no outcome yet; a destroy also covers what it creates")
+        }));
+        Ok(plan)
+    }
+
+    /// Returns a warning for each refusal.
+    pub fn warnings(&self) -> Vec<String> {
+        self.refusals.iter().map(|it| format!("a destroy would be refused: {}", it.message)).collect()
+    }
+
+    /// Returns the lines below the plans: the warnings about the whole run, and the refusals.
+    pub fn text(&self, warnings: &[String]) -> String {
+        let mut text = String::new();
+        for warning in warnings.iter().chain(&self.warnings()) {
+            wrap(&mut text, 2, &format!("! {warning}"));
+        }
+        text
+    }
+
+    /// Returns as much as the answer of an execution may have (rule F8).
+    #[must_use]
+    pub fn abridged(&self) -> Self {
+        let refusals = first_items(&self.refusals).into_iter().map(|it| Cause { details: Map::new(), ..it });
+        Self {
+            deletes: first_items(&self.deletes),
+            retains: first_items(&self.retains),
+            refusals: refusals.collect(),
+        }
+    }
+}
