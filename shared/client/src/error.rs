@@ -38,8 +38,8 @@ impl Error {
         // Credentials are read before the request is sent, and their errors say what is wrong only in their sources.
         if let SdkError::ConstructionFailure(_) | SdkError::DispatchFailure(_) = error {
             let text = DisplayErrorContext(error).to_string();
-            if text.contains("credentials") {
-                return no_credentials(doing, "the environment has no valid credentials");
+            if text.contains("credential") {
+                return no_credentials(doing, "no valid credentials were found");
             }
         }
         Self::of_failure(Failure::of(error), doing)

@@ -17,12 +17,13 @@
 mod error;
 mod functions;
 mod installation;
+mod profile;
 mod release;
 mod runs;
 mod stacks;
 mod upload;
 
-use aws_config::{BehaviorVersion, SdkConfig};
+use aws_config::SdkConfig;
 use aws_smithy_http_client::proxy::ProxyConfig;
 use aws_smithy_http_client::tls::Provider;
 use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
@@ -36,6 +37,7 @@ use cdkd_http::Failure;
 pub use error::{Error, Result};
 pub use functions::Consumer;
 pub use installation::{ArtifactStorage, Installation, Package};
+pub use profile::{config, config_of_profile};
 pub use runs::{Execution, Machine, Outcome};
 pub use stacks::{DeployedStack, StackState};
 pub use upload::Assembly;
@@ -50,11 +52,6 @@ pub struct Client {
     config: SdkConfig,
     s3: aws_sdk_s3::Client,
     states: aws_sdk_sfn::Client,
-}
-
-/// Returns the configuration that the environment gives.
-pub async fn config() -> SdkConfig {
-    aws_config::defaults(BehaviorVersion::v2026_01_12()).http_client(http_client()).load().await
 }
 
 /// Returns an HTTP client that uses the proxy of the environment (`HTTPS_PROXY`, `NO_PROXY`). A local AWS needs none.

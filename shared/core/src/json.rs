@@ -36,6 +36,11 @@ pub fn read(bytes: &[u8]) -> Result<Value, Fault> {
     }
 }
 
+/// Removes the mark with which some editors of Windows begin a file in UTF-8.
+pub fn without_byte_order_mark(bytes: &[u8]) -> &[u8] {
+    bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)
+}
+
 /// Builds the sentence that says that something is nested too deep. `what` is its subject.
 pub fn too_deep(what: &str) -> String {
     format!("{what} is nested deeper than {MAX_DEPTH} levels, which is the limit")

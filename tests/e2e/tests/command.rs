@@ -8,7 +8,7 @@ use std::process::{Command, Output};
 use std::time::Instant;
 
 use cdkd_e2e::{App, Handler, PATIENCE, Stack, World, consumer, producer, world};
-use cdkd_test_support::{Api, LocalAws, Options, Package, Query, workspace};
+use cdkd_test_support::{Api, Json, LocalAws, Options, Package, Query, workspace};
 use serde_json::{Value, json};
 
 /// What a command has printed.
@@ -130,6 +130,90 @@ fn a_failed_deploy_says_why_and_the_next_one_succeeds() {
     assert!(said.progress.contains("CommandF  created  "), "{}", said.progress);
     assert!(said.progress.contains("  Q  AWS::SQS::Queue\n"), "{}", said.progress);
     said.shows("CommandF us-east-1: deployed (1 created)");
+}
+
+/// The shell has credentials for another account than the profile, and all files were written on Windows.
+#[test]
+#[cfg(unix)]
+fn the_profile_of_the_app_wins_over_the_environment() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    const OTHER: &str = "444455556666";
+    let world = world();
+    let account = world.aws.api().account();
+    folder(&world, "home/app/out", &App::from(producer("Profiled", &[])));
+    let home = world.aws.folder().join("home");
+    let write = |name: &str, content: &str| {
+        fs::create_dir_all(home.join(name).parent().unwrap()).unwrap();
+        fs::write(home.join(name), format!("\u{feff}{}", content.replace('\n', "\r\n"))).unwrap();
+    };
+    let keys =
+        |name: &str, id: &str| format!("[{name}]\naws_access_key_id={id}\naws_secret_access_key=test\n");
+    write("credentials", &[keys("sandbox", account), keys("other", OTHER)].concat());
+    write("config", "[profile sandbox]\nregion=us-east-1\n[default]\nregion=eu-west-3\n");
+    write("app/cdk.json", "{\"profile\": \"sandbox\",\n\"output\": \"out\"}\n");
+    write(".cdk.json", r#"{"profile": "other"}"#);
+    let cdk = home.join("app/node_modules/.bin/cdk");
+    fs::create_dir_all(cdk.parent().unwrap()).unwrap();
+    fs::write(&cdk, "#!/bin/sh\necho \"cdk $*\"\n").unwrap();
+    fs::set_permissions(&cdk, fs::Permissions::from_mode(0o755)).unwrap();
+    let command = |place: &str, arguments: &[&str]| {
+        let mut command = world.aws.api().of_account(OTHER).cdkdctl().unwrap();
+        command.current_dir(home.join(place)).args(arguments).env("HOME", &home).env("AWS_PROFILE", "other");
+        command.env("AWS_CONFIG_FILE", "~/config").env("AWS_SHARED_CREDENTIALS_FILE", "~/credentials");
+        command
+            .env("AWS_EC2_METADATA_DISABLED", "true")
+            .env_remove("AWS_REGION")
+            .env_remove("AWS_DEFAULT_REGION");
+        command
+    };
+    let run = |place: &str, arguments: &[&str]| Said::of(&mut command(place, arguments));
+
+    let said = run("", &["deploy", "app", "--json"]);
+    let place = format!("account {account}, region us-east-1, profile sandbox");
+    assert!(said.progress.contains(&place), "{}", said.progress);
+    serde_json::from_str::<Value>(&said.shows("deployed")).unwrap();
+    run("app", &["destroy", "Profiled", "--dry-run", "--yes"]).shows("1 to delete");
+    assert_eq!(world.queues("Profiled"), 1);
+    run("app", &["plan", "out"]).shows("Nothing to change");
+    let printed =
+        run("app", &["destroy", "Profiled", "--dry-run", "--print"]).shows("aws --profile sandbox ");
+    assert!(printed.contains(r#""dryRun":true"#), "{printed}");
+    assert_eq!(run("app", &["status", "--quiet"]).progress, "");
+
+    let other = format!("account {OTHER}, region eu-west-3, profile other");
+    run("", &["status"]).refuses(&other);
+    let said = run("app", &["plan", "--profile", "other"]).refuses(&other);
+    assert!(said.contains("cdk synth --quiet --profile other"), "{said}");
+    let in_london = |arguments: &[&str]| Said::of(command("app", arguments).env("AWS_REGION", "eu-west-2"));
+    let said = in_london(&["status", "--print"]).progress;
+    assert_eq!(said, format!("account {account}, region eu-west-2, profile sandbox\n"));
+    in_london(&["status", "--profile", ""]).refuses(&format!("account {OTHER}, region eu-west-2\n"));
+
+    for (settings, error) in [
+        (r#"{"profile": "missing"}"#, "NoCredentials: the profile `missing`"),
+        (r#"{"profile": ["sandbox"]}"#, "FileUnusable"),
+        (r#"{"profile": "sandbox",}"#, "FileUnusable"),
+    ] {
+        write("app/cdk.json", settings);
+        run("app", &["destroy", "Profiled", "--yes"]).refuses(error);
+    }
+    run("app", &["explain", "FileUnusable"]).shows("cdk.json");
+}
+
+#[test]
+fn f9_no_dry_run_is_started_in_an_installation_that_has_none() {
+    let world = World::start(Options::default());
+    let api = world.aws.api();
+    world.deploy(producer("Older", &[]));
+    let arn = format!("arn:aws:states:{}:{}:stateMachine:cdkd-destroy", api.region(), api.account());
+    let definition = json!({"StartAt": "Destroyed", "States": {"Destroyed": {"Type": "Succeed"}}});
+    let update = json!({"stateMachineArn": arn, "definition": definition.to_string()});
+    api.json(Json::StepFunctions, "UpdateStateMachine", &update).unwrap();
+    run(api, &["destroy", "Older", "--dry-run", "--yes"]).shows("- Q");
+    run(api, &["destroy", "Older", "--dry-run", "--print"]).refuses("has no dry run");
+    let started = api.json(Json::StepFunctions, "ListExecutions", &json!({"stateMachineArn": arn})).unwrap();
+    assert_eq!(started["executions"], json!([]));
 }
 
 #[test]

@@ -55,6 +55,8 @@ impl Api {
             .env("AWS_REGION", self.region())
             .env("AWS_ACCESS_KEY_ID", self.account())
             .env("AWS_SECRET_ACCESS_KEY", "test")
+            // A profile in the developer's `~/.cdk.json` would win over these credentials.
+            .env("HOME", workspace::target())
             .current_dir(workspace::root())
             .stdin(Stdio::null());
         Ok(command)

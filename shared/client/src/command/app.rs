@@ -7,8 +7,8 @@ use std::process::Command;
 use cdkd_client::{Assembly, Result};
 use cdkd_core::assets::mode::{CDK_JSON, opted_out};
 use cdkd_core::{Code, Error};
-use serde_json::Value;
 
+use crate::settings;
 use crate::terminal::Terminal;
 
 /// An application and the stacks of it that are meant.
@@ -17,7 +17,7 @@ pub struct App {
     /// The folder with the cloud assembly.
     pub folder: PathBuf,
     /// The folder of the app, if it has to be synthesized first.
-    source: Option<PathBuf>,
+    pub source: Option<PathBuf>,
     pub stacks: Vec<String>,
 }
 
@@ -33,11 +33,8 @@ impl App {
             _ => (PathBuf::from("."), names),
         };
         let stacks = stacks.to_vec();
-        let settings = path.join("cdk.json");
-        if settings.is_file() {
-            let settings = std::fs::read(&settings).unwrap_or_default();
-            let settings: Value = serde_json::from_slice(&settings).unwrap_or_default();
-            let output = settings["output"].as_str().unwrap_or("cdk.out");
+        if path.join(CDK_JSON).is_file() {
+            let output = settings::text(&path, "output")?.unwrap_or_else(|| "cdk.out".to_owned());
             return Ok(Self { folder: path.join(output), source: Some(path), stacks });
         }
         if path.join("manifest.json").is_file() {
@@ -56,17 +53,17 @@ impl App {
     }
 
     /// Synthesizes the app if necessary, and reads its cloud assembly.
-    pub fn assembly(&self, terminal: &Terminal) -> Result<Assembly> {
+    pub fn assembly(&self, profile: Option<&str>, terminal: &Terminal) -> Result<Assembly> {
         if let Some(source) = &self.source {
             terminal.note(&format!("synthesizing {}", source.display()));
-            synthesize(source)?;
+            synthesize(source, profile)?;
         }
         Assembly::open(&self.folder)
     }
 }
 
 /// Runs `cdk synth` with the CDK command line tool of the app, or with that on the path.
-fn synthesize(source: &Path) -> Result<()> {
+fn synthesize(source: &Path, profile: Option<&str>) -> Result<()> {
     let name = if cfg!(windows) { "cdk.cmd" } else { "cdk" };
     let own = source.join("node_modules/.bin").join(name);
     let own = own.canonicalize().ok().filter(|own| own.is_file());
@@ -74,8 +71,11 @@ fn synthesize(source: &Path) -> Result<()> {
         Error::new(Code::SynthesisFailed, "the command line tool of CDK is not installed")
             .hint("run `npm install --save-dev aws-cdk` in the folder of the app")
     })?;
+    // The tool would take the profile of the settings, unless it is told another one, or an empty one for none.
+    let is_other = settings::text(source, "profile")?.as_deref() != profile;
     let synth = Command::new(&program)
         .args(["synth", "--quiet"])
+        .args(is_other.then(|| ["--profile", profile.unwrap_or_default()]).into_iter().flatten())
         .current_dir(source)
         // The standard output is for the result of this command.
         .stdout(std::io::stderr())

@@ -11,6 +11,7 @@ use cdkd_core::plan::show::page;
 use clap::Args;
 use serde_json::{Map, Value, json};
 
+use crate::account::connect;
 use crate::app::App;
 use crate::terminal::{Color, Terminal};
 use crate::watch::{Ended, watch};
@@ -36,6 +37,12 @@ pub struct What {
     existing: Vec<(String, String)>,
 }
 
+impl What {
+    pub fn app(&self) -> Result<App> {
+        App::find(&self.names)
+    }
+}
+
 fn parameter(text: &str) -> std::result::Result<(String, String), String> {
     let read = assignment(text).ok().filter(|(name, _)| name.contains(':'));
     read.ok_or_else(|| "write the stack, the name and the value, such as `WebApp:Stage=prod`".to_owned())
@@ -45,7 +52,7 @@ fn parameter(text: &str) -> std::result::Result<(String, String), String> {
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub struct Deploy {
     #[command(flatten)]
-    what: What,
+    pub what: What,
     /// Shows only what would change, as `plan` does
     #[arg(long)]
     dry_run: bool,
@@ -106,7 +113,7 @@ fn write(file: &std::path::Path, content: &str) -> Result<()> {
 #[derive(Args)]
 pub struct Plan {
     #[command(flatten)]
-    what: What,
+    pub what: What,
     /// Fails if there are changes
     #[arg(long)]
     fail: bool,
@@ -143,9 +150,9 @@ async fn start(
     output: &Output,
     terminal: &Terminal,
 ) -> Result<Option<Ended>> {
-    let app = App::find(&what.names)?;
-    let assembly = app.assembly(terminal)?;
-    let client = Client::connect().await?;
+    let app = what.app()?;
+    let assembly = app.assembly(output.profile.as_deref(), terminal)?;
+    let client = connect(output, terminal).await?;
     if what.exclusively {
         options.insert("exclusively".to_owned(), json!(true));
     }
@@ -164,12 +171,13 @@ async fn start(
         }
     }
     if output.print {
-        terminal.print(&format!(
-            "(cd {} && zip -qr /tmp/app.zip .)",
-            print::quoted(&app.folder.to_string_lossy())
-        ));
-        terminal.print(&format!("aws s3 cp /tmp/app.zip {address}"));
-        terminal.print(&print::start(&client, Machine::Deploy, &input));
+        print::command(
+            output,
+            terminal,
+            &format!("(cd {} && zip -qr /tmp/app.zip .)", print::quoted(&app.folder.to_string_lossy())),
+        );
+        print::command(output, terminal, &format!("aws s3 cp /tmp/app.zip {address}"));
+        print::command(output, terminal, &print::start(&client, Machine::Deploy, &input));
         return Ok(None);
     }
     terminal.status("uploading the cloud assembly");
@@ -199,7 +207,7 @@ pub struct Adopt {
 
 impl Adopt {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = Client::connect().await?;
+        let client = connect(output, terminal).await?;
         let input = |is_dry_run: bool| {
             let mut input = json!({
                 "adopt": true, "stacks": self.stacks, "startedBy": show::person(&client.caller),
@@ -231,7 +239,7 @@ pub async fn plan_and_run(
     (output, terminal): (&Output, &Terminal),
 ) -> Result<()> {
     if output.print {
-        terminal.print(&print::start(client, Machine::Deploy, &input(is_dry_run)));
+        print::command(output, terminal, &print::start(client, Machine::Deploy, &input(is_dry_run)));
         return Ok(());
     }
     if is_dry_run || !is_agreed {
@@ -274,7 +282,7 @@ pub struct Destroy {
 
 impl Destroy {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = Client::connect().await?;
+        let client = connect(output, terminal).await?;
         let mut input = json!({ "stacks": self.stacks, "startedBy": show::person(&client.caller) });
         if let Some(region) = &self.region {
             input["region"] = json!(region);
@@ -298,7 +306,7 @@ impl Destroy {
                     .hint("run `cdkdctl upgrade`, or leave out `--print`")
                     .into());
             }
-            terminal.print(&print::start(&client, Machine::Destroy, &input));
+            print::command(output, terminal, &print::start(&client, Machine::Destroy, &input));
             return Ok(());
         }
         if self.dry_run

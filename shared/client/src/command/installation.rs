@@ -9,6 +9,7 @@ use cdkd_core::Code;
 use clap::Args;
 use serde_json::{Value, json};
 
+use crate::account::connect;
 use crate::terminal::{Color, Terminal};
 use crate::{Output, assignment, print};
 
@@ -33,14 +34,14 @@ pub struct Install {
 impl Install {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let package = Package::open(&self.package.clone().unwrap_or_else(default_package))?;
-        let client = Client::connect().await?;
+        let client = connect(output, terminal).await?;
         let parameters: BTreeMap<String, String> = self.parameters.iter().cloned().collect();
         let bootstrap = json!({ "assets": !self.no_assets });
         if output.print {
             for line in commands(&client, &package, &parameters) {
-                terminal.print(&line);
+                print::command(output, terminal, &line);
             }
-            terminal.print(&print::invoke("cdkd-bootstrap", &bootstrap));
+            print::command(output, terminal, &print::invoke("cdkd-bootstrap", &bootstrap));
             return Ok(());
         }
         let before = client.installation().await?;
@@ -92,10 +93,10 @@ impl Bootstrap {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let payload = self.region.map_or_else(|| json!({}), |region| json!({ "region": region }));
         if output.print {
-            terminal.print(&print::invoke("cdkd-bootstrap", &payload));
+            print::command(output, terminal, &print::invoke("cdkd-bootstrap", &payload));
             return Ok(());
         }
-        let answer = Client::connect().await?.invoke("cdkd-bootstrap", &payload).await?;
+        let answer = connect(output, terminal).await?.invoke("cdkd-bootstrap", &payload).await?;
         terminal.print(&if output.json {
             format!("{answer:#}")
         } else {
@@ -172,19 +173,23 @@ pub struct Uninstall {
 
 impl Uninstall {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = Client::connect().await?;
+        let client = connect(output, terminal).await?;
         let destroy = json!({ "action": "destroy", "includeStateBucket": true });
         if output.print {
             if self.everything {
-                terminal.print(&print::invoke("cdkd-bootstrap", &destroy));
+                print::command(output, terminal, &print::invoke("cdkd-bootstrap", &destroy));
             }
             for purpose in ["runs", "uploads"] {
-                terminal.print(&format!(
-                    "aws s3 rm --recursive s3://cdkd-{purpose}-{}-{}",
-                    client.account, client.region
-                ));
+                print::command(
+                    output,
+                    terminal,
+                    &format!(
+                        "aws s3 rm --recursive s3://cdkd-{purpose}-{}-{}",
+                        client.account, client.region
+                    ),
+                );
             }
-            terminal.print("aws cloudformation delete-stack --stack-name cdkd");
+            print::command(output, terminal, "aws cloudformation delete-stack --stack-name cdkd");
             return Ok(());
         }
         if !self.now {
@@ -241,13 +246,17 @@ struct Finding {
 pub async fn doctor(output: &Output, terminal: &Terminal) -> Result<()> {
     let info = json!({ "action": "info" });
     if output.print {
-        terminal.print("aws sts get-caller-identity");
-        terminal.print("aws cloudformation describe-stacks --stack-name cdkd");
-        terminal.print(&print::invoke("cdkd-bootstrap", &info));
-        terminal.print("aws cloudwatch describe-alarms --alarm-name-prefix cdkd- --state-value ALARM");
+        print::command(output, terminal, "aws sts get-caller-identity");
+        print::command(output, terminal, "aws cloudformation describe-stacks --stack-name cdkd");
+        print::command(output, terminal, &print::invoke("cdkd-bootstrap", &info));
+        print::command(
+            output,
+            terminal,
+            "aws cloudwatch describe-alarms --alarm-name-prefix cdkd- --state-value ALARM",
+        );
         return Ok(());
     }
-    let client = Client::connect().await?;
+    let client = connect(output, terminal).await?;
     let place = format!("account {}, region {}, as {}", client.account, client.region, client.caller);
     let mut findings = vec![Finding { is_healthy: true, message: place }];
     let installation = client.installation().await?;

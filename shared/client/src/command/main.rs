@@ -4,18 +4,21 @@
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command line tool talks to its terminal")]
 
+mod account;
 mod app;
 mod deploy;
 mod estimate;
 mod installation;
 mod print;
 mod release;
+mod settings;
 mod show;
 mod stacks;
 mod terminal;
 mod upkeep;
 mod watch;
 
+use std::path::Path;
 use std::process::ExitCode;
 
 use cdkd_client::Result;
@@ -33,7 +36,7 @@ use crate::terminal::Terminal;
     disable_help_flag = true,
     disable_version_flag = true,
     // Without headings, all of it fits on one screen.
-    help_template = "{about}\n{usage-heading} {usage}\n{subcommands}\n\n{options}"
+    help_template = "{about}\n{usage-heading} {usage}\n{subcommands}\n{options}"
 )]
 struct Arguments {
     #[command(subcommand)]
@@ -48,7 +51,7 @@ struct Arguments {
     version: Option<bool>,
 }
 
-/// What is printed.
+/// The options of all commands: what is printed, and for which account.
 #[derive(clap::Args)]
 struct Output {
     /// Prints only the result
@@ -60,6 +63,9 @@ struct Output {
     /// Prints the same as commands of AWS, and does nothing
     #[arg(long, global = true)]
     print: bool,
+    /// The profile of AWS; by default that of `cdk.json`
+    #[arg(long, global = true, value_name = "NAME")]
+    profile: Option<String>,
 }
 
 #[derive(Subcommand)]
@@ -117,7 +123,7 @@ enum Command {
 async fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let terminal = Terminal::new(arguments.output.quiet || arguments.output.json);
-    match run(arguments.command, &arguments.output, &terminal).await {
+    match run(arguments.command, arguments.output, &terminal).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             terminal.clear();
@@ -127,7 +133,23 @@ async fn main() -> ExitCode {
     }
 }
 
-async fn run(command: Command, output: &Output, terminal: &Terminal) -> Result<()> {
+/// Returns the profile of a command: the one that was given, or else that in the settings of the app or the user.
+fn profile(command: &Command, given: Option<String>) -> Result<Option<String>> {
+    if given.is_some() {
+        return Ok(given.filter(|name| !name.is_empty()));
+    }
+    let named = match command {
+        Command::Explain(_) | Command::Completions { .. } => return Ok(None),
+        Command::Deploy(deploy::Deploy { what, .. }) | Command::Plan(deploy::Plan { what, .. }) => {
+            what.app()?.source
+        }
+        _ => None,
+    };
+    settings::text(named.as_deref().unwrap_or(Path::new(".")), "profile")
+}
+
+async fn run(command: Command, given: Output, terminal: &Terminal) -> Result<()> {
+    let output = &Output { profile: profile(&command, given.profile)?, ..given };
     match command {
         Command::Deploy(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::Plan(arguments) => Box::pin(arguments.run(output, terminal)).await,

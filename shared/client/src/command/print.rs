@@ -3,6 +3,18 @@
 use cdkd_client::{Client, Machine};
 use serde_json::Value;
 
+use crate::Output;
+use crate::terminal::Terminal;
+
+/// Prints a command. One of AWS gets the profile as an option, because credentials in the environment would win over
+/// `AWS_PROFILE`.
+pub fn command(output: &Output, terminal: &Terminal, line: &str) {
+    match (&output.profile, line.strip_prefix("aws ")) {
+        (Some(profile), Some(rest)) => terminal.print(&format!("aws --profile {} {rest}", quoted(profile))),
+        _ => terminal.print(line),
+    }
+}
+
 /// Returns the command that starts a run.
 pub fn start(client: &Client, machine: Machine, input: &Value) -> String {
     let arn = client.machine(machine);

@@ -9,6 +9,7 @@ use cdkd_core::plan::{Deployed, HandBack};
 use clap::Args;
 use serde_json::json;
 
+use crate::account::connect;
 use crate::deploy::plan_and_run;
 use crate::terminal::Terminal;
 use crate::watch::watch;
@@ -44,7 +45,7 @@ impl Release {
                 .hint("`--dry-run` shows what it would do, and docs/operations.md describes its steps")
                 .into());
         }
-        let client = Client::connect().await?;
+        let client = connect(output, terminal).await?;
         let region: Region = self.region.as_deref().unwrap_or(client.region.as_str()).parse()?;
         let keys = self.stacks.iter().map(|stack| Ok(RecordKey::new(stack.parse()?, region.clone())));
         let keys: Vec<RecordKey> = keys.collect::<Result<_>>()?;
@@ -113,7 +114,7 @@ impl Release {
 
     /// Leaves single resources in AWS, and deploys the rest of their stacks as before.
     async fn forget(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = Client::connect().await?;
+        let client = connect(output, terminal).await?;
         let input = |is_dry_run: bool| {
             let mut input = json!({
                 "redeploy": true, "stacks": self.stacks, "forget": self.resources,

@@ -7,16 +7,21 @@ use cdkd_core::Code;
 use clap::Args;
 use serde_json::{Value, json};
 
+use crate::account::connect;
 use crate::show::{RunRow, plain};
 use crate::terminal::{Color, Terminal, span, table};
 use crate::watch::{read_result, watch};
 use crate::{Output, print, show};
 
 pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
-    let client = Client::connect().await?;
+    let client = connect(output, terminal).await?;
     if output.print {
-        terminal.print("aws cloudformation describe-stacks --stack-name cdkd --query 'Stacks[0].Outputs'");
-        terminal.print("aws s3 ls --recursive s3://STATE-BUCKET/STATE-PREFIX/");
+        print::command(
+            output,
+            terminal,
+            "aws cloudformation describe-stacks --stack-name cdkd --query 'Stacks[0].Outputs'",
+        );
+        print::command(output, terminal, "aws s3 ls --recursive s3://STATE-BUCKET/STATE-PREFIX/");
         return Ok(());
     }
     let stacks = client.stacks().await?;
@@ -65,9 +70,9 @@ impl OfStack {
     }
 
     pub async fn uses(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = Client::connect().await?;
+        let client = connect(output, terminal).await?;
         if output.print {
-            terminal.print(&print::invoke("cdkd-strong-ref-scan", &self.payload(&client)));
+            print::command(output, terminal, &print::invoke("cdkd-strong-ref-scan", &self.payload(&client)));
             return Ok(());
         }
         let key = client.find_stack(&self.stack, self.region.as_deref()).await?;
@@ -93,11 +98,11 @@ impl OfStack {
     }
 
     pub async fn unlock(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = Client::connect().await?;
+        let client = connect(output, terminal).await?;
         let mut payload = self.payload(&client);
         payload["action"] = json!("unlock");
         if output.print {
-            terminal.print(&print::invoke("cdkd-save-state", &payload));
+            print::command(output, terminal, &print::invoke("cdkd-save-state", &payload));
             return Ok(());
         }
         let key = client.find_stack(&self.stack, self.region.as_deref()).await?;
@@ -123,11 +128,11 @@ pub struct Outputs {
 
 impl Outputs {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = Client::connect().await?;
+        let client = connect(output, terminal).await?;
         if output.print {
             let region = self.of.region.as_deref().unwrap_or(client.region.as_str());
             let record = format!("s3://STATE-BUCKET/STATE-PREFIX/{}/{region}/state.json", self.of.stack);
-            terminal.print(&format!("aws s3 cp {record} - | jq .outputs"));
+            print::command(output, terminal, &format!("aws s3 cp {record} - | jq .outputs"));
             return Ok(());
         }
         let key = client.find_stack(&self.of.stack, self.of.region.as_deref()).await?;
@@ -177,13 +182,14 @@ impl Graph {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let format = if output.json { "json" } else { &self.format };
         if output.print {
-            terminal.print(&print::invoke(
-                "cdkd-strong-ref-scan",
-                &json!({ "action": "graph", "format": format }),
-            ));
+            print::command(
+                output,
+                terminal,
+                &print::invoke("cdkd-strong-ref-scan", &json!({ "action": "graph", "format": format })),
+            );
             return Ok(());
         }
-        terminal.print(&Client::connect().await?.graph(format).await?);
+        terminal.print(&connect(output, terminal).await?.graph(format).await?);
         Ok(())
     }
 }
@@ -200,14 +206,18 @@ pub struct Runs {
 
 impl Runs {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = Client::connect().await?;
+        let client = connect(output, terminal).await?;
         if output.print {
             for machine in [Machine::Deploy, Machine::Destroy] {
                 let arn = client.machine(machine);
-                terminal.print(&format!(
-                    "aws stepfunctions list-executions --max-items {} --state-machine-arn {arn}",
-                    self.number
-                ));
+                print::command(
+                    output,
+                    terminal,
+                    &format!(
+                        "aws stepfunctions list-executions --max-items {} --state-machine-arn {arn}",
+                        self.number
+                    ),
+                );
             }
             return Ok(());
         }
@@ -250,10 +260,14 @@ pub struct Logs {
 
 impl Logs {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = Client::connect().await?;
+        let client = connect(output, terminal).await?;
         let execution = self.find(&client).await?;
         if output.print {
-            terminal.print(&format!("aws stepfunctions describe-execution --execution-arn {execution}"));
+            print::command(
+                output,
+                terminal,
+                &format!("aws stepfunctions describe-execution --execution-arn {execution}"),
+            );
             return Ok(());
         }
         let name = execution.rsplit(':').next().unwrap_or_default();

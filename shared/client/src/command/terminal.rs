@@ -123,8 +123,13 @@ impl Terminal {
     /// Prints a sentence about the progress.
     pub fn note(&self, sentence: &str) {
         if !self.quiet {
-            self.above(|| eprintln!("{}", self.progress.fit(sentence)));
+            self.announce(sentence);
         }
+    }
+
+    /// Prints a sentence to the standard error, even if no progress is shown.
+    pub fn announce(&self, sentence: &str) {
+        self.above(|| eprintln!("{}", self.progress.fit(sentence)));
     }
 
     /// Prints a row of a table that grows with the progress. What does not fit on the line is cut off.

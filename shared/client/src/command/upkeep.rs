@@ -8,6 +8,7 @@ use cdkd_core::name::Region;
 use clap::Args;
 use serde_json::{Value, json};
 
+use crate::account::connect;
 use crate::terminal::{Terminal, table};
 use crate::watch::watch;
 use crate::{Output, print, show};
@@ -26,14 +27,14 @@ pub struct Scrub {
 
 impl Scrub {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = Client::connect().await?;
+        let client = connect(output, terminal).await?;
         let mut input =
             json!({ "dryRun": self.dry_run, "fail": self.fail, "startedBy": show::person(&client.caller) });
         if !self.stacks.is_empty() {
             input["stacks"] = json!(self.stacks);
         }
         if output.print {
-            terminal.print(&print::start(&client, Machine::Scrub, &input));
+            print::command(output, terminal, &print::start(&client, Machine::Scrub, &input));
             return Ok(());
         }
         terminal.status("searching what is stored for all stacks");
@@ -86,7 +87,7 @@ pub struct Drift {
 
 impl Drift {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = Client::connect().await?;
+        let client = connect(output, terminal).await?;
         let mut input = json!({ "startedBy": show::person(&client.caller) });
         if !self.stacks.is_empty() {
             input["stacks"] = json!(self.stacks);
@@ -100,7 +101,7 @@ impl Drift {
             }
         }
         if output.print {
-            terminal.print(&print::start(&client, Machine::Drift, &input));
+            print::command(output, terminal, &print::start(&client, Machine::Drift, &input));
             return Ok(());
         }
         terminal.status("comparing AWS with what was deployed");
@@ -171,11 +172,11 @@ pub struct CollectGarbage {
 
 impl CollectGarbage {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = Client::connect().await?;
+        let client = connect(output, terminal).await?;
         let region = self.region.as_deref().unwrap_or(client.region.as_str());
         let payload = json!({ "region": region, "olderThan": self.older_than, "dryRun": self.dry_run });
         if output.print {
-            terminal.print(&print::invoke("cdkd-collect-garbage", &payload));
+            print::command(output, terminal, &print::invoke("cdkd-collect-garbage", &payload));
             return Ok(());
         }
         // An invocation that runs out of time is continued by the next one.
