@@ -20,7 +20,6 @@ steps:
 - Plan destroy: "Dry run: says what a destroy would delete, retain and be refused for. No lock, nothing recorded"
   call: resolve
   end: $answer.answer
-  on error: {Next: Explain error}
 - Wait in line
 - Recover stacks
 - Did all recover?

@@ -528,7 +528,7 @@ fn destroys() {
     let mut dry = json!({"levels": levels("Web"), "dryRun": true});
     machines.check("cdkd-destroy", &dry, planned);
     dry["script"] = json!({"resolve": [failure("InvalidState")]});
-    machines.check("cdkd-destroy", &dry, &format!("{planned}, Explain error, Destroy failed"));
+    machines.check("cdkd-destroy", &dry, &format!("{planned}, Abort all, Destroy failed"));
 
     // The stacks are a chain. Consumers are destroyed first.
     let run = destroy(
