@@ -449,6 +449,7 @@ def update(data: dict[str, Any]) -> dict[str, Any]:
         old = schemas.without(current if is_secret else full, schema.read_only)
         if schema.type_name == "AWS::Lambda::Function" and not desired.get("Code"):
             desired["Code"] = old.get("Code", {})  # An update without `Code` keeps the code of the function.
+        resource_types.keep_hidden_values(schema, old, desired)
         attributes = _update_with_provisioner(schema, record, old, desired)
         _save_record({**record, "DesiredState": desired, "Attributes": {**record["Attributes"], **attributes}})
         return identifier, _read_or_empty(schema, identifier)
@@ -615,8 +616,9 @@ def _refuse_immutable_changes(schema: Schema, current: Model, patched: Model, da
     if changed:
         raise Refused("NotUpdatable", f"The properties [{', '.join(changed)}] cannot be updated")
     changed = schema.changed(current, patched, schema.conditional_create_only)
-    if changed and admin.take_fault("UPDATE", schema.type_name, f"{data['Identifier']}\n{data['PatchDocument']}",
-                                    "conditionalCreateOnly"):
+    text = f"{data['Identifier']}\n{data['PatchDocument']}"
+    if changed and (admin.take_fault("UPDATE", schema.type_name, text, "conditionalCreateOnly")
+                    or resource_types.needs_replacement(schema.type_name, patched)):
         raise Refused("NotUpdatable", f"The properties [{', '.join(changed)}] cannot be updated in this case")
 
 

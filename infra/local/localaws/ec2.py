@@ -110,6 +110,50 @@ def _volume() -> dict[str, Callable[..., Any]]:
             "delete": lambda identifier, _: ec2._delete_volume({"VolumeId": [identifier]})}
 
 
+def _address() -> dict[str, Callable[..., Any]]:
+    """Returns handlers for Elastic IP addresses."""
+    from ministack.services import ec2
+
+    def create(_: str, properties: Parameters, stack: str) -> tuple[str, dict[str, Any]]:
+        before = set(ec2._addresses)
+        ec2._allocate_address({})
+        made, = set(ec2._addresses) - before
+        return update(f"{ec2._addresses[made]['PublicIp']}|{made}", {}, properties, stack)
+
+    def update(identifier: str, _: Parameters, new: Parameters, stack: str) -> tuple[str, dict[str, Any]]:
+        address, allocation = identifier.split("|")
+        ec2._tags[allocation] = list(new.get("Tags") or [])
+        return identifier, {"AllocationId": allocation, "PublicIp": address}
+
+    return {"create": create, "update": update,
+            "delete": lambda identifier, _: ec2._addresses.pop(identifier.split("|")[1], None)}
+
+
+def _describe_rules(direction: str, store: str) -> Callable[[Parameters], Any]:
+    """Returns the action that sets the descriptions of rules. A rule that is given without one loses its own.
+
+    Source: UpdateSecurityGroupRuleDescriptionsIngress in the model of EC2.
+    """
+    from ministack.services import ec2
+
+    def bare(rule: Parameters) -> Parameters:
+        return {**ec2._strip_descriptions(rule),
+                "UserIdGroupPairs": [pair.get("GroupId") for pair in rule.get("UserIdGroupPairs", [])]}
+
+    def action(parameters: Parameters) -> Any:
+        group = ec2._security_groups.get(ec2._p(parameters, "GroupId"))
+        if group is None:
+            return ec2._error("InvalidGroup.NotFound", "The security group does not exist", 400)
+        for rule in ec2._parse_ip_permissions(parameters, "IpPermissions"):
+            there = next((one for one in group[store] if bare(one) == bare(rule)), None)
+            if there is None:
+                return ec2._error("InvalidPermission.NotFound", "The rule does not exist in this security group", 400)
+            there.update(rule)
+        return ec2._xml(200, f"UpdateSecurityGroupRuleDescriptions{direction}Response", "<return>true</return>")
+
+    return action
+
+
 def _slow_snapshots(actions: dict[str, Callable[[Parameters], Any]]) -> dict[str, Callable[[Parameters], Any]]:
     """Lets a snapshot be pending when it is first described. EC2 needs minutes for a large volume.
 
@@ -140,6 +184,7 @@ def install() -> None:
     from ministack.services.cloudformation import provisioners
 
     provisioners._RESOURCE_HANDLERS["AWS::EC2::NetworkAcl"] = _network_acl()
+    provisioners._RESOURCE_HANDLERS["AWS::EC2::EIP"] = _address()
     provisioners._RESOURCE_HANDLERS["AWS::EC2::Volume"] = _volume()
 
     actions, describe = ec2._ACTION_MAP, ec2._network_acl_entry_xml
@@ -169,4 +214,6 @@ def install() -> None:
         "CreateNetworkAclEntry": _corrected(actions["CreateNetworkAclEntry"], creates=True),
         "ReplaceNetworkAclEntry": _corrected(actions["ReplaceNetworkAclEntry"], creates=False),
         "DeleteNetworkAclEntry": delete_entry, "CreateSecurityGroup": create_security_group, **_slow_snapshots(actions),
+        "UpdateSecurityGroupRuleDescriptionsEgress": _describe_rules("Egress", "IpPermissionsEgress"),
+        "UpdateSecurityGroupRuleDescriptionsIngress": _describe_rules("Ingress", "IpPermissions"),
     })

@@ -83,7 +83,16 @@ def _correct_schedules() -> None:
     eventbridge._SCHEDULER_TICK_INTERVAL = 1
 
 
+def _replace_rules() -> None:
+    """Lets PutRule keep no setting that a request leaves out. Source: PutRule in the model of EventBridge."""
+    from ministack.services import eventbridge
+
+    put = eventbridge._put_rule
+    eventbridge._put_rule = lambda request: put({"Description": "", "RoleArn": "", "State": "ENABLED", **request})
+
+
 def install() -> None:
+    _replace_rules()
     _deliver_to_other_regions()
     _check_roles_of_targets()
     _correct_schedules()

@@ -173,10 +173,20 @@ def access_denied_message(role: str, session: str, action: str, resource: str) -
             f"identity-based policy allows the {action} action")
 
 
+def _keep_empty_descriptions() -> None:
+    """Lets an empty description remove that of a role. ministack drops all empty parameters."""
+    from ministack.services import iam
+
+    parse = iam.parse_qs
+    iam.parse_qs = lambda form: {name: values for name, values in parse(form, keep_blank_values=True).items()
+                                 if any(values) or name == "Description"}
+
+
 def install() -> None:
     from ministack.core import iam_actions, iam_evaluator
 
     _delay_changes()
+    _keep_empty_descriptions()
     resolve = iam_evaluator._resolve_condition_key
 
     def resolve_condition_key(key: str, context: Any) -> Any:

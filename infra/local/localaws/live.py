@@ -177,7 +177,8 @@ def _topic(parts: Parts) -> Model | None:
     attributes = topic["attributes"]
     return _without_unset({
         "TopicArn": topic["arn"], "TopicName": topic["name"], "DisplayName": attributes.get("DisplayName"),
-        "Tags": _tags(topic.get("tags")),
+        "Tags": _tags(topic.get("tags")), "ArchivePolicy": _parsed_json(attributes.get("ArchivePolicy")),
+        "FifoThroughputScope": attributes.get("FifoThroughputScope"),
         "Subscription": [{"Endpoint": one["endpoint"], "Protocol": one["protocol"]}
                          for one in topic["subscriptions"]],
         **{name: attributes[name] for name in ("KmsMasterKeyId", "SignatureVersion", "TracingConfig")
@@ -226,6 +227,7 @@ def _subscription(parts: Parts) -> Model | None:
         "RawMessageDelivery": True if attributes.get("RawMessageDelivery") == "true" else None,
         "RedrivePolicy": _parsed_json(attributes.get("RedrivePolicy")),
         "DeliveryPolicy": _parsed_json(attributes.get("DeliveryPolicy")),
+        "ReplayPolicy": _parsed_json(attributes.get("ReplayPolicy")),
         "SubscriptionRoleArn": attributes.get("SubscriptionRoleArn"),
     })
 
@@ -538,6 +540,16 @@ def _of_ec2(store: str, identifier: str, read: Callable[[Model], Model]) -> Read
     return Reader(model, lambda _: None, lambda: [{identifier: name} for name in resources()], frozenset({"Tags"}))
 
 
+def _address(address: Model) -> Model:
+    return {name: address[name] for name in ("AllocationId", "Domain", "PublicIp")}
+
+
+def _all_addresses() -> Iterable[Parts]:
+    from ministack.services import ec2
+
+    return [_address(address) for address in ec2._addresses.values()]
+
+
 def _vpc(vpc: Model) -> Model:
     return {"VpcId": vpc["VpcId"], "CidrBlock": vpc["CidrBlock"], "InstanceTenancy": vpc["InstanceTenancy"],
             "DefaultSecurityGroup": vpc["DefaultSecurityGroupId"], "DefaultNetworkAcl": vpc["DefaultNetworkAclId"],
@@ -576,6 +588,7 @@ READERS: dict[str, Reader] = {
         lambda: [{"Id": identifier} for identifier in _associations()], frozenset({"SubnetId", "RouteTableId"})),
     "AWS::EC2::NetworkAcl": _of_ec2("_network_acls", "Id", lambda acl: {
         "Id": acl["NetworkAclId"], "VpcId": acl["VpcId"]}),
+    "AWS::EC2::EIP": dataclasses.replace(_of_ec2("_addresses", "AllocationId", _address), all=_all_addresses),
     "AWS::EC2::VPC": _of_ec2("_vpcs", "VpcId", _vpc),
     "AWS::EC2::SecurityGroup": _of_ec2("_security_groups", "Id", _group),
     "AWS::EC2::InternetGateway": _of_ec2("_internet_gateways", "InternetGatewayId", lambda gateway: {
@@ -591,12 +604,12 @@ READERS: dict[str, Reader] = {
                                           _queue_url),
     "AWS::SNS::Topic": Reader(_topic, _topic_candidate, _all_topics, frozenset({
         "DisplayName", "Tags", "Subscription", "KmsMasterKeyId", "SignatureVersion", "TracingConfig",
-        "ContentBasedDeduplication", "FifoTopic"})),
+        "ContentBasedDeduplication", "FifoTopic", "ArchivePolicy", "FifoThroughputScope"})),
     "AWS::SNS::TopicInlinePolicy": Reader(_topic_policy, _identifier_from("TopicArn"), list,
                                           frozenset({"PolicyDocument"})),
     "AWS::SNS::Subscription": Reader(_subscription, lambda _: None, _all_subscriptions, frozenset({
         "FilterPolicy", "FilterPolicyScope", "RawMessageDelivery", "RedrivePolicy", "DeliveryPolicy",
-        "SubscriptionRoleArn", "Endpoint"})),
+        "SubscriptionRoleArn", "Endpoint", "ReplayPolicy"})),
     "AWS::DynamoDB::Table": Reader(_table, _identifier_from("TableName"), _all_tables, frozenset({
         "KeySchema", "AttributeDefinitions", "BillingMode", "ProvisionedThroughput", "DeletionProtectionEnabled",
         "StreamSpecification", "TimeToLiveSpecification", "Tags"})),

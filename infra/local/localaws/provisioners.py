@@ -61,6 +61,27 @@ def _iam_inline_policy(kind: str, store: str, put: str, remove: str) -> dict[str
             "update": lambda physical_id, old, new, stack: write(new), "delete": delete}
 
 
+def _group() -> dict[str, Callable[..., Any]]:
+    """Returns handlers for groups, so that IAM accepts inline policies for them."""
+    from ministack.services import iam
+
+    def create(logical_id: str, properties: Properties, stack: str) -> tuple[str, dict[str, Any]]:
+        name = properties.get("GroupName") or f"{stack}-{logical_id}-{uuid.uuid4().hex[:12]}"
+        status, _, body = iam._create_group({"GroupName": name, "Path": properties.get("Path", "/")})
+        if status >= 400:
+            raise ValueError(body.decode())
+        return update(name)
+
+    def update(name: str, *_: Any) -> tuple[str, dict[str, Any]]:
+        return name, {"Arn": iam._groups[name]["Arn"]}
+
+    def delete(name: str, _: Properties) -> None:
+        iam._group_inline_policies.pop(name, None)
+        iam._groups.pop(name, None)
+
+    return {"create": create, "update": update, "delete": delete}
+
+
 def _access_key() -> dict[str, Callable[..., Any]]:
     """Returns handlers for access keys. CloudFormation returns the secret as an attribute."""
     from ministack.services import iam
@@ -286,7 +307,7 @@ def _check_schedule(properties: Properties) -> None:
         raise Refused("NotFound", f"Schedule group {group} does not exist. (Service: Scheduler, Status Code: 404)")
 
 
-_TOPIC_TEXT = ("KmsMasterKeyId", "SignatureVersion", "TracingConfig")
+_TOPIC_TEXT = ("FifoThroughputScope", "KmsMasterKeyId", "SignatureVersion", "TracingConfig")
 _TOPIC_FLAGS = ("FifoTopic", "ContentBasedDeduplication")
 
 
@@ -300,11 +321,26 @@ def _apply_topic(arn: str, old: Properties, new: Properties) -> None:
             attributes[name] = str(new[name]).lower() if name in _TOPIC_FLAGS else str(new[name])
         elif name in old:
             attributes.pop(name, None)
+    if "ArchivePolicy" in new:
+        attributes["ArchivePolicy"] = document_text(new["ArchivePolicy"])
+    elif "ArchivePolicy" in old:
+        attributes.pop("ArchivePolicy", None)
+    # The handler ends each subscription that only the earlier model has, whoever has made it (UpdateHandler.java of
+    # topics in aws-cloudformation/aws-cloudformation-resource-providers-sns).
+    ended = [one for one in old.get("Subscription") or [] if one not in (new.get("Subscription") or [])]
+    for one in list(sns._topics[arn]["subscriptions"]):
+        if {"Endpoint": one["endpoint"], "Protocol": one["protocol"]} in ended:
+            sns._topics[arn]["subscriptions"].remove(one)
+            sns._sub_arn_to_topic.pop(one["arn"], None)
 
 
-def _apply_subscription(arn: str, old: Properties, _: Properties) -> None:
+def _apply_subscription(arn: str, old: Properties, new: Properties) -> None:
     if not old:
         wait_for_confirmation(find_subscription(arn))
+    if "ReplayPolicy" in new:
+        find_subscription(arn)["attributes"]["ReplayPolicy"] = document_text(new["ReplayPolicy"])
+    elif "ReplayPolicy" in old:
+        find_subscription(arn)["attributes"].pop("ReplayPolicy", None)
 
 
 def wait_for_confirmation(subscription: dict[str, Any]) -> None:
@@ -338,6 +374,25 @@ def _apply_role(name: str, old: Properties, new: Properties) -> None:
         role["PermissionsBoundary"] = new["PermissionsBoundary"]
     elif "PermissionsBoundary" in old:
         role.pop("PermissionsBoundary", None)
+
+
+def _refuse_malformed_policies(handlers: dict[str, Any]) -> None:
+    """Applies the check of PutRolePolicy to the inline policies of a role."""
+    from ministack.core.iam_evaluator import validate_policy_document
+
+    update = handlers["update"]
+
+    def check(properties: Properties) -> None:
+        for policy in properties.get("Policies") or []:
+            if problem := validate_policy_document(document_text(policy.get("PolicyDocument", {}))):
+                raise Refused("InvalidRequest", f"{problem} (Service: Iam, Status Code: 400)")
+
+    def checked_update(name: str, old: Properties, new: Properties, *rest: Any) -> Any:
+        check(new)
+        return update(name, old, new, *rest)
+
+    handlers["update"] = checked_update
+    _check_before_create(handlers, check)
 
 
 def _apply_function(name: str, old: Properties, new: Properties) -> None:
@@ -392,6 +447,7 @@ def install() -> None:
     handlers.update({
         schemas.PRIVATE_TYPE["typeName"]: _private_type(),
         "AWS::IAM::AccessKey": _access_key(),
+        "AWS::IAM::Group": _group(),
         "AWS::IAM::RolePolicy": _iam_inline_policy("Role", "_roles", "_put_role_policy", "_delete_role_policy"),
         "AWS::IAM::UserPolicy": _iam_inline_policy("User", "_users", "_put_user_policy", "_delete_user_policy"),
         "AWS::IAM::GroupPolicy": _iam_inline_policy("Group", "_groups", "_put_group_policy", "_delete_group_policy"),
@@ -404,6 +460,7 @@ def install() -> None:
     _refuse_to_delete_full_buckets(handlers["AWS::S3::Bucket"])
     _apply_afterwards(handlers["AWS::SNS::Topic"], _apply_topic)
     _apply_afterwards(handlers["AWS::IAM::Role"], _apply_role)
+    _refuse_malformed_policies(handlers["AWS::IAM::Role"])
     _apply_afterwards(handlers["AWS::RDS::DBCluster"], _apply_cluster)
     _apply_afterwards(handlers["AWS::Lambda::Function"], _apply_function)
     _check_before_create(handlers["AWS::Lambda::Function"], _check_function)

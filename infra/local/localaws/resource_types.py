@@ -110,6 +110,32 @@ def visible_model(schema: Schema, model: Model) -> Model:
     return visible
 
 
+def keep_hidden_values(schema: Schema, old: Model, desired: Model) -> None:
+    """Adds the write-only values to a desired state that stay although an update does not have them.
+
+    No update changes what is also create-only. PutParameter keeps a description and a pattern that it is not given
+    (test_put_parameter_overwrite_preserves_metadata in moto), and takes empty ones (terraform-provider-aws pull
+    request 18588).
+    """
+    kept = [path for path in schema.write_only if path in schema.create_only and "*" not in path]
+    if schema.type_name == "AWS::SSM::Parameter":
+        kept += [("AllowedPattern",), ("Description",)]
+    for path in kept:
+        for value, parent in zip(schemas.values_at(old, path), schemas.values_at(desired, path[:-1])):
+            parent.setdefault(path[-1], value)
+
+
+def needs_replacement(type_name: str, patched: Model) -> bool:
+    """Returns whether the service has no action for the change of a conditionally create-only property.
+
+    ModifyVpcTenancy only accepts `default`, and the bus of a rule is part of its ARN. Sources: the models of EC2 and
+    EventBridge in botocore.
+    """
+    if type_name == "AWS::EC2::VPC":
+        return patched.get("InstanceTenancy", "default") != "default"
+    return type_name == "AWS::Events::Rule"
+
+
 def returned_value(value: Any) -> Any:
     """Returns a value as AWS returns it, if that is another form than the one that it was given.
 

@@ -23,4 +23,13 @@ def install() -> None:
                 attributes.setdefault("SqsManagedSseEnabled", "true")
         return answer
 
+    def set_attributes(request: dict[str, Any], url: str) -> Any:
+        """A queue has only one kind of encryption (SetQueueAttributes in the model of SQS)."""
+        answer = sqs._act_set_queue_attributes(request, url)
+        attributes = sqs._get_q(request.get("QueueUrl", url))["attributes"]
+        if (request.get("Attributes") or {}).get("KmsMasterKeyId") and attributes.get("SqsManagedSseEnabled") == "true":
+            del attributes["SqsManagedSseEnabled"]
+        return answer
+
+    sqs._HANDLERS["SetQueueAttributes"] = set_attributes
     sqs._HANDLERS["CreateQueue"] = create

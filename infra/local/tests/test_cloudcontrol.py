@@ -77,6 +77,40 @@ class Case(unittest.TestCase):
         return caught.exception.response["Error"]["Message"]
 
 
+class Updates(Case):
+    def test_a_parameter_keeps_its_pattern_until_it_gets_an_empty_one(self) -> None:
+        kind = "AWS::SSM::Parameter"
+        name = self.made(kind, {"Name": "digit", "Type": "String", "Value": "1", "AllowedPattern": "[0-9]"})
+        for path, value, pattern in (("/Value", "2", "[0-9]"), ("/AllowedPattern", "", "")):
+            self.update(kind, name, {"op": "add", "path": path, "value": value})
+            found = server.client("ssm").describe_parameters(ParameterFilters=[{"Key": "Name", "Values": [name]}])
+            self.assertEqual(found["Parameters"][0].get("AllowedPattern", ""), pattern)
+
+    def test_a_cluster_keeps_what_is_create_only_and_write_only(self) -> None:
+        name = self.made("AWS::EKS::Cluster", {
+            "Name": "kept", "RoleArn": server.role("of-cluster"), "ResourcesVpcConfig": {"SubnetIds": ["subnet-1"]},
+            "AccessConfig": {"BootstrapClusterCreatorAdminPermissions": False, "AuthenticationMode": "CONFIG_MAP"}})
+        self.update("AWS::EKS::Cluster", name,
+                    {"op": "add", "path": "/AccessConfig/AuthenticationMode", "value": "API_AND_CONFIG_MAP"})
+        cluster = server.client("eks").describe_cluster(name=name)["cluster"]
+        self.assertEqual(cluster["accessConfig"]["authenticationMode"], "API_AND_CONFIG_MAP")
+
+    def test_a_patch_of_a_topic_also_ends_the_subscriptions_of_others(self) -> None:
+        sns, topic = server.client("sns"), self.made("AWS::SNS::Topic", {"TopicName": "with-guests"})
+        for number in range(101):
+            sns.subscribe(TopicArn=topic, Protocol="sqs", Endpoint=f"arn:aws:sqs:us-east-1:{support.ACCOUNT}:q{number}")
+        pages = sns.get_paginator("list_subscriptions_by_topic")
+        self.assertEqual([len(page["Subscriptions"]) for page in pages.paginate(TopicArn=topic)], [100, 1])
+        self.update("AWS::SNS::Topic", topic, {"op": "remove", "path": "/Subscription"})
+        self.assertEqual(sns.list_subscriptions_by_topic(TopicArn=topic)["Subscriptions"], [])
+
+    def test_a_role_refuses_a_malformed_policy(self) -> None:
+        server.role("strict")
+        policies = [{"PolicyName": "p", "PolicyDocument": {"Statement": [{"Effect": "Perhaps"}]}}]
+        self.refused(self.update("AWS::IAM::Role", "strict", {"op": "add", "path": "/Policies", "value": policies}),
+                     "InvalidRequest")
+
+
 class Progress(Case):
     def test_new_operation_is_in_progress(self) -> None:
         answer = self.api.create_resource(TypeName="AWS::SNS::Topic", DesiredState='{"TopicName": "slow"}')
@@ -266,7 +300,7 @@ class Models(Case):
         tag = {"op": "add", "path": "/Tags", "value": [{"Key": "k", "Value": "v"}]}
         self.assertEqual(self.update("AWS::DynamoDB::Table", table, tag)["OperationStatus"], "SUCCESS")
 
-    def test_write_only_property_is_hidden_and_removed_by_an_update_without_it(self) -> None:
+    def test_write_only_property_is_hidden_and_kept_by_an_update_of_a_parameter(self) -> None:
         name = self.made("AWS::SSM::Parameter", {"Name": "/w/o", "Type": "String", "Value": "1",
                                                  "Description": "kept?"})
         self.assertNotIn("Description", self.read("AWS::SSM::Parameter", name))
@@ -282,7 +316,7 @@ class Models(Case):
         self.update("AWS::SSM::Parameter", name, value, again)
         self.assertEqual(description(), "kept?")
         self.update("AWS::SSM::Parameter", name, {**value, "value": "3"})
-        self.assertEqual(description(), "")
+        self.assertEqual(description(), "kept?")
         self.assertEqual(ssm.get_parameter(Name=name)["Parameter"]["Value"], "3")
 
     def test_a_role_loses_the_policies_that_an_update_leaves_out(self) -> None:
