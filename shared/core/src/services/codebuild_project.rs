@@ -119,6 +119,9 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
             input.extend(settings(&json!({ name: default }), |_| true));
         }
     }
+    if change.of("Tags") {
+        input.insert("tags".into(), all_tags(calls, change)?);
+    }
     if !input.is_empty() {
         input.insert("name".into(), json!(name));
         calls.call(CodeBuild, "UpdateProject", Value::Object(input))?;
@@ -128,6 +131,15 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         set_visibility(calls, &arn, change.desired)?;
     }
     if change.of("Triggers") { update_webhook(calls, change) } else { Ok(()) }
+}
+
+/// Returns the tags of the template and those that others have set, because `UpdateProject` replaces all.
+fn all_tags(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<Value> {
+    let (before, desired) = (items(change.before, "Tags"), items(change.desired, "Tags"));
+    let mut tags = items(&read(calls, change.identifier)?, "tags");
+    tags.retain(|tag| before.iter().chain(&desired).all(|own| own["Key"] != tag["key"]));
+    tags.extend(desired.iter().map(|tag| json!({ "key": tag["Key"], "value": tag["Value"] })));
+    Ok(Value::Array(tags))
 }
 
 /// Returns what takes the place of an optional setting that is gone from the template.
@@ -140,11 +152,7 @@ fn default_of(property: &str) -> Option<Value> {
         "ConcurrentBuildLimit" => json!(-1),
         "Description" | "SourceVersion" => json!(""),
         "EncryptionKey" => json!("alias/aws/s3"),
-        "FileSystemLocations"
-        | "SecondaryArtifacts"
-        | "SecondarySourceVersions"
-        | "SecondarySources"
-        | "Tags" => {
+        "FileSystemLocations" | "SecondaryArtifacts" | "SecondarySourceVersions" | "SecondarySources" => {
             json!([])
         }
         "LogsConfig" => {
@@ -208,7 +216,10 @@ fn create_webhook(calls: &mut Calls<'_>, name: &str, project: &Value) -> Step<()
 fn update_webhook(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     let (name, before, desired) = (change.identifier, change.before, change.desired);
     let scope = |project: &Value| project["Triggers"].get("ScopeConfiguration").cloned();
-    if has_webhook(before) && has_webhook(desired) && scope(before) == scope(desired) {
+    // Only a new webhook gets the policy for pull requests that CodeBuild chooses.
+    let has_policy = |project: &Value| project["Triggers"].get("PullRequestBuildPolicy").is_some();
+    let can_stay = scope(before) == scope(desired) && (has_policy(desired) || !has_policy(before));
+    if has_webhook(before) && has_webhook(desired) && can_stay {
         // `UpdateWebhook` keeps what a request does not mention.
         let mut input = webhook(name, desired);
         input.entry("buildType").or_insert(json!("BUILD"));

@@ -6,7 +6,7 @@
 use serde_json::{Value, json};
 
 use super::Service::Kms;
-use super::{Calls, Change, MARK, ServiceType, Step, Stop, document, items, pick, text};
+use super::{Calls, Change, MARK, ServiceType, Step, Stop, Task, document, items, pick, text};
 
 pub(super) const TYPE: ServiceType = ServiceType {
     name: "AWS::KMS::Key",
@@ -91,7 +91,6 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     if change.of_any(&["KeySpec", "KeyUsage", "MultiRegion", "Origin"]) {
         return Err(Stop::ByCloudControl);
     }
-    change.must_keep(&["KeyPolicy"])?;
     let (id, key) = (change.identifier, change.desired);
     let is_enabled = key["Enabled"] != false;
     if change.of("Enabled") && is_enabled {
@@ -100,7 +99,8 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     if change.of("KeyPolicy") {
         let mut input = pick(key, &["BypassPolicyLockoutSafetyCheck"]);
         input.insert("KeyId".into(), json!(id));
-        input.insert("Policy".into(), document(&key["KeyPolicy"]));
+        let policy = key.get("KeyPolicy").cloned().unwrap_or_else(|| default_policy(calls.task));
+        input.insert("Policy".into(), document(&policy));
         calls.call(Kms, "PutKeyPolicy", Value::Object(input))?;
     }
     if change.of("Description") {
@@ -139,6 +139,15 @@ fn delete(calls: &mut Calls<'_>, id: &str) -> Step<()> {
         }
         answer => answer.map(drop).map_err(Stop::Refused),
     }
+}
+
+/// Returns the policy of a key that is created without one (AWS KMS Developer Guide, "Default key policy").
+fn default_policy(task: &Task<'_>) -> Value {
+    let account = format!("arn:{}:iam::{}:root", task.region.partition().name, task.account);
+    json!({ "Version": "2012-10-17", "Id": "key-default-1", "Statement": [{
+        "Sid": "Enable IAM User Permissions", "Effect": "Allow", "Principal": { "AWS": account },
+        "Action": "kms:*", "Resource": "*",
+    }] })
 }
 
 /// Returns the parameters of `EnableKeyRotation`.

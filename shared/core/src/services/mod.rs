@@ -138,7 +138,8 @@ pub enum Next {
         identifier: String,
         model: Value,
     },
-    /// `code` is one of Cloud Control. `identifier` names the resource if it exists by now.
+    /// `code` is one of Cloud Control, or `MalformedPolicyDocument`. `identifier` names the resource if it
+    /// exists by now.
     Failed {
         identifier: Option<String>,
         code: &'static str,
@@ -365,7 +366,7 @@ pub fn patched(before: &Value, patch: &Value) -> Value {
     let mut after = before.as_object().cloned().unwrap_or_default();
     for operation in patch.as_array().into_iter().flatten() {
         let Some(property) = plan::patched(operation) else { continue };
-        match operation.get("value") {
+        match operation.get("value").filter(|_| operation["op"] != "remove") {
             Some(value) => drop(after.insert(property, value.clone())),
             None => drop(after.shift_remove(&property)),
         }
@@ -379,8 +380,11 @@ pub fn creates(type_name: &str, properties: &Value) -> bool {
 }
 
 /// Returns the error code of Cloud Control that says the same. The protocol decides by these codes.
-fn handler_code(code: &str) -> &'static str {
-    match code {
+fn handler_code(refusal: &Refusal) -> &'static str {
+    match refusal.code.as_str() {
+        // An invalid request about a policy is repeated until IAM knows new principals. That mends no other
+        // fault of a document.
+        MALFORMED if !refusal.message.to_lowercase().contains("principal") => MALFORMED,
         ALREADY_EXISTS => ALREADY_EXISTS,
         "AccessDenied" | "AccessDeniedException" | "AuthorizationError" | "UnauthorizedOperation" => {
             "AccessDenied"
@@ -393,6 +397,9 @@ fn handler_code(code: &str) -> &'static str {
         _ => "InvalidRequest",
     }
 }
+
+/// The code for a policy that IAM will never accept.
+const MALFORMED: &str = "MalformedPolicyDocument";
 
 /// The code for a resource that somebody else has made.
 const ALREADY_EXISTS: &str = "AlreadyExists";
@@ -447,7 +454,7 @@ impl Calls<'_> {
             Stop::ByCloudControl => Next::ByCloudControl,
             Stop::Refused(refusal) => Next::Failed {
                 identifier: self.made,
-                code: handler_code(&refusal.code),
+                code: handler_code(&refusal),
                 message: format!("{}: {}", refusal.code, refusal.message),
             },
         }

@@ -171,8 +171,8 @@ fn project() -> Value {
 }
 
 fn with_other_filters(mut project: Value) -> Value {
-    let scope = project["Triggers"]["ScopeConfiguration"].take();
-    project["Triggers"] = json!({"Webhook": true, "ScopeConfiguration": scope});
+    let triggers = project["Triggers"].as_object_mut().unwrap();
+    triggers.retain(|name, _| !["BuildType", "FilterGroups"].contains(&name.as_str()));
     project
 }
 
@@ -236,6 +236,15 @@ fn a_setting_that_is_removed_gets_its_default_value() {
         let (requests, _) = carry_out((UPDATE, type_name, "it"), (&before, &desired), &[]);
         assert!(requests.concat().contains(expected), "{type_name}: {requests:?}");
     }
+}
+
+#[test]
+fn a_project_keeps_the_tags_that_no_template_has_set() {
+    let before = json!({"Tags": [{"Key": "team", "Value": "web"}]});
+    let desired = super::patched(&before, &json!([{"op": "remove", "path": "/Tags", "value": null}]));
+    assert_eq!(desired, json!({}));
+    let (requests, _) = carry_out((UPDATE, "AWS::CodeBuild::Project", "site"), (&before, &desired), &[]);
+    assert!(requests[1].contains(r#""tags":[{"key":"cdkd:token","value":"m"}]"#), "{requests:?}");
 }
 
 #[test]
@@ -509,7 +518,8 @@ fn what_somebody_else_has_made_is_refused() {
 fn a_create_that_fails_in_the_middle_names_what_it_has_made() {
     let role = json!({"RoleName": "r", "AssumeRolePolicyDocument": {}, "ManagedPolicyArns": ["arn:aws:iam::aws:policy/a"]});
     let table = [
-        ("CreateRole", "MalformedPolicyDocument", None, "InvalidRequest"),
+        ("CreateRole", "InvalidInput", None, "InvalidRequest"),
+        ("CreateRole", "MalformedPolicyDocument", None, "MalformedPolicyDocument"),
         ("AttachRolePolicy", "AccessDenied", Some("r"), "AccessDenied"),
         ("AttachRolePolicy", "Throttling", Some("r"), "Throttling"),
     ];
@@ -519,6 +529,13 @@ fn a_create_that_fails_in_the_middle_names_what_it_has_made() {
         let message = format!("{code}: said");
         assert_eq!(end, Next::Failed { identifier: made.map(str::to_owned), code: expected, message });
     }
+}
+
+#[test]
+fn p18_a_policy_with_a_principal_that_iam_does_not_know_yet_may_be_tried_again() {
+    let message = "Invalid principal in policy".to_owned();
+    let refusal = Refusal { code: "MalformedPolicyDocument".to_owned(), message };
+    assert_eq!(super::handler_code(&refusal), "InvalidRequest");
 }
 
 #[test]
