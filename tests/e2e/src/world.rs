@@ -16,8 +16,11 @@ pub struct World {
     pub aws: LocalAws,
 }
 
-/// The services that cdkd calls directly, as the fault proxy names them.
-const SERVICES: &[&str] = &["codebuild", "events", "iam", "kms", "logs", "sns", "sqs"];
+/// How the names of actions begin that only read. Every other action of every service counts as a change.
+const READS: &[&str] = &["BatchCheck", "BatchGet", "Describe", "GET ", "Get", "Head", "List"];
+
+/// The functions that change assets and their storage, and no resources of stacks.
+const OF_ASSETS: &[&str] = &["cdkd-bootstrap", "cdkd-collect-garbage", "cdkd-publish-assets"];
 
 /// The worlds that no test uses now. They stop when the last test that holds the pool has ended.
 #[derive(Default)]
@@ -329,24 +332,34 @@ impl World {
     /// Returns the calls since a mark that change resources, as `CreateResource AWS::SQS::Queue` if Cloud Control does it, and
     /// otherwise as `CreateQueue` with what the call names.
     pub fn mutations(&self, mark: u64) -> Vec<String> {
-        let is_read =
-            |operation: &str| ["Get", "List", "Describe"].iter().any(|word| operation.starts_with(word));
-        self.since(mark)
-            .into_iter()
-            .filter(|it| it.service == "cloudcontrol" || SERVICES.contains(&it.service.as_str()))
-            .filter(|it| it.function.as_deref() == Some("cdkd-provision") && !is_read(&it.operation))
+        self.calls_outside(mark)
+            .filter(|it| !READS.iter().any(|word| it.operation.starts_with(word)))
             .map(|it| format!("{} {}", it.operation, it.resource))
             .collect()
     }
 
     /// Returns the number of all calls since a mark to Cloud Control, and to services that are called instead of it.
     pub fn cloud_control(&self, mark: u64) -> usize {
-        let calls = self.since(mark).into_iter().filter(|it| {
-            let by_service =
-                it.function.as_deref() == Some("cdkd-provision") && SERVICES.contains(&it.service.as_str());
-            it.service == "cloudcontrol" || by_service
-        });
-        calls.count()
+        let provisions =
+            |it: &LogEntry| it.service == "cloudcontrol" || it.function.as_deref() == Some("cdkd-provision");
+        self.calls_outside(mark).filter(provisions).count()
+    }
+
+    /// Returns the calls of cdkd since a mark, without those about its own documents, credentials and assets.
+    fn calls_outside(&self, mark: u64) -> impl Iterator<Item = LogEntry> {
+        let buckets = [self.aws.state_bucket(), self.aws.runs_bucket()];
+        self.since(mark).into_iter().filter(move |it| {
+            let is_own = match it.service.as_str() {
+                "s3" => buckets.contains(&it.resource.split('/').next().unwrap_or_default()),
+                "ssm" => it.resource.starts_with("/cdkd/"),
+                "stepfunctions" => it.resource.contains(":cdkd-"),
+                "sts" => true,
+                _ => false,
+            };
+            let function = it.function.as_deref().unwrap_or_default();
+            let is_of_cdkd = function.starts_with("cdkd-") && !OF_ASSETS.contains(&function);
+            it.service == "cloudcontrol" || is_of_cdkd && !is_own
+        })
     }
 
     /// Returns the objects in the buckets of cdkd that contain a text, also in old versions.
