@@ -27,6 +27,7 @@ mod locks;
 mod nested;
 mod pipelines;
 mod plans;
+mod properties;
 mod publish;
 mod races;
 mod records;
