@@ -32,6 +32,8 @@ use crate::undo::keep_stack;
 /// The templates of the stack and of its nested stacks, with everything that is needed to evaluate them.
 pub(crate) struct Deploy<'d> {
     pub tree: &'d StackTree<'d>,
+    pub steps: &'d [plan::Step],
+    pub exports: &'d crate::release::Exports<'d>,
     /// For each resource, by its id, the resources of the same stack on which it depends.
     pub needs: IndexMap<String, Vec<String>>,
     /// The `AWS::StackId` of each nested stack, by its path.
@@ -137,6 +139,8 @@ impl Deploy<'_> {
         row: &Row,
         verdict: RequiredChange,
     ) -> Result<StepEnd> {
+        let step = self.steps.iter().find(|step| step.logical_id == target.logical_id);
+        let step = step.filter(|step| step.may_replace || step.operation == plan::Operation::Replace);
         match verdict {
             RequiredChange::Same if plan::differs_on_record(row.view(), resource, &target.dependencies) => {
                 let put = Change::Put { logical_id: target.logical_id.to_owned(), row: target.row(row) };
@@ -155,7 +159,9 @@ impl Deploy<'_> {
                 }
                 Err(error) if not_updatable(&error) && !is_only_undo(row, target) => {
                     // Only the service knew that this change needs a new resource (`conditionalCreateOnly`).
+                    let Some(step) = step else { return Err(error) };
                     plan::check_identity(&target.schema, row, &target.desired, &[]).map_err(|_| error)?;
+                    self.exports.withdraw_replaced(step).await?;
                     Ok(replace(provisioner, stack, target, row).await?.did(Work::Replace))
                 }
                 Err(error) => fail_update(provisioner, target, row, error).await,
@@ -163,6 +169,9 @@ impl Deploy<'_> {
             },
             RequiredChange::Replace { because } => {
                 plan::check_identity(&target.schema, row, &target.desired, &because)?;
+                if let Some(step) = step {
+                    self.exports.withdraw_replaced(step).await?;
+                }
                 Ok(replace(provisioner, stack, target, row).await?.did(Work::Replace))
             }
         }
@@ -518,7 +527,7 @@ async fn update(provisioner: &StackProvisioner<'_>, target: &Target<'_>, row: &R
     let mut before = target.before.clone();
     schema::coerce(&target.schema, &mut before);
     let mut patch = plan::patch(&target.schema, &before, &target.desired);
-    sent(&mut patch, &target.body);
+    sent(&target.schema, &mut patch, &target.body);
     let changed = plan::changed(&before, &target.desired);
     patch.retain(|operation| !is_kept_from_us(operation, &target.placeholders, &changed));
     let mut after = target.after(row);
@@ -565,8 +574,7 @@ async fn update(provisioner: &StackProvisioner<'_>, target: &Target<'_>, row: &R
         provisioner.change(then).await?;
         return Ok(End::Done);
     }
-    // If this fails too, the first error says more about the change.
-    provisioner.call(request(complete)).await.map_err(|_| error)
+    provisioner.call(request(complete)).await
 }
 
 /// Asks the handler of a custom resource to create it, or to update it if there is a row `before`. `later` is
@@ -608,10 +616,12 @@ fn is_kept_from_us(operation: &Value, placeholders: &SecretPlaceholders, changed
 }
 
 /// Replaces the stored values in a patch by those that have placeholders for secrets.
-fn sent(patch: &mut [Value], body: &Value) {
+fn sent(schema: &TypeSchema, patch: &mut [Value], body: &Value) {
     for operation in patch.iter_mut().filter(|operation| operation["op"] == "add") {
-        let Some(value) = operation["path"].as_str().and_then(|path| body.pointer(path)) else { continue };
-        operation["value"] = value.clone();
+        let name = plan::patched(operation).unwrap_or_default();
+        if let Some(value) = body.get(&name) {
+            operation["value"] = plan::updatable(schema, &name, value);
+        }
     }
 }
 
@@ -712,7 +722,7 @@ fn update_part(
     if patch.is_empty() {
         return None;
     }
-    sent(&mut patch, body);
+    sent(&schema, &mut patch, body);
     let then = vec![Change::Put { logical_id: target.logical_id.to_owned(), row }];
     Some(part_call(target, part, Operation::Update, Value::Array(patch), then))
 }

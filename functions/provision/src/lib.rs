@@ -45,7 +45,7 @@ use serde_json::Value;
 use crate::apply::Deploy;
 use crate::in_use::allow_late_release;
 use crate::provisioner::{End, StackProvisioner};
-use crate::release::release;
+use crate::release::Exports;
 use crate::slice::{EndOfCalls as _, Slice, StepEnd};
 
 #[derive(Deserialize)]
@@ -176,7 +176,7 @@ async fn work(
 ) -> Result<Worked> {
     match action {
         Action::Recover => recover(provisioner, slice).await,
-        Action::Apply => apply(provisioner, slice, stack, records.stored("").is_some()).await,
+        Action::Apply => apply(provisioner, slice, stack, records).await,
         Action::CleanUp if provisioner.session.run.operation == RunOperation::Destroy => {
             destroy(provisioner, slice).await
         }
@@ -220,9 +220,11 @@ async fn apply(
     provisioner: &StackProvisioner<'_>,
     slice: &Slice,
     stack: &StackRef,
-    stored: bool,
+    records: &mut StackRecordStore,
 ) -> Result<Worked> {
     let session = provisioner.session;
+    let stored = records.stored("").is_some();
+    let exports = Exports { session, record: &provisioner.record, records: records.into() };
     let config = session.invocation.documents(&session.run).read::<RunConfig>().await?;
     let planned = planned(provisioner, &config, stack, stored).await?;
     let (plan, tree) = (&planned.plan, planned.tree()?);
@@ -249,6 +251,8 @@ async fn apply(
         let reads_from_run = config.reads_from_run(&session.key);
         let deploy = &Deploy {
             tree: &tree,
+            steps: &plan.applies,
+            exports: &exports,
             nested: &plan.nested,
             imports: &plan.imports,
             new_permissions: plan::with_new_permissions(&plan.applies, &needs, reads_from_run),
@@ -348,9 +352,8 @@ async fn clean_up(
     let session = provisioner.session;
     let config = session.invocation.documents(&session.run).read::<RunConfig>().await?;
     let planned = planned(provisioner, &config, stack, records.stored("").is_some()).await?;
-    if !planned.plan.held.is_empty() {
-        release(provisioner, stack, &planned.plan.held, records).await?;
-    }
+    let exports = Exports { session, record: &provisioner.record, records: records.into() };
+    exports.withdraw_held(stack, &planned.plan.held).await?;
     let tree = planned.tree()?;
     let record: Record = provisioner.record.borrow().clone();
     let deletes = plan::deletes_in(&tree, &record)?;

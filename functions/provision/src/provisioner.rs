@@ -756,6 +756,17 @@ impl<'s> StackProvisioner<'s> {
         answer.map_err(|refused| refused.error)
     }
 
+    /// Whether it is proven that a create which failed has made this resource (rule P2).
+    async fn has_created(&self, row: &Row) -> bool {
+        use cdkd_core::lifecycle::ownership::{has_own_mark, is_generated};
+        let (type_name, identifier) = (row.resource_type(), row.physical_id());
+        let schema = schema::lookup(type_name).unwrap_or_default();
+        schema::is_custom(type_name)
+            || row.own(single_resource_stack::STACK).is_some()
+            || is_generated(&schema, identifier, &row.properties())
+            || self.live_model(type_name, identifier).await.is_some_and(|live| has_own_mark(row, &live))
+    }
+
     /// Reads a resource as AWS has it. Returns `None` if that is not possible.
     pub async fn live_model(&self, type_name: &str, identifier: &str) -> Option<Value> {
         let model = self.cloud.read(type_name, identifier).await.ok().flatten()?;
@@ -797,7 +808,8 @@ impl EffectHandler for StackProvisioner<'_> {
                 Reply::Model(self.gated(answer, |model| model.map(|model| self.model(&model, &type_name))))
             }
             Effect::IsHeld(left) => {
-                Reply::Is(self.record.borrow().rows().any(|(id, row)| left.is_held_by(id, &row)))
+                let is_held = self.record.borrow().rows().any(|(id, row)| left.is_held_by(id, &row));
+                Reply::Is(is_held || !self.has_created(&left.row).await)
             }
             Effect::Pause { millis, jitter } => {
                 let wait = Duration::from_millis(millis);

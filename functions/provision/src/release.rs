@@ -1,53 +1,75 @@
-//! This module withdraws, in the clean-up, the exports that were held for other stacks of the run. See
-//! [`cdkd_core::run::clean_up`].
+//! Withdraws exports in the middle of a run: those that name a resource which turns out to be replaced, and in the clean-up
+//! those that were held for other stacks of the run. See [`cdkd_core::run::clean_up`].
+
+use std::cell::RefCell;
 
 use cdkd_aws::protocol::{EffectHandler, drive};
 use cdkd_aws::references::EstateEffects;
-use cdkd_aws::stack::StackRecordStore;
+use cdkd_aws::stack::{Session, StackRecordStore};
 use cdkd_core::Result;
-use cdkd_core::protocol::handshake::Handshake;
+use cdkd_core::name::RecordKey;
+use cdkd_core::plan::Step;
+use cdkd_core::protocol::handshake::{Handshake, StackIntent};
 use cdkd_core::protocol::step::{Draft, Effect, Reply};
 use cdkd_core::references::export_state::ReleasedExports;
 use cdkd_core::run::StackRef;
 use cdkd_core::run::clean_up::{self, Released, take_back_held, withdraw_held};
+use cdkd_core::run::config::RunConfig;
+use cdkd_core::state::Record;
 use tokio::sync::Mutex;
 
-use crate::provisioner::StackProvisioner;
-
-/// Withdraws the exports that were held, unless an earlier slice has done so. In that case deletes may have
-/// begun, and the exports must not be published again.
-pub(crate) async fn release(
-    provisioner: &StackProvisioner<'_>,
-    stack: &StackRef,
-    held: &[String],
-    records: &mut StackRecordStore,
-) -> Result<()> {
-    let session = provisioner.session;
-    let documents = session.invocation.documents(&session.run);
-    if documents.own_of::<Released>(&session.key).await?.is_some() {
-        return Ok(());
-    }
-    let giving = ReleaseEffects {
-        provisioner,
-        held,
-        records: Mutex::new(records),
-        others: EstateEffects::new(&session.invocation),
-    };
-    let intent = clean_up::release(&session.key, held);
-    drive(&giving, Handshake::new(vec![intent], [], ReleasedExports::new())).await?;
-    let released = Released { execution: session.run.execution.clone() };
-    documents.write_of(stack, &released).await.map(drop)
+/// The exports of the stack on which an invocation works.
+pub(crate) struct Exports<'a> {
+    pub session: &'a Session,
+    /// The record as the steps have left it so far.
+    pub record: &'a RefCell<Record>,
+    pub records: Mutex<&'a mut StackRecordStore>,
 }
 
-/// The handler for the effects of this handshake, on the records of this stack and on all others.
-struct ReleaseEffects<'a> {
-    provisioner: &'a StackProvisioner<'a>,
-    held: &'a [String],
+impl Exports<'_> {
+    /// Withdraws the exports that were held, unless an earlier slice has done so. In that case deletes may have
+    /// begun, and the exports must not be published again.
+    pub async fn withdraw_held(&self, stack: &StackRef, held: &[String]) -> Result<()> {
+        let Session { invocation, run, key, .. } = self.session;
+        let documents = invocation.documents(run);
+        if held.is_empty() || documents.own_of::<Released>(key).await?.is_some() {
+            return Ok(());
+        }
+        self.withdraw(held, clean_up::release(key, held), Vec::new()).await?;
+        documents.write_of(stack, &Released { execution: run.execution.clone() }).await.map(drop)
+    }
+
+    /// Withdraws the exports that name the resource of a step. Fails while a stack outside of the run imports one.
+    pub async fn withdraw_replaced(&self, step: &Step) -> Result<()> {
+        if step.exports.is_empty() {
+            return Ok(());
+        }
+        let Session { invocation, run, key, .. } = self.session;
+        let inside = invocation.documents(run).read::<RunConfig>().await?.stacks();
+        self.withdraw(&step.exports, clean_up::release_replaced(key, step), inside).await
+    }
+
+    async fn withdraw(&self, names: &[String], intent: StackIntent, inside: Vec<RecordKey>) -> Result<()> {
+        let mut records = self.records.lock().await;
+        let withdrawal = Withdrawal {
+            record: self.record,
+            names,
+            records: Mutex::new(&mut records),
+            others: EstateEffects::new(&self.session.invocation),
+        };
+        drive(&withdrawal, Handshake::new(vec![intent], inside, ReleasedExports::new())).await.map(drop)
+    }
+}
+
+/// The handler for the effects of one handshake, on the records of this stack and on all others.
+struct Withdrawal<'a> {
+    record: &'a RefCell<Record>,
+    names: &'a [String],
     records: Mutex<&'a mut StackRecordStore>,
     others: EstateEffects<'a>,
 }
 
-impl EffectHandler for ReleaseEffects<'_> {
+impl EffectHandler for Withdrawal<'_> {
     async fn carry_out(&self, effect: Effect) -> Result<Reply> {
         let Effect::Save { draft, .. } = effect else {
             let Effect::Index(_) = effect else { return self.others.carry_out(effect).await };
@@ -55,12 +77,12 @@ impl EffectHandler for ReleaseEffects<'_> {
             return Ok(Reply::Done);
         };
         let mut records = self.records.lock().await;
-        records.record = self.provisioner.record.borrow().clone();
+        records.record = self.record.borrow().clone();
         match draft {
-            Draft::Intent => withdraw_held(&mut records, self.held),
-            Draft::Found => take_back_held(&mut records),
+            Draft::Intent => withdraw_held(&mut records, self.names),
+            Draft::Found => take_back_held(&mut records, self.names),
         }
-        *self.provisioner.record.borrow_mut() = records.record.clone();
+        *self.record.borrow_mut() = records.record.clone();
         let changed = records.save().await?;
         Ok(Reply::Saved { changed, withdrawing: draft == Draft::Intent })
     }

@@ -142,6 +142,10 @@ async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<
         planned.plan.warnings.extend(looked.warnings);
         planned.plan.replaced = looked.replaced;
     }
+    if config.stacks().len() > 1 {
+        // If a resource turns out to be replaced, the old one has to stay until the other stacks of the run are deployed.
+        planned.plan.replaced.extend(planned.plan.applies.iter().flat_map(|step| step.exports.clone()));
+    }
     write(invocation, run, stack, planned.document(&run.execution)).await
 }
 

@@ -12,6 +12,7 @@ pub mod error;
 mod html;
 pub mod input;
 pub mod json;
+pub mod lifecycle;
 pub mod name;
 pub mod plan;
 pub mod protocol;

@@ -1,14 +1,15 @@
 //! Makes the plan of a stack from its template and its record.
 
 use std::borrow::Cow;
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::rc::Rc;
 
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
-use super::recorded::{attribute, can_be_read, pending, reference};
+use super::foresight::{Fate, PlannedResources};
+use super::recorded::can_be_read;
 use super::single_resource_stack;
 use super::{
     Operation, Phase, Plan, Provisioner, RequiredChange, Step, changed, comparable, compare_property,
@@ -18,14 +19,14 @@ use crate::assembly::forget::forgotten;
 use crate::assets::table::AssetRedirections;
 use crate::error::{Code, Error, Result, TemplateLocation, nearest};
 use crate::name::{LogicalId, RecordKey};
-use crate::schema::{self, PropertyPath, TypeSchema};
+use crate::schema::{self, TypeSchema};
 use crate::services::{self, deletes::takes_snapshot};
 use crate::state::tree::{NESTED, is_inside, key_of, parts};
 use crate::state::{Record, Row, RowView};
-use crate::template::cloudformation_only::{self, APPLICATION, ATTRIBUTES, TRANSFORM, WAIT_CONDITION};
+use crate::template::cloudformation_only::{self, ATTRIBUTES, TRANSFORM, WAIT_CONDITION};
 use crate::template::{
-    self, BoundParameters, Imports, Lookups, PseudoParameters, Resource, Resources, RootStack, StackTree,
-    Template, ValueSources,
+    self, BoundParameters, Imports, Lookups, PseudoParameters, Resource, RootStack, StackTree, Template,
+    ValueSources,
 };
 use crate::value::{Node, Reason, Secret};
 
@@ -43,161 +44,6 @@ pub struct Inputs<'a> {
     pub imports: &'a dyn Imports,
     /// The new locations of redirected assets.
     pub assets: &'a AssetRedirections,
-}
-
-/// What is known of a resource after its step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
-    Stays,
-    /// The resource is updated, or may be. Attributes that are not part of its identity may change.
-    MayChange,
-    /// The resource is created or replaced, so nothing of it is known.
-    New,
-}
-
-/// The resources as they will be after a run, as far as that is known.
-pub struct PlannedResources<'a> {
-    record: &'a Record,
-    fates: RefCell<HashMap<String, Fate>>,
-    /// Whether the evaluation has used a value that may change.
-    pub(super) met_change: Cell<bool>,
-    /// Whether it has used a resource that may be replaced.
-    met_replacement: Cell<bool>,
-    /// The resources that may be replaced, although their steps are updates: only AWS knows it, or it depends on values that are
-    /// not known yet.
-    uncertain: RefCell<HashSet<String>>,
-}
-
-impl<'a> PlannedResources<'a> {
-    pub(super) fn nothing(record: &'a Record) -> Self {
-        Self {
-            record,
-            fates: RefCell::default(),
-            met_change: Cell::new(false),
-            met_replacement: Cell::new(false),
-            uncertain: RefCell::default(),
-        }
-    }
-
-    /// Returns the resources as they will be after the steps of a plan.
-    pub fn new(record: &'a Record, plan: &Plan) -> Self {
-        let this = Self::nothing(record);
-        for step in &plan.applies {
-            this.note(&step.logical_id, step.operation);
-        }
-        this
-    }
-
-    fn note(&self, logical_id: &str, operation: Operation) {
-        let fate = match operation {
-            Operation::Create | Operation::Adopt | Operation::Replace => Fate::New,
-            Operation::Update | Operation::Check => Fate::MayChange,
-            _ => Fate::Stays,
-        };
-        self.fates.borrow_mut().insert(logical_id.to_owned(), fate);
-    }
-
-    fn may_replace(&self, logical_id: &str, row: RowView<'_>) -> bool {
-        let may_replace = may_replace(row) || self.uncertain.borrow().contains(logical_id);
-        if may_replace {
-            self.met_replacement.set(true);
-        }
-        may_replace
-    }
-
-    /// Whether a value names a version, which is another one after an update. What refers to it may need a new resource then.
-    fn is_version(&self, row: RowView<'_>, attribute: &str) -> bool {
-        let is_version = VERSIONS.contains(&(row.resource_type(), attribute));
-        if is_version {
-            self.met_replacement.set(true);
-        }
-        is_version
-    }
-
-    fn fate(&self, logical_id: &str) -> Fate {
-        self.fates.borrow().get(logical_id).copied().unwrap_or(Fate::Stays)
-    }
-}
-
-impl Resources for PlannedResources<'_> {
-    fn reference(&self, logical_id: &str) -> Node {
-        match self.record.view(logical_id) {
-            Some(row) if self.fate(logical_id) != Fate::New => {
-                if self.fate(logical_id) == Fate::MayChange
-                    && (self.may_replace(logical_id, row) || self.is_version(row, "Ref"))
-                {
-                    self.met_change.set(true);
-                }
-                reference(row)
-            }
-            _ => pending(logical_id, None),
-        }
-    }
-
-    fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
-        let fate = self.fate(logical_id);
-        let Some(row) = self.record.view(logical_id).filter(|_| fate != Fate::New) else {
-            return Ok(pending(logical_id, Some(name)));
-        };
-        let known = attribute(logical_id, row, name);
-        let may_come = || {
-            let lacks = |name: &str| attribute(logical_id, row, name).is_err();
-            fate == Fate::MayChange && may_come_with_update(row.resource_type(), name, &lacks)
-        };
-        if known.is_err() && (may_come() || can_be_read(row, name)) {
-            self.met_change.set(true);
-            return Ok(pending(logical_id, Some(name)));
-        }
-        let is_fixed = is_identity(row.resource_type(), name);
-        if fate == Fate::MayChange
-            && (self.may_replace(logical_id, row) || self.is_version(row, name) || !is_fixed)
-        {
-            self.met_change.set(true);
-        }
-        known
-    }
-}
-
-/// Whether an update may give a resource another physical id. In a single-resource stack, CloudFormation decides that.
-fn may_replace(row: RowView<'_>) -> bool {
-    schema::may_replace_on_update(row.resource_type()) || row.own(single_resource_stack::STACK).is_some()
-}
-
-/// What names a version of a resource, so that each update changes it. `Ref` is what that function returns.
-const VERSIONS: [(&str, &str); 7] = [
-    ("AWS::Backup::BackupPlan", "VersionId"),
-    ("AWS::Batch::JobDefinition", "JobDefinitionArn"),
-    ("AWS::Batch::JobDefinition", "Ref"),
-    ("AWS::EC2::LaunchTemplate", "DefaultVersionNumber"),
-    ("AWS::EC2::LaunchTemplate", "LatestVersionNumber"),
-    ("AWS::Lambda::NetworkConnector", "LatestVersionArn"),
-    ("AWS::StepFunctions::StateMachine", "StateMachineRevisionId"),
-];
-
-/// Whether a resource has to be read after an update, because its handler may return the old version.
-pub fn has_to_be_read(type_name: &str) -> bool {
-    // The handler of state machines returns the new revision.
-    type_name != "AWS::StepFunctions::StateMachine" && VERSIONS.iter().any(|(known, _)| *known == type_name)
-}
-
-/// Whether an update may give a resource an attribute that it lacks: a table a stream, a custom resource what its handler answers,
-/// and another version of an application other outputs.
-fn may_come_with_update(type_name: &str, attribute: &str, lacks: &dyn Fn(&str) -> bool) -> bool {
-    let top = attribute.split('.').next().unwrap_or_default();
-    let is_told = |schema: TypeSchema| {
-        // A part of something that is there has to be in the schema, because it may be a mistake.
-        let is_listed =
-            |path: &PropertyPath| path.segments().join(".") == attribute || path.top() == top && lacks(top);
-        schema.read_only.is_empty() || schema.read_only.iter().any(is_listed)
-    };
-    type_name == APPLICATION || schema::is_custom(type_name) || schema::lookup(type_name).is_some_and(is_told)
-}
-
-/// Whether an attribute is part of the identity of a resource. An update in place never changes it.
-fn is_identity(type_name: &str, attribute: &str) -> bool {
-    // A table whose stream has another view type has another stream.
-    let is_stream = attribute == "StreamArn" && type_name.starts_with("AWS::DynamoDB::");
-    (attribute.ends_with("Arn") || attribute.ends_with("Id")) && !is_stream
 }
 
 /// Plans a stack without nested stacks. The same inputs always give the same plan.
@@ -258,7 +104,7 @@ pub fn build_tree(tree: &StackTree<'_>, record: &Record, imports: &dyn Imports) 
             Ok(Some(mut step)) => {
                 step.weight = weights.get(id).copied().unwrap_or(1);
                 step.needs = needs.get(id).cloned().unwrap_or_default();
-                foresight.note(id, step.operation);
+                foresight.note(&step);
                 warnings.extend(warning_about_pipeline(&step));
                 applies.push(step);
             }
@@ -368,14 +214,11 @@ impl Planner<'_> {
         let of_resource = (resource.type_name.as_str(), &resource.properties);
         let provisioner = single_resource_stack::provisioner(carried.0, of_resource, self.record.view(id));
         self.foresight.met_change.set(false);
-        self.foresight.met_replacement.set(false);
+
         let desired = self.tree.properties(id, self.known())?;
         check_names(schema, &desired)?;
         check_service_only(&resource.type_name, &desired)?;
         let met_change = self.foresight.met_change.get();
-        if self.foresight.met_replacement.get() && !schema.create_only.is_empty() {
-            self.foresight.uncertain.borrow_mut().insert(id.to_owned());
-        }
         let tags = self.tree.tags(parts(id).0, self.known())?;
         let row = self.record.view(id);
         let unread = self.unread(&desired);
@@ -383,9 +226,6 @@ impl Planner<'_> {
         let mut desired = with_stack_tags(schema, desired.into_preview(), &tags);
         schema::coerce(schema, &mut desired);
         for name in unread {
-            if schema.create_only.iter().any(|path| path.top() == name) {
-                self.foresight.uncertain.borrow_mut().insert(id.to_owned());
-            }
             if let Some(value) = before.get(&name) {
                 desired[name.as_str()] = value.clone();
             }
@@ -405,13 +245,7 @@ impl Planner<'_> {
                 verdict(provisioner, schema, &before, &desired),
                 row,
             ) {
-                RequiredChange::Update { changed } => {
-                    if !schema.changed_conditional_create_only(&before, &desired).is_empty() {
-                        // Only AWS knows whether this needs a new resource. What refers to it has to look then.
-                        self.foresight.uncertain.borrow_mut().insert(id.to_owned());
-                    }
-                    (Operation::Update, changed)
-                }
+                RequiredChange::Update { changed } => (Operation::Update, changed),
                 RequiredChange::Replace { because } => {
                     self.record
                         .row(id)
@@ -425,9 +259,27 @@ impl Planner<'_> {
                 RequiredChange::Same => return Ok(None),
             },
         };
-        let row = self.record.row(id);
-        let step = self.step_of(id, resource, (provisioner, operation, why), desired, row)?;
-        Ok(Some(Step { repoints, ..step }))
+        let is_in_place = matches!(operation, Operation::Update | Operation::Check);
+        let may_replace = row.filter(|_| is_in_place).is_some_and(|row| {
+            let needs_new =
+                |desired: &Value| may_need_replacement(provisioner, schema, row, &before, desired);
+            let at_worst = || {
+                let Ok(worst) = self.foresight.at_worst(|| self.tree.properties(id, self.known())) else {
+                    return true;
+                };
+                let mut worst = with_stack_tags(schema, worst.into_preview(), &tags);
+                schema::coerce(schema, &mut worst);
+                needs_new(&worst)
+            };
+            needs_new(&desired) || met_change && at_worst()
+        });
+        let mut step =
+            self.step_of(id, resource, (provisioner, operation, why), desired, self.record.row(id))?;
+        if let Some(old) = step.before.as_ref().filter(|_| may_replace) {
+            let given = resource.update_replace_policy.map(template::DeletionPolicy::name);
+            step.policy = Some(replacement_policy(given, old, &resource.type_name));
+        }
+        Ok(Some(Step { repoints, may_replace, ..step }))
     }
 
     /// Returns the properties with attributes that are not on record although their resources exist. They count as unchanged until the
@@ -501,6 +353,8 @@ impl Planner<'_> {
             needs: Vec::new(),
             weight: 1,
             repoints: false,
+            may_replace: false,
+            exports: Vec::new(),
         })
     }
 }
@@ -695,6 +549,25 @@ pub fn verdict(
     }
 }
 
+/// Whether a change may need a new resource, also if only AWS or a handler can tell.
+fn may_need_replacement(
+    provisioner: Provisioner,
+    schema: &TypeSchema,
+    row: RowView<'_>,
+    before: &Value,
+    desired: &Value,
+) -> bool {
+    match single_resource_stack::change_of_row(verdict(provisioner, schema, before, desired), row) {
+        RequiredChange::Same => false,
+        RequiredChange::Replace { .. } => true,
+        RequiredChange::Update { .. } => {
+            provisioner == Provisioner::Custom
+                || !schema::is_listed(&schema.type_name)
+                || schema.may_replace(before, desired)
+        }
+    }
+}
+
 fn in_place(changed: Vec<String>) -> RequiredChange {
     if changed.is_empty() { RequiredChange::Same } else { RequiredChange::Update { changed } }
 }
@@ -835,6 +708,8 @@ pub(super) fn deletes_but(
             before: Some(row.clone()),
             why: Vec::new(),
             repoints: false,
+            may_replace: false,
+            exports: Vec::new(),
             // Dependents go first.
             needs: needs
                 .iter()

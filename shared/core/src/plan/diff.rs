@@ -189,6 +189,7 @@ pub fn patch(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<Value>
             && !does_harm_again(schema, key);
         let fixed = schema.create_only.iter().any(|create_only| create_only.covers(&path));
         if changed.contains(key) || (sent_again && !fixed) {
+            let value = updatable(schema, key, value);
             operations.push(json!({ "op": "add", "path": pointer(key), "value": value }));
         }
     }
@@ -203,6 +204,18 @@ pub fn patch(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<Value>
     }
     send_whole_definition(&schema.type_name, wanted, &mut operations);
     operations
+}
+
+/// Returns the value of a property without the parts that only a create can set and no read returns. The model to which AWS
+/// applies a patch lacks them, so AWS would take them for a change that needs a new resource.
+pub fn updatable(schema: &TypeSchema, name: &str, value: &Value) -> Value {
+    let mut property = json!({ name: value });
+    for fixed in
+        schema.create_only.iter().filter(|fixed| fixed.segments().len() > 1 && schema.is_write_only(fixed))
+    {
+        fixed.remove(&mut property);
+    }
+    property.get_mut(name).map_or_else(|| json!({}), Value::take)
 }
 
 /// Sends the definition of a state machine in the form that the template has. The model of AWS has it as text, in which
@@ -239,7 +252,7 @@ pub fn complete_patch(schema: &TypeSchema, live: &Value, desired: &Value, patch:
         {
             return None;
         }
-        let mut property = json!({ key.as_str(): value });
+        let mut property = json!({ key.as_str(): updatable(schema, key, value) });
         for fixed in schema.create_only.iter().filter(|fixed| fixed.top() == key) {
             keep(fixed, live, &mut property);
         }

@@ -144,6 +144,8 @@ mod tests {
             weight: 1,
             policy: None,
             repoints: false,
+            may_replace: false,
+            exports: Vec::new(),
         }
     }
 

@@ -6,6 +6,7 @@ mod build;
 pub mod custom;
 mod diff;
 mod early;
+mod foresight;
 mod nested;
 mod order;
 mod permissions;
@@ -20,15 +21,16 @@ mod tests;
 
 pub use adopt::{HINT as ADOPT_HINT, adopt, adopt_existing, check_adoption};
 pub use build::{
-    Inputs, PlannedResources, Retained, build, build_tree, check_identity, check_service_only, check_types,
-    deletes, deletes_in, destroy, differs_on_record, has_to_be_read, is_deleted_first, is_deleting,
-    is_wanted, is_wanted_in, provisioner, replacement_policy, unknown_type, verdict,
+    Inputs, Retained, build, build_tree, check_identity, check_service_only, check_types, deletes,
+    deletes_in, destroy, differs_on_record, is_deleted_first, is_deleting, is_wanted, is_wanted_in,
+    provisioner, replacement_policy, unknown_type, verdict,
 };
 pub use diff::{
     RequiredChange, changed, changes_shared_list, comparable, compare_property, complete_patch,
-    does_harm_again, fixed_identity, keep_items_of_others, patch, patched, shared_lists,
+    does_harm_again, fixed_identity, keep_items_of_others, patch, patched, shared_lists, updatable,
 };
 pub use early::{early_needs, is_usable_early, settle_later};
+pub use foresight::{PlannedResources, has_to_be_read};
 pub use nested::{dependents_to_undo, new_stack_id};
 pub use order::{dependencies_first, reachable, typical_seconds, weights};
 pub use permissions::{gives_permissions, with_new_dependencies, with_new_permissions};
@@ -140,6 +142,13 @@ pub struct Step {
     pub policy: Option<String>,
     /// Whether the resource changes only because its assets moved to another storage (rule A29).
     pub repoints: bool,
+    /// Whether an update or a check may turn out to be a replacement: only AWS or a handler knows, or it depends on values that
+    /// are not known yet. No other update or check replaces anything (rule P32).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_replace: bool,
+    /// The exports that name a resource which may be replaced. They are withdrawn before it is (rule E24).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exports: Vec<String>,
 }
 
 /// The number of steps that a plan has for each operation.
@@ -269,6 +278,11 @@ impl Plan {
 }
 
 impl Step {
+    /// Whether the policy of the step leaves the old resource in AWS.
+    pub fn retains(&self) -> bool {
+        self.policy.as_deref().is_some_and(|policy| policy.starts_with("Retain"))
+    }
+
     /// Returns the physical resource that a delete step deletes.
     pub fn pending(&self) -> Option<PendingDelete> {
         Some(PendingDelete { logical_id: self.logical_id.clone(), row: self.before.clone()? })

@@ -835,3 +835,25 @@ fn attributes_that_are_not_on_record_are_read_before_anything_changes() {
     let error = template::Resources::attribute(&Recorded(&record), "Queue", "QueueName").unwrap_err();
     assert_eq!(unread_attributes(&record, &error), [("Queue".to_owned(), "QueueName".to_owned())]);
 }
+
+#[test]
+fn p32_the_plan_says_what_may_be_replaced() {
+    const TABLE: &str = "AWS::DynamoDB::Table";
+    let table = |key: &str, class: &str| json!({"KeySchema": [{"AttributeName": key}], "TableClass": class});
+    let plan = |properties: Value| {
+        let user =
+            |property: &str| json!({"Type": "AWS::SQS::Queue", "Properties": {property: {"Ref": "Table"}}});
+        let resources = json!({"Table": {"Type": TABLE, "Properties": properties}, "Named": user("QueueName"), "Keyed": user("KmsMasterKeyId")});
+        let case = Case::new(json!({ "Resources": resources }))
+            .on_record("Table", row(TABLE, "orders", table("id", "a"), &json!({})))
+            .on_record("Named", queue("orders", json!({"QueueName": "orders"})))
+            .on_record("Keyed", queue("keyed", json!({"KmsMasterKeyId": "orders"})));
+        case.plan().unwrap()
+    };
+    let risky = plan(table("other", "a"));
+    let ids: Vec<_> = risky.steps().filter(|step| step.may_replace).map(|step| step.id.as_str()).collect();
+    assert_eq!(ids, ["Table", "Named"]);
+    let text = show::text(&[show::document(&risky, &show::Around::default())]);
+    assert!(text.contains("may be replaced, data would be lost"), "{text}");
+    assert!(plan(table("id", "b")).steps().all(|step| !step.may_replace));
+}

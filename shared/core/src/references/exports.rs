@@ -180,12 +180,7 @@ impl RemovedResources {
     pub fn of<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
         let mut doomed = Self::default();
         let gone = steps.into_iter().filter(|step| {
-            let retained = step.operation == Operation::Replace
-                && step
-                    .before
-                    .as_ref()
-                    .is_some_and(|row| matches!(row.policy("updateReplacePolicy"), Some("Retain")));
-            matches!(step.operation, Operation::Replace | Operation::Delete) && !retained
+            step.operation == Operation::Delete || step.operation == Operation::Replace && !step.retains()
         });
         for step in gone {
             let Some(row) = &step.before else { continue };
@@ -196,6 +191,21 @@ impl RemovedResources {
             doomed.things.push((step.logical_id.clone(), row.clone()));
         }
         doomed
+    }
+
+    /// Returns the exports on record that would be lost if the step of a resource replaced it.
+    pub fn exports_at_risk(step: &Step, before: &Record, references: &References) -> Vec<String> {
+        let Some(row) = step.before.as_ref().filter(|_| step.may_replace && !step.retains()) else {
+            return Vec::new();
+        };
+        let id = step.logical_id.clone();
+        let doomed = Self { ids: [id.clone()].into(), things: vec![(id, row.clone())] };
+        let named = before
+            .importable()
+            .into_iter()
+            .filter(|(name, value)| doomed.named(value, references.of(name)).is_some());
+        // The expression of an earlier value is not known any more, so any of them may name the resource.
+        named.chain(before.superseded()).map(|(name, _)| name).collect()
     }
 
     /// Returns the logical id of any one of the resources.
@@ -375,10 +385,13 @@ pub fn difference(
                 .get(name)
                 .and_then(|line| line.value.stored().ok())
                 .is_some_and(|stored| same(&stored, value));
-            if !same {
-                difference.changed.push(name.clone());
-            }
-            continue;
+            // An earlier run may have replaced the resource, and ended before it published the new value.
+            let replaced = references.of(name).find(|id| doomed.things.iter().any(|(old, _)| old == *id));
+            let Some(id) = replaced.filter(|_| !same) else {
+                difference.changed.extend((!same).then(|| name.clone()));
+                continue;
+            };
+            Why::Names(id.clone())
         };
         difference.withdrawn.push(Withdrawal { name: name.clone(), why });
     }
@@ -648,6 +661,8 @@ mod tests {
             weight: 1,
             policy: None,
             repoints: false,
+            may_replace: false,
+            exports: Vec::new(),
         }
     }
 

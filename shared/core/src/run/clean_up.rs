@@ -10,6 +10,7 @@ use super::Document;
 use super::abort::UnfinishedState;
 use crate::error::{Code, Error, Kind, Result};
 use crate::name::RecordKey;
+use crate::plan::Step;
 use crate::protocol::handshake::{ExportLoss, StackIntent};
 use crate::references::export_state;
 use crate::references::exports::{Why, Withdrawal};
@@ -33,7 +34,16 @@ impl Document for Released {
 /// Returns the intent to take away held exports, for the handshake with other stacks. In this handshake, the
 /// stacks of the run count like all others.
 pub fn release(key: &RecordKey, held: &[String]) -> StackIntent {
-    let gone = held.iter().map(|name| Withdrawal { name: name.clone(), why: Why::NotExported });
+    withdrawal(key, held, &Why::NotExported)
+}
+
+/// Returns the intent to take away the exports that name a resource, because its step turns out to replace it.
+pub fn release_replaced(key: &RecordKey, step: &Step) -> StackIntent {
+    withdrawal(key, &step.exports, &Why::Names(step.logical_id.clone()))
+}
+
+fn withdrawal(key: &RecordKey, names: &[String], why: &Why) -> StackIntent {
+    let gone = names.iter().map(|name| Withdrawal { name: name.clone(), why: why.clone() });
     StackIntent {
         key: key.clone(),
         sources: Vec::new(),
@@ -50,9 +60,11 @@ pub fn withdraw_held(records: &mut StackRecords, held: &[String]) {
 }
 
 /// Restores the withdrawn exports, because the scan has found a consumer or failed.
-pub fn take_back_held(records: &mut StackRecords) {
+pub fn take_back_held(records: &mut StackRecords, held: &[String]) {
     for (_, record) in records.own_mut() {
-        export_state::take_back(record);
+        let others: Vec<String> =
+            record.withdrawing().keys().filter(|name| !held.contains(name)).cloned().collect();
+        export_state::take_back_except(record, &others);
     }
 }
 
@@ -83,7 +95,7 @@ mod tests {
         let held = ["Held".to_owned()];
         withdraw_held(&mut records, &held);
         assert_eq!(records.record.export_names(), ["Kept"]);
-        take_back_held(&mut records);
+        take_back_held(&mut records, &held);
         assert_eq!(records.record.importable().len(), before.importable().len());
         let ExportLoss::Some { lost, .. } = release(&key("P"), &held).takes else { panic!("not all") };
         assert_eq!(lost, [Withdrawal { name: "Held".into(), why: Why::NotExported }]);

@@ -341,6 +341,12 @@ impl UnplannedStack {
                 let reads = self.own_reads.get(path);
                 let reads = reads.map(|reads| imported.of(reads, self.account.as_str())).unwrap_or_default();
                 let before = self.before(path).unwrap_or_else(|| new(path));
+                for step in &mut plan.applies {
+                    let mut exports = RemovedResources::exports_at_risk(step, &before, &references);
+                    // Those that the template no longer has are withdrawn in any case.
+                    exports.retain(|name| listing.export_names().any(|kept| kept == name));
+                    step.exports.extend(exports);
+                }
                 parts.insert(
                     path.to_owned(),
                     StackChanges::new(&before, listing, &references, &doomed, reads),

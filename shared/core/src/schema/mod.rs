@@ -334,6 +334,11 @@ impl TypeSchema {
         self.conditional_create_only.iter().filter(|path| path.differs(old, new)).collect()
     }
 
+    /// Whether the schema says of a change that it needs a new resource, or may need one.
+    pub fn may_replace(&self, old: &Value, new: &Value) -> bool {
+        self.create_only.iter().chain(&self.conditional_create_only).any(|path| path.differs(old, new))
+    }
+
     /// The paths that an update has to send again, because a read does not return them.
     pub fn write_only_paths(&self) -> &[PropertyPath] {
         &self.write_only

@@ -330,7 +330,8 @@ impl Run {
     /// Restores the records as they were found, after a refusal.
     pub(super) fn take_back(&mut self) {
         if self.step() == Some(RunStep::Release) {
-            return take_back_held(self.records_mut());
+            let held = self.held();
+            return take_back_held(self.records_mut(), &held);
         }
         let (found, begun) = (contents(&self.memory.read), self.part().begun.clone());
         let Some(begun) = begun else { return };
@@ -434,6 +435,8 @@ fn replace(logical_id: &str, row: Row) -> Step {
         weight: 1,
         policy: None,
         repoints: false,
+        may_replace: false,
+        exports: Vec::new(),
     }
 }
 

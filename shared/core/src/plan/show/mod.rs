@@ -56,7 +56,7 @@ struct Difference {
 }
 
 /// Creates the document: `{stack, region, changes, resources: [{id, nested, type, operation, identifier,
-/// because, policy, repoints, properties: [{path, before, after}]}], unchanged, outputs: [{name, before,
+/// because, mayReplace, policy, repoints, properties: [{path, before, after}]}], unchanged, outputs: [{name, before,
 /// after}], exports: [{name, change, before, after, because, consumers}], assets, warnings, rights: [{id, change, who,
 /// what}]}`. Fields without a value are left out. `rights` are those that a deploy widens. `changes` says whether a deploy would change anything, as far as is known.
 pub fn document(plan: &Plan, around: &Around) -> Value {
@@ -121,6 +121,10 @@ fn resource(step: &Step) -> Value {
         // By default a replacement deletes the old resource, so the policy is shown.
         row.extend(step.policy.as_ref().map(|it| ("policy".to_owned(), json!(it))));
     }
+    if step.may_replace {
+        row.insert("mayReplace".into(), json!(true));
+        row.extend(step.policy.as_ref().map(|it| ("policy".to_owned(), json!(it))));
+    }
     if step.repoints {
         row.insert("repoints".into(), json!(true));
     }
@@ -157,6 +161,15 @@ fn resource(step: &Step) -> Value {
         row.insert("properties".into(), all.collect());
     }
     Value::Object(row)
+}
+
+/// Returns the warning for a resource of the document that may be replaced.
+fn risk(resource: &Value) -> Option<&'static str> {
+    (resource["mayReplace"] == true).then(|| match resource["policy"].as_str() {
+        Some("Retain" | "RetainExceptOnCreate") => "may be replaced, the old one would stay in AWS",
+        Some("Snapshot") => "may be replaced, data would be left only in a snapshot",
+        _ => "may be replaced, data would be lost",
+    })
 }
 
 fn is_same(before: Option<&Value>, after: Option<&Value>) -> bool {

@@ -52,7 +52,9 @@ fn stack(plan: &Value) -> String {
         let operation = word(&resource["operation"]);
         let because: Vec<String> = items(&resource["because"]).iter().map(word).collect();
         let because = if because.is_empty() {
-            String::new()
+            super::risk(resource)
+                .map(|risk| format!("<small class=\"bad\">{risk}</small>"))
+                .unwrap_or_default()
         } else {
             format!("<small>because of {}</small>", because.join(", "))
         };

@@ -177,6 +177,9 @@ fn one(out: &mut String, resource: &Value, indent: usize) {
         head.push_str("  only its assets moved");
     }
     wrapped(out, indent, &head);
+    if let Some(risk) = super::risk(resource) {
+        wrapped(out, indent + 4, &format!("! {risk}"));
+    }
     let properties = items(&resource["properties"]);
     let most = if operation == "create" { SHOWN } else { usize::MAX };
     for property in properties.iter().take(most) {

@@ -1,0 +1,3 @@
+//! The life of a resource, from its create to its delete.
+
+pub mod ownership;

@@ -1,0 +1,166 @@
+//! What a plan knows of resources before their steps are carried out.
+
+use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
+
+use super::recorded::{attribute, can_be_read, pending, reference};
+use super::{Operation, Plan, Step};
+use crate::error::Result;
+use crate::schema::{self, PropertyPath, TypeSchema};
+use crate::state::Record;
+use crate::template::Resources;
+use crate::template::cloudformation_only::APPLICATION;
+use crate::value::Node;
+
+/// What is known of a resource after its step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fate {
+    Stays,
+    /// The resource is updated, or may be. Attributes that are not part of its identity may change.
+    MayChange,
+    /// See [`Step::may_replace`].
+    MayBeReplaced,
+    /// The resource is created or replaced, so nothing of it is known.
+    New,
+}
+
+/// The resources as they will be after a run, as far as that is known.
+pub struct PlannedResources<'a> {
+    record: &'a Record,
+    fates: RefCell<HashMap<String, Fate>>,
+    /// Whether the evaluation has used a value that may change.
+    pub(super) met_change: Cell<bool>,
+    /// Whether such values count as unknown. Otherwise they count as unchanged.
+    assumes_change: Cell<bool>,
+}
+
+impl<'a> PlannedResources<'a> {
+    pub(super) fn nothing(record: &'a Record) -> Self {
+        Self {
+            record,
+            fates: RefCell::default(),
+            met_change: Cell::new(false),
+            assumes_change: Cell::new(false),
+        }
+    }
+
+    /// Returns the resources as they will be after the steps of a plan.
+    pub fn new(record: &'a Record, plan: &Plan) -> Self {
+        let this = Self::nothing(record);
+        for step in &plan.applies {
+            this.note(step);
+        }
+        this
+    }
+
+    pub(super) fn note(&self, step: &Step) {
+        let fate = match step.operation {
+            Operation::Create | Operation::Adopt | Operation::Replace => Fate::New,
+            _ if step.may_replace => Fate::MayBeReplaced,
+            Operation::Update | Operation::Check => Fate::MayChange,
+            _ => Fate::Stays,
+        };
+        self.fates.borrow_mut().insert(step.logical_id.clone(), fate);
+    }
+
+    pub(super) fn fate(&self, logical_id: &str) -> Fate {
+        self.fates.borrow().get(logical_id).copied().unwrap_or(Fate::Stays)
+    }
+
+    /// Evaluates something as if every value that may change did change.
+    pub(super) fn at_worst<T>(&self, evaluate: impl FnOnce() -> T) -> T {
+        self.assumes_change.set(true);
+        let evaluated = evaluate();
+        self.assumes_change.set(false);
+        evaluated
+    }
+
+    /// Notes whether a value of a resource may change, and returns whether it counts as unknown.
+    fn is_unknown(&self, fate: Fate, changes_in_place: impl FnOnce() -> bool) -> bool {
+        let may_change = fate == Fate::MayBeReplaced || fate == Fate::MayChange && changes_in_place();
+        self.met_change.set(self.met_change.get() || may_change);
+        may_change && self.assumes_change.get()
+    }
+}
+
+impl Resources for PlannedResources<'_> {
+    fn reference(&self, logical_id: &str) -> Node {
+        let fate = self.fate(logical_id);
+        match self.record.view(logical_id).filter(|_| fate != Fate::New) {
+            Some(row) if !self.is_unknown(fate, || reference_may_change(row.resource_type())) => {
+                reference(row)
+            }
+            _ => pending(logical_id, None),
+        }
+    }
+
+    fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
+        let fate = self.fate(logical_id);
+        let Some(row) = self.record.view(logical_id).filter(|_| fate != Fate::New) else {
+            return Ok(pending(logical_id, Some(name)));
+        };
+        let known = attribute(logical_id, row, name);
+        let may_come = || {
+            let lacks = |name: &str| attribute(logical_id, row, name).is_err();
+            fate != Fate::Stays && may_come_with_update(row.resource_type(), name, &lacks)
+        };
+        if known.is_err() && (may_come() || can_be_read(row, name)) {
+            self.met_change.set(true);
+            return Ok(pending(logical_id, Some(name)));
+        }
+        if self.is_unknown(fate, || !is_identity(row.resource_type(), name)) {
+            return Ok(pending(logical_id, Some(name)));
+        }
+        known
+    }
+}
+
+/// What names a version of a resource, so that each update changes it. `Ref` is what that function returns.
+const VERSIONS: [(&str, &str); 7] = [
+    ("AWS::Backup::BackupPlan", "VersionId"),
+    ("AWS::Batch::JobDefinition", "JobDefinitionArn"),
+    ("AWS::Batch::JobDefinition", "Ref"),
+    ("AWS::EC2::LaunchTemplate", "DefaultVersionNumber"),
+    ("AWS::EC2::LaunchTemplate", "LatestVersionNumber"),
+    ("AWS::Lambda::NetworkConnector", "LatestVersionArn"),
+    ("AWS::StepFunctions::StateMachine", "StateMachineRevisionId"),
+];
+
+/// Whether a resource has to be read after an update, because its handler may return the old version.
+pub fn has_to_be_read(type_name: &str) -> bool {
+    // The handler of state machines returns the new revision.
+    type_name != "AWS::StepFunctions::StateMachine" && VERSIONS.iter().any(|(known, _)| *known == type_name)
+}
+
+/// Whether an update may give a resource an attribute that it lacks: a table a stream, a custom resource what its handler answers,
+/// and another version of an application other outputs.
+fn may_come_with_update(type_name: &str, attribute: &str, lacks: &dyn Fn(&str) -> bool) -> bool {
+    let top = attribute.split('.').next().unwrap_or_default();
+    let is_told = |schema: TypeSchema| {
+        // A part of something that is there has to be in the schema, because it may be a mistake.
+        let is_listed =
+            |path: &PropertyPath| path.segments().join(".") == attribute || path.top() == top && lacks(top);
+        schema.read_only.is_empty() || schema.read_only.iter().any(is_listed)
+    };
+    type_name == APPLICATION || schema::is_custom(type_name) || schema::lookup(type_name).is_some_and(is_told)
+}
+
+/// Whether an update in place may change what `Ref` returns: a version, or the name of a policy.
+fn reference_may_change(type_name: &str) -> bool {
+    VERSIONS.contains(&(type_name, "Ref")) || schema::is_expanded(type_name)
+}
+
+/// Whether an attribute is part of the identity of a resource. An update in place never changes it.
+fn is_identity(type_name: &str, attribute: &str) -> bool {
+    // A table whose stream has another view type has another stream.
+    let is_stream = attribute == "StreamArn" && type_name.starts_with("AWS::DynamoDB::");
+    let path = PropertyPath::new([attribute]);
+    let is_fixed = |schema: TypeSchema| {
+        let is_named_so =
+            schema.is_read_only(&path) && (attribute.ends_with("Arn") || attribute.ends_with("Id"));
+        is_named_so || schema.create_only.contains(&path) || schema.primary_identifier.contains(&path)
+    };
+    !is_stream
+        && !VERSIONS.contains(&(type_name, attribute))
+        && schema::lookup(type_name).is_some_and(is_fixed)
+}
