@@ -1306,6 +1306,7 @@ Resources:
           CDKD_STATE_BUCKET: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
           CDKD_STATE_PREFIX: !Ref StatePrefix
           CDKD_RUNS_BUCKET: !Ref RunsBucket
+          CDKD_SERVICE_CALLS: !Ref ServiceCalls
 
   # ---- provision: creates, updates and deletes resources as planned, through Cloud Control.
 

@@ -83,6 +83,11 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
         }
         observations.set(&resource, observed_of(&resource, &model));
     }
+    let deleted = rows.iter().filter(|(_, row)| row.is_none()).filter_map(|(id, _)| {
+        let row = records.record.row(id)?;
+        Some(((*id).to_owned(), serde_json::json!({ row.resource_type(): row.generated_name()? })))
+    });
+    let former_names: Vec<_> = deleted.collect();
     let change = |(logical_id, row): (&str, Option<Row>)| {
         let logical_id = logical_id.to_owned();
         row.map_or(Change::Remove { logical_id: logical_id.clone() }, |row| Change::Put { logical_id, row })
@@ -90,7 +95,8 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     let changes: Vec<Change> = rows.into_iter().map(change).collect();
     if !changes.is_empty() {
         session.change(&mut records, changes).await?;
-        if let Some(deploy) = records.record.deploy() {
+        if let Some(mut deploy) = records.record.deploy() {
+            deploy.former_names.extend(former_names);
             records.record.set_deploy(&Deploy { has_accepted_changes: true, ..deploy });
         }
         records.save().await?;

@@ -7,46 +7,35 @@
 //! | `cleanUp` | deletes resources that the template no longer has, and those that were replaced |
 //!
 //! Each invocation is a slice. If work is left near its time limit, it answers `more` and is invoked again.
-//! The journal always says what has been done, so a slice may die at any time.
+//! The journal always says what has been done, so a slice may die at any time. [`cdkd_core::lifecycle`] makes all
+//! decisions, and this function connects it to AWS.
 
-mod apply;
-mod in_use;
-mod provisioner;
-mod release;
-mod settling;
-mod slice;
-mod step_log;
-mod undo;
+mod context;
+mod exports;
+mod host;
+mod progress;
+mod providers;
+mod secrets;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cdkd_aws::edge::{CaughtError, Invocation, answer};
 use cdkd_aws::settings;
 use cdkd_aws::stack::{Session, StackRecordStore, Then};
-use cdkd_core::assembly::input::Wait;
-use cdkd_core::plan::{self, Step};
-use cdkd_core::protocol::journal::{Entry, Open};
-use cdkd_core::run::abort::UnfinishedState;
-use cdkd_core::run::apply::{AfterFailure, Done, OtherSteps, PlannedStep, Work, after_failure};
+use cdkd_core::lifecycle::{DeployOptions, Engine, Host as _, Settings, StepLog, Worked};
+use cdkd_core::protocol::call::Slice;
+use cdkd_core::run::apply::Done;
 use cdkd_core::run::begin::{note_deploy, stack_id_of};
-use cdkd_core::run::clean_up;
 use cdkd_core::run::config::RunConfig;
-use cdkd_core::run::intent::begin_nested;
 use cdkd_core::run::stack::PlannedStack;
-use cdkd_core::run::{Run, RunOperation, StackRef};
-use cdkd_core::state::Record;
-use cdkd_core::state::tree::{settling_resources, unfinished_resources};
-use cdkd_core::template::{Imports, StackTree, exported_resources};
-use cdkd_core::{Code, Error, Result};
+use cdkd_core::run::{Run, RunOperation, StackRef, clean_up};
+use cdkd_core::{Code, Error, Result, plan};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tokio::sync::Notify;
 
-use crate::apply::Deploy;
-use crate::in_use::allow_late_release;
-use crate::provisioner::{End, StackProvisioner};
-use crate::release::Exports;
-use crate::slice::{EndOfCalls as _, Slice, StepEnd};
+use crate::context::Context;
+use crate::host::AwsHost;
 
 #[derive(Deserialize)]
 struct Payload {
@@ -83,26 +72,12 @@ enum Status {
     Failed,
 }
 
-/// How a slice ended.
-enum Worked {
-    More { deletes: usize },
-    Done { deletes: usize },
-    Failed(Error, UnfinishedState),
-}
-
-impl Worked {
-    fn by(end: End, deletes: usize) -> Self {
-        match end {
-            End::Done => Self::Done { deletes },
-            End::Later => Self::More { deletes },
-        }
-    }
-
-    fn answer(self, stack: StackRef) -> Answer {
-        match self {
-            Self::More { deletes } => Answer { status: Status::More, deletes, error: None, stack },
-            Self::Done { deletes } => Answer { status: Status::Done, deletes, error: None, stack },
-            Self::Failed(error, left) => {
+impl Answer {
+    fn of(worked: Worked, stack: StackRef) -> Self {
+        match worked {
+            Worked::More { deletes } => Answer { status: Status::More, deletes, error: None, stack },
+            Worked::Done { deletes } => Answer { status: Status::Done, deletes, error: None, stack },
+            Worked::Failed(error, left) => {
                 let error = error.detail("outcome", left.name());
                 Answer { status: Status::Failed, deletes: 0, error: Some(CaughtError::from(&error)), stack }
             }
@@ -120,20 +95,28 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let limit = Duration::from_millis(u64::try_from(invocation.deadline - settings::now()).unwrap_or(0));
     let margin = (limit / 5).clamp(Duration::from_millis(1500), Duration::from_secs(15));
     let worked = Session::work_on(&invocation, &run, &stack, Then::Leave, async |session| {
-        let mut records = session.record().await?;
-        let provisioner = StackProvisioner::new(session, records.record.clone(), margin);
-        let slice = Slice::default();
+        let records = session.record().await?;
+        let config = invocation.documents(&run).read::<RunConfig>().await?;
+        let context = Context::new(session, records.record.clone(), margin);
+        let neighbours = config
+            .stacks()
+            .into_iter()
+            .filter(|key| run.operation == RunOperation::Deploy && *key != session.key);
+        let host = AwsHost::new(&context, records, neighbours.collect());
+        let (engine, ended) =
+            (Engine::new(&host, settings_of(&context, &config, action), &session.found), Notify::new());
         let work = async {
-            let worked = work(&provisioner, &slice, action, &stack, &mut records).await;
-            slice.log.ended.notify_one();
+            let worked = Box::pin(work((&engine, &host), &config, action, &stack)).await;
+            ended.notify_one();
             // The record has to say what is true, even after a failure.
-            records.record = provisioner.record.borrow().clone();
-            match save(session, &stack, &slice, &mut records).await {
-                Ok(stack) => Ok(worked.map(|worked| worked.answer(stack))),
+            let mut records = host.exports.records.lock().await;
+            records.record = context.record.borrow().clone();
+            match save(session, &stack, &engine.log, &mut records).await {
+                Ok(stack) => Ok(worked.map(|worked| Answer::of(worked, stack))),
                 Err(error) => Err(worked.err().unwrap_or(error)),
             }
         };
-        slice.log.follow(session, &stack, Box::pin(work)).await
+        progress::follow(session, &stack, (&engine.log, &ended), Box::pin(work)).await
     });
     let worked = match action {
         Action::Recover => worked.await,
@@ -147,11 +130,11 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 async fn save(
     session: &Session,
     stack: &StackRef,
-    slice: &Slice,
+    log: &StepLog,
     records: &mut StackRecordStore,
 ) -> Result<StackRef> {
     records.save().await?;
-    let (steps, failed) = (slice.log.done.take(), slice.log.failed.take());
+    let (steps, failed) = (log.done.take(), log.failed.take());
     // An earlier try of this slice may have done all of its work, and written that down.
     if steps.is_empty() && failed.is_empty() && session.found.intents == 0 {
         return Ok(stack.clone());
@@ -167,210 +150,69 @@ async fn save(
     Ok(documents.write_once(stack, &name, done, both).await?.1)
 }
 
+fn settings_of(context: &Context<'_>, config: &RunConfig, action: Action) -> Settings {
+    let Session { invocation, key, nonce, .. } = context.session;
+    let millis = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
+    let role = invocation.settings.exec_role.as_deref().unwrap_or_default();
+    Settings {
+        slice: Slice {
+            key: key.clone(),
+            nonce: nonce.clone(),
+            ends: invocation.deadline.saturating_sub(millis(context.margin)),
+            acting_role: role.rsplit('/').next().unwrap_or_default().to_owned(),
+            in_use_until: 0,
+        },
+        // The options of this run say nothing about the calls of an earlier one.
+        routing: invocation.routing(key, Some(config).filter(|_| action != Action::Recover)),
+        permission_delay: millis(invocation.settings.permission_delay),
+        without: None,
+    }
+}
+
 async fn work(
-    provisioner: &StackProvisioner<'_>,
-    slice: &Slice,
+    (engine, host): (&Engine<'_>, &AwsHost<'_>),
+    config: &RunConfig,
     action: Action,
     stack: &StackRef,
-    records: &mut StackRecordStore,
 ) -> Result<Worked> {
+    let Session { run, key, found, .. } = host.exports.session;
     match action {
-        Action::Recover => recover(provisioner, slice).await,
-        Action::Apply => apply(provisioner, slice, stack, records).await,
-        Action::CleanUp if provisioner.session.run.operation == RunOperation::Destroy => {
-            destroy(provisioner, slice).await
-        }
-        Action::CleanUp => match clean_up(provisioner, slice, stack, records).await {
-            Err(error) => clean_up::after_failure(&error).map(|left| Worked::Failed(error, left)),
-            done => done,
-        },
-    }
-}
-
-async fn recover(provisioner: &StackProvisioner<'_>, slice: &Slice) -> Result<Worked> {
-    let mut ids: BTreeSet<String> =
-        provisioner.open.borrow().iter().map(|open| open.intent.logical_id.clone()).collect();
-    ids.extend(unfinished_resources(&provisioner.record.borrow()));
-    ids.extend(settling_resources(&provisioner.record.borrow()));
-    slice.log.plan(provisioner.open.borrow().iter().map(|Open { intent, .. }| {
-        let type_name = intent.type_name.clone();
-        (intent.logical_id.clone(), PlannedStep { type_name, operation: Work::Settle })
-    }));
-    let steps = ids.into_iter().map(|id| (id, Vec::new(), 1));
-    let end = slice
-        .run(provisioner, OtherSteps::Stop, steps, |id| async move {
-            let has_calls = provisioner.open.borrow().iter().any(|open| open.intent.logical_id == id);
-            if provisioner.finish_open_calls(&id).await? == End::Later {
-                return Ok(StepEnd::Later);
-            }
-            provisioner.record_settled(&id).await?;
-            let row = provisioner.record.borrow().row(&id);
-            if !has_calls && row.is_some_and(|row| !row.is_unfinished()) {
-                return Ok(StepEnd::Unchanged);
-            }
-            Ok(undo::discard_unfinished(provisioner, &id).await?.did(Work::Settle))
-        })
-        .await?;
-    Ok(Worked::by(end, 0))
-}
-
-/// Carries out the plan up to the clean-up, and undoes it if a step fails. `stored` says whether the stack is
-/// on record.
-async fn apply(
-    provisioner: &StackProvisioner<'_>,
-    slice: &Slice,
-    stack: &StackRef,
-    records: &mut StackRecordStore,
-) -> Result<Worked> {
-    let session = provisioner.session;
-    let stored = records.stored("").is_some();
-    let exports = Exports { session, record: &provisioner.record, records: records.into() };
-    let config = session.invocation.documents(&session.run).read::<RunConfig>().await?;
-    let planned = planned(provisioner, &config, stack, stored).await?;
-    let (plan, tree) = (&planned.plan, planned.tree()?);
-    let undone = session.found.undo.as_ref().filter(|(execution, _)| *execution == session.run.execution);
-    let error = if let Some((_, cause)) = undone {
-        Error::from_cause(cause)
-    } else {
-        // Nested stacks are put on record before anything is created in them.
-        let nested = begin_nested(plan, &provisioner.record.borrow());
-        provisioner.change(nested).await?;
-        if !config.deploy()?.service_calls {
-            provisioner.service_calls.set(false);
-        }
-        slice.log.plan(plan.applies.iter().map(|step| (step.logical_id.clone(), step)));
-        let early_needs = plan::early_needs(&plan.applies, |id| tree.depends_on(id));
-        let settle_later = if config.deploy()?.wait == Wait::Settled {
-            BTreeSet::new()
-        } else {
-            let root = tree.stack("")?;
-            let exported = exported_resources(&root.template, &root.conditions);
-            plan::settle_later(&plan.applies, &early_needs, &exported)
-        };
-        let needs = tree.dependencies()?;
-        let reads_from_run = config.reads_from_run(&session.key);
-        let deploy = &Deploy {
-            tree: &tree,
-            steps: &plan.applies,
-            exports: &exports,
-            nested: &plan.nested,
-            imports: &plan.imports,
-            new_permissions: plan::with_new_permissions(&plan.applies, &needs, reads_from_run),
-            new_dependencies: plan::with_new_dependencies(&plan.applies, &needs, reads_from_run),
-            settle_later,
-            needs,
-            existing: &config.deploy()?.stack(&session.key)?.existing,
-            adopted: plan
-                .applies
-                .iter()
-                .filter(|step| step.operation == plan::Operation::Adopt)
-                .filter_map(|step| Some((step.logical_id.clone(), step.identifier.clone()?)))
-                .collect(),
-        };
-        let steps = plan.applies.iter().zip(early_needs);
-        let steps = steps.map(|(step, needs)| (step.logical_id.clone(), needs, step.weight));
-        let error =
-            match slice
-                .run(provisioner, OtherSteps::Stop, steps, |id| async move {
-                    deploy.apply(provisioner, &id).await
-                })
-                .await
-            {
-                Ok(End::Done) => match check_outputs(provisioner, &tree, &plan.imports).await {
-                    Ok(()) => {
-                        let record = provisioner.record.borrow();
-                        return Ok(Worked::Done { deletes: plan::deletes_in(&tree, &record)?.len() });
-                    }
-                    Err(error) => error,
-                },
-                Ok(End::Later) => return Ok(Worked::More { deletes: 0 }),
-                Err(error) => error,
+        Action::Recover => engine.recover().await,
+        Action::Apply => {
+            let (planned, deploy) = (planned(host, config, stack).await?, config.deploy()?);
+            let options = DeployOptions {
+                execution: &run.execution,
+                rollback: deploy.rollback,
+                wait: deploy.wait,
+                reads_from_run: config.reads_from_run(key),
+                existing: &deploy.stack(key)?.existing,
+                undo: found.undo.as_ref(),
             };
-        match after_failure(&error, config.deploy()?.rollback) {
-            AfterFailure::Raise => return Err(error),
-            AfterFailure::Fail => {
-                let unfinished = unfinished_resources(&provisioner.record.borrow());
-                for logical_id in unfinished {
-                    undo::discard_unfinished(provisioner, &logical_id).await?;
-                }
-                return Ok(Worked::Failed(error, UnfinishedState::Failed));
-            }
-            AfterFailure::RollBack => {}
+            engine.apply(&planned.tree()?, &planned.plan, &options).await
         }
-        let entry = Entry::Undo { execution: session.run.execution.clone(), cause: error.cause() };
-        session.journal.append(vec![entry]).await?;
-        error
-    };
-    match undo::undo(provisioner, slice, plan, undone.is_some()).await {
-        Ok(End::Done) => Ok(Worked::Failed(error, UnfinishedState::RolledBack)),
-        Ok(End::Later) => Ok(Worked::More { deletes: 0 }),
-        Err(second) if after_failure(&second, false) == AfterFailure::Raise => Err(second),
-        // The first error is the one reported. What could not be undone is on record as it is.
-        Err(second) => Ok(Worked::Failed(error.detail("rollback", second.cause()), UnfinishedState::Failed)),
+        Action::CleanUp if run.operation == RunOperation::Destroy => {
+            let plan = plan::destroy(key, &host.record().borrow(), &config.destroy()?.retained())?;
+            engine.delete_all(plan.deletes).await
+        }
+        Action::CleanUp => {
+            let cleaned = async {
+                let planned = planned(host, config, stack).await?;
+                host.exports.withdraw_held(stack, &planned.plan.held).await?;
+                let deletes = plan::deletes_in(&planned.tree()?, &host.record().borrow())?;
+                engine.delete_all(deletes).await
+            };
+            Box::pin(cleaned)
+                .await
+                .or_else(|error| clean_up::after_failure(&error).map(|left| Worked::Failed(error, left)))
+        }
     }
 }
 
-/// Checks that the outputs can be published, and reads attributes that only they use.
-async fn check_outputs(
-    provisioner: &StackProvisioner<'_>,
-    tree: &StackTree<'_>,
-    imports: &dyn Imports,
-) -> Result<()> {
-    for (path, _) in tree.stacks() {
-        provisioner.evaluate(imports, |known| tree.outputs(path, known)).await?;
-    }
-    Ok(())
-}
-
-/// Returns the stack with its plan, and puts its id on record. `stored` says whether it was on record.
-async fn planned(
-    provisioner: &StackProvisioner<'_>,
-    config: &RunConfig,
-    stack: &StackRef,
-    stored: bool,
-) -> Result<PlannedStack> {
-    let session = provisioner.session;
-    note_deploy(&mut provisioner.record.borrow_mut(), stored, &session.stack_id);
-    let stack_id = stack_id_of(&provisioner.record.borrow(), &session.stack_id);
+/// Returns the stack with its plan, and puts its id on record.
+async fn planned(host: &AwsHost<'_>, config: &RunConfig, stack: &StackRef) -> Result<PlannedStack> {
+    let session = host.exports.session;
+    let is_stored = host.exports.records.lock().await.stored("").is_some();
+    note_deploy(&mut host.record().borrow_mut(), is_stored, &session.stack_id);
+    let stack_id = stack_id_of(&host.record().borrow(), &session.stack_id);
     session.invocation.documents(&session.run).planned(config, stack, &stack_id).await
-}
-
-async fn destroy(provisioner: &StackProvisioner<'_>, slice: &Slice) -> Result<Worked> {
-    let session = provisioner.session;
-    let record: Record = provisioner.record.borrow().clone();
-    let config = session.invocation.documents(&session.run).read::<RunConfig>().await?;
-    let plan = plan::destroy(&session.key, &record, &config.destroy()?.retained())?;
-    delete_all(provisioner, slice, &plan.deletes).await
-}
-
-async fn clean_up(
-    provisioner: &StackProvisioner<'_>,
-    slice: &Slice,
-    stack: &StackRef,
-    records: &mut StackRecordStore,
-) -> Result<Worked> {
-    let session = provisioner.session;
-    let config = session.invocation.documents(&session.run).read::<RunConfig>().await?;
-    let planned = planned(provisioner, &config, stack, records.stored("").is_some()).await?;
-    let exports = Exports { session, record: &provisioner.record, records: records.into() };
-    exports.withdraw_held(stack, &planned.plan.held).await?;
-    let tree = planned.tree()?;
-    let record: Record = provisioner.record.borrow().clone();
-    let deletes = plan::deletes_in(&tree, &record)?;
-    delete_all(provisioner, slice, &deletes).await
-}
-
-async fn delete_all(provisioner: &StackProvisioner<'_>, slice: &Slice, deletes: &[Step]) -> Result<Worked> {
-    allow_late_release(provisioner, deletes.iter().map(|step| step.type_name.as_str())).await?;
-    slice.log.plan(deletes.iter().map(|step| (step.id.clone(), step)));
-    let steps = deletes.iter().map(|step| (step.id.clone(), step.needs.clone(), step.weight));
-    let end = slice
-        .run(provisioner, OtherSteps::GoOn, steps, |id| async move {
-            match deletes.iter().find(|step| step.id == id) {
-                Some(step) => undo::delete(provisioner, step).await,
-                None => Ok(StepEnd::Unchanged),
-            }
-        })
-        .await?;
-    Ok(Worked::by(end, deletes.len()))
 }

@@ -110,6 +110,7 @@ async fn destroy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result
     let record = found.root.unwrap_or_else(|| Record::new(&key));
     let mut plan = plan::destroy(&key, &record, &config.destroy()?.retained())?;
     plan.warnings.extend(prepared.of(&key).warnings);
+    invocation.routing(&key, Some(&config)).name_providers(&mut plan);
     write(invocation, run, stack, PlanDocument::new(&run.execution, plan, None)).await
 }
 

@@ -48,6 +48,7 @@ pub(crate) async fn stack(
     let new = Record::new(&key);
     let bound = invocation.bind(inputs, found.root.as_ref().unwrap_or(&new), &stack_id, lookups).await?;
     let mut stack = UnplannedStack::new(bound, found, deployed, (account, &run.execution));
+    stack.routing = invocation.routing(&key, Some(config));
     stack.on_export_change = config.deploy()?.on_export_change;
     let of_run = config.deploy()?.stack(&key)?;
     stack.adopted.clone_from(&of_run.adopted);

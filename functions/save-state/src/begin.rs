@@ -10,6 +10,7 @@ use cdkd_aws::settings;
 use cdkd_aws::stack::{Session, Taken};
 use cdkd_core::assembly::input::DestroyInput;
 use cdkd_core::error::{Cause, nearest};
+use cdkd_core::lifecycle::needs_recovery;
 use cdkd_core::name::{LogicalId, RecordKey, Region, StackName};
 use cdkd_core::protocol::journal::{Change, Journal};
 use cdkd_core::references::export_state::{self, lock_of};
@@ -22,7 +23,7 @@ use cdkd_core::run::order::{self, Needs, Reads, Uses};
 use cdkd_core::run::stack::new_stack_id;
 use cdkd_core::run::{Run, RunOperation, StackRef};
 use cdkd_core::state::Record;
-use cdkd_core::state::tree::{NESTED, settling_resources, unfinished_resources};
+use cdkd_core::state::tree::NESTED;
 use cdkd_core::{Code, Error, Kind, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -220,9 +221,7 @@ async fn load(
         let stack = StackRef { nonce: Some(session.nonce.clone()), ..StackRef::from(key) };
         let stack = invocation.documents(run).write_of(&stack, &begun).await?;
         let record = records.into_record();
-        let recover = !session.found.open.is_empty()
-            || !unfinished_resources(&record).is_empty()
-            || !settling_resources(&record).is_empty();
+        let recover = !session.found.open.is_empty() || needs_recovery(&record);
         Ok(LockedStack { stack, recover, record })
     })
     .await

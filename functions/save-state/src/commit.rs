@@ -155,7 +155,7 @@ async fn deployed(
     if exports && (changed || migrated.is_some()) {
         warnings.extend(records.index().await);
     }
-    let row = Committed { plan, steps: &steps, cleaned, left_over, changed, migrated }.row();
+    let row = Committed { plan, steps: &steps, cleaned, left_over, changed, migrated }.row(&records.record);
     let outputs = Some(records.record.outputs_of_template());
     let settling = settling_resources(&records.record);
     Ok((row, StackReport { warnings, outputs, settling, steps, ..StackReport::default() }))
@@ -167,7 +167,7 @@ async fn destroyed(
     stack: &StackRef,
 ) -> Result<(StackSummary, StackReport)> {
     let (invocation, key) = (&session.invocation, &session.key);
-    let plan = documents.read_of::<PlanDocument>(stack).await?;
+    let plan = documents.read_of::<PlanDocument>(stack).await?.into_plan();
     let begun = documents.read_of::<Begun>(stack).await?;
     let steps = steps(documents, stack).await?;
     let mut records = session.record().await?;
@@ -180,9 +180,10 @@ async fn destroyed(
         templates::forget(invocation, &key_of(key, path)).await?;
     }
     records.delete().await?;
+    let counts = Some(plan.counts_after(&records.record, &steps));
     let mut warnings = plan.warnings;
     warnings.extend(steps.iter().filter_map(|step| step.warning.clone()));
     warnings.extend(records.index().await);
-    let row = StackSummary { counts: Some(plan.counts), ..StackSummary::new(key, Outcome::Destroyed) };
+    let row = StackSummary { counts, ..StackSummary::new(key, Outcome::Destroyed) };
     Ok((row, StackReport { warnings, steps, ..StackReport::default() }))
 }

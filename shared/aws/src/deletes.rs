@@ -20,11 +20,6 @@ const NEXT_LOOK: i64 = 2000;
 /// After which time a resource that is not being deleted will not be any more, in milliseconds.
 const PATIENCE: i64 = 300_000;
 
-/// Whether a request token belongs to such a delete.
-pub fn is_of_delete(request_token: &str) -> bool {
-    request_token.starts_with(TOKEN)
-}
-
 impl ServiceApis {
     /// Begins to delete a resource. `snapshot` is the name of a last snapshot that is taken before, and `options` are further
     /// parameters.

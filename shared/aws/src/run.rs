@@ -2,6 +2,8 @@
 
 use std::pin::pin;
 
+use cdkd_core::lifecycle::Routing;
+use cdkd_core::lifecycle::identity::Thing;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::run::config::{RunConfig, StackConfig};
 use cdkd_core::run::prepare::ForeignExports;
@@ -37,6 +39,17 @@ pub struct RunDocuments<'a> {
 impl Invocation {
     pub fn documents<'a>(&'a self, run: &'a Run) -> RunDocuments<'a> {
         RunDocuments { invocation: self, run }
+    }
+
+    /// Returns what decides about the providers for a stack. Both the installation and a deploy can switch service calls off.
+    pub fn routing(&self, key: &RecordKey, config: Option<&RunConfig>) -> Routing {
+        let is_wanted =
+            config.and_then(|config| config.deploy().ok()).is_none_or(|deploy| deploy.service_calls);
+        Routing {
+            account: self.settings.account.clone(),
+            region: key.region.clone(),
+            service_calls: self.settings.service_calls && is_wanted,
+        }
     }
 
     /// Writes a text to the runs bucket.
@@ -75,35 +88,14 @@ impl Invocation {
         &self,
         region: &Region,
         lookups: &Lookups,
-        evaluate: impl FnMut() -> Result<T>,
+        mut evaluate: impl FnMut() -> Result<T>,
     ) -> Result<T> {
-        until_answered(evaluate, async || self.look_up(region, lookups).await).await
-    }
-
-    /// Does the same as [`Invocation::evaluate`] for a template whose plan was made. The plan has the answers to all other
-    /// questions, so only dynamic references to `ssm` are looked up. `provision` is smaller without the code for the rest.
-    ///
-    /// Fails with the error of the last call, and as [`Invocation::look_up_references`].
-    pub async fn evaluate_planned<T>(
-        &self,
-        region: &Region,
-        lookups: &Lookups,
-        evaluate: impl FnMut() -> Result<T>,
-    ) -> Result<T> {
-        until_answered(evaluate, async || self.look_up_references(region, lookups).await).await
-    }
-}
-
-/// Calls `evaluate` until `answer` finds no open question any more. Only the result of the last call counts, because errors
-/// of earlier ones may come from missing answers.
-async fn until_answered<T>(
-    mut evaluate: impl FnMut() -> Result<T>,
-    mut answer: impl AsyncFnMut() -> Result<bool>,
-) -> Result<T> {
-    loop {
-        let evaluated = evaluate();
-        if !answer().await? {
-            return evaluated;
+        loop {
+            // Only the last result counts, because errors of earlier ones may come from missing answers.
+            let evaluated = evaluate();
+            if !self.look_up(region, lookups).await? {
+                return evaluated;
+            }
         }
     }
 }
@@ -324,6 +316,15 @@ impl RunDocuments<'_> {
         };
         let digest = if changed { self.put(&key, &document).await? } else { Digest::of(&found) };
         Ok((document, stack.clone().with_document(name, digest)))
+    }
+
+    /// Reserves a thing in AWS for one stack of the run. Returns `false` if another one was first.
+    pub async fn claim(&self, stack: &RecordKey, thing: &Thing) -> Result<bool> {
+        let region = if thing.is_global() { "" } else { stack.region.as_str() };
+        let key =
+            self.run.document(&format!("claims/{}", Digest::of(format!("{region} {thing}").as_bytes())));
+        let owner = stack.to_string().into_bytes();
+        Ok(self.put_body(&key, owner.clone(), Condition::Absent).await? || self.body(&key).await? == owner)
     }
 
     /// Writes the templates of a stack, and returns their digests. Both are listed by path, as in

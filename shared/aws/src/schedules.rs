@@ -12,8 +12,6 @@ use serde_json::Value;
 use crate::cloud_control::{CloudControl, refused};
 use crate::failure::Failure;
 
-pub const SCHEDULE: &str = "AWS::Scheduler::Schedule";
-
 /// A schedule in a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Schedule {
@@ -24,11 +22,8 @@ pub struct Schedule {
 impl Schedule {
     /// Returns the schedule of a row if it is in a group that Cloud Control does not look at.
     pub fn of_row(row: &Row) -> Option<Self> {
-        let properties = row.properties();
-        let group =
-            properties.get("GroupName").and_then(Value::as_str).filter(|group| *group != "default")?;
-        (row.resource_type() == SCHEDULE)
-            .then(|| Self { group: group.to_owned(), name: row.physical_id().to_owned() })
+        let group = cdkd_core::resource_types::facts(row.resource_type()).hidden_scope(&row.properties())?;
+        Some(Self { group, name: row.physical_id().to_owned() })
     }
 }
 

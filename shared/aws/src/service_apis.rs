@@ -11,16 +11,18 @@ use aws_config::identity::IdentityCache;
 use aws_credential_types::Credentials;
 use aws_credential_types::provider::error::CredentialsError;
 use aws_credential_types::provider::{ProvideCredentials, SharedCredentialsProvider, future};
-use aws_smithy_async::rt::sleep::AsyncSleep as _;
 use aws_smithy_async::time::{SharedTimeSource, SystemTimeSource};
 use aws_smithy_types::DateTime;
 use aws_smithy_types::date_time::Format;
 use aws_smithy_types::error::ErrorMetadata;
 use base64::Engine as _;
+use cdkd_core::lifecycle::provider::{call_service, reading};
 use cdkd_core::name::{Account, Region};
-use cdkd_core::protocol::journal::Operation;
-use cdkd_core::protocol::step::{Answer, Progress, Status};
-use cdkd_core::services::{Next, Refusal, Service, ServiceAnswer, ServiceRequest, Task, next, next_to_find};
+use cdkd_core::protocol::step::{Answer, Progress};
+use cdkd_core::services::{
+    Next, Refusal, Service, ServiceAnswer, ServiceRequest, Task, next, next_to_find, next_to_look,
+    region_to_look,
+};
 use cdkd_http::{self as http, Request, xml};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -54,79 +56,58 @@ impl ServiceApis {
         Rc::new(Self { config: config.clone() })
     }
 
-    /// Carries out a task to its end. Returns `None` if the task is one for Cloud Control.
+    /// Carries out a task to its end.
     ///
     /// If a request is not answered, nobody knows how far the task has come. The same task may then be carried out again.
-    pub async fn carry_out(&self, task: &Task<'_>) -> Option<Answer<Progress>> {
+    pub async fn carry_out(&self, task: &Task<'_>) -> Answer<Progress> {
         self.follow(task, next).await
     }
 
     /// Looks for a resource that Cloud Control cannot read. Returns `None` if it does not exist.
     pub async fn find(
         &self,
-        (account, region): (&Account, &Region),
+        place: (&Account, &Region),
         type_name: &str,
         identifier: &str,
     ) -> Answer<Option<Value>> {
-        let (before, desired) = (&Value::Null, &Value::Null);
-        let operation = Operation::Delete;
-        let task = Task {
-            type_name,
-            operation,
-            account,
-            region,
-            identifier,
-            before,
-            desired,
-            again: false,
-            mark: "",
-        };
-        match self.follow(&task, next_to_find).await {
-            None => Ok(None),
-            Some(Err(refused)) => Err(refused),
-            Some(Ok(Progress { status: Status::Failed { code, message }, .. })) => {
-                let failure = Failure { status: Some(400), code, message };
-                Err(refused(&failure, &format!("read `{identifier}` of type {type_name}")))
-            }
-            Some(Ok(progress)) => Ok(progress.model.filter(|model| !model.is_null())),
-        }
+        let found = self.follow(&reading(place, (type_name, identifier), &Value::Null), next_to_find).await?;
+        Ok(found.model.filter(|model| !model.is_null()))
+    }
+
+    /// Returns the identifier of what a create with these properties would overwrite.
+    pub async fn look(
+        &self,
+        (account, region): (&Account, &Region),
+        type_name: &str,
+        desired: &Value,
+    ) -> Answer<Option<String>> {
+        let region = region_to_look(type_name, desired).unwrap_or_else(|| region.clone());
+        let found = self.follow(&reading((account, &region), (type_name, ""), desired), next_to_look).await?;
+        Ok(found.identifier.filter(|identifier| !identifier.is_empty()))
     }
 
     async fn follow(
         &self,
         task: &Task<'_>,
         next: fn(&Task<'_>, &[ServiceAnswer]) -> Next,
-    ) -> Option<Answer<Progress>> {
-        let mut answers: Vec<ServiceAnswer> = Vec::new();
-        let (identifier, status, model) = loop {
-            let request = match next(task, &answers) {
-                Next::Ask(request) => request,
-                Next::AskLater(request) => {
-                    if let Some(sleep) = self.config.sleep_impl() {
-                        sleep.sleep(NOT_KNOWN_YET).await;
-                    }
-                    request
-                }
-                Next::ByCloudControl => return None,
-                Next::Done { identifier, model } => break (Some(identifier), Status::Success, Some(model)),
-                Next::Failed { identifier, code, message } => {
-                    break (identifier, Status::Failed { code: code.to_owned(), message }, None);
-                }
-            };
-            match self.ask(&request, task.region).await {
-                Ok(output) => answers.push(Ok(output)),
+    ) -> Answer<Progress> {
+        let ask = async |request: &ServiceRequest, is_later: bool| {
+            if is_later {
+                tokio::time::sleep(NOT_KNOWN_YET).await;
+            }
+            match self.ask(request, task.region).await {
+                Ok(output) => Ok(Ok(output)),
+                // Services have different codes for this.
                 Err(failure) if failure.throttled() => {
-                    // Services have different codes for this.
-                    answers.push(Err(Refusal { code: "Throttling".to_owned(), message: failure.message }));
+                    Ok(Err(Refusal { code: "Throttling".to_owned(), message: failure.message }))
                 }
                 Err(failure) if failure.unknown() => {
-                    let doing = format!("{} `{}`", task.operation.name(), task.type_name);
-                    return Some(Err(refused(&failure, &doing)));
+                    Err(refused(&failure, &format!("{} `{}`", task.operation.name(), task.type_name)))
                 }
-                Err(Failure { code, message, .. }) => answers.push(Err(Refusal { code, message })),
+                Err(Failure { code, message, .. }) => Ok(Err(Refusal { code, message })),
             }
         };
-        Some(Ok(Progress { request_token: String::new(), status, identifier, model, retry_after: None }))
+        call_service(task, next, ask).await
     }
 
     pub(crate) async fn ask(&self, request: &ServiceRequest, region: &Region) -> Result<Value, Failure> {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use cdkd_core::name::{RecordKey, Region};
-use cdkd_core::plan::single_resource_stack::{self, import_of, is_name, outcome, template_of_import};
+use cdkd_core::plan::single_resource_stack::{self, import_of, outcome, template_of_import};
 use cdkd_core::plan::{RequiredChange, check_identity, compare_property};
 use cdkd_core::protocol::call::mark;
 use cdkd_core::protocol::journal::{Change, Intent, Operation};
@@ -41,11 +41,6 @@ pub struct SingleResourceStacks<'a> {
     pub run: &'a Run,
     /// The time that is kept free at the end of an invocation.
     pub margin: Duration,
-}
-
-/// Whether a request token belongs to a stack.
-pub fn is_of_stack(request_token: &str) -> bool {
-    request_token.starts_with(TOKEN)
 }
 
 /// Finds the event that says why the last operation on a stack has failed. The newest event comes first.
@@ -132,7 +127,7 @@ impl SingleResourceStacks<'_> {
     fn name_of(&self, intent: &Intent, desired: &Value) -> String {
         let Intent { type_name, logical_id, client_token, .. } = intent;
         let known = single_resource_stack::known_name(type_name, desired);
-        let known = known.or(intent.identifier.as_deref().filter(|id| is_name(id)));
+        let known = known.or(intent.identifier.as_deref());
         known.map_or_else(
             || single_resource_stack::name(&self.key.stack, logical_id, mark(client_token)),
             str::to_owned,

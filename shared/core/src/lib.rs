@@ -1,6 +1,6 @@
 //! The domain of cdkd: names, values, assemblies, templates, records, plans and the protocol between runs.
 //!
-//! Everything here is a plain function of its arguments. There is no AWS SDK, no async, no clock, no
+//! Everything here is a plain function of its arguments. There is no AWS SDK, no async runtime, no clock, no
 //! randomness, no environment and no printing; `clippy.toml` refuses such calls. Callers pass in the time as
 //! milliseconds since 1970, and random bytes and documents as values. Effects are returned as values, and the
 //! callers carry them out.
@@ -17,6 +17,7 @@ pub mod name;
 pub mod plan;
 pub mod protocol;
 pub mod references;
+pub mod resource_types;
 pub mod run;
 pub mod schedule;
 pub mod schema;

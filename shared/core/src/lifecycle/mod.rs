@@ -1,3 +1,31 @@
-//! The life of a resource, from its create to its delete.
+//! The life of a resource: create, update, replace, delete and undo. `docs/lifecycle.md` states what always holds.
+//!
+//! This code waits for others, so it is `async`, but it has no runtime and no clock. Everything outside comes from a [`Host`]
+//! and its four [providers](provider). The function `provision` gives it AWS, and the simulation a cloud in memory.
 
+mod adopt;
+mod apply;
+mod attachments;
+mod calls;
+mod choice;
+mod create;
+mod delete;
+mod engine;
+mod host;
+pub mod identity;
 pub mod ownership;
+mod phases;
+pub mod provider;
+mod recover;
+mod step_log;
+mod steps;
+mod target;
+mod undo;
+mod update;
+
+pub use choice::Routing;
+pub use engine::{Engine, Safeguard, Settings};
+pub use host::{Host, Pending, Reach};
+pub use phases::{DeployOptions, Worked};
+pub use recover::needs_recovery;
+pub use step_log::StepLog;

@@ -3,9 +3,57 @@
 
 use serde_json::Value;
 
+use super::identity::Holding;
+use crate::name::StackName;
 use crate::plan;
-use crate::schema::{self, TypeSchema};
+use crate::resource_types::facts;
+use crate::schema::{self, PropertyPath, TypeSchema};
+use crate::services::MARK;
 use crate::state::Row;
+
+/// The field of a row that is only to be thrown away. It says whether it is proven that the stack has made the resource.
+const REMNANT: &str = "remnant";
+
+/// Whose a thing on record is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Ownership {
+    Own,
+    /// It does not exist.
+    Gone,
+    /// It is, or may be, somebody else's, for this reason.
+    Foreign(String),
+}
+
+/// What a failed create or a rollback has left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Remnant {
+    Proven,
+    /// Only its mark can prove that the create has made it.
+    Unproven,
+}
+
+impl Remnant {
+    /// Reads the row of a pending delete. Releases that noted no proof gave a remnant no attributes, and a part no properties.
+    pub fn of(row: &Row) -> Option<Self> {
+        let type_name = row.resource_type();
+        let is_bare = row.text("provisionedBy") == Some("cc-api")
+            && row.view().attributes().is_none()
+            && !schema::is_expanded(type_name)
+            && (row.own("token").is_some()
+                || facts(type_name).is_attachment
+                    && row.properties() == Value::Object(serde_json::Map::new()));
+        match row.own(REMNANT) {
+            Some(proof) if proof == "proven" => Some(Self::Proven),
+            proof => (proof.is_some() || is_bare).then_some(Self::Unproven),
+        }
+    }
+
+    /// Makes a row that of a remnant. No deploy has put it to use, so its deletion policy does not count.
+    pub fn note(self, row: &mut Row) {
+        row.set_own(REMNANT, if self == Self::Proven { "proven" } else { "unproven" }.into());
+        row.set_policy("deletionPolicy", Some("Delete"));
+    }
+}
 
 /// Whether AWS has made up a part of an identifier, so that no earlier resource can have had it. `properties` are those of the
 /// create.
@@ -38,12 +86,61 @@ fn echoes(text: &str, properties: &Value) -> bool {
     }
 }
 
-/// Whether a resource has the mark that the create of this row gave it.
-pub fn has_own_mark(row: &Row, live: &Value) -> bool {
-    let token = row.own("token").and_then(Value::as_str);
-    schema::lookup(row.resource_type())
-        .zip(token)
-        .is_some_and(|(schema, token)| plan::is_marked(&schema, live, token))
+/// Whether cdkd or AWS has generated the identifier of a resource, so that nobody else would take it.
+pub fn has_generated_id(row: &Row) -> bool {
+    let is_random = |schema: TypeSchema| is_generated(&schema, row.physical_id(), &row.properties());
+    row.generated_name().is_some_and(|name| row.physical_id().contains(&name))
+        || schema::lookup(row.resource_type()).is_some_and(is_random)
+}
+
+/// Whether a create gives resources of a type their [marks](plan::mark).
+pub fn can_be_marked(schema: &TypeSchema) -> bool {
+    schema.tagging.as_ref().is_some_and(|tagging| tagging.on_create && tagging.property.segments().len() == 1)
+}
+
+/// Says whose a resource is, if its tags tell. Those of a resource that cdkd has not created may name an earlier owner.
+pub fn by_marks(
+    schema: &TypeSchema,
+    (row, remnant): (&Row, Option<Remnant>),
+    live: &Value,
+    stack: &StackName,
+) -> Option<Ownership> {
+    let (token, tag) = (row.own("token")?.as_str()?, |key: &str| plan::tag(schema, live, key));
+    if tag(MARK) == Some(token) {
+        return Some(Ownership::Own);
+    }
+    let is_unsure = remnant.is_some() || row.view().is_doubtful();
+    let owner = tag("cdkd:stack")
+        .filter(|owner| is_unsure || *owner != stack.as_str())
+        .or(tag("aws:cloudformation:stack-name"))?;
+    Some(Ownership::Foreign(format!("its tags say that another create has made it, in the stack {owner}")))
+}
+
+/// Returns the row of a resource whose delete has failed. The resource may be gone, or have lost some settings.
+pub fn after_failed_delete(row: &Row, holding: &Holding) -> Row {
+    let mut after = row.clone();
+    after.set_doubtful(true);
+    if holding.thing.is_attachment() {
+        after.set_stale(&holding.identifier);
+        after.set_incomplete(true);
+    } else if let Some(schema) = schema::lookup(row.resource_type()).filter(TypeSchema::mutable) {
+        let can_be_set_again = |name: &&str| {
+            let path = PropertyPath::new([*name]);
+            let mut delicate =
+                schema.create_only.iter().chain(&schema.conditional_create_only).chain(&schema.write_only);
+            !delicate.any(|it| it.touches(&path))
+        };
+        let properties = row.properties();
+        after.add_changed_by_hand(
+            properties
+                .as_object()
+                .into_iter()
+                .flatten()
+                .map(|(name, _)| name.as_str())
+                .filter(can_be_set_again),
+        );
+    }
+    after
 }
 
 #[cfg(test)]

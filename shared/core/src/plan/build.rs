@@ -19,6 +19,7 @@ use crate::assembly::forget::forgotten;
 use crate::assets::table::AssetRedirections;
 use crate::error::{Code, Error, Result, TemplateLocation, nearest};
 use crate::name::{LogicalId, RecordKey};
+use crate::resource_types::facts;
 use crate::schema::{self, TypeSchema};
 use crate::services::{self, deletes::takes_snapshot};
 use crate::state::tree::{NESTED, is_inside, key_of, parts};
@@ -106,6 +107,7 @@ pub fn build_tree(tree: &StackTree<'_>, record: &Record, imports: &dyn Imports) 
                 step.needs = needs.get(id).cloned().unwrap_or_default();
                 foresight.note(&step);
                 warnings.extend(warning_about_pipeline(&step));
+                warnings.extend(warning_about_kept_values(&step));
                 applies.push(step);
             }
             Ok(None) => unchanged += 1,
@@ -188,6 +190,16 @@ fn warning_about_pipeline(step: &Step) -> Option<String> {
     })
 }
 
+/// Warns of properties that the template no longer has, and that no update can remove.
+fn warning_about_kept_values(step: &Step) -> Option<String> {
+    let before = step
+        .before
+        .as_ref()
+        .filter(|_| step.operation == Operation::Update && step.provisioner == Provisioner::CloudControl)?;
+    let kept = super::kept_by_aws(&schema::lookup(&step.type_name)?, &before.properties(), &step.desired);
+    (!kept.is_empty()).then(|| format!("AWS keeps what `{}` had in {}, because no update can remove a write-only property; set the value that you want", step.id, kept.join(", ")))
+}
+
 fn place(key: &RecordKey, logical_id: &str) -> TemplateLocation {
     TemplateLocation::stack(key.stack.as_str()).at(logical_id)
 }
@@ -212,7 +224,8 @@ impl Planner<'_> {
         let carried = self.provisioner(&resource.type_name)?;
         let schema = &carried.1;
         let of_resource = (resource.type_name.as_str(), &resource.properties);
-        let provisioner = single_resource_stack::provisioner(carried.0, of_resource, self.record.view(id));
+        let same_type = self.record.view(id).filter(|row| row.resource_type() == resource.type_name);
+        let provisioner = single_resource_stack::provisioner(carried.0, of_resource, same_type);
         self.foresight.met_change.set(false);
 
         let desired = self.tree.properties(id, self.known())?;
@@ -241,10 +254,7 @@ impl Planner<'_> {
                 nested::check_type(row.resource_type(), resource)?;
                 (Operation::Replace, vec!["Type".to_owned()])
             }
-            Some(row) => match single_resource_stack::change_of_row(
-                verdict(provisioner, schema, &before, &desired),
-                row,
-            ) {
+            Some(row) => match change_of_row(verdict(provisioner, schema, &before, &desired), row) {
                 RequiredChange::Update { changed } => (Operation::Update, changed),
                 RequiredChange::Replace { because } => {
                     self.record
@@ -354,6 +364,7 @@ impl Planner<'_> {
             weight: 1,
             repoints: false,
             may_replace: false,
+            provider: None,
             exports: Vec::new(),
         })
     }
@@ -557,14 +568,28 @@ fn may_need_replacement(
     before: &Value,
     desired: &Value,
 ) -> bool {
-    match single_resource_stack::change_of_row(verdict(provisioner, schema, before, desired), row) {
+    match change_of_row(verdict(provisioner, schema, before, desired), row) {
         RequiredChange::Same => false,
         RequiredChange::Replace { .. } => true,
         RequiredChange::Update { .. } => {
-            provisioner == Provisioner::Custom
+            row.is_doubtful()
+                || provisioner == Provisioner::Custom
                 || !schema::is_listed(&schema.type_name)
                 || schema.may_replace(before, desired)
         }
+    }
+}
+
+/// Corrects a [`verdict`] by what only the row says.
+pub fn change_of_row(change: RequiredChange, row: RowView<'_>) -> RequiredChange {
+    let is_hidden = row.properties().is_some_and(|it| facts(row.resource_type()).hidden_scope(it).is_some());
+    match single_resource_stack::change_of_row(change, row) {
+        RequiredChange::Same if row.is_incomplete() || row.is_doubtful() => {
+            RequiredChange::Update { changed: Vec::new() }
+        }
+        // Cloud Control would update another resource of this name (rule P23).
+        RequiredChange::Update { changed } if is_hidden => RequiredChange::Replace { because: changed },
+        other => other,
     }
 }
 
@@ -663,10 +688,11 @@ pub(super) fn deletes_but(
             Some((logical_id.to_owned(), (logical_id.to_owned(), record.row(logical_id)?)))
         })
         .collect();
+    let mut held = HashSet::new();
     for (number, pending) in record.pending_deletes().into_iter().enumerate() {
         // If a row has the physical resource again, it is in use (rules P8, P11).
         if record.rows().any(|(id, row)| pending.is_held_by(id, &row)) {
-            continue;
+            held.insert(format!("{}#{number}", pending.logical_id));
         }
         gone.insert(format!("{}#{number}", pending.logical_id), (pending.logical_id, pending.row));
     }
@@ -688,7 +714,13 @@ pub(super) fn deletes_but(
         let Some((logical_id, row)) = gone.get(id) else { continue };
         let kept = is_kept(logical_id);
         let policy = if kept { "Retain".to_owned() } else { policy_of(row) };
-        let operation = if kept || !is_deleted(row) { Operation::Retain } else { Operation::Delete };
+        let operation = if held.contains(id) {
+            Operation::Note
+        } else if kept || !is_deleted(row) {
+            Operation::Retain
+        } else {
+            Operation::Delete
+        };
         let (by_type, _) =
             provisioner(row.resource_type()).map_err(|error| error.place(&place(key, logical_id)))?;
         let of_row = (row.resource_type(), &Value::Null);
@@ -709,6 +741,7 @@ pub(super) fn deletes_but(
             why: Vec::new(),
             repoints: false,
             may_replace: false,
+            provider: None,
             exports: Vec::new(),
             // Dependents go first.
             needs: needs
@@ -733,12 +766,12 @@ pub fn is_deleting(policy: &str, type_name: &str) -> bool {
 /// deleted, so AWS may refuse the new one.
 pub fn is_deleted_first(given: Option<&str>, old: &Row, new_type: &str) -> bool {
     old.resource_type() == new_type
-        && schema::lookup(new_type).is_some_and(|schema| schema.delete_then_create)
+        && schema::lookup(new_type).is_some_and(|schema| schema.goes_first(&old.properties()))
         && is_deleting(&replacement_policy(given, old, new_type), new_type)
 }
 
 /// Returns the deletion policy that applies to a row.
-fn policy_of(row: &Row) -> String {
+pub fn policy_of(row: &Row) -> String {
     if row.is_unfinished() && row.policy("deletionPolicy") == Some("RetainExceptOnCreate") {
         // The deploy that creates the resource has failed.
         return "Delete".to_owned();
@@ -746,7 +779,8 @@ fn policy_of(row: &Row) -> String {
     deletion_policy(row.policy("deletionPolicy"), row.resource_type(), &row.properties())
 }
 
-fn is_deleted(row: &Row) -> bool {
+/// Whether the policy of a row deletes its resource.
+pub fn is_deleted(row: &Row) -> bool {
     is_deleting(&policy_of(row), row.resource_type())
 }
 

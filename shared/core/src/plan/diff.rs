@@ -7,6 +7,7 @@ use serde_json::{Map, Value, json};
 use crate::drift::compare::is_nothing;
 use crate::drift::owners::without_recorded;
 use crate::error::{Code, Error, Result};
+use crate::resource_types::facts;
 use crate::schema::{PropertyPath, TypeSchema, same};
 use crate::services;
 use crate::state::{Record, Row, RowView};
@@ -61,10 +62,12 @@ pub fn changed(before: &Value, desired: &Value) -> Vec<String> {
 /// resource, so that the two cannot exist at the same time (rule P11). There are none if the new resource
 /// gets another name, or if the type deletes the old one first.
 pub fn fixed_identity(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
-    // Rules of two buses can have the same name.
-    let is_elsewhere =
-        schema.type_name == "AWS::Events::Rule" && before.get("EventBusName") != desired.get("EventBusName");
-    if schema.delete_then_create || is_elsewhere {
+    // A name is unique only within its parent.
+    let scope = facts(&schema.type_name).name_scope.iter().map(|name| PropertyPath::new([*name]));
+    let identifiers = schema.primary_identifier.iter().chain(schema.additional_identifiers.iter().flatten());
+    if schema.goes_first(before)
+        || scope.chain(identifiers.cloned()).any(|path| path.differs(before, desired))
+    {
         return Vec::new();
     }
     let kept = |path: &PropertyPath| {
@@ -197,13 +200,27 @@ pub fn patch(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<Value>
         let hidden = schema.is_write_only(&PropertyPath::new([key.as_str()]));
         if !hidden {
             operations.push(json!({ "op": "remove", "path": pointer(key) }));
-        } else if schema.type_name == "AWS::Lambda::Function" && key == "SnapStart" {
-            // AWS does not return this property, so a patch cannot remove it. It has to be switched off.
-            operations.push(json!({ "op": "add", "path": pointer(key), "value": { "ApplyOn": "None" } }));
+        } else if let Some(reset) = facts(&schema.type_name).reset(key) {
+            operations.push(json!({ "op": "add", "path": pointer(key), "value": reset }));
         }
     }
     send_whole_definition(&schema.type_name, wanted, &mut operations);
     operations
+}
+
+/// Returns the write-only properties that are removed, and that no [`patch`] resets. A part of a property counts unless another
+/// write-only part takes its place, as one form of a function's code does for another.
+pub fn kept_by_aws(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
+    let is_set = |path: &PropertyPath| path.first(desired).is_some();
+    let is_kept = |path: &&PropertyPath| {
+        let is_part = path.segments().len() > 1;
+        let has_successor = schema.write_only.iter().any(|other| other.top() == path.top() && is_set(other));
+        path.first(before).is_some()
+            && !has_successor
+            && !(is_part && (desired.get(path.top()).is_none() || path.segments().iter().any(|it| it == "*")))
+            && facts(&schema.type_name).reset(path.top()).is_none()
+    };
+    schema.write_only.iter().filter(is_kept).map(ToString::to_string).collect()
 }
 
 /// Returns the value of a property without the parts that only a create can set and no read returns. The model to which AWS
@@ -286,6 +303,7 @@ pub fn shared_lists(type_name: &str) -> &'static [&'static str] {
         "AWS::IAM::Group" | "AWS::IAM::Role" => &["ManagedPolicyArns", "Policies"],
         "AWS::IAM::ManagedPolicy" => &["Groups", "Roles", "Users"],
         "AWS::IAM::User" => &["Groups", "ManagedPolicyArns", "Policies"],
+        "AWS::SNS::Topic" => &["Subscription"],
         _ => &[],
     }
 }
@@ -319,7 +337,7 @@ pub fn keep_items_of_others((record, row): (&Record, &Row), live: &Value, patch:
         let (mut deployed, mut wanted) = (items(before, &name), items(operation, "value"));
         let attempted = row_view.attempted().filter(|(property, _)| *property == name);
         deployed.extend(attempted.filter_map(|(_, value)| value.as_array()).flatten().cloned());
-        if is_group && row_view.changed_by_hand().any(|changed| changed == name) {
+        if is_group && is_reverted(record, row, &name) {
             deployed.extend(items(&without_recorded(record, row, live), &name));
         }
         if is_group && name == "SecurityGroupEgress" && deployed.is_empty() {
@@ -342,6 +360,12 @@ pub fn keep_items_of_others((record, row): (&Record, &Row), live: &Value, patch:
         }
     }
     Ok(())
+}
+
+/// Whether somebody has asked to undo what was changed by hand in a property, so that additions go too.
+pub(super) fn is_reverted(record: &Record, row: &Row, name: &str) -> bool {
+    record.deploy().is_none_or(|deploy| deploy.has_accepted_changes)
+        && row.view().changed_by_hand().any(|changed| changed == name)
 }
 
 /// Copies the value at a path from one model to another that has the object around it, but not the value.

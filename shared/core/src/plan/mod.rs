@@ -21,13 +21,14 @@ mod tests;
 
 pub use adopt::{HINT as ADOPT_HINT, adopt, adopt_existing, check_adoption};
 pub use build::{
-    Inputs, Retained, build, build_tree, check_identity, check_service_only, check_types, deletes,
-    deletes_in, destroy, differs_on_record, is_deleted_first, is_deleting, is_wanted, is_wanted_in,
-    provisioner, replacement_policy, unknown_type, verdict,
+    Inputs, Retained, build, build_tree, change_of_row, check_identity, check_service_only, check_types,
+    deletes, deletes_in, destroy, differs_on_record, is_deleted, is_deleted_first, is_deleting, is_wanted,
+    is_wanted_in, policy_of, provisioner, replacement_policy, unknown_type, verdict,
 };
 pub use diff::{
     RequiredChange, changed, changes_shared_list, comparable, compare_property, complete_patch,
-    does_harm_again, fixed_identity, keep_items_of_others, patch, patched, shared_lists, updatable,
+    does_harm_again, fixed_identity, keep_items_of_others, kept_by_aws, patch, patched, shared_lists,
+    updatable,
 };
 pub use early::{early_needs, is_usable_early, settle_later};
 pub use foresight::{PlannedResources, has_to_be_read};
@@ -38,15 +39,18 @@ pub use recorded::{Recorded, identifiers, located, unread_attributes};
 pub use release::{
     Deployed, HandBack, ImportedResource, InlinePolicy, MovedResource, copied_policies, release,
 };
-pub use tags::{is_marked, mark, with_stack_tags};
+pub use tags::{changes_tags, is_marked, keep_tags_of_others, mark, tag, with_stack_tags};
 
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::error::{Code, Error, Result};
+use crate::lifecycle::provider::ProviderKind;
 use crate::name::RecordKey;
 use crate::references::imported::Imported;
-use crate::state::{PendingDelete, Row};
+use crate::run::apply::{DoneStep, Work};
+use crate::state::{PendingDelete, Record, Row};
 use crate::template::{Answers, BoundParameters};
 
 /// The largest number of resources that a warning names.
@@ -94,7 +98,7 @@ pub enum Phase {
     CleanUp,
 }
 
-/// What carries out a step.
+/// How resources of a type are made. [`Step::provider`] says who gets the calls of one step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Provisioner {
@@ -126,6 +130,9 @@ pub struct Step {
     #[serde(rename = "type")]
     pub type_name: String,
     pub provisioner: Provisioner,
+    /// Who makes the calls of the step, if it has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub provider: Option<ProviderKind>,
     /// The physical id on record.
     pub identifier: Option<String>,
     /// The desired properties in stored form. Unknown parts are replaced by their reason in parentheses.
@@ -228,18 +235,64 @@ impl Plan {
         }
     }
 
+    /// Returns the step with an id.
+    pub fn step(&self, id: &str) -> Result<&Step> {
+        self.steps()
+            .find(|step| step.id == id)
+            .ok_or_else(|| Error::new(Code::InternalError, format!("the plan has no step `{id}`")))
+    }
+
+    /// Counts what the steps are to do.
     pub fn counts(&self) -> Counts {
+        self.count(self.steps().map(|step| Some(step.operation)))
+    }
+
+    /// Counts what the steps have done, by the record after a deploy and by the steps that have ended. A delete that is still
+    /// pending does not count.
+    pub fn counts_after(&self, record: &Record, ended: &[DoneStep]) -> Counts {
+        let applied = self.applies.iter().map(|step| match (&step.before, record.row(&step.id)) {
+            (Some(before), Some(now)) if !matches!(step.operation, Operation::Adopt | Operation::Note) => {
+                if before.is_replaced_by(&now) {
+                    Some(Operation::Replace)
+                } else if step.operation == Operation::Update || before.model() != now.model() {
+                    Some(Operation::Update)
+                } else {
+                    (*before != now).then_some(Operation::Note)
+                }
+            }
+            _ => Some(step.operation),
+        });
+        let waiting = record.pending_deletes();
+        let is_left = |step: &Step| {
+            step.pending().is_some_and(|it| {
+                waiting.iter().any(|known| known.is_same_resource(&it))
+                    || record.row(&it.logical_id).is_some_and(|row| row.is_same_resource(&it.row))
+            })
+        };
+        let deleted = self.deletes.iter().filter(|step| !is_left(step)).map(|step| {
+            // A thing stays if another row stands for it, or if it is somebody else's.
+            Some(match ended.iter().rfind(|it| it.logical_id == step.id).map(|it| it.operation) {
+                Some(Work::Retain) => Operation::Retain,
+                Some(Work::Note) => Operation::Note,
+                _ => step.operation,
+            })
+        });
+        self.count(applied.chain(deleted))
+    }
+
+    fn count(&self, operations: impl Iterator<Item = Option<Operation>>) -> Counts {
         let mut counts = Counts { unchanged: self.unchanged, ..Counts::default() };
-        for step in self.steps() {
-            *match step.operation {
-                Operation::Create => &mut counts.create,
-                Operation::Adopt => &mut counts.adopt,
-                Operation::Update => &mut counts.update,
-                Operation::Replace => &mut counts.replace,
-                Operation::Check => &mut counts.check,
-                Operation::Note => &mut counts.note,
-                Operation::Delete => &mut counts.delete,
-                Operation::Retain => &mut counts.retain,
+        for operation in operations {
+            *match operation {
+                None => &mut counts.unchanged,
+                Some(Operation::Create) => &mut counts.create,
+                Some(Operation::Adopt) => &mut counts.adopt,
+                Some(Operation::Update) => &mut counts.update,
+                Some(Operation::Replace) => &mut counts.replace,
+                Some(Operation::Check) => &mut counts.check,
+                Some(Operation::Note) => &mut counts.note,
+                Some(Operation::Delete) => &mut counts.delete,
+                Some(Operation::Retain) => &mut counts.retain,
             } += 1;
         }
         counts

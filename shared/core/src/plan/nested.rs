@@ -49,7 +49,10 @@ pub(super) fn stack_ids(tree: &StackTree<'_>) -> IndexMap<String, String> {
 /// Refuses to replace a resource by a nested stack, or the reverse, because a nested stack consists of many
 /// resources.
 pub(super) fn check_type(before: &str, resource: &Resource) -> Result<()> {
-    if (before == NESTED) == (resource.type_name == NESTED) {
+    // A handler may answer with the same physical id, and the clean-up would then delete what is in use. CloudFormation refuses
+    // every change of a type.
+    let is_renamed = crate::schema::is_custom(before) && crate::schema::is_custom(&resource.type_name);
+    if (before == NESTED) == (resource.type_name == NESTED) && !is_renamed {
         return Ok(());
     }
     Err(Error::new(

@@ -96,6 +96,7 @@ mod tests {
             policy: None,
             repoints: false,
             may_replace: false,
+            provider: None,
             exports: Vec::new(),
         }
     }

@@ -3,8 +3,12 @@
 
 use serde_json::{Map, Value, json};
 
+use super::diff::{is_reverted, patched};
+use crate::error::{Code, Error, Result};
 use crate::schema::{TagShape, TypeSchema};
 use crate::services::MARK;
+use crate::state::{Record, Row};
+use crate::value::MASK;
 
 /// Adds the tags of the stack. The resource's own tags take precedence. Types without tags, or with tags
 /// below the top level, stay as they are.
@@ -33,12 +37,88 @@ pub fn mark(schema: &TypeSchema, mut properties: Value, stack: &str, logical_id:
 /// Whether the model of a resource has the mark that the create with this token gave it. A name alone does
 /// not tell whose resource it is.
 pub fn is_marked(schema: &TypeSchema, model: &Value, token: &str) -> bool {
-    let Some(tagging) = &schema.tagging else { return false };
-    match model.get(tagging.property.top()) {
-        Some(Value::Object(tags)) => tags.get(MARK).is_some_and(|value| value == token),
-        Some(Value::Array(tags)) => tags.iter().any(|tag| tag["Key"] == MARK && tag["Value"] == token),
-        _ => false,
+    tag(schema, model, MARK) == Some(token)
+}
+
+/// Returns the value of a tag in the model of a resource.
+pub fn tag<'m>(schema: &TypeSchema, model: &'m Value, key: &str) -> Option<&'m str> {
+    let (_, found) = entries(schema.tagging.as_ref()?.property.first(model)?)
+        .into_iter()
+        .find(|(known, _)| *known == key)?;
+    found.get("Value").unwrap_or(found).as_str()
+}
+
+/// Returns the keys of tags, each with its item of a list or its value in an object.
+fn entries(tags: &Value) -> Vec<(&str, &Value)> {
+    let listed = tags.as_array().into_iter().flatten().filter_map(|tag| Some((tag["Key"].as_str()?, tag)));
+    listed.chain(tags.as_object().into_iter().flatten().map(|(key, value)| (key.as_str(), value))).collect()
+}
+
+/// Whether a patch sets or removes the tags.
+pub fn changes_tags(schema: &TypeSchema, patch: &[Value]) -> bool {
+    schema
+        .tagging
+        .as_ref()
+        .is_some_and(|tagging| patch.iter().filter_map(patched).any(|name| name == tagging.property.top()))
+}
+
+/// Keeps in a patch the tags of the `live` model that no template of this row has set: the marks, and those of other tools.
+///
+/// # Errors
+/// Fails if the tags change and one of those is masked as a secret.
+pub fn keep_tags_of_others(
+    schema: &TypeSchema,
+    (record, row): (&Record, &Row),
+    live: &Value,
+    patch: &mut Vec<Value>,
+) -> Result<()> {
+    let Some(path) = schema.tagging.as_ref().map(|tagging| &tagging.property) else { return Ok(()) };
+    let top = path.top();
+    let Some(position) =
+        patch.iter().position(|operation| patched(operation).is_some_and(|name| name == top))
+    else {
+        return Ok(());
+    };
+    let (before, mut wanted) = (row.properties(), json!({ top: patch[position]["value"] }));
+    let attempted: Value = row.view().attempted().map(|(name, value)| (name, value.clone())).collect();
+    let own: Vec<_> = [&before, &attempted, &wanted]
+        .into_iter()
+        .filter_map(|it| path.first(it))
+        .flat_map(entries)
+        .collect();
+    let found = path.first(live).unwrap_or(&Value::Null);
+    let mut others = entries(found);
+    others.retain(|(key, _)| {
+        own.iter().all(|(known, _)| known != key)
+            && (key.starts_with("cdkd:") || key.starts_with("aws:") || !is_reverted(record, row, top))
+    });
+    if live[top] == MASK || others.iter().any(|(_, tag)| tag.to_string().contains(MASK)) {
+        if wanted[top] == before[top] && !row.view().may_deviate() {
+            patch.remove(position);
+            return Ok(());
+        }
+        let message = "the tags cannot be changed, because those of others may contain a secret, which an update would lose";
+        return Err(Error::new(Code::ProvisioningFailed, message)
+            .hint("make the secrets of the resource readable, and keep secrets out of tags"));
     }
+    if others.is_empty() {
+        return Ok(());
+    }
+    let mut tags = &mut wanted;
+    for segment in path.segments() {
+        if !(tags.is_object() || tags.is_null()) {
+            return Ok(());
+        }
+        tags = &mut tags[segment];
+    }
+    let all = entries(tags).into_iter().chain(others);
+    *tags = if found.is_array() {
+        all.map(|(_, tag)| tag.clone()).collect()
+    } else {
+        all.map(|(key, value)| (key, value.clone())).collect()
+    };
+    patch[position] = json!({ "op": "add", "path": format!("/{top}"), "value": wanted[top] });
+    Ok(())
 }
 
 /// Adds the tags that the properties do not have yet. With `all`, either all of them are added or none,

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value, json};
 
 use crate::error::{Code, Error, Result};
+use crate::lifecycle::provider::ProviderKind;
 use crate::schema;
 use crate::state::{PendingDelete, Record, Row, tree};
 
@@ -58,6 +59,12 @@ pub struct Intent {
     pub versions: BTreeMap<String, String>,
     /// The changes of the record once the call is done.
     pub then: Vec<Change>,
+    /// The changes of the record if the call fails after it may have changed something.
+    pub otherwise: Vec<Change>,
+    /// Who carries out the call. Journals of earlier releases do not say.
+    pub provider: Option<ProviderKind>,
+    /// For a create, a name or an identifier that nothing had before: it was generated, or a read found nothing (rule P2).
+    pub unused_name: Option<String>,
     /// The idempotency token of the call.
     pub client_token: String,
     /// When the call was intended, in milliseconds since 1970. A create or update is sent again only within
@@ -316,6 +323,16 @@ impl Journal {
 }
 
 impl Change {
+    /// Returns the row that the change puts on record, with its logical id.
+    pub fn row(&self) -> Option<(&str, &Row)> {
+        match self {
+            Change::Put { logical_id, row }
+            | Change::FailedUpdate { logical_id, row, .. }
+            | Change::Later(PendingDelete { logical_id, row }) => Some((logical_id, row)),
+            Change::Remove { .. } | Change::Forget(_) => None,
+        }
+    }
+
     /// Applies the change to a record. A second time it changes nothing.
     pub fn apply(&self, record: &mut Record) {
         match self {
@@ -401,6 +418,9 @@ impl Entry {
                 "body": intent.body,
                 "versions": intent.versions,
                 "then": intent.then.iter().map(Change::to_value).collect::<Vec<_>>(),
+                "otherwise": intent.otherwise.iter().map(Change::to_value).collect::<Vec<_>>(),
+                "provider": intent.provider,
+                "unusedName": intent.unused_name,
                 "clientToken": intent.client_token,
                 "at": intent.at,
             }),
@@ -457,6 +477,14 @@ impl Entry {
                     .filter_map(|(name, version)| Some((name.clone(), version.as_str()?.to_owned())))
                     .collect(),
                 then: map.get("then")?.as_array()?.iter().map(Change::from_value).collect::<Option<_>>()?,
+                otherwise: value["otherwise"]
+                    .as_array()
+                    .into_iter()
+                    .flatten()
+                    .map(Change::from_value)
+                    .collect::<Option<_>>()?,
+                provider: serde_json::from_value(value["provider"].clone()).ok()?,
+                unused_name: text("unusedName"),
                 client_token: text("clientToken")?,
                 at: map.get("at")?.as_i64()?,
             }),
@@ -555,6 +583,9 @@ pub(crate) mod tests {
             body: json!({"QueueName": {"$text": ["a", {"secret": "{{resolve:ssm-secure:x}}"}]}}),
             versions: BTreeMap::from([("{{resolve:ssm-secure:x}}".into(), "3".into())]),
             then: vec![Change::Put { logical_id: "Queue".into(), row: row("") }],
+            otherwise: Vec::new(),
+            provider: Some(ProviderKind::CloudControl),
+            unused_name: None,
             client_token: "t".into(),
             at: 1000,
         }

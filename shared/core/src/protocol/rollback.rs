@@ -2,8 +2,8 @@
 //!
 //! The steps are not stored anywhere. They follow from the difference between the two records, so a rollback
 //! that dies half way is simply computed again. A run is rolled back only before its outputs are published.
-//! Until then nothing that it replaces or removes is deleted, so nothing has to be created again. Only a
-//! resource that was deleted to make room for its replacement cannot come back.
+//! Until then nothing that it replaces or removes is deleted, except to make room for a replacement. Such a
+//! resource is created again after these steps.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,9 +46,7 @@ pub fn undo(before: &Record, now: &Record, resources: &[String]) -> Vec<Undo> {
             (Some(before), Some(now)) if !before.is_same_resource(&now) => {
                 Undo::Return { logical_id: logical_id.clone(), before, replacement: now }
             }
-            (Some(before), Some(now))
-                if before.properties() != now.properties() || has_failed(&before, &now) =>
-            {
+            (Some(before), Some(now)) if has_changed(&before, &now) => {
                 let has_failed = has_failed(&before, &now);
                 Undo::Restore { logical_id: logical_id.clone(), before, has_failed }
             }
@@ -60,6 +58,16 @@ pub fn undo(before: &Record, now: &Record, resources: &[String]) -> Vec<Undo> {
         steps.push(step);
     }
     steps
+}
+
+/// Whether the run may have changed a resource in AWS.
+pub fn has_changed(before: &Row, now: &Row) -> bool {
+    let is_new = |name: &str| before.view().changed_by_hand().all(|known| known != name);
+    before.properties() != now.properties()
+        || before.rank() != now.rank()
+        || has_failed(before, now)
+        || now.view().is_incomplete() && before != now
+        || now.view().changed_by_hand().any(is_new)
 }
 
 /// Whether the last update of a resource in this run has failed.

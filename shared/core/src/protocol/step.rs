@@ -96,8 +96,9 @@ pub enum Effect {
     FindDelete { type_name: String, identifier: String, since: i64 },
     /// Reads a resource. The answer is [`Reply::Model`].
     ReadModel { type_name: String, identifier: String },
-    /// Asks whether a row of the record stands for this physical resource. The answer is [`Reply::Is`].
-    IsHeld(PendingDelete),
+    /// Deletes what a failed create has left, if it is proven that the create has made it. The answer is [`Reply::Is`], and says
+    /// whether the create may be tried again.
+    Discard(PendingDelete),
     /// Waits for a time, but not past the end of the slice. With `jitter` it waits for a random part of the
     /// time. The answer is [`Reply::Done`].
     Pause { millis: u64, jitter: bool },

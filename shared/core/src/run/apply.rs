@@ -87,11 +87,17 @@ pub enum Work {
 pub struct PlannedStep {
     pub type_name: String,
     pub operation: Work,
+    /// The resource that the step is about, if it exists.
+    pub physical_id: Option<String>,
 }
 
 impl From<&Step> for PlannedStep {
     fn from(step: &Step) -> Self {
-        Self { type_name: step.type_name.clone(), operation: step.operation.into() }
+        Self {
+            type_name: step.type_name.clone(),
+            operation: step.operation.into(),
+            physical_id: step.identifier.clone(),
+        }
     }
 }
 
@@ -102,7 +108,11 @@ impl From<&Undo> for PlannedStep {
             Undo::Restore { before, .. } => (before, Work::Restore),
             Undo::Note { before, .. } => (before, Work::Note),
         };
-        Self { type_name: row.resource_type().to_owned(), operation }
+        Self {
+            type_name: row.resource_type().to_owned(),
+            operation,
+            physical_id: Some(row.physical_id().to_owned()),
+        }
     }
 }
 
@@ -146,6 +156,11 @@ pub fn after_failure(error: &Error, rollback: bool) -> AfterFailure {
     }
 }
 
+/// Whether an error ends the invocation: see [`AfterFailure::Raise`].
+pub fn is_raised(error: &Error) -> bool {
+    after_failure(error, false) == AfterFailure::Raise
+}
+
 /// What the other steps do after one has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OtherSteps {
@@ -163,7 +178,7 @@ const REPORTED: usize = 50;
 /// Returns the error with which an invocation reports its failed steps: the first one, or all of them if the
 /// other steps went on. There is none yet if the next invocation tries them again.
 pub fn error_of_steps(errors: Vec<Error>, others: OtherSteps, is_interrupted: bool) -> Result<()> {
-    let raised = errors.iter().find(|error| after_failure(error, false) == AfterFailure::Raise);
+    let raised = errors.iter().find(|error| is_raised(error));
     if let Some(raised) = raised {
         return Err(raised.clone());
     }

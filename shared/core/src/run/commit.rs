@@ -35,9 +35,10 @@ pub struct Committed<'a> {
 }
 
 impl Committed<'_> {
-    pub fn row(self) -> StackSummary {
+    /// `record` is that of the stack after the commit.
+    pub fn row(self, record: &Record) -> StackSummary {
         let outcome = self.outcome();
-        let counts = Some(self.plan.counts());
+        let counts = Some(self.plan.counts_after(record, self.steps));
         StackSummary { counts, migrated: self.migrated, ..StackSummary::new(&self.plan.key, outcome) }
     }
 
@@ -133,6 +134,7 @@ mod tests {
             policy: None,
             repoints: false,
             may_replace: false,
+            provider: None,
             exports: Vec::new(),
         }
     }
@@ -173,7 +175,7 @@ mod tests {
         for (plan, steps, cleaned, left_over, changed, migrated, expected) in table {
             let committed = Committed { plan, steps, cleaned, left_over, changed, migrated };
             let what = format!("{committed:?}");
-            let row = committed.row();
+            let row = committed.row(&Record::new(&plan.key));
             assert_eq!((row.outcome, row.counts), (expected, Some(plan.counts())), "{what}");
         }
     }

@@ -127,7 +127,11 @@ mod tests {
         assert_eq!(schedule.start().as_deref(), Some("Role"));
         assert_eq!(schedule.start().as_deref(), Some("Db#1"));
         schedule.finish("Role", true);
-        let planned = PlannedStep { type_name: "AWS::RDS::DBInstance".into(), operation: Work::Delete };
+        let planned = PlannedStep {
+            physical_id: None,
+            type_name: "AWS::RDS::DBInstance".into(),
+            operation: Work::Delete,
+        };
         let planned = BTreeMap::from([("Db#1".to_owned(), planned)]);
         let running = BTreeMap::from([("Db#1".to_owned(), 1_709_251_199_999)]);
         let expected = json!({

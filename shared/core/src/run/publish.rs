@@ -155,6 +155,7 @@ pub(super) fn record_deploy(
             // Until the deploy has succeeded, the stack may still be built on the values of the last one.
             built_on: if deployed { plan.imports.built_on(record) } else { before.built_on },
             has_accepted_changes: !deployed && before.has_accepted_changes,
+            former_names: if deployed { Map::new() } else { before.former_names },
             ..stack.deploy.clone()
         });
     }

@@ -12,6 +12,7 @@ use super::stack::BoundStack;
 use super::{Document, StackRef};
 use crate::assembly::input::OnExportChange;
 use crate::error::Result;
+use crate::lifecycle::Routing;
 use crate::name::{Account, RecordKey, Region, StackName};
 use crate::plan::{self, Counts, Plan, Step, show};
 use crate::references::export_state::{self, ReleasedExports};
@@ -179,7 +180,7 @@ pub struct UnplannedStack {
     nested: BTreeMap<String, Record>,
     on_record: bool,
     deployed: DeployedTemplates,
-    account: Account,
+    pub routing: Routing,
     /// The text from which the ids of new nested stacks are made.
     seed: String,
     /// What each template reads from other stacks, by its path. [`UnplannedStack::check`] returns it.
@@ -201,6 +202,11 @@ impl UnplannedStack {
         (account, seed): (&Account, &str),
     ) -> Self {
         let on_record = found.root.is_some();
+        let routing = Routing {
+            account: account.clone(),
+            region: stack.inputs.key.region.clone(),
+            service_calls: true,
+        };
         let record = found.root.unwrap_or_else(|| Record::new(&stack.inputs.key));
         Self {
             stack,
@@ -208,7 +214,7 @@ impl UnplannedStack {
             nested: found.nested,
             on_record,
             deployed,
-            account: account.clone(),
+            routing,
             seed: seed.to_owned(),
             own_reads: IndexMap::new(),
             on_export_change: OnExportChange::default(),
@@ -232,7 +238,7 @@ impl UnplannedStack {
             }
             plan::new_stack_id(
                 &key_of(self.key(), path),
-                &self.account,
+                &self.routing.account,
                 &self.stack.pseudo.stack_id,
                 &self.seed,
             )
@@ -316,10 +322,11 @@ impl UnplannedStack {
         let tree = self.tree()?;
         let mut plan = plan::build_tree(&tree, &self.record, imported)?;
         if let Some(adopted) = &self.adopted {
-            plan::adopt(&mut plan, &self.account, &adopted.resources)?;
+            plan::adopt(&mut plan, &self.routing.account, &adopted.resources)?;
             plan::check_adoption(&tree, &self.record, imported, &plan, &adopted.resources)?;
         }
-        plan::adopt_existing(&mut plan, &self.account, &self.record, &self.existing)?;
+        plan::adopt_existing(&mut plan, &self.routing.account, &self.record, &self.existing)?;
+        self.routing.name_providers(&mut plan);
         plan.imports = imported.clone();
         plan.kept.clone_from(&self.deployed.same);
         let doomed = RemovedResources::of(plan.steps(), &self.record);
@@ -339,7 +346,8 @@ impl UnplannedStack {
                     None => references,
                 };
                 let reads = self.own_reads.get(path);
-                let reads = reads.map(|reads| imported.of(reads, self.account.as_str())).unwrap_or_default();
+                let reads =
+                    reads.map(|reads| imported.of(reads, self.routing.account.as_str())).unwrap_or_default();
                 let before = self.before(path).unwrap_or_else(|| new(path));
                 for step in &mut plan.applies {
                     let mut exports = RemovedResources::exports_at_risk(step, &before, &references);

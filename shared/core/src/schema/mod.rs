@@ -205,6 +205,8 @@ fn find_line<'t>(table: &'t str, type_name: &str) -> Option<&'t str> {
 const ALSO_CREATE_ONLY: &[(&str, &str)] = &[
     // An update would add a record with the new name, and leave the old one.
     ("AWS::Route53::RecordSet", "Name"),
+    // The group is a part of the ARN.
+    ("AWS::Scheduler::Schedule", "GroupName"),
 ];
 
 impl TypeSchema {
@@ -332,6 +334,12 @@ impl TypeSchema {
     /// Returns the conditionally create-only paths whose values differ between two sets of properties.
     pub fn changed_conditional_create_only(&self, old: &Value, new: &Value) -> Vec<&PropertyPath> {
         self.conditional_create_only.iter().filter(|path| path.differs(old, new)).collect()
+    }
+
+    /// Whether a resource with these properties is deleted before its replacement is created.
+    pub fn goes_first(&self, properties: &Value) -> bool {
+        self.delete_then_create
+            || crate::resource_types::facts(&self.type_name).hidden_scope(properties).is_some()
     }
 
     /// Whether the schema says of a change that it needs a new resource, or may need one.

@@ -1,6 +1,4 @@
-//! This module creates the physical names of resources. The same resource always gets the same name, so that
-//! a resource is found again if the answer to its create was lost.
-//! `docs/decisions/names-include-the-stack-id.md` says more.
+//! This module creates the physical names of resources: see `docs/decisions/generated-names-are-new.md`.
 
 use std::fmt;
 
@@ -49,10 +47,9 @@ pub struct NameSeed<'a> {
     pub account: &'a Account,
     pub region: &'a Region,
     pub stack: &'a StackName,
-    /// The value of `AWS::StackId`. It gives new names to a stack that is deployed again after a destroy. A
-    /// retained resource may still have the old name, and some services block the name of a deleted resource
-    /// for a while (SQS for a minute).
-    pub stack_id: &'a str,
+    /// A text that no other run has. A retained resource may still have an earlier name, and some services block the name
+    /// of a deleted resource for a while (SQS for a minute).
+    pub salt: &'a str,
     pub logical_id: &'a LogicalId,
     /// The number of times that the resource has been replaced.
     pub generation: u64,
@@ -207,9 +204,8 @@ impl fmt::Display for NameRule {
 /// each line, which is unambiguous because no part contains a line break.
 fn hash(seed: &NameSeed<'_>) -> String {
     const DIGITS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
-    let NameSeed { account, region, stack, stack_id, logical_id, generation } = seed;
-    let digest =
-        Sha256::digest(format!("{account}\n{region}\n{stack}\n{stack_id}\n{logical_id}\n{generation}"));
+    let NameSeed { account, region, stack, salt, logical_id, generation } = seed;
+    let digest = Sha256::digest(format!("{account}\n{region}\n{stack}\n{salt}\n{logical_id}\n{generation}"));
     let bits = digest.iter().take(8).fold(0_u64, |bits, byte| bits << 8 | u64::from(*byte));
     (0..HASH_LENGTH).map(|i| char::from(DIGITS[((bits >> (59 - 5 * i)) & 31) as usize])).collect()
 }
@@ -499,7 +495,7 @@ pub(super) mod tests {
         let seed = NameSeed {
             account: &account,
             region: &region,
-            stack_id: "arn:stack/0",
+            salt: "arn:stack/0",
             stack: &stack,
             logical_id: &logical_id,
             generation,

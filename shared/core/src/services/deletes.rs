@@ -204,6 +204,11 @@ fn find(type_name: &str) -> Option<&'static DeletedType> {
     TYPES.iter().find(|known| known.name == type_name)
 }
 
+/// Whether the service goes on with a delete after it has answered.
+pub fn takes_time(type_name: &str) -> bool {
+    find(type_name).is_some_and(|known| known.describe.is_some())
+}
+
 /// Whether a last snapshot can be taken of resources of this type.
 pub fn takes_snapshot(type_name: &str) -> bool {
     type_name == VOLUME || find(type_name).is_some_and(|known| known.snapshot.is_some())

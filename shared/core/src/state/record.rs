@@ -46,6 +46,8 @@ pub struct Deploy {
     pub built_on: Map<String, Value>,
     /// Whether changes made by hand were accepted since the last successful deploy, so that the next one undoes them.
     pub has_accepted_changes: bool,
+    /// The generated names of resources that were deleted by hand, by logical id and type. The next deploy gives them again.
+    pub former_names: Map<String, Value>,
 }
 
 impl Record {
@@ -283,6 +285,7 @@ impl Record {
             tags: object("tags"),
             termination_protection: flag("terminationProtection"),
             built_on: object("builtOn"),
+            former_names: object("formerNames"),
             has_accepted_changes: flag("acceptedChanges"),
         })
     }
@@ -292,9 +295,12 @@ impl Record {
         let mut fields = self.document.get("deploy").and_then(Value::as_object).cloned().unwrap_or_default();
         fields.insert("stackId".into(), json!(deploy.stack_id));
         fields.insert("deployed".into(), json!(deploy.deployed));
-        for (name, map) in
-            [("parameters", &deploy.parameters), ("tags", &deploy.tags), ("builtOn", &deploy.built_on)]
-        {
+        for (name, map) in [
+            ("parameters", &deploy.parameters),
+            ("tags", &deploy.tags),
+            ("builtOn", &deploy.built_on),
+            ("formerNames", &deploy.former_names),
+        ] {
             if map.is_empty() {
                 fields.shift_remove(name);
             } else {
@@ -398,16 +404,18 @@ impl Record {
 }
 
 impl PendingDelete {
-    /// Whether both name the same physical resource.
+    /// Whether both are versions of the same pending delete.
     pub fn is_same_resource(&self, other: &PendingDelete) -> bool {
-        self.is_held_by(&other.logical_id, &other.row)
+        self.logical_id == other.logical_id && self.row.is_same_resource(&other.row)
     }
 
-    /// Whether a row stands for the same physical resource. Handlers may give several custom resources the same physical id, and
-    /// delete each of them.
+    /// Whether a row has the same physical resource. Handlers may give several custom resources the same physical id, and delete each
+    /// of them. An attachment still has to be handed over to that row.
     pub fn is_held_by(&self, logical_id: &str, row: &Row) -> bool {
-        let is_custom = schema::is_custom(row.resource_type());
-        self.row.is_same_resource(row) && (!is_custom || self.logical_id == logical_id)
+        let type_name = row.resource_type();
+        crate::lifecycle::identity::is_same(&self.row, row)
+            && !crate::resource_types::facts(type_name).is_attachment
+            && (!schema::is_custom(type_name) || self.logical_id == logical_id)
     }
 }
 

@@ -16,6 +16,9 @@ const SETTLING: &str = "settling";
 const CHANGED_BY_HAND: &str = "changedByHand";
 /// The field of a row with the last call that has failed to update the resource, and the properties that it may have changed.
 const ATTEMPTED: &str = "attempted";
+const INCOMPLETE: &str = "incomplete";
+const DOUBTFUL: &str = "doubtful";
+const RANK: &str = "rank";
 
 /// A row of a record, borrowed for reading.
 #[derive(Clone, Copy, Debug)]
@@ -51,8 +54,7 @@ impl<'r> RowView<'r> {
         self.0.get("attributes")
     }
 
-    /// Returns a field of `metadata.cdkd`: `generation`, `token`, `parts`, `texts`, `answered`, `unfinished`,
-    /// `settling`, `changedByHand` or `attempted`.
+    /// Returns a field of `metadata.cdkd`. `docs/contracts.md` lists them.
     pub fn own(self, field: &str) -> Option<&'r Value> {
         self.0.get("metadata")?.get("cdkd")?.get(field)
     }
@@ -87,7 +89,17 @@ impl<'r> RowView<'r> {
 
     /// Whether AWS may have other properties than those on record.
     pub fn may_deviate(self) -> bool {
-        self.changed_by_hand().next().is_some() || self.attempted().next().is_some()
+        self.changed_by_hand().next().is_some() || self.attempted().next().is_some() || self.is_incomplete()
+    }
+
+    /// Whether an attachment, or some parts of an expanded resource, may not have the properties on record yet.
+    pub fn is_incomplete(self) -> bool {
+        self.own(INCOMPLETE).is_some()
+    }
+
+    /// Whether the resource may be gone, because its delete has failed or that of its parent may have taken it along.
+    pub fn is_doubtful(self) -> bool {
+        self.own(DOUBTFUL).is_some()
     }
 
     /// Returns the logical ids of the resources that this one was built on.
@@ -230,13 +242,6 @@ impl Row {
         }
     }
 
-    /// Notes that the deploy that has created the resource has failed. `RetainExceptOnCreate` does not keep it then (rule P12).
-    pub fn note_failed_create(&mut self) {
-        if self.policy("deletionPolicy") == Some("RetainExceptOnCreate") {
-            self.set_policy("deletionPolicy", Some("Delete"));
-        }
-    }
-
     /// Returns a field of `metadata.cdkd`: see [`RowView::own`].
     pub fn own(&self, field: &str) -> Option<&Value> {
         self.view().own(field)
@@ -306,6 +311,40 @@ impl Row {
     pub fn clear_deviations(&mut self) {
         self.unset_own(CHANGED_BY_HAND);
         self.unset_own(ATTEMPTED);
+        self.unset_own(INCOMPLETE);
+    }
+
+    /// See [`RowView::is_incomplete`].
+    pub fn set_incomplete(&mut self, is_so: bool) {
+        self.set_or_unset(INCOMPLETE, is_so.then_some(json!(true)));
+    }
+
+    /// See [`RowView::is_doubtful`].
+    pub fn set_doubtful(&mut self, is_so: bool) {
+        self.set_or_unset(DOUBTFUL, is_so.then_some(json!(true)));
+    }
+
+    /// Of several rows that stand for one thing, the one with the highest rank has written it last.
+    pub fn rank(&self) -> u64 {
+        self.own(RANK).and_then(Value::as_u64).unwrap_or(0)
+    }
+
+    pub fn set_rank(&mut self, rank: u64) {
+        self.set_or_unset(RANK, (rank > 0).then(|| json!(rank)));
+    }
+
+    /// Returns the name of a resource whose template gives none.
+    pub fn generated_name(&self) -> Option<String> {
+        let property = schema::lookup(self.resource_type())?.name?.property;
+        let is_given = self.view().properties().is_some_and(|properties| !properties[&property].is_null());
+        self.view().attributes()?.get(&property).filter(|_| !is_given).and_then(schema::scalar)
+    }
+
+    pub fn set_or_unset(&mut self, field: &str, value: Option<Value>) {
+        match value {
+            Some(value) => self.set_own(field, value),
+            None => self.unset_own(field),
+        }
     }
 
     pub fn set_own(&mut self, field: &str, value: Value) {
@@ -362,7 +401,7 @@ impl Row {
     /// Adds a part that exists to `metadata.cdkd.parts`, which has the form `[{key, type, identifier}]`.
     pub fn set_part(&mut self, key: &str, type_name: &str, identifier: &str) {
         let mut parts = self.parts();
-        parts.retain(|part| part["key"] != key);
+        parts.retain(|part| !(part["identifier"] == identifier && part["type"] == type_name));
         parts.push(json!({ "key": key, "type": type_name, "identifier": identifier }));
         self.set_own("parts", Value::Array(parts));
     }
@@ -374,8 +413,45 @@ impl Row {
         self.set_own("parts", Value::Array(parts));
     }
 
-    /// Whether both stand for the same physical resource.
+    /// Lists the parts that another version of the row has.
+    pub fn copy_parts(&mut self, other: &Row) {
+        self.set_own("parts", Value::Array(other.parts()));
+    }
+
+    /// Notes that a part may not have the properties on record, until it is [set](Self::set_part) again.
+    pub fn set_stale(&mut self, identifier: &str) {
+        let mut parts = self.parts();
+        for part in parts.iter_mut().filter(|part| part["identifier"] == identifier) {
+            part["stale"] = json!(true);
+        }
+        if !parts.is_empty() {
+            self.set_own("parts", Value::Array(parts));
+        }
+    }
+
+    /// Whether the resource, or its part with this identifier, may not have the properties on record.
+    pub fn is_stale(&self, identifier: &str) -> bool {
+        let Some(parts) = self.own("parts").and_then(Value::as_array) else {
+            return self.view().may_deviate();
+        };
+        self.view().changed_by_hand().next().is_some()
+            || parts.iter().any(|part| part["identifier"] == identifier && part["stale"] == true)
+    }
+
+    /// Whether two rows of one logical id are versions of the same resource. An expanded one stays the same under another name.
     pub fn is_same_resource(&self, other: &Row) -> bool {
+        (self.resource_type(), self.generation()) == (other.resource_type(), other.generation())
+            && (schema::is_expanded(self.resource_type()) || self.has_same_id(other))
+    }
+
+    /// Whether a later row of the same logical id has another resource, also within the same single-resource stack.
+    pub fn is_replaced_by(&self, later: &Row) -> bool {
+        !self.is_same_resource(later)
+            || later.own(STACK).is_some() && self.physical_id() != later.physical_id()
+    }
+
+    /// Whether both have the same type and physical id.
+    pub fn has_same_id(&self, other: &Row) -> bool {
         let has_same_id = match (self.own(STACK), other.own(STACK)) {
             // CloudFormation may have replaced the resource in its stack.
             (Some(stack), Some(other)) => stack == other,

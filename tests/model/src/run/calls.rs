@@ -1,10 +1,8 @@
 //! The calls that bring the resources of a stack to its template.
 
-use cdkd_core::assembly::input::Wait;
 use cdkd_core::plan;
 use cdkd_core::protocol::call::{Request, Slice};
 use cdkd_core::protocol::journal::{Change, Operation};
-use cdkd_core::secrets::placeholders::SecretPlaceholders;
 use cdkd_core::state::tree::{self, NESTED};
 use cdkd_core::state::{PendingDelete, Row};
 use serde_json::{Value, json};
@@ -24,20 +22,8 @@ impl Run {
     }
 
     fn call(logical_id: &str, operation: Operation, body: Value, then: Vec<Change>) -> Request {
-        Request {
-            logical_id: logical_id.to_owned(),
-            operation,
-            type_name: if tree::parts(logical_id).1 == Q { QUEUE } else { PARAMETER }.to_owned(),
-            part: String::new(),
-            identifier: None,
-            body,
-            placeholders: SecretPlaceholders::default(),
-            versions: std::collections::BTreeMap::new(),
-            has_new_permissions: false,
-            has_new_dependencies: false,
-            wait: Wait::Settled,
-            then,
-        }
+        let type_name = if tree::parts(logical_id).1 == Q { QUEUE } else { PARAMETER };
+        Request { body, ..Request::new(operation, logical_id, type_name, then) }
     }
 
     pub(super) fn next_apply(&mut self) -> Option<Request> {

@@ -436,6 +436,7 @@ fn replace(logical_id: &str, row: Row) -> Step {
         policy: None,
         repoints: false,
         may_replace: false,
+        provider: None,
         exports: Vec::new(),
     }
 }

@@ -128,9 +128,8 @@ impl Run {
                 Reply::Found(Ok(gone.then(|| success(Some(identifier)))))
             }
             Effect::ReadModel { identifier, .. } => Reply::Model(Ok(world.model(&identifier))),
-            Effect::IsHeld(left) => {
-                Reply::Is(self.record().rows().any(|(_, row)| row.is_same_resource(&left.row)))
-            }
+            // No create fails in this model.
+            Effect::Discard(_) => Reply::Is(false),
             // The requests about the journal are carried out above, and a separate machine carries out `Append`.
             other => panic!("not of this world: {other:?}"),
         })

@@ -5,19 +5,19 @@ use serde_json::{Map, Value};
 use super::mark;
 use super::outcome::{completed, failed_update, remnant};
 use super::verdict::{
-    attributes, attributes_of_identifier, failed, model_of_identifier, stays_by_design, unknown,
+    attributes, attributes_of_identifier, failed_call, model_of_identifier, stays_by_design, unknown,
 };
-use super::{Call, Request, Slice, TRIES};
+use super::{Slice, TRIES};
 use crate::assembly::input::Wait;
-use crate::error::{Code, Error};
-use crate::plan::{self, custom};
+use crate::error::Error;
+use crate::lifecycle::provider::{Fault, ProviderKind};
+use crate::plan;
 use crate::protocol::journal::{Change, Entry, Intent, Operation, Outcome};
 use crate::protocol::step::{
     Answer, Effect, Machine, Next, Progress, Refused, Reply, Status, all, out_of_step,
 };
 use crate::schedule::backoff;
 use crate::schema;
-use crate::secrets::placeholders::SecretPlaceholders;
 use crate::state::PendingDelete;
 
 /// How often a read from AWS is repeated if it is throttled or not answered.
@@ -38,8 +38,8 @@ pub enum Carried {
     NotSent,
     /// The call failed, and the journal says so.
     Failed(Error),
-    /// The create failed after its resource had gone on record. Others may use the resource, so the call is not
-    /// repeated, and the rollback deletes the resource after them.
+    /// The create failed and its resource is on record, because others may use it or it could not be deleted. The call is not
+    /// repeated.
     FailedOnRecord(Error),
 }
 
@@ -50,7 +50,9 @@ pub struct Carry {
     intent: Intent,
     /// Whether the resource went on record while AWS still worked on it (rule P30).
     is_on_record: bool,
-    /// See [`Request::wait`].
+    /// Whether the call was sent without an answer. A refusal then does not prove that nothing has happened.
+    may_have_arrived: bool,
+    /// See [`super::Request::wait`].
     wait: Wait,
     doing: Carrying,
 }
@@ -94,20 +96,11 @@ enum Carrying {
     PausingToSee {
         tries: u32,
     },
-    Judging {
-        failure: Failure,
-        left: PendingDelete,
-    },
     Failing {
-        failure: Failure,
+        error: Error,
         left: Option<PendingDelete>,
     },
-    Clearing {
-        error: Error,
-        identifier: String,
-        call: Box<Call>,
-    },
-    Warning(Error),
+    Discarding(Error),
     /// AWS cannot delete the resource, and does not need to.
     Leaving {
         identifier: String,
@@ -135,20 +128,25 @@ impl Asked {
     }
 }
 
-#[derive(Clone, Debug, PartialEq)]
-struct Failure {
-    identifier: String,
-    code: String,
-    message: String,
-}
-
 impl Carry {
-    /// Sends the call, for the first time or again under its own token.
+    /// Sends the call for the first time.
     pub fn send(slice: Slice, intent: Intent) -> Self {
-        Self { slice, intent, is_on_record: false, wait: Wait::Settled, doing: Carrying::Send }
+        Self {
+            slice,
+            intent,
+            is_on_record: false,
+            may_have_arrived: false,
+            wait: Wait::Settled,
+            doing: Carrying::Send,
+        }
     }
 
-    /// Sets when the call ends. See [`Request::wait`].
+    /// Sends a call again under its own token.
+    pub fn send_again(slice: Slice, intent: Intent) -> Self {
+        Self { may_have_arrived: true, ..Self::send(slice, intent) }
+    }
+
+    /// Sets when the call ends. See [`super::Request::wait`].
     pub fn until(self, wait: Wait) -> Self {
         Self { wait, ..self }
     }
@@ -183,9 +181,11 @@ impl Carry {
         self.on(Carrying::Sending { tries }, send)
     }
 
-    fn not_answered(self, now: i64, refused: Box<Refused>, tries: u32) -> Next<Self> {
-        if !refused.unknown || refused.throttled {
-            return self.refused(&refused);
+    fn not_answered(mut self, now: i64, refused: Box<Refused>, tries: u32) -> Next<Self> {
+        self.may_have_arrived |= refused.unknown && !refused.throttled;
+        if !(self.may_have_arrived && refused.may_pass()) {
+            let may_have_changed = self.may_have_arrived;
+            return self.fail(None, &refused.code, &refused.message, may_have_changed);
         }
         let tries = tries + 1;
         if self.is_late(now) {
@@ -195,20 +195,6 @@ impl Carry {
             return Next::failed(refused.error);
         }
         self.on(Carrying::PausingToSend { tries }, Effect::Pause { millis: backoff(tries), jitter: true })
-    }
-
-    /// Ends a call that AWS refused.
-    fn refused(self, refused: &Refused) -> Next<Self> {
-        if self.intent.operation == Operation::Delete && refused.code == "ResourceNotFoundException" {
-            let identifier = self.own_identifier();
-            return self.done(&identifier, None);
-        }
-        let failure = Failure {
-            identifier: String::new(),
-            code: refused.code.clone(),
-            message: refused.message.clone(),
-        };
-        self.fail(failure, None, Vec::new())
     }
 
     /// Notes that Cloud Control has accepted the call.
@@ -317,43 +303,20 @@ impl Carry {
 
     /// Takes the outcome of a request that has ended.
     fn finished(self, progress: Progress) -> Next<Self> {
-        // A direct call of a service has no request token. Most of them change all or nothing.
-        let was_accepted = !progress.request_token.is_empty();
-        let identifier = progress.identifier.unwrap_or_else(|| self.own_identifier());
-        let deleting = self.intent.operation == Operation::Delete;
-        match progress.status {
-            // A resource that does not exist counts as deleted (rule P4).
-            Status::Failed { code, .. } if deleting && code == "NotFound" => self.done(&identifier, None),
-            Status::Failed { message, .. }
-                if deleting && stays_by_design(&self.intent, &message).is_some() =>
-            {
-                let error = stays_by_design(&self.intent, &message).unwrap_or_else(|| unknown(&self.intent));
-                let logical_id = self.intent.logical_id.clone();
-                let warn = Effect::Warn { logical_id, identifier: identifier.clone(), error };
-                self.on(Carrying::Leaving { identifier }, warn)
-            }
-            Status::Failed { code, message } => {
-                let left = remnant(&self.intent, &identifier, &code);
-                let failure = Failure { identifier, code, message };
-                if let Some(left) = left {
-                    // A resource that a row of the record stands for is no remnant (rule P11).
-                    let ask = Effect::IsHeld(left.clone());
-                    return self.on(Carrying::Judging { failure, left }, ask);
-                }
-                let changes =
-                    if was_accepted { failed_update(&self.intent, &failure.code) } else { Vec::new() };
-                self.fail(failure, None, changes)
-            }
-            _ if deleting || !self.intent.part.is_empty() => self.done(&identifier, None),
-            _ => self.look_at_attributes(identifier, progress.model),
+        if let Status::Failed { code, message } = &progress.status {
+            return self.fail(progress.identifier.as_deref(), code, message, true);
         }
+        let identifier = progress.identifier.unwrap_or_else(|| self.own_identifier());
+        if self.intent.operation == Operation::Delete || !self.intent.part.is_empty() {
+            return self.done(&identifier, None);
+        }
+        self.look_at_attributes(identifier, progress.model)
     }
 
     /// Keeps what `Fn::GetAtt` may ask for later: what AWS set, and what names the resource.
     fn look_at_attributes(self, identifier: String, model: Option<Value>) -> Next<Self> {
         let type_name = &self.intent.type_name;
-        if schema::is_custom(type_name) || plan::single_resource_stack::is_used(type_name, &self.intent.then)
-        {
+        if self.intent.provider.is_some_and(ProviderKind::is_opaque) {
             // The answer of the handler, or the stack, has all attributes.
             let told = model.as_ref().and_then(Value::as_object).cloned().unwrap_or_else(Map::new);
             return self.done(&identifier, Some(&told));
@@ -441,7 +404,9 @@ impl Carry {
 
     fn not_sent(self) -> Next<Self> {
         let outcome = Outcome::Failed { code: "NotSent".to_owned(), message: String::new() };
-        self.end(Carried::NotSent, outcome, Vec::new())
+        // A delete may have been begun, and have failed half way.
+        let changes = self.intent.otherwise.clone();
+        self.end(Carried::NotSent, outcome, changes)
     }
 
     fn end(self, carried: Carried, outcome: Outcome, changes: Vec<Change>) -> Next<Self> {
@@ -455,54 +420,32 @@ impl Carry {
         entries
     }
 
-    fn fail(self, failure: Failure, left: Option<PendingDelete>, changes: Vec<Change>) -> Next<Self> {
-        let outcome = Outcome::Failed { code: failure.code.clone(), message: failure.message.clone() };
-        let entries = self.outcome(outcome, changes);
-        self.on(Carrying::Failing { failure, left }, Effect::Append(entries))
-    }
-
-    /// Ends a call that failed. If a create has left a resource, it is deleted (rule P2). The error is still
-    /// that of the create. A resource that cannot be deleted now stays on record for the next run.
-    fn failed(self, now: i64, failure: Failure, left: Option<PendingDelete>) -> Next<Self> {
-        let error = failed(&self.slice.key, &self.intent, &failure.code, &failure.message);
-        if self.is_on_record {
-            return Next::End(Ok(Carried::FailedOnRecord(error)));
-        }
-        let Some(left) = left else { return Next::End(Ok(Carried::Failed(error))) };
-        // The handler of a custom resource needs the properties to delete it, with the same versions of their
-        // secrets as in the create.
-        let (body, placeholders) = if schema::is_custom(&self.intent.type_name) {
-            SecretPlaceholders::of(&custom::body(&left.row.lifted(), None)).unwrap_or_default()
-        } else {
-            (Value::Null, SecretPlaceholders::default())
-        };
-        let Intent { logical_id, type_name, part, .. } = &self.intent;
-        let request = Request {
-            part: part.clone(),
-            identifier: Some(failure.identifier.clone()),
-            body,
-            placeholders,
-            versions: self.intent.versions.clone(),
-            ..Request::new(Operation::Delete, logical_id, type_name, vec![Change::Forget(left)])
-        };
-        let call = Call::new(self.slice.clone(), request);
-        self.clearing(error, failure.identifier, call.step(now, Vec::new()))
-    }
-
-    fn clearing(mut self, error: Error, identifier: String, next: Next<Call>) -> Next<Self> {
-        match next {
-            Next::Go(call, effects) => {
-                self.doing = Carrying::Clearing { error, identifier, call: Box::new(call) };
-                Next::Go(self, effects)
+    /// Ends a call that has failed or was refused. `named` is the identifier in the answer.
+    fn fail(self, named: Option<&str>, code: &str, message: &str, may_have_changed: bool) -> Next<Self> {
+        let Intent { operation, logical_id, type_name, .. } = &self.intent;
+        if *operation == Operation::Delete {
+            let identifier = self.own_identifier();
+            // A resource that does not exist counts as deleted (rule P4).
+            if Fault::of_code(code) == Fault::NotFound {
+                return self.done(&identifier, None);
             }
-            Next::End(Ok(_)) => Next::End(Ok(Carried::Failed(error))),
-            Next::End(Err(lost)) if lost.code() == Code::LockLostError => Next::failed(lost),
-            Next::End(Err(left)) => {
+            if let Some(error) = stays_by_design(&self.intent, message) {
                 let warn =
-                    Effect::Warn { logical_id: self.intent.logical_id.clone(), identifier, error: left };
-                self.on(Carrying::Warning(error), warn)
+                    Effect::Warn { logical_id: logical_id.clone(), identifier: identifier.clone(), error };
+                return self.on(Carrying::Leaving { identifier }, warn);
             }
         }
+        let left = remnant(&self.intent, named, code)
+            .filter(|_| !self.is_on_record && (named.is_some() || self.may_have_arrived));
+        let mut changes: Vec<Change> = left.iter().cloned().map(Change::Later).collect();
+        if may_have_changed && !matches!(Fault::of_code(code), Fault::NotFound | Fault::NotUpdatable) {
+            changes.extend(failed_update(&self.intent));
+            changes.extend(self.intent.otherwise.iter().cloned());
+        }
+        let error = failed_call(&self.slice.key, (*operation, logical_id, type_name), code, message);
+        let entries =
+            self.outcome(Outcome::Failed { code: code.to_owned(), message: message.to_owned() }, changes);
+        self.on(Carrying::Failing { error, left }, Effect::Append(entries))
     }
 }
 
@@ -515,9 +458,6 @@ impl Machine for Carry {
             Carrying::Send => return self.try_to_send(0),
             Carrying::Follow(asked) => return self.pause(asked),
             Carrying::Find => return self.find(0),
-            Carrying::Clearing { error, identifier, call } => {
-                return self.clearing(error, identifier, call.step(now, replies));
-            }
             _ => {}
         }
         let reply = match all(replies) {
@@ -574,13 +514,17 @@ impl Machine for Carry {
                 }
             }
             (Carrying::PausingToSee { tries }, Reply::Done) => self.see(tries),
-            (Carrying::Judging { failure, left }, Reply::Is(held)) => {
-                let left = (!held).then_some(left);
-                let changes = left.iter().cloned().map(Change::Later).collect();
-                self.fail(failure, left, changes)
+            (Carrying::Failing { error, left: Some(left) }, Reply::Done) => {
+                self.on(Carrying::Discarding(error), Effect::Discard(left))
             }
-            (Carrying::Failing { failure, left }, Reply::Done) => self.failed(now, failure, left),
-            (Carrying::Warning(error), Reply::Done) => Next::End(Ok(Carried::Failed(error))),
+            (Carrying::Failing { error, .. } | Carrying::Discarding(error), reply) => {
+                let is_on_record = self.is_on_record || reply == Reply::Is(false);
+                Next::End(Ok(if is_on_record {
+                    Carried::FailedOnRecord(error)
+                } else {
+                    Carried::Failed(error)
+                }))
+            }
             (Carrying::Leaving { identifier }, Reply::Done) => self.done(&identifier, None),
             (Carrying::Ending(carried), Reply::Done) => Next::End(Ok(carried)),
             _ => Next::failed(out_of_step()),

@@ -1,4 +1,4 @@
-//! One call to Cloud Control, from its intent to its outcome.
+//! One call to a provider, from its intent to its outcome.
 //!
 //! No call is sent before its intent is stored. The request token is stored right after it, and the outcome
 //! last, together with the changes of the record. A call that was not answered is repeated under its own
@@ -10,13 +10,14 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use self::carry::{Carried, Carry};
-pub(crate) use self::verdict::ADDED_LATER;
+pub(crate) use self::verdict::{ADDED_LATER, attributes_of_identifier, failed_call};
 use self::verdict::{Again, FailedCall, again, note_answer, note_mark, unknown};
 pub use self::verdict::{attributes, is_refused_as_too_many, names_of_attributes};
 use super::journal::{self, Change, Entry, Intent, Open, Operation, client_token};
 use super::step::{Effect, Machine, Next, Reply, all, inside, only, out_of_step};
 use crate::assembly::input::Wait;
 use crate::error::Error;
+use crate::lifecycle::provider::ProviderKind;
 use crate::name::RecordKey;
 use crate::plan;
 use crate::schedule::backoff;
@@ -66,6 +67,11 @@ pub struct Request {
     pub versions: BTreeMap<String, String>,
     /// The changes of the record once the call is done.
     pub then: Vec<Change>,
+    /// See [`Intent::otherwise`].
+    pub otherwise: Vec<Change>,
+    pub provider: ProviderKind,
+    /// See [`Intent::unused_name`].
+    pub unused_name: Option<String>,
     /// Whether the resource uses a role or policy that this run has created or changed (rule P18).
     pub has_new_permissions: bool,
     /// Whether the resource uses another one that this run has created (rule P29).
@@ -88,6 +94,9 @@ impl Request {
             placeholders: SecretPlaceholders::default(),
             versions: BTreeMap::new(),
             then,
+            otherwise: Vec::new(),
+            provider: ProviderKind::CloudControl,
+            unused_name: None,
             has_new_permissions: false,
             has_new_dependencies: false,
             wait: Wait::Settled,
@@ -165,16 +174,17 @@ impl Call {
         let token = client_token(nonce, stack, &request.logical_id, request.operation, attempt);
         let (mut body, mut then) = (request.body.clone(), request.then.clone());
         if request.operation == Operation::Create
+            && request.part.is_empty()
             && let Some(schema) = schema::lookup(&request.type_name)
         {
             let mark = mark(&token);
             note_mark(&mut then, mark);
             // The name of a stack tells as much, and its template would lose the marks with the next update.
-            if !plan::single_resource_stack::is_used(&request.type_name, &request.then) {
+            if !request.provider.is_opaque() {
                 body = plan::mark(&schema, body, stack, &request.logical_id, mark);
             }
         }
-        if schema::is_custom(&request.type_name) {
+        if request.provider == ProviderKind::Custom {
             note_answer(&mut then, &token);
         }
         Intent {
@@ -187,6 +197,9 @@ impl Call {
             body: request.placeholders.node(&body).to_document(),
             versions: request.versions.clone(),
             then,
+            otherwise: request.otherwise.clone(),
+            provider: Some(request.provider),
+            unused_name: request.unused_name.clone(),
             client_token: token,
             at: now,
         }
@@ -334,7 +347,7 @@ impl Machine for Recover {
                     journal::RecoveryStep::Poll { request_token } => {
                         Carry::follow(slice.clone(), intent, request_token, open.identifier.clone())
                     }
-                    journal::RecoveryStep::SendAgain => Carry::send(slice.clone(), intent),
+                    journal::RecoveryStep::SendAgain => Carry::send_again(slice.clone(), intent),
                     journal::RecoveryStep::LookFor => Carry::look_for(slice.clone(), intent),
                     journal::RecoveryStep::Unknown => return Err(unknown(&intent)),
                 })

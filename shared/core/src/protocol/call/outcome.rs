@@ -2,6 +2,9 @@
 
 use serde_json::{Map, Value};
 
+use crate::lifecycle::identity;
+use crate::lifecycle::ownership::{Remnant, is_generated};
+use crate::lifecycle::provider::{Fault, ProviderKind};
 use crate::plan::single_resource_stack;
 use crate::protocol::journal::{Change, Intent, Operation};
 use crate::schema;
@@ -11,7 +14,7 @@ use crate::state::{PendingDelete, Row};
 /// identifier of the resource or part, and the attributes. If a replacement got the same physical id again,
 /// there is nothing to delete (rule P8).
 pub fn completed(intent: &Intent, identifier: &str, attributes: Option<&Map<String, Value>>) -> Vec<Change> {
-    let in_stack = single_resource_stack::is_used(&intent.type_name, &intent.then);
+    let in_stack = intent.provider == Some(ProviderKind::SingleResourceStack);
     let mut changes = intent.then.clone();
     let mut now = None;
     for change in &mut changes {
@@ -35,7 +38,9 @@ pub fn completed(intent: &Intent, identifier: &str, attributes: Option<&Map<Stri
         now = Some(row.clone());
     }
     changes.retain(|change| match (change, &now) {
-        (Change::Later(pending), Some(now)) => !pending.row.is_same_resource(now),
+        (Change::Later(pending), Some(now)) => {
+            !intent.part.is_empty() || !identity::is_same(&pending.row, now)
+        }
         _ => true,
     });
     changes
@@ -52,14 +57,14 @@ fn physical_id(row: &Row, identifier: &str) -> String {
 }
 
 /// Returns what a failed create may have left. It is noted for deletion in the same object as the failure, so
-/// a run that dies before the delete does not lose it. A create that found an existing resource leaves
-/// nothing, because that resource may be someone else's (rule P2).
-pub fn remnant(intent: &Intent, identifier: &str, code: &str) -> Option<PendingDelete> {
-    if intent.operation != Operation::Create
-        || identifier.is_empty()
-        || code == "AlreadyExists"
-        || code == "ResourceConflict"
-    {
+/// a run that dies before the delete does not lose it. `named` is the identifier in the answer, which may be an
+/// echo of somebody else's name, so the row says whether there is a proof (rule P2).
+pub fn remnant(intent: &Intent, named: Option<&str>, code: &str) -> Option<PendingDelete> {
+    let identifier = named.or(intent.identifier.as_deref()).filter(|identifier| !identifier.is_empty())?;
+    // Only Cloud Control names what it has not made.
+    let is_made = named.is_some() && intent.provider != Some(ProviderKind::CloudControl);
+    let has_collided = Fault::of_code(code) == Fault::AlreadyExists || code == "ResourceConflict";
+    if intent.operation != Operation::Create || has_collided && !is_made {
         return None;
     }
     let row = intent.then.iter().find_map(|change| match change {
@@ -72,21 +77,24 @@ pub fn remnant(intent: &Intent, identifier: &str, code: &str) -> Option<PendingD
         row.set_text("provisionedBy", "cc-api");
     }
     row.set_physical_id(identifier);
-    row.note_failed_create();
-    if single_resource_stack::is_used(&intent.type_name, &intent.then) {
+    let is_proven = is_made
+        || intent.unused_name.as_ref().is_some_and(|name| identifier.contains(name))
+        || schema::lookup(&intent.type_name)
+            .is_some_and(|schema| is_generated(&schema, identifier, &row.properties()));
+    if is_proven { Remnant::Proven } else { Remnant::Unproven }.note(&mut row);
+    if intent.provider == Some(ProviderKind::SingleResourceStack) {
         row.set_own(single_resource_stack::STACK, identifier.into());
     }
     Some(PendingDelete { logical_id: intent.logical_id.clone(), row })
 }
 
 /// Returns the note that an update has failed. It is stored in the same object as the failure. If a rollback or a later deploy did
-/// not know of it, the resource would keep what the update has changed before it failed. There is none if AWS cannot have changed
-/// anything, or if CloudFormation has undone it.
-pub fn failed_update(intent: &Intent, code: &str) -> Vec<Change> {
+/// not know of it, the resource would keep what the update has changed before it failed. There is none if CloudFormation has
+/// undone it.
+pub fn failed_update(intent: &Intent) -> Vec<Change> {
     if intent.operation != Operation::Update
         || !intent.part.is_empty()
-        || ["NotFound", "NotUpdatable"].contains(&code)
-        || single_resource_stack::is_used(&intent.type_name, &intent.then)
+        || intent.provider == Some(ProviderKind::SingleResourceStack)
     {
         return Vec::new();
     }
@@ -126,7 +134,7 @@ mod tests {
         for properties in
             [json!({"A": 2, "B": 1}), json!({"A": 3, "B": 1, "C": 1}), json!({"A": 1, "B": 1, "C": 1})]
         {
-            for change in failed_update(&update(properties), "GeneralServiceException") {
+            for change in failed_update(&update(properties)) {
                 change.apply(&mut record);
             }
         }
@@ -138,10 +146,7 @@ mod tests {
         let update = update(json!({}));
         let part = Intent { part: "0".into(), ..update.clone() };
         let create = Intent { operation: Operation::Create, ..update.clone() };
-        for (intent, code) in [(&update, "NotUpdatable"), (&update, "NotFound"), (&part, "X"), (&create, "X")]
-        {
-            assert_eq!(failed_update(intent, code), [], "{code}");
-        }
+        assert_eq!([failed_update(&part), failed_update(&create)], [[], []]);
     }
 
     #[test]
@@ -149,13 +154,16 @@ mod tests {
         let create = intent("1", Operation::Create);
         let part = Intent { part: "0".into(), type_name: "AWS::IAM::RolePolicy".into(), ..create.clone() };
         let left = |intent: &Intent, identifier: &str, code: &str| {
-            remnant(intent, identifier, code)
+            remnant(intent, Some(identifier), code)
                 .map(|left| (left.row.resource_type().to_owned(), left.row.physical_id().to_owned()))
         };
         let some = |type_name: &str, id: &str| Some((type_name.to_owned(), id.to_owned()));
         assert_eq!(left(&create, "q", "NotStabilized"), some("AWS::SQS::Queue", "q"));
         assert_eq!(left(&part, "p|r", "NotStabilized"), some("AWS::IAM::RolePolicy", "p|r"));
         assert_eq!(left(&create, "", "NotStabilized"), None);
+        let proof = |intent: &Intent| Remnant::of(&remnant(intent, Some("url/q"), "Throttling").unwrap().row);
+        assert_eq!(proof(&create), Some(Remnant::Unproven));
+        assert_eq!(proof(&Intent { unused_name: Some("q".into()), ..create.clone() }), Some(Remnant::Proven));
         assert_eq!(left(&create, "q", "AlreadyExists"), None);
         assert_eq!(left(&create, "q", "ResourceConflict"), None);
         assert_eq!(left(&intent("1", Operation::Update), "q", "NotStabilized"), None);

@@ -28,19 +28,12 @@ fn request(operation: Operation) -> Request {
         Operation::Update => (json!([]), vec![Change::Put { logical_id: "Queue".into(), row }]),
         Operation::Delete => (Value::Null, vec![Change::Remove { logical_id: "Queue".into() }]),
     };
+    let identifier = (operation != Operation::Create).then(|| "url".to_owned());
     Request {
-        logical_id: "Queue".into(),
-        operation,
-        type_name: "AWS::SQS::Queue".into(),
-        part: String::new(),
-        identifier: (operation != Operation::Create).then(|| "url".to_owned()),
+        identifier,
         body,
-        placeholders: SecretPlaceholders::default(),
-        versions: BTreeMap::new(),
-        then,
         has_new_permissions: true,
-        has_new_dependencies: false,
-        wait: Wait::Settled,
+        ..Request::new(operation, "Queue", "AWS::SQS::Queue", then)
     }
 }
 
@@ -116,7 +109,7 @@ fn play_and<M: Machine>(
                 Effect::FindDelete { identifier, .. } => {
                     (format!("find {identifier}"), script.next().unwrap())
                 }
-                Effect::IsHeld(_) => ("held?".to_owned(), script.next().unwrap()),
+                Effect::Discard(_) => ("discard".to_owned(), script.next().unwrap()),
                 Effect::Warn { identifier, .. } => (format!("warn {identifier}"), Reply::Done),
                 other => panic!("no effect of a call: {other:?}"),
             };
@@ -297,10 +290,9 @@ fn p30_a_resource_goes_on_record_as_soon_as_others_can_use_it() {
     assert_eq!(said, "poll token, poll token, read arn, done arn+put arn");
 
     // Others may use it by now, so it stays, and no second one is created.
-    let failing =
-        vec![working(), working(), own(), progress(event_failed("Throttling"), None), Reply::Is(true)];
+    let failing = vec![working(), working(), own(), progress(event_failed("Throttling"), None)];
     let (said, end, _) = create(0, failing);
-    assert_eq!(said, "poll token, read arn, put arn, poll token, held?, failed Throttling");
+    assert_eq!(said, "poll token, read arn, put arn, poll token, failed Throttling");
     assert_eq!(end.unwrap_err().code(), Code::ProvisioningFailed);
 }
 
@@ -341,44 +333,25 @@ fn p31_a_call_may_end_before_aws_has_finished_the_resource() {
 }
 
 #[test]
-fn p2_p11_what_a_failed_create_left_is_deleted_unless_a_row_holds_it() {
-    let failing = |held: bool, script: Vec<Reply>| {
-        let mut all = vec![progress(event_failed("InternalFailure2"), Some("url")), Reply::Is(held)];
-        all.extend(script);
-        let (said, end) = call(Operation::Create, all);
-        let error = end.unwrap_err();
-        assert_eq!(error.code(), Code::ProvisioningFailed);
-        assert_eq!(error.details()["awsCode"], "InternalFailure2", "the first error");
-        said.split_off_from("held?")
-    };
-    assert_eq!(failing(true, vec![]), ["held?", "failed InternalFailure2"]);
-    assert_eq!(
-        failing(false, vec![progress(Status::Success, None)]),
-        ["held?", "failed InternalFailure2+later", "intent 2", "delete under token 1", "done url+forget"]
-    );
-    // What cannot be deleted now waits on record for the next run.
-    assert_eq!(
-        failing(false, vec![progress(event_failed("AccessDenied"), None)]),
-        [
-            "held?",
-            "failed InternalFailure2+later",
-            "intent 2",
-            "delete under token 1",
-            "failed AccessDenied",
-            "warn url"
-        ]
-    );
+fn p2_a_create_is_tried_again_only_if_its_remnant_is_out_of_the_way() {
+    let throttled = || progress(event_failed("Throttling"), Some("url"));
+    let (said, end) = call(Operation::Create, vec![throttled(), Reply::Is(false)]);
+    assert_eq!(said[2..], ["failed Throttling+later", "discard"]);
+    assert_eq!(end.unwrap_err().details()["awsCode"], "Throttling");
+    let (said, _) =
+        call(Operation::Create, vec![throttled(), Reply::Is(true), progress(event_failed("X"), None)]);
+    assert_eq!(said[3..], ["discard", "intent 2", "create under token 1", "failed X"]);
 }
 
-trait SplitOffFrom {
-    fn split_off_from(self, name: &str) -> Vec<String>;
-}
-
-impl SplitOffFrom for Vec<String> {
-    fn split_off_from(mut self, name: &str) -> Vec<String> {
-        let at = self.iter().position(|it| it == name).unwrap();
-        self.split_off(at)
-    }
+#[test]
+fn p1_a_call_that_may_have_arrived_keeps_its_token_when_it_is_throttled() {
+    let script = vec![
+        Reply::Answer(refused("", true)),
+        Reply::Answer(refused("Throttling", false)),
+        progress(event_failed("X"), None),
+    ];
+    let (said, _) = call(Operation::Create, script);
+    assert_eq!(said[1..4], ["create under token 0"; 3]);
 }
 
 #[test]
@@ -489,7 +462,13 @@ fn p1_p10_what_a_dead_invocation_left_is_settled() {
         ("polled", Operation::Delete, Some("t"), vec![done()], "done url+remove"),
         ("failed", Operation::Delete, Some("t"), vec![progress(event_failed("X"), None)], "failed X"),
         ("forgotten", Operation::Delete, Some("t"), vec![gone()], "failed NotSent"),
-        ("sent again", Operation::Update, None, vec![Reply::Answer(refused("X", false))], "failed X"),
+        (
+            "sent again",
+            Operation::Update,
+            None,
+            vec![Reply::Answer(refused("X", false))],
+            "failed X+maybe changed",
+        ),
         ("followed", Operation::Delete, None, vec![running(), done()], "done url+remove"),
         (
             "gone",

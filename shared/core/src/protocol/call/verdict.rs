@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
 use crate::plan::custom::ANSWERED;
-use crate::protocol::journal::{Change, Intent};
+use crate::protocol::journal::{Change, Intent, Operation};
 use crate::schedule::is_throttled;
 use crate::schema::{self, TypeSchema};
 use crate::state::tree::{key_of, parts};
@@ -63,7 +63,7 @@ pub fn names_of_attributes(schema: &TypeSchema) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the [`attributes`] of a resource if its identifier contains all of them.
-pub(super) fn attributes_of_identifier(schema: &TypeSchema, identifier: &str) -> Option<Map<String, Value>> {
+pub(crate) fn attributes_of_identifier(schema: &TypeSchema, identifier: &str) -> Option<Map<String, Value>> {
     let model = model_of_identifier(schema, identifier);
     let is_complete = names_of_attributes(schema).all(|name| model.get(name).is_some());
     is_complete.then(|| attributes(schema, &model))
@@ -228,7 +228,13 @@ fn lacks_permissions(message: &str, acting_role: &str) -> bool {
     !message.contains(&caller) && PERMISSIONS.iter().any(|word| message.contains(word))
 }
 
-pub(super) fn failed(key: &RecordKey, intent: &Intent, code: &str, message: &str) -> Error {
+/// Returns the error of a call that has failed, or that was not sent because it would have.
+pub(crate) fn failed_call(
+    key: &RecordKey,
+    (operation, id, type_name): (Operation, &str, &str),
+    code: &str,
+    message: &str,
+) -> Error {
     let hint = match code {
         "AlreadyExists" => "something of that name exists that this stack did not make: rename one of them",
         "AccessDenied" | "UnauthorizedTaggingOperation" | "AccessDeniedException" => {
@@ -241,22 +247,18 @@ pub(super) fn failed(key: &RecordKey, intent: &Intent, code: &str, message: &str
         "ServiceLimitExceeded" => "raise the quota, or delete what is not needed",
         _ => "the message is of the service; correct the cause and start the execution again",
     };
-    let (path, logical_id) = parts(&intent.logical_id);
+    let (path, logical_id) = parts(id);
     // The error names a nested stack by its record (rule E8).
     let nested = (!path.is_empty()).then(|| key_of(key, path).stack);
     let of = nested.as_ref().map(|stack| format!(" of nested stack `{stack}`")).unwrap_or_default();
     let error = Error::new(
         Code::ProvisioningFailed,
-        format!(
-            "could not {} `{logical_id}`{of} ({}): {code}: {message}",
-            intent.operation.name(),
-            intent.type_name
-        ),
+        format!("could not {} `{logical_id}`{of} ({}): {code}: {message}", operation.name(), type_name),
     )
     .hint(hint)
     .detail("logicalId", logical_id)
-    .detail("type", intent.type_name.as_str())
-    .detail("operation", intent.operation.name())
+    .detail("type", type_name)
+    .detail("operation", operation.name())
     .detail("awsCode", code);
     match nested {
         Some(stack) => error.detail("nestedStack", stack.as_str()),

@@ -1,8 +1,9 @@
 //! The secrets of calls: they are read just before a call, and masked in what AWS answers.
 
-use cdkd_aws::custom;
+use std::cell::Cell;
+
 use cdkd_aws::plaintext::Plaintext;
-use cdkd_aws::single_resource_stacks;
+use cdkd_aws::secrets::SecretReader;
 use cdkd_core::protocol::journal::Intent;
 use cdkd_core::protocol::step::{Answer, Progress, Status};
 use cdkd_core::secrets::placeholders;
@@ -11,16 +12,26 @@ use cdkd_core::{Kind, Result, plan, schema};
 use indexmap::IndexMap;
 use serde_json::{Value, json};
 
-use super::StackProvisioner;
+/// The secrets that an invocation has read.
+pub(crate) struct Secrets {
+    pub reader: SecretReader,
+    /// Whether a call contained a secret that cannot be read any more. AWS may repeat such a secret, so messages of AWS are then
+    /// not shown.
+    blind: Cell<bool>,
+}
 
-impl StackProvisioner<'_> {
+impl Secrets {
+    pub fn new(reader: SecretReader) -> Self {
+        Self { reader, blind: Cell::new(false) }
+    }
+
     /// Returns the properties whose secrets can be read. They tell a handler about a resource that it updates
     /// or deletes.
     pub async fn readable(&self, properties: Node) -> Result<Node> {
         let Node::Map(properties) = properties else { return Ok(properties) };
         let mut readable = IndexMap::new();
         for (name, value) in properties {
-            match self.secrets.read_secrets(value.secrets()).await {
+            match self.reader.read_secrets(value.secrets()).await {
                 Err(error) if error.kind() == Kind::Retryable => return Err(error),
                 Err(_) => {}
                 Ok(_) => {
@@ -33,10 +44,10 @@ impl StackProvisioner<'_> {
 
     /// Reads the secrets of a call that an earlier invocation has made, to recognize them when AWS repeats
     /// them. A secret that is gone cannot be told from other text.
-    pub(super) async fn read_versions(&self, intent: &Intent) -> Result<()> {
+    pub async fn read_versions(&self, intent: &Intent) -> Result<()> {
         let node = Node::from_document(&intent.body)?;
         self.read_secrets_of_handler(&intent.type_name, &node).await?;
-        match self.secrets.read_versions(node.secrets(), &intent.versions).await {
+        match self.reader.read_versions(node.secrets(), &intent.versions).await {
             Err(error) if error.kind() == Kind::Retryable => Err(error),
             Err(_) => {
                 self.blind.set(true);
@@ -48,12 +59,12 @@ impl StackProvisioner<'_> {
 
     /// Reads the secrets to which the handler of a custom resource gets references, to recognize them when it repeats them. Those
     /// that only the handler may read cannot be recognized.
-    pub(super) async fn read_secrets_of_handler(&self, type_name: &str, sent: &Node) -> Result<()> {
+    pub async fn read_secrets_of_handler(&self, type_name: &str, sent: &Node) -> Result<()> {
         if !schema::is_custom(type_name) {
             return Ok(());
         }
         for secret in placeholders::lift(&sent.clone().into_preview(), None).secrets() {
-            match self.secrets.read_secrets([secret]).await {
+            match self.reader.read_secrets([secret]).await {
                 Err(error) if error.kind() == Kind::Retryable => return Err(error),
                 _ => {}
             }
@@ -62,24 +73,24 @@ impl StackProvisioner<'_> {
     }
 
     /// Reads secrets, as far as possible, only to recognize them when AWS repeats them.
-    pub(super) async fn read_secrets(&self, node: &Node) {
+    pub async fn read_secrets(&self, node: &Node) {
         for secret in node.secrets() {
-            if self.secrets.read_secrets([secret]).await.is_err() {
+            if self.reader.read_secrets([secret]).await.is_err() {
                 self.blind.set(true);
             }
         }
     }
 
     /// Returns a message of AWS without the secrets that it repeats.
-    pub(super) fn said(&self, text: &str) -> String {
+    pub fn said(&self, text: &str) -> String {
         if self.blind.get() {
             return "(what AWS says is not shown: it may repeat a secret that cannot be read any more)"
                 .to_owned();
         }
-        self.secrets.redact(|redactor| redactor.text(text))
+        self.reader.redact(|redactor| redactor.text(text))
     }
 
-    pub(super) fn gated<T>(&self, answer: Answer<T>, gate: impl FnOnce(T) -> T) -> Answer<T> {
+    pub fn gated<T>(&self, answer: Answer<T>, gate: impl FnOnce(T) -> T) -> Answer<T> {
         answer.map(gate).map_err(|mut refused| {
             if refused.error.message().contains(&refused.message) {
                 let said = self.said(refused.error.message());
@@ -90,25 +101,24 @@ impl StackProvisioner<'_> {
         })
     }
 
-    pub(super) fn progress(&self, mut progress: Progress) -> Progress {
+    /// Masks the secrets in the message of a request.
+    pub fn status(&self, mut progress: Progress) -> Progress {
         if let Status::Failed { message, .. } = &mut progress.status {
             *message = self.said(message);
         }
-        if single_resource_stacks::is_of_stack(&progress.request_token) {
-            // CloudFormation never shows the secrets to which a template refers.
-            return progress;
-        }
-        // Cloud Control can be asked again for a model that is left out. A handler answers only once.
-        let told_once = custom::key_of(&progress.request_token).is_some();
-        progress.model =
-            progress.model.filter(|_| told_once || !self.blind.get()).map(|model| self.model(&model, ""));
         progress
     }
 
+    /// Masks the secrets in the message and the model of a request. A model that cannot be masked is left out, and read later.
+    pub fn progress(&self, mut progress: Progress) -> Progress {
+        progress.model = progress.model.filter(|_| !self.blind.get()).map(|model| self.model(&model, ""));
+        self.status(progress)
+    }
+
     /// Returns a model as it may be kept. Secrets in it are masked, and are read again when they are needed.
-    pub(super) fn model(&self, model: &Value, type_name: &str) -> Value {
+    pub fn model(&self, model: &Value, type_name: &str) -> Value {
         if !self.blind.get() {
-            return self.secrets.redact(|redactor| redactor.value(model, None));
+            return self.reader.redact(|redactor| redactor.value(model, None));
         }
         // Nobody knows which secrets were sent. Properties that name the resource never contain one.
         let schema = schema::lookup(type_name).unwrap_or_default();
@@ -125,10 +135,10 @@ impl StackProvisioner<'_> {
 
     /// Returns the body of a call with the plaintexts of its secrets, which exists only in memory and for
     /// this call. A resource may expect a secret as a number or a boolean.
-    pub(super) fn live(&self, intent: &Intent) -> Result<Plaintext> {
+    pub fn live(&self, intent: &Intent) -> Result<Plaintext> {
         let node = Node::from_document(&intent.body)?;
         let schema = schema::lookup(&intent.type_name).filter(|_| !node.secrets().is_empty());
-        self.secrets.body(&node, &intent.versions, |body| {
+        self.reader.body(&node, &intent.versions, |body| {
             let Some(schema) = schema else { return };
             match body {
                 Value::Array(operations) => {

@@ -14,7 +14,6 @@ use cdkd_core::protocol::step::{Draft, Effect, Reply};
 use cdkd_core::references::export_state::ReleasedExports;
 use cdkd_core::run::StackRef;
 use cdkd_core::run::clean_up::{self, Released, take_back_held, withdraw_held};
-use cdkd_core::run::config::RunConfig;
 use cdkd_core::state::Record;
 use tokio::sync::Mutex;
 
@@ -23,7 +22,7 @@ pub(crate) struct Exports<'a> {
     pub session: &'a Session,
     /// The record as the steps have left it so far.
     pub record: &'a RefCell<Record>,
-    pub records: Mutex<&'a mut StackRecordStore>,
+    pub records: Mutex<StackRecordStore>,
 }
 
 impl Exports<'_> {
@@ -40,12 +39,9 @@ impl Exports<'_> {
     }
 
     /// Withdraws the exports that name the resource of a step. Fails while a stack outside of the run imports one.
-    pub async fn withdraw_replaced(&self, step: &Step) -> Result<()> {
-        if step.exports.is_empty() {
-            return Ok(());
-        }
-        let Session { invocation, run, key, .. } = self.session;
-        let inside = invocation.documents(run).read::<RunConfig>().await?.stacks();
+    pub async fn withdraw_replaced(&self, step: &Step, neighbours: &[RecordKey]) -> Result<()> {
+        let key = &self.session.key;
+        let inside = neighbours.iter().chain([key]).cloned().collect();
         self.withdraw(&step.exports, clean_up::release_replaced(key, step), inside).await
     }
 

@@ -1,17 +1,16 @@
 //! This module runs the steps of a schedule within one invocation.
 
-use std::future::Future;
-use std::pin::pin;
-
-use cdkd_core::run::apply::{AfterFailure, OtherSteps, Work, after_failure, error_of_steps};
-use cdkd_core::schedule::{Needs, Schedule};
-use cdkd_core::{Error, Result};
 use futures::StreamExt as _;
+use futures::channel::mpsc;
 use futures::future::{self, Either};
 use futures::stream::FuturesUnordered;
 
-use crate::provisioner::{End, StackProvisioner};
-use crate::step_log::StepLog;
+use super::engine::Engine;
+use super::provider::ProviderKind;
+use crate::error::{Error, Result};
+use crate::protocol::call::End;
+use crate::run::apply::{OtherSteps, Work, error_of_steps, is_raised};
+use crate::schedule::{Needs, Schedule};
 
 /// The largest number of steps that run at the same time. Most of its time, a step waits for AWS. Those whose
 /// calls wait for their turn keep their order, so one that is more urgent and starts later has to wait for
@@ -20,7 +19,7 @@ const MOST_STEPS: usize = 100;
 
 /// How a step ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum StepEnd {
+pub(super) enum StepEnd {
     /// Some of its calls have not ended. A later slice continues with the step.
     Later,
     /// It uses an attribute that AWS does not return yet, because the resource is still being created. It
@@ -31,50 +30,45 @@ pub(crate) enum StepEnd {
     Did(Work),
 }
 
-/// Converts the end of a step's calls to the end of the step.
-pub(crate) trait EndOfCalls {
-    fn did(self, work: Work) -> StepEnd;
-    fn unchanged(self) -> StepEnd;
-}
-
-impl EndOfCalls for End {
-    fn did(self, work: Work) -> StepEnd {
-        match self {
-            Self::Done => StepEnd::Did(work),
-            Self::Later => StepEnd::Later,
-        }
-    }
-
-    fn unchanged(self) -> StepEnd {
-        match self {
-            Self::Done => StepEnd::Unchanged,
-            Self::Later => StepEnd::Later,
-        }
+impl StepEnd {
+    pub fn end(self) -> End {
+        if self == Self::Later { End::Later } else { End::Done }
     }
 }
 
-/// One invocation of `provision`.
-#[derive(Default)]
-pub(crate) struct Slice {
-    pub log: StepLog,
+impl From<End> for StepEnd {
+    fn from(end: End) -> Self {
+        if end == End::Later { Self::Later } else { Self::Unchanged }
+    }
 }
 
-impl Slice {
+impl End {
+    /// Converts the end of a step's calls to the end of the step.
+    pub(super) fn did(self, work: Work) -> StepEnd {
+        if self == Self::Later { StepEnd::Later } else { StepEnd::Did(work) }
+    }
+}
+
+impl Engine<'_> {
+    /// Ends all calls that only wait for signals. Otherwise a rollback would begin only when their time is over.
+    pub(super) async fn stop_waiting(&self) {
+        for kind in ProviderKind::ALL {
+            self.host.provider(kind).stop_waiting().await;
+        }
+    }
+
     /// Starts each step as soon as what it needs is done or usable, as many at a time as [`MOST_STEPS`].
     /// Near the time limit no new step starts, and those that run come to their end. `others` says what
     /// happens after a failure.
-    pub async fn run<N, F, W>(
+    pub(super) async fn run<N: Into<Needs>>(
         &self,
-        provisioner: &StackProvisioner<'_>,
         others: OtherSteps,
         steps: impl IntoIterator<Item = (String, N, u64)>,
-        work: F,
-    ) -> Result<End>
-    where
-        N: Into<Needs>,
-        F: Fn(String) -> W,
-        W: Future<Output = Result<StepEnd>>,
-    {
+        work: impl AsyncFn(&str) -> Result<StepEnd>,
+    ) -> Result<End> {
+        let (sender, mut usable) = mpsc::unbounded();
+        self.usable.replace(Some(sender));
+        let work = &work;
         let schedule = &self.log.schedule;
         schedule.replace(Schedule::new(steps));
         let mut running = FuturesUnordered::new();
@@ -82,21 +76,21 @@ impl Slice {
         let mut errors: Vec<Error> = Vec::new();
         let mut is_later = false;
         loop {
-            if provisioner.is_late() {
+            if self.is_late() {
                 schedule.borrow_mut().stop();
             }
             while running.len() < MOST_STEPS {
                 let Some(id) = schedule.borrow_mut().start() else { break };
-                self.log.start(provisioner, &id);
-                let step = work(id.clone());
-                running.push(async move { (id, step.await) });
+                self.log.start(self, &id);
+                running.push(async move {
+                    let end = Box::pin(work(&id)).await;
+                    (id, end)
+                });
             }
-            let ended = match future::select(running.next(), pin!(provisioner.next_usable())).await {
+            let ended = match future::select(running.next(), usable.select_next_some()).await {
                 Either::Left((ended, _)) => ended,
-                Either::Right((usable, _)) => {
-                    for id in usable {
-                        schedule.borrow_mut().set_usable(&id);
-                    }
+                Either::Right((id, _)) => {
+                    schedule.borrow_mut().set_usable(&id);
                     continue;
                 }
             };
@@ -104,7 +98,7 @@ impl Slice {
             let done = matches!(outcome, Ok(StepEnd::Unchanged | StepEnd::Did(_)));
             match outcome {
                 Ok(StepEnd::Unchanged) => self.log.skip(&id),
-                Ok(StepEnd::Did(operation)) => self.log.end(provisioner, &id, Some(operation)),
+                Ok(StepEnd::Did(operation)) => self.log.end(self, &id, Some(operation)),
                 Ok(StepEnd::TooEarly) => {
                     self.log.put_back(&id);
                     continue;
@@ -114,15 +108,15 @@ impl Slice {
                     schedule.borrow_mut().stop();
                 }
                 Err(error) => {
-                    self.log.end(provisioner, &id, None);
-                    let is_raised = after_failure(&error, false) == AfterFailure::Raise;
+                    self.log.end(self, &id, None);
+                    let is_raised = is_raised(&error);
                     if is_raised || others == OtherSteps::Stop {
                         schedule.borrow_mut().stop();
                     }
                     if !is_raised && others == OtherSteps::Stop {
-                        provisioner.stop_waiting().await;
+                        self.stop_waiting().await;
                     }
-                    tracing::warn!(step = id, error = error.message(), "a step has failed");
+                    self.host.log_failure(&id, &error);
                     errors.push(error);
                 }
             }

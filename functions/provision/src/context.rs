@@ -1,0 +1,112 @@
+//! What the host and the providers of one invocation share.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use cdkd_aws::call_rates::CallRates;
+use cdkd_aws::cloud_control::CloudControl;
+use cdkd_aws::live::LiveResources;
+use cdkd_aws::schedules::Schedule;
+use cdkd_aws::secrets::SecretReader;
+use cdkd_aws::service_apis::ServiceApis;
+use cdkd_aws::settings;
+use cdkd_aws::stack::Session;
+use cdkd_core::lifecycle::provider::{Address, ProviderKind};
+use cdkd_core::name::{Account, Region};
+use cdkd_core::protocol::call::is_refused_as_too_many;
+use cdkd_core::protocol::step::{Answer, Progress, Status};
+use cdkd_core::services;
+use cdkd_core::state::Record;
+use serde_json::Value;
+
+use crate::secrets::Secrets;
+
+/// Whose rate applies to reads of Cloud Control, which accepts more of them than changes.
+pub(crate) const READS: &str = "Cloud Control, reads";
+
+/// Returns whose rate applies to the changes that a provider makes to resources of a type.
+pub(crate) fn rate(provider: ProviderKind, type_name: &str) -> &str {
+    match provider {
+        ProviderKind::CloudControl => "Cloud Control, changes",
+        ProviderKind::SingleResourceStack => "CloudFormation",
+        ProviderKind::Service | ProviderKind::Custom => {
+            type_name.rsplit_once("::").map_or(type_name, |(service, _)| service)
+        }
+    }
+}
+
+pub(crate) struct Context<'s> {
+    pub session: &'s Session,
+    /// The client of Cloud Control for the region of the stack.
+    pub cloud: Rc<CloudControl>,
+    pub services: Rc<ServiceApis>,
+    pub record: RefCell<Record>,
+    /// The time that is kept free at the end of the invocation, to save the records.
+    pub margin: Duration,
+    pub secrets: Secrets,
+    call_rates: CallRates,
+}
+
+impl<'s> Context<'s> {
+    pub fn new(session: &'s Session, record: Record, margin: Duration) -> Self {
+        let Session { invocation, run, key, .. } = session;
+        Self {
+            session,
+            cloud: invocation.aws.cloud_control.of(&key.region),
+            services: invocation.aws.services.clone().unwrap_or_else(|| invocation.own_service_apis()),
+            record: RefCell::new(record),
+            margin,
+            secrets: Secrets::new(SecretReader::new(invocation, run, &key.region)),
+            call_rates: CallRates::default(),
+        }
+    }
+
+    pub fn place(&self) -> (&Account, &Region) {
+        (&self.session.invocation.settings.account, &self.session.key.region)
+    }
+
+    pub async fn wait_for_turn(&self, rate: &str) {
+        self.call_rates.wait_for_turn(rate, self.session.invocation.left(self.margin)).await;
+    }
+
+    /// Notes whether the answer to a request of the time `sent` asks for fewer calls. Cloud Control passes on what it was told itself.
+    pub fn note_rate(&self, rate: &str, sent: i64, answer: &Answer<Progress>) {
+        let is_throttled = match answer {
+            Err(refused) => refused.throttled,
+            Ok(Progress { status: Status::Failed { code, message }, .. }) => {
+                is_refused_as_too_many(code, message)
+            }
+            Ok(_) => false,
+        };
+        self.call_rates.note(rate, sent, is_throttled);
+    }
+
+    /// Makes a request that counts for a rate, and masks the secrets in its answer.
+    pub async fn request(
+        &self,
+        rate: &str,
+        request: impl Future<Output = Answer<Progress>>,
+    ) -> Answer<Progress> {
+        let sent = settings::now();
+        let answer = request.await;
+        self.note_rate(rate, sent, &answer);
+        self.secrets.gated(answer, |progress| self.secrets.progress(progress))
+    }
+
+    /// Reads a resource itself, and masks its secrets.
+    pub async fn read(&self, address: Address<'_>) -> Answer<Option<Value>> {
+        let (type_name, schedule) = (address.type_name, schedule(address));
+        if schedule.is_none() && !services::is_only_way(type_name) {
+            self.wait_for_turn(READS).await;
+        }
+        let live = LiveResources { cloud: &self.cloud, services: Some(&self.services), place: self.place() };
+        let answer = live.read(type_name, address.identifier, schedule.as_ref()).await;
+        self.secrets.gated(answer, |model| model.map(|model| self.secrets.model(&model, type_name)))
+    }
+}
+
+/// Returns a schedule that Cloud Control does not find, because it is in a group (rule P23).
+pub(crate) fn schedule(address: Address<'_>) -> Option<Schedule> {
+    Some(Schedule { name: address.identifier.to_owned(), ..Schedule::of_row(address.row?)? })
+}

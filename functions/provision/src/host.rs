@@ -1,0 +1,169 @@
+//! Gives the lifecycle its clock, its journal, its secrets and its providers.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use cdkd_aws::settings;
+use cdkd_aws::stack::{Session, StackRecordStore};
+use cdkd_core::lifecycle::identity::Thing;
+use cdkd_core::lifecycle::provider::{Provider, ProviderKind};
+use cdkd_core::lifecycle::{Host, Pending, Reach};
+use cdkd_core::name::RecordKey;
+use cdkd_core::plan::Step;
+use cdkd_core::protocol::call::Request;
+use cdkd_core::protocol::journal::{Entry, Intent, Operation};
+use cdkd_core::references::export_state::lock_of;
+use cdkd_core::state::{Record, Row};
+use cdkd_core::template::Lookups;
+use cdkd_core::value::Node;
+use cdkd_core::{Error, Result};
+use futures::future;
+
+use crate::context::{Context, rate};
+use crate::exports::Exports;
+use crate::providers::cloud_control::CloudControlProvider;
+use crate::providers::custom::CustomProvider;
+use crate::providers::service::ServiceProvider;
+use crate::providers::single_resource_stack::StackProvider;
+
+pub(crate) struct AwsHost<'s> {
+    context: &'s Context<'s>,
+    pub exports: Exports<'s>,
+    /// The other stacks that the run deploys.
+    neighbours: Vec<RecordKey>,
+    service: ServiceProvider<'s>,
+    cloud_control: CloudControlProvider<'s>,
+    stack: StackProvider<'s>,
+    custom: CustomProvider<'s>,
+}
+
+impl<'s> AwsHost<'s> {
+    pub fn new(context: &'s Context<'s>, records: StackRecordStore, neighbours: Vec<RecordKey>) -> Self {
+        Self {
+            context,
+            exports: Exports { session: context.session, record: &context.record, records: records.into() },
+            neighbours,
+            service: ServiceProvider(context),
+            cloud_control: CloudControlProvider(context),
+            stack: StackProvider::new(context),
+            custom: CustomProvider::new(context),
+        }
+    }
+}
+
+impl Host for AwsHost<'_> {
+    fn now(&self) -> i64 {
+        settings::now()
+    }
+
+    fn sleep(&self, millis: u64, jitter: bool) -> Pending<'_, ()> {
+        let wait = Duration::from_millis(millis);
+        Box::pin(tokio::time::sleep(if jitter { settings::jitter(wait) } else { wait }))
+    }
+
+    fn locked_since(&self) -> Pending<'_, Result<i64>> {
+        let Session { invocation, key, .. } = self.context.session;
+        Box::pin(async move { Ok(invocation.records().read_lock(key).await?.map_or(0, |lock| lock.since())) })
+    }
+
+    fn record(&self) -> &RefCell<Record> {
+        &self.context.record
+    }
+
+    fn append(&self, entries: Vec<Entry>) -> Pending<'_, Result<()>> {
+        Box::pin(self.context.session.journal.append(entries))
+    }
+
+    fn append_later(&self, entries: Vec<Entry>) {
+        self.context.session.journal.append_later(entries);
+    }
+
+    fn provider(&self, kind: ProviderKind) -> &dyn Provider {
+        match kind {
+            ProviderKind::Service => &self.service,
+            ProviderKind::CloudControl => &self.cloud_control,
+            ProviderKind::SingleResourceStack => &self.stack,
+            ProviderKind::Custom => &self.custom,
+        }
+    }
+
+    fn wait_for_turn<'a>(&'a self, kind: ProviderKind, type_name: &'a str) -> Pending<'a, ()> {
+        Box::pin(self.context.wait_for_turn(rate(kind, type_name)))
+    }
+
+    fn read_secrets<'a>(&'a self, request: &'a Request) -> Pending<'a, Result<BTreeMap<String, String>>> {
+        Box::pin(async move {
+            let (secrets, body) = (&self.context.secrets, request.placeholders.node(&request.body));
+            // Only the secrets that are sent have to be readable. An unchanged property may have one that is not kept (rule S18).
+            let versions = secrets.reader.read_secrets(body.secrets()).await?;
+            // AWS may also repeat secrets that the resource was given before.
+            let row = self.context.record.borrow().row(&request.logical_id);
+            if let Some(row) = row.filter(|_| {
+                request.operation != Operation::Delete && request.provider != ProviderKind::Custom
+            }) {
+                self.recognize_secrets(&row).await;
+            }
+            secrets.read_secrets_of_handler(&request.type_name, &body).await?;
+            Ok(versions)
+        })
+    }
+
+    fn recall_secrets<'a>(&'a self, intent: &'a Intent) -> Pending<'a, Result<()>> {
+        Box::pin(self.context.secrets.read_versions(intent))
+    }
+
+    fn recognize_secrets<'a>(&'a self, row: &'a Row) -> Pending<'a, ()> {
+        Box::pin(async move { self.context.secrets.read_secrets(&row.lifted()).await })
+    }
+
+    fn readable(&self, properties: Node) -> Pending<'_, Result<Node>> {
+        Box::pin(self.context.secrets.readable(properties))
+    }
+
+    fn look_up<'a>(&'a self, lookups: &'a Lookups) -> Pending<'a, Result<bool>> {
+        let Session { invocation, key, .. } = self.context.session;
+        Box::pin(invocation.look_up_references(&key.region, lookups))
+    }
+
+    fn withdraw_exports<'a>(&'a self, step: &'a Step) -> Pending<'a, Result<()>> {
+        Box::pin(self.exports.withdraw_replaced(step, &self.neighbours))
+    }
+
+    fn claim<'a>(&'a self, thing: &'a Thing) -> Pending<'a, Result<bool>> {
+        let Session { invocation, run, key, .. } = self.context.session;
+        Box::pin(async move {
+            Ok(self.neighbours.is_empty() || invocation.documents(run).claim(key, thing).await?)
+        })
+    }
+
+    fn other_stacks(&self, reach: Reach) -> Pending<'_, Result<Vec<(RecordKey, Record)>>> {
+        let Session { invocation, key: own, .. } = self.context.session;
+        Box::pin(async move {
+            if reach == Reach::Estate {
+                let keys = invocation
+                    .estate()
+                    .await?
+                    .records
+                    .into_iter()
+                    .map(|(key, _)| key)
+                    .filter(|key| lock_of(key) != *own);
+                let read = invocation.records().read_all(keys.collect()).await;
+                return read.into_iter().map(|(key, record)| Ok((key, record?))).collect();
+            }
+            let trees =
+                future::try_join_all(self.neighbours.iter().map(|key| invocation.records().tree(key, &[])))
+                    .await?;
+            Ok(self
+                .neighbours
+                .iter()
+                .zip(trees)
+                .filter_map(|(key, tree)| Some((key.clone(), tree.merged()?)))
+                .collect())
+        })
+    }
+
+    fn log_failure(&self, step: &str, error: &Error) {
+        tracing::warn!(step, error = error.message(), "a step has failed");
+    }
+}

@@ -1,0 +1,43 @@
+//! Writes `progress.json` while the steps of a slice run.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use cdkd_aws::stack::Session;
+use cdkd_core::lifecycle::StepLog;
+use cdkd_core::run::StackRef;
+use futures::future::{self, Either};
+use tokio::sync::Notify;
+
+/// How often the document is written at most. A slice that takes no longer does not write it at all.
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// Does the work of a slice, and writes meanwhile how far its steps are. The work never waits for that, and a write that fails is
+/// only logged. `ended` says that no further step starts.
+pub(crate) async fn follow<T>(
+    session: &Session,
+    stack: &StackRef,
+    (log, ended): (&StepLog, &Notify),
+    work: impl Future<Output = T>,
+) -> T {
+    let documents = session.invocation.documents(&session.run);
+    let follow = async {
+        let (mut last, mut is_written) = (log.progress(&session.run.execution), false);
+        loop {
+            // Once a document says what runs, another one says at once that it has ended.
+            let has_ended = tokio::time::timeout(INTERVAL, ended.notified()).await.is_ok();
+            let now = log.progress(&session.run.execution);
+            if now == last || (has_ended && !is_written) {
+                continue;
+            }
+            if let Err(error) = documents.write_of(stack, &now).await {
+                tracing::warn!(error = error.message(), "the progress could not be written");
+            }
+            (last, is_written) = (now, true);
+        }
+    };
+    match future::select(pin!(work), pin!(follow)).await {
+        Either::Left((done, _)) => done,
+        Either::Right((never, _)) => never,
+    }
+}

@@ -1,0 +1,49 @@
+//! Changes resources through Cloud Control.
+
+use cdkd_core::Result;
+use cdkd_core::lifecycle::Pending;
+use cdkd_core::lifecycle::provider::{Address, Provider, ProviderKind, Sent};
+use cdkd_core::protocol::journal::{Intent, Operation};
+use cdkd_core::protocol::step::{Answer, Progress};
+use serde_json::Value;
+
+use crate::context::{Context, READS, rate};
+
+pub(crate) struct CloudControlProvider<'s>(pub &'s Context<'s>);
+
+impl Provider for CloudControlProvider<'_> {
+    fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<Answer<Progress>>> {
+        Box::pin(async move {
+            let Intent { operation, type_name, client_token, identifier, .. } = call.intent;
+            let (cloud, identifier) = (&self.0.cloud, identifier.as_deref().unwrap_or_default());
+            let body = self.0.secrets.live(call.intent)?;
+            let request = async {
+                match operation {
+                    Operation::Create => cloud.create(type_name, &body, client_token).await,
+                    Operation::Update => cloud.update(type_name, identifier, &body, client_token).await,
+                    Operation::Delete => cloud.delete(type_name, identifier, client_token).await,
+                }
+            };
+            Ok(self.0.request(rate(ProviderKind::CloudControl, type_name), Box::pin(request)).await)
+        })
+    }
+
+    fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<Answer<Progress>>> {
+        Box::pin(async move {
+            self.0.wait_for_turn(READS).await;
+            Ok(self.0.request(READS, Box::pin(self.0.cloud.status(request_token))).await)
+        })
+    }
+
+    fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, Answer<Option<Value>>> {
+        Box::pin(self.0.read(address))
+    }
+
+    fn find_delete<'a>(&'a self, address: Address<'a>, since: i64) -> Pending<'a, Answer<Option<Progress>>> {
+        Box::pin(async move {
+            let Context { cloud, secrets, .. } = self.0;
+            let answer = cloud.delete_since(address.type_name, address.identifier, since).await;
+            secrets.gated(answer, |found| found.map(|found| secrets.progress(found)))
+        })
+    }
+}

@@ -1,0 +1,87 @@
+//! Changes custom resources through their handlers.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::future::ready;
+
+use cdkd_aws::custom;
+use cdkd_aws::stack::Session;
+use cdkd_core::Result;
+use cdkd_core::lifecycle::Pending;
+use cdkd_core::lifecycle::provider::{Address, Provider, Sent, refusal};
+use cdkd_core::protocol::journal::Intent;
+use cdkd_core::protocol::step::{Answer, Progress, Status};
+use cdkd_core::state::tree::parts;
+use serde_json::Value;
+
+use crate::context::Context;
+
+pub(crate) struct CustomProvider<'s> {
+    context: &'s Context<'s>,
+    /// The keys of answers that handlers have completed, by client token.
+    answers: RefCell<BTreeMap<String, String>>,
+}
+
+impl<'s> CustomProvider<'s> {
+    pub fn new(context: &'s Context<'s>) -> Self {
+        Self { context, answers: RefCell::default() }
+    }
+
+    /// Masks the secrets in an answer. Once it is complete, it is remembered, so that it can be deleted.
+    fn answered(&self, answer: Answer<Progress>) -> Answer<Progress> {
+        let secrets = &self.context.secrets;
+        secrets.gated(answer, |mut progress| {
+            if let Some(key) =
+                custom::key_of(&progress.request_token).filter(|_| progress.status != Status::InProgress)
+            {
+                self.answers
+                    .borrow_mut()
+                    .insert(key.rsplit('/').next().unwrap_or_default().to_owned(), key.to_owned());
+            }
+            // A handler answers only once, so its model is never left out.
+            progress.model = progress.model.map(|model| secrets.model(&model, ""));
+            secrets.status(progress)
+        })
+    }
+
+    /// Returns the `AWS::StackId` of the stack that contains a resource.
+    fn stack_id(&self, logical_id: &str) -> String {
+        let record = self.context.record.borrow();
+        let nested = record.row(parts(logical_id).0).map(|row| row.physical_id().to_owned());
+        let own = || record.deploy().map(|deploy| deploy.stack_id);
+        nested.or_else(own).unwrap_or_else(|| self.context.session.stack_id.clone())
+    }
+}
+
+impl Provider for CustomProvider<'_> {
+    fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<Answer<Progress>>> {
+        Box::pin(async move {
+            let Session { invocation, run, .. } = self.context.session;
+            let stack_id = self.stack_id(&call.intent.logical_id);
+            Ok(self.answered(
+                invocation.handlers().ask(&self.context.secrets.reader, call.intent, run, &stack_id).await?,
+            ))
+        })
+    }
+
+    fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<Answer<Progress>>> {
+        Box::pin(async move {
+            let Session { invocation, run, .. } = self.context.session;
+            Ok(self.answered(invocation.handlers().handler_answer(request_token, run).await?))
+        })
+    }
+
+    fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, Answer<Option<Value>>> {
+        Box::pin(ready(Err(refusal("UnsupportedAction", &format!("a {} cannot be read", address.type_name)))))
+    }
+
+    /// Deletes the answer of a handler (rule S20). If this fails, it is deleted at the end of the run, or expires.
+    fn forget<'a>(&'a self, intent: &'a Intent) -> Pending<'a, ()> {
+        Box::pin(async move {
+            let Some(key) = self.answers.borrow_mut().remove(&intent.client_token) else { return };
+            if let Err(error) = self.context.session.invocation.handlers().forget_answer(&key).await {
+                tracing::warn!(key, error = error.message(), "the answer of a handler could not be deleted");
+            }
+        })
+    }
+}

@@ -1,0 +1,6 @@
+//! The four implementations of [`cdkd_core::lifecycle::provider::Provider`].
+
+pub mod cloud_control;
+pub mod custom;
+pub mod service;
+pub mod single_resource_stack;

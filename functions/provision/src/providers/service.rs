@@ -1,0 +1,76 @@
+//! Changes resources through the APIs of their own services.
+
+use cdkd_core::Result;
+use cdkd_core::lifecycle::Pending;
+use cdkd_core::lifecycle::provider::{Address, Provider, ProviderKind, Sent, WITH_OPTIONS, WITH_SNAPSHOT};
+use cdkd_core::protocol::step::{Answer, Progress};
+use cdkd_core::services::deletes;
+use cdkd_core::state::tree::parts;
+use serde_json::Value;
+
+use crate::context::{Context, rate, schedule};
+
+pub(crate) struct ServiceProvider<'s>(pub &'s Context<'s>);
+
+impl Provider for ServiceProvider<'_> {
+    fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<Answer<Progress>>> {
+        Box::pin(async move {
+            let Context { session, services, cloud, .. } = self.0;
+            let (states, body) = (call.states()?, &call.intent.body);
+            let task = call.task(&states, self.0.place());
+            let (type_name, identifier) = (task.type_name, task.identifier);
+            let request = async {
+                if body[WITH_OPTIONS].is_object() {
+                    let snapshot = deletes::snapshot_name(
+                        session.key.stack.as_str(),
+                        parts(&call.intent.logical_id).1,
+                        task.mark,
+                    );
+                    let options =
+                        ((body[WITH_SNAPSHOT] == true).then_some(snapshot.as_str()), &body[WITH_OPTIONS]);
+                    services.begin_delete(task.region, (type_name, identifier), options).await
+                } else if let Some(schedule) = schedule(Address { type_name, identifier, row: call.row }) {
+                    cloud.delete_schedule(&schedule).await
+                } else {
+                    services.carry_out(&task).await
+                }
+            };
+            Ok(self.0.request(rate(ProviderKind::Service, type_name), Box::pin(request)).await)
+        })
+    }
+
+    /// Only deletes go on after their requests were answered.
+    fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<Answer<Progress>>> {
+        Box::pin(async move {
+            let Context { session, services, secrets, .. } = self.0;
+            Ok(secrets.gated(services.follow_delete(&session.key.region, request_token).await, |it| {
+                secrets.progress(it)
+            }))
+        })
+    }
+
+    fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, Answer<Option<Value>>> {
+        Box::pin(self.0.read(address))
+    }
+
+    fn find_delete<'a>(&'a self, address: Address<'a>, _since: i64) -> Pending<'a, Answer<Option<Progress>>> {
+        Box::pin(async move {
+            let Context { session, services, secrets, .. } = self.0;
+            if !deletes::takes_time(address.type_name) {
+                return Ok(None);
+            }
+            secrets.gated(
+                services.find_delete(&session.key.region, address.type_name, address.identifier).await,
+                |found| found,
+            )
+        })
+    }
+
+    fn look<'a>(&'a self, type_name: &'a str, desired: &'a Value) -> Pending<'a, Answer<Option<String>>> {
+        Box::pin(async move {
+            self.0
+                .secrets
+                .gated(self.0.services.look(self.0.place(), type_name, desired).await, |found| found)
+        })
+    }
+}

@@ -1,0 +1,275 @@
+//! Lets CloudFormation change resources, each in a stack that has nothing else.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use cdkd_aws::settings;
+use cdkd_aws::single_resource_stacks::SingleResourceStacks;
+use cdkd_aws::stack::Session;
+use cdkd_core::Result;
+use cdkd_core::lifecycle::Pending;
+use cdkd_core::lifecycle::provider::{Address, Provider, ProviderKind, Sent};
+use cdkd_core::plan::single_resource_stack::{self, STACK, is_made_by_cloudformation};
+use cdkd_core::protocol::call::attributes;
+use cdkd_core::protocol::journal::{Change, Entry, Intent, Open, Operation};
+use cdkd_core::protocol::step::{Answer, Progress, Status};
+use cdkd_core::schema::{self, TypeSchema};
+use cdkd_core::services;
+use cdkd_core::state::Row;
+use cdkd_core::template::cloudformation_only::TRANSFORM;
+use serde_json::Value;
+
+use crate::context::{Context, READS, rate};
+
+pub(crate) struct StackProvider<'s> {
+    context: &'s Context<'s>,
+    /// The URLs of the handles at which wait conditions are waiting, by the request tokens of their calls.
+    waiting: RefCell<BTreeMap<String, String>>,
+    /// Whether the deploy has failed, so that nothing may wait for signals any more.
+    has_failed: Cell<bool>,
+}
+
+impl Provider for StackProvider<'_> {
+    fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<Answer<Progress>>> {
+        Box::pin(async move {
+            let (sent, desired, type_name) =
+                (settings::now(), call.states()?.desired, &call.intent.type_name);
+            let answer = Box::pin(self.begin(call.intent.clone(), &desired)).await?;
+            self.context.note_rate(rate(ProviderKind::SingleResourceStack, type_name), sent, &answer);
+            if let Ok(Progress { status: Status::InProgress, request_token, .. }) = &answer {
+                self.note_wait(type_name, &desired, request_token).await;
+            }
+            Ok(self.told(answer).await)
+        })
+    }
+
+    fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<Answer<Progress>>> {
+        Box::pin(async move {
+            let answer = self.stacks().follow(request_token).await;
+            if answer.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
+                self.waiting.borrow_mut().remove(request_token);
+            }
+            Ok(self.told(answer).await)
+        })
+    }
+
+    fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, Answer<Option<Value>>> {
+        Box::pin(async move {
+            self.context
+                .secrets
+                .gated(self.stacks().read(address.type_name, address.identifier).await, |model| model)
+        })
+    }
+
+    fn find_delete<'a>(&'a self, address: Address<'a>, _since: i64) -> Pending<'a, Answer<Option<Progress>>> {
+        Box::pin(async move {
+            let secrets = &self.context.secrets;
+            secrets.gated(self.stacks().find_delete(address.type_name, address.identifier).await, |found| {
+                found.map(|it| secrets.status(it))
+            })
+        })
+    }
+
+    fn replaces_in_place<'a>(&'a self, row: &'a Row, desired: &'a Value) -> Pending<'a, Answer<bool>> {
+        Box::pin(async move {
+            Ok(self
+                .schema(row.resource_type())
+                .await?
+                .is_none_or(|schema| schema.may_replace(&row.properties(), desired)))
+        })
+    }
+
+    fn retain<'a>(&'a self, row: &'a Row) -> Pending<'a, bool> {
+        Box::pin(self.leave_resource(row))
+    }
+
+    fn resume<'a>(&'a self, open: &'a Open) -> Pending<'a, ()> {
+        Box::pin(async move {
+            if let Some(request_token) = &open.request_token {
+                self.note_wait(&open.intent.type_name, &open.intent.body, request_token).await;
+            }
+        })
+    }
+
+    fn stop_waiting(&self) -> Pending<'_, ()> {
+        Box::pin(async move {
+            self.has_failed.set(true);
+            for (_, url) in self.waiting.take() {
+                self.stacks().stop_waiting(&url).await;
+            }
+        })
+    }
+}
+
+impl<'s> StackProvider<'s> {
+    pub fn new(context: &'s Context<'s>) -> Self {
+        Self { context, waiting: RefCell::default(), has_failed: Cell::new(false) }
+    }
+
+    fn stacks(&self) -> SingleResourceStacks<'s> {
+        let Session { invocation, key, run, .. } = self.context.session;
+        SingleResourceStacks { invocation, key, run, margin: self.context.margin }
+    }
+
+    /// Completes an answer, and masks the secrets in its message. CloudFormation never shows those to which a template refers.
+    async fn told(&self, answer: Answer<Progress>) -> Answer<Progress> {
+        let answer = match answer {
+            Ok(progress) => self.with_attributes(progress).await,
+            refused => refused,
+        };
+        self.context.secrets.gated(answer, |progress| self.context.secrets.status(progress))
+    }
+
+    async fn begin(&self, mut intent: Intent, desired: &Value) -> Result<Answer<Progress>> {
+        let Context { record, session, .. } = self.context;
+        let handle = single_resource_stack::handle(&intent.type_name, desired).and_then(|url| {
+            let record = record.borrow();
+            record
+                .rows()
+                .find(|(_, row)| row.own(STACK).is_some() && row.physical_id() == url)
+                .map(|(id, row)| (id.to_owned(), row))
+        });
+        let row = record.borrow().row(&intent.logical_id).filter(|_| intent.operation == Operation::Update);
+        if let Some(mut row) = row {
+            // An earlier try may have imported it.
+            if row.own(STACK).is_none() {
+                match self.stacks().import(&intent, desired, &row).await {
+                    Ok(stack) => row.set_own(STACK, stack.into()),
+                    Err(refused) => return Ok(Err(refused)),
+                }
+                let imported = Change::Put { logical_id: intent.logical_id.clone(), row: row.clone() };
+                session.journal.append(vec![Entry::Change(imported.clone())]).await?;
+                imported.apply(&mut record.borrow_mut());
+            }
+            intent.identifier = row.own(STACK).and_then(Value::as_str).map(str::to_owned);
+            if let Err(refused) = self.stacks().check_update(&intent, Some(&row), desired).await {
+                return Ok(Err(refused));
+            }
+        }
+        match self.stacks().send(&intent, desired, handle.as_ref()).await {
+            Ok(progress) => self.undo_changes(&intent, progress).await,
+            refused => Ok(refused),
+        }
+    }
+
+    /// Notes that a call has begun, in case it is that of a wait condition.
+    async fn note_wait(&self, type_name: &str, properties: &Value, request_token: &str) {
+        let Some(url) = single_resource_stack::handle(type_name, properties) else { return };
+        self.waiting.borrow_mut().insert(request_token.to_owned(), url.to_owned());
+        if self.has_failed.get() {
+            self.stop_waiting().await;
+        }
+    }
+
+    /// Undoes what somebody has changed by hand. CloudFormation does not do that if the template has stayed the same. It then answers that
+    /// there is nothing to update. A template with a macro is updated in any case, so there the record tells whether anything was
+    /// changed.
+    async fn undo_changes(&self, intent: &Intent, progress: Progress) -> Result<Answer<Progress>> {
+        let type_name = intent.type_name.as_str();
+        let is_update = intent.operation == Operation::Update && !is_made_by_cloudformation(type_name);
+        let has_ended = progress.status == Status::Success;
+        let row = self.context.record.borrow().row(&intent.logical_id).filter(|row| {
+            let has_macro = row.properties().get(TRANSFORM).is_some();
+            is_update && (has_ended || has_macro && row.view().changed_by_hand().next().is_some())
+        });
+        let Some(row) = row else { return Ok(Ok(progress)) };
+        let identifier = row.physical_id();
+        let found = match self.context.cloud.read(type_name, identifier).await {
+            Ok(found) => found,
+            Err(refused) => return Ok(Err(refused)),
+        };
+        let schema = schema::lookup(type_name).unwrap_or_default();
+        let body = if let Some(live) = &found {
+            single_resource_stack::undoing(&intent.body, live)
+        } else {
+            let desired = services::patched(&row.properties(), &intent.body);
+            single_resource_stack::made_again(&schema, desired, identifier)
+        };
+        if body.as_array().is_some_and(Vec::is_empty) {
+            return Ok(Ok(progress));
+        }
+        let (live, token) =
+            (self.context.secrets.live(&Intent { body, ..intent.clone() })?, &intent.client_token);
+        let sent = match found {
+            Some(_) => self.context.cloud.update(type_name, identifier, &live, token).await,
+            None => self.context.cloud.create(type_name, &live, token).await,
+        };
+        let status = match sent {
+            Ok(sent) => self.stacks().wait(&self.context.cloud, sent).await,
+            Err(refused) => Err(refused),
+        };
+        Ok(status.map(|status| match status {
+            Status::Success if !has_ended => progress,
+            status => Progress { status, ..progress },
+        }))
+    }
+
+    /// Lets CloudFormation forget a resource that stays in AWS. If this fails, the resource stays in its stack. Returns `false` if
+    /// the next invocation has to go on.
+    async fn leave_resource(&self, row: &Row) -> bool {
+        let stack = row.own(STACK).and_then(Value::as_str);
+        // A wait condition is in the stack of its handle.
+        let is_own = single_resource_stack::handle(row.resource_type(), &row.properties()).is_none();
+        let Some(stack) = stack.filter(|_| is_own) else { return true };
+        loop {
+            match self.stacks().leave_resource(stack).await {
+                Ok(is_done) => return is_done,
+                Err(refused) if refused.may_pass() => {}
+                Err(refused) => {
+                    tracing::warn!(stack, error = refused.message, "a retained resource stays in its stack");
+                    return true;
+                }
+            }
+            if self.context.session.invocation.left(self.context.margin).is_zero() {
+                return false;
+            }
+            tokio::time::sleep(settings::jitter(Duration::from_secs(1))).await;
+        }
+    }
+
+    /// Returns the schema of a type. Only the registry of the account has those that the table lacks.
+    async fn schema(&self, type_name: &str) -> Answer<Option<TypeSchema>> {
+        if schema::is_listed(type_name) {
+            return Ok(schema::lookup(type_name));
+        }
+        let Session { invocation, key, .. } = self.context.session;
+        match invocation.registered_type(&key.region, type_name).await {
+            Err(refused) if !refused.may_pass() => {
+                tracing::warn!(
+                    type_name,
+                    error = refused.message,
+                    "the attributes of a resource are not known"
+                );
+                Ok(None)
+            }
+            answer => answer,
+        }
+    }
+
+    /// Adds the attributes of a resource in a single-resource stack, if Cloud Control can read them.
+    async fn with_attributes(&self, mut progress: Progress) -> Answer<Progress> {
+        let type_name = progress.request_token.split('|').nth(2).unwrap_or_default();
+        let told = progress.model.as_mut().and_then(Value::as_object_mut);
+        if progress.status == Status::Success
+            && let (Some(told), Some(schema)) = (told, self.schema(type_name).await?)
+            && schema.provisionable()
+            && let Some(reference) =
+                told.get(single_resource_stack::REFERENCE).and_then(Value::as_str).map(str::to_owned)
+        {
+            // The identifier of these types is what `Ref` returns.
+            self.context.wait_for_turn(READS).await;
+            let model = match self.context.cloud.read(type_name, &reference).await {
+                Err(refused) if refused.may_pass() => return Err(refused),
+                answer => answer.ok().flatten().unwrap_or_default(),
+            };
+            let mut read = attributes(&schema, &self.context.secrets.model(&model, type_name));
+            if !schema::is_listed(type_name) {
+                // Nobody has reviewed which of them are secrets.
+                read.iter_mut().for_each(|(name, value)| schema::mask_secrets(name, value));
+            }
+            told.extend(read);
+        }
+        Ok(progress)
+    }
+}

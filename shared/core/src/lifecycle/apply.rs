@@ -1,0 +1,354 @@
+//! Carries out a step of a plan. It evaluates the template again with what is known by now, and decides whether the resource is
+//! created, updated or replaced.
+
+use std::collections::BTreeSet;
+
+use indexmap::IndexMap;
+use serde_json::{Value, json};
+
+use super::choice::keeper;
+use super::engine::{Engine, Holder, Safeguard, finish, put};
+use super::identity;
+use super::ownership::has_generated_id;
+use super::provider::Fault;
+use super::steps::StepEnd;
+use super::target::{Target, not_known};
+use crate::assembly::input::Wait;
+use crate::drift::compare::{changed_properties, compare, deployed};
+use crate::error::{Code, Error, Result, TemplateLocation};
+use crate::plan::{self, Operation, Plan, Recorded, RequiredChange, Step};
+use crate::protocol::call::{End, attributes};
+use crate::run::apply::Work;
+use crate::schema;
+use crate::secrets::placeholders::SecretPlaceholders;
+use crate::state::Row;
+use crate::state::tree::{NESTED, parts};
+use crate::template::{DeletionPolicy, Resource, StackTree, ValueSources};
+use crate::value::Node;
+
+/// A plan with the templates of its stacks.
+pub(super) struct Deploy<'d> {
+    pub engine: &'d Engine<'d>,
+    pub tree: &'d StackTree<'d>,
+    pub plan: &'d Plan,
+    /// For each resource, by its id, the resources of the same stack on which it depends.
+    pub needs: IndexMap<String, Vec<String>>,
+    /// The resources that use a role or policy which this run changes.
+    pub new_permissions: BTreeSet<String>,
+    /// The resources that use another one which this run creates.
+    pub new_dependencies: BTreeSet<String>,
+    /// The new resources for which the run does not wait until AWS has finished them.
+    pub settle_later: BTreeSet<String>,
+    /// The adopted resources that do not come from CloudFormation.
+    pub existing: &'d IndexMap<String, String>,
+}
+
+impl Deploy<'_> {
+    /// Creates, updates or replaces one resource, so that it is as the template says.
+    pub async fn apply(&self, step: &Step) -> Result<StepEnd> {
+        let (engine, logical_id) = (self.engine, step.logical_id.as_str());
+        let failed = match engine.settle(logical_id, true).await {
+            Ok(End::Later) => return Ok(StepEnd::Later),
+            end => end.err(),
+        };
+        let (_, resource) = self.tree.resource(logical_id).ok_or_else(|| {
+            Error::new(
+                Code::InternalError,
+                format!("the plan has a step for `{logical_id}`, the template does not"),
+            )
+        })?;
+        if self.tree.stack(logical_id).is_ok() {
+            failed.map_or(Ok(()), Err)?;
+            return self.nested(step, resource).await;
+        }
+        let target = self.target(logical_id, resource).await;
+        if let Some(error) = failed {
+            return match (engine.row(logical_id), target) {
+                (Some(row), Ok(Some(target))) => self.fail_update(&target, &row, error).await,
+                _ => Err(error),
+            };
+        }
+        let Some(target) = target? else { return Ok(StepEnd::TooEarly) };
+        let mut wanted = identity::described(target.type_name(), &target.desired);
+        wanted.extend(engine.row(logical_id).iter().flat_map(|row| identity::embedded(row, &target.desired)));
+        let things = wanted.into_iter().map(|it| it.thing).chain(engine.things_of(logical_id)).collect();
+        let Some(_locked) = engine.take(&things).await? else { return Ok(StepEnd::Later) };
+        let end = self.converge(step, &target, resource).await?;
+        let rows = step.before.as_ref().zip(engine.row(logical_id));
+        if step.may_replace
+            && end != StepEnd::Did(Work::Replace)
+            && rows.is_some_and(|(old, new)| old.is_replaced_by(&new))
+        {
+            // Only the answer has told, such as that of a handler. The old resource is there until the clean-up.
+            self.allow_replacement(step).await?;
+            return Ok(if end == StepEnd::Did(Work::Update) { StepEnd::Did(Work::Replace) } else { end });
+        }
+        Ok(end)
+    }
+
+    async fn converge(&self, step: &Step, target: &Target<'_>, resource: &Resource) -> Result<StepEnd> {
+        let engine = self.engine;
+        if step.operation == Operation::Adopt {
+            return engine.adopt(step, target, self.existing.contains_key(target.logical_id)).await;
+        }
+        // An earlier slice may have done a part of the step.
+        let making = if step.before.is_some() { Work::Replace } else { Work::Create };
+        let Some(row) = engine.row(target.logical_id) else {
+            return Ok(self.create(step, target, None).await?.did(making));
+        };
+        // An unfinished row is that of a create which an earlier slice has begun, and which has failed since.
+        if row.resource_type() != target.type_name() || row.is_unfinished() {
+            return Ok(self.create(step, target, Some(&row)).await?.did(making));
+        }
+        if row.view().failed_undo() == Some(&engine.settings.slice.nonce) && is_only_undo(&row, target) {
+            // An earlier slice of this run has tried it.
+            return Ok(StepEnd::Unchanged);
+        }
+        let row = engine.confirm(&Holder::live(target.logical_id, &row)).await?;
+        let Some(row) = row else { return Ok(self.create(step, target, None).await?.did(making)) };
+        match target.verdict(&row) {
+            RequiredChange::Same if plan::differs_on_record(row.view(), resource, &target.dependencies) => {
+                Ok(engine.change(vec![put(target.logical_id, target.noted(&row))]).await?.did(Work::Note))
+            }
+            RequiredChange::Same => Ok(StepEnd::Unchanged),
+            RequiredChange::Update { .. } => self.update(step, target, &row).await,
+            RequiredChange::Replace { because } => {
+                plan::check_identity(&target.schema, &row, &target.desired, &because)?;
+                self.replace(step, target, &row).await
+            }
+        }
+    }
+
+    async fn update(&self, step: &Step, target: &Target<'_>, row: &Row) -> Result<StepEnd> {
+        let engine = self.engine;
+        let provider = engine.host.provider(engine.updater(target, row, &target.patch(row)));
+        if !step.exports.is_empty() && engine.ask(|| provider.replaces_in_place(row, &target.desired)).await?
+        {
+            self.allow_replacement(step).await?;
+        }
+        let error = match engine.update(target, row).await {
+            Ok(end) => return Ok(end.did(Work::Update)),
+            Err(error) => error,
+        };
+        // AWS also says `NotUpdatable` if it does not like a patch, so the schema has to agree (rule P32).
+        let is_explained = !schema::is_listed(target.type_name())
+            || target.schema.may_replace(&target.before(row), &target.desired)
+            || !engine.keeps(Safeguard::ReplaceAsPlanned);
+        if Fault::of(&error) != Fault::NotUpdatable || !is_explained || is_only_undo(row, target) {
+            return self.fail_update(target, row, error).await;
+        }
+        plan::check_identity(&target.schema, row, &target.desired, &[]).map_err(|_| error)?;
+        // An earlier try of the update may have changed something.
+        self.replace(step, target, engine.row(target.logical_id).as_ref().unwrap_or(row)).await
+    }
+
+    /// Fails unless the plan has shown a replacement, and no stack outside of the run imports what names the resource.
+    async fn allow_replacement(&self, step: &Step) -> Result<()> {
+        if step.operation != Operation::Replace
+            && !step.may_replace
+            && self.engine.keeps(Safeguard::ReplaceAsPlanned)
+        {
+            let message = format!(
+                "`{}` ({}) would have to be replaced, which the plan did not show",
+                step.logical_id, step.type_name
+            );
+            let hint = "give the resource another logical id if it may be replaced";
+            return Err(Error::new(Code::ProvisioningFailed, message)
+                .hint(hint)
+                .detail("logicalId", step.logical_id.as_str()));
+        }
+        if step.exports.is_empty() || !self.engine.keeps(Safeguard::ScanBeforeReplacement) {
+            return Ok(());
+        }
+        self.engine.host.withdraw_exports(step).await
+    }
+
+    /// Replaces a resource. The clean-up deletes the old one, unless the two cannot exist side by side. Then the old one is
+    /// deleted first, if its policy allows that. If not, AWS may refuse the new one.
+    async fn replace(&self, step: &Step, target: &Target<'_>, old: &Row) -> Result<StepEnd> {
+        self.allow_replacement(step).await?;
+        let is_deleted_first = plan::is_deleted_first(target.update_replace_policy, old, target.type_name());
+        if is_deleted_first {
+            let policy = plan::replacement_policy(target.update_replace_policy, old, target.type_name());
+            finish!(self.engine.dispose(&Holder::live(target.logical_id, old), &policy).await?.end());
+        }
+        Ok(self.create(step, target, (!is_deleted_first).then_some(old)).await?.did(Work::Replace))
+    }
+
+    /// Ends the step of an update that has failed. If it was only to undo what an earlier deploy may have changed, the deploy goes
+    /// on with a warning, unless AWS shows that the resource differs from the template.
+    async fn fail_update(&self, target: &Target<'_>, row: &Row, error: Error) -> Result<StepEnd> {
+        let engine = self.engine;
+        let is_open = engine.open.borrow().iter().any(|open| open.intent.logical_id == target.logical_id);
+        if error.code() != Code::ProvisioningFailed || is_open || !is_only_undo(row, target) {
+            return Err(error);
+        }
+        if !keeper(row).is_opaque() {
+            let Ok(Some(live)) = engine.live_model(row, &engine.identifier(row)).await else {
+                return Err(error);
+            };
+            if shows_attempt(target, row, &live) {
+                return Err(error);
+            }
+        }
+        let mut row = target.noted(row);
+        row.note_failed_undo(&engine.settings.slice.nonce);
+        let message =
+            format!("what an earlier deploy may have changed could not be undone: {}", error.message());
+        engine.log.warn(target.logical_id, message);
+        Ok(engine.change(vec![put(target.logical_id, row)]).await?.did(Work::Note))
+    }
+
+    /// Writes the properties and the outputs of a nested stack to its row, after the resources in it have been deployed.
+    async fn nested(&self, step: &Step, resource: &Resource) -> Result<StepEnd> {
+        let path = step.logical_id.as_str();
+        let stack_id = self.plan.nested.get(path).ok_or_else(|| {
+            Error::new(Code::InternalError, format!("the plan has no id for the nested stack `{path}`"))
+        })?;
+        let before = self.engine.row(path).filter(|row| !row.is_unfinished());
+        let mut row = before.clone().unwrap_or_else(|| Row::new(NESTED, stack_id));
+        let (properties, outputs) = self
+            .evaluate(|known| Ok((self.tree.properties(path, known)?, self.tree.attributes(path, known)?)))
+            .await?;
+        let place = TemplateLocation::stack(self.engine.key().stack.as_str()).at(path);
+        let stored = |node: Node| node.stored().map_err(|reason| not_known(&reason).place(&place));
+        let desired = stored(properties)?;
+        if desired != row.properties() {
+            row.set_properties(desired);
+        }
+        row.set_attributes(
+            outputs.into_iter().map(|(name, value)| Ok((name, stored(value)?))).collect::<Result<_>>()?,
+        );
+        row.set_dependencies(self.needs.get(path).map(Vec::as_slice).unwrap_or_default());
+        row.set_policy("deletionPolicy", resource.deletion_policy.map(DeletionPolicy::name));
+        row.set_policy("updateReplacePolicy", resource.update_replace_policy.map(DeletionPolicy::name));
+        if before.as_ref() == Some(&row) {
+            return Ok(StepEnd::Unchanged);
+        }
+        Ok(self.engine.change(vec![put(path, row)]).await?.did(match before {
+            _ if step.operation == Operation::Adopt => Work::Adopt,
+            Some(_) => Work::Update,
+            None => Work::Create,
+        }))
+    }
+
+    /// Returns the desired state of a resource, or `None` if it uses an attribute of another resource that is still being created,
+    /// and AWS does not return this attribute yet.
+    async fn target<'a>(&self, logical_id: &'a str, resource: &Resource) -> Result<Option<Target<'a>>> {
+        let (by_type, schema) = plan::provisioner(&resource.type_name)?;
+        let (path, own) = parts(logical_id);
+        let place = TemplateLocation::stack(self.tree.stack(path)?.key.stack.as_str()).at(own);
+        let (node, tags) = self
+            .evaluate(|known| Ok((self.tree.properties(logical_id, known)?, self.tree.tags(path, known)?)))
+            .await?;
+        plan::check_service_only(&resource.type_name, &node).map_err(|error| error.place(&place))?;
+        let dependencies = self.needs.get(logical_id).cloned().unwrap_or_default();
+        let is_unfinished = |id: &String| self.engine.row(id).is_some_and(|row| row.is_unfinished());
+        let (body, placeholders) = match SecretPlaceholders::of(&node) {
+            Ok(known) => known,
+            Err(_) if dependencies.iter().any(is_unfinished) => return Ok(None),
+            Err(reason) => return Err(not_known(&reason).place(&place)),
+        };
+        let mut body = plan::with_stack_tags(&schema, body, &tags);
+        schema::coerce(&schema, &mut body);
+        Ok(Some(Target {
+            logical_id,
+            by_type,
+            schema,
+            desired: placeholders.stored(&body),
+            body,
+            placeholders,
+            new_ids: dependencies.iter().filter_map(|id| self.new_id(id)).collect(),
+            dependencies,
+            deletion_policy: resource.deletion_policy.map(DeletionPolicy::name),
+            update_replace_policy: resource.update_replace_policy.map(DeletionPolicy::name),
+            has_new_permissions: self.new_permissions.contains(logical_id),
+            has_new_dependencies: self.new_dependencies.contains(logical_id),
+            wait: if self.settle_later.contains(logical_id) { Wait::Usable } else { Wait::Settled },
+            restores: None,
+        }))
+    }
+
+    /// Returns the physical id of a resource if this run has created the resource, and the id was generated for it.
+    fn new_id(&self, logical_id: &str) -> Option<String> {
+        let mut steps = self.plan.steps().filter(|step| step.logical_id == logical_id);
+        let is_new = steps.next()?.operation == Operation::Create && steps.next().is_none();
+        self.engine
+            .row(logical_id)
+            .filter(|row| is_new && has_generated_id(row))
+            .map(|row| row.physical_id().to_owned())
+    }
+
+    /// Evaluates something with the rows on record. It looks up dynamic references to `ssm` that the plan could not know, and reads
+    /// the attributes that the rows lack.
+    pub async fn evaluate<T>(&self, evaluation: impl Fn(ValueSources<'_>) -> Result<T>) -> Result<T> {
+        loop {
+            let evaluated = {
+                let record = self.engine.record();
+                evaluation(ValueSources { resources: &Recorded(&record), imports: &self.plan.imports })
+            };
+            if self.engine.host.look_up(self.tree.lookups()).await? {
+                continue;
+            }
+            match evaluated {
+                Err(error) if self.read_attributes(&error).await? => {}
+                evaluated => return evaluated,
+            }
+        }
+    }
+
+    /// Reads the attributes for which an evaluation has asked in vain. Returns whether it may succeed now.
+    async fn read_attributes(&self, error: &Error) -> Result<bool> {
+        let engine = self.engine;
+        let unread = plan::unread_attributes(&engine.record(), error);
+        let mut has_found = false;
+        for (logical_id, name) in unread {
+            let Some(row) = engine.row(&logical_id) else { continue };
+            let live = engine.live_model(&row, &engine.identifier(&row)).await?;
+            let (Some(live), Some(schema)) = (live, schema::lookup(row.resource_type())) else { continue };
+            let mut told = attributes(&schema, &live);
+            // By now, an empty list is the answer.
+            let top = name.split('.').next().unwrap_or_default();
+            if let Some(value) = live.get(top).filter(|value| **value == json!([])) {
+                told.insert(top.to_owned(), value.clone());
+            }
+            let Some(mut row) = engine.row(&logical_id) else { continue };
+            told.extend(row.attributes());
+            has_found |=
+                schema::attribute(row.resource_type(), &Value::Object(told.clone()), &name).is_some();
+            row.set_attributes(told);
+            engine.change(vec![put(&logical_id, row)]).await?;
+        }
+        Ok(has_found)
+    }
+}
+
+/// Whether an update only undoes what an earlier one may have changed before it failed: the template has what is on record.
+fn is_only_undo(row: &Row, target: &Target<'_>) -> bool {
+    let mut known = row.clone();
+    known.clear_deviations();
+    row.view().failed_call().is_some()
+        && row.view().changed_by_hand().next().is_none()
+        && !row.view().is_incomplete()
+        && row.resource_type() == target.type_name()
+        && plan::changed(&target.before(&known), &target.desired).is_empty()
+}
+
+/// Whether AWS shows anything of what a failed update should have changed.
+fn shows_attempt(target: &Target<'_>, row: &Row, live: &Value) -> bool {
+    let differences = compare(&target.schema, &deployed(row.view()), None, live);
+    row.view().attempted().any(|(name, attempted)| {
+        let has = |list: &Value, item: &Value| {
+            list.as_array().is_some_and(|list| list.iter().any(|it| schema::same(it, item)))
+        };
+        let is_added = attempted
+            .as_array()
+            .into_iter()
+            .flatten()
+            .any(|item| has(&live[name], item) && !has(&target.desired[name], item));
+        let is_set = live.get(name).is_some_and(|value| {
+            schema::same(value, attempted) && !schema::same(value, &target.desired[name])
+        });
+        is_added || is_set || changed_properties(&differences.deployed).any(|changed| changed == name)
+    })
+}

@@ -1,0 +1,239 @@
+//! Makes the calls of steps: it lets their provider and the host carry out what the machines of [`crate::protocol::call`] ask for.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::choice::{Question, keeper};
+use super::engine::{Engine, Holder, Locked, Safeguard, concerned, finish};
+use super::host::Pending;
+use super::identity::Thing;
+use super::provider::{Address, ProviderKind, Sent};
+use crate::error::Result;
+use crate::plan;
+use crate::protocol::call::{Call, End, Recover, Request, Slice};
+use crate::protocol::journal::{Change, Entry, Intent, Journal, Open, Operation};
+use crate::protocol::step::{Answer, Effect, Machine, Next, Reply, out_of_step};
+use crate::run::settling::{Settled, settled};
+use crate::schedule::backoff;
+use crate::state::Row;
+
+/// How often a read is repeated if it is throttled or not answered.
+const READS: u32 = 8;
+/// The time between two questions whether AWS has finished a resource, in milliseconds.
+const NEXT_LOOK: u64 = 2000;
+
+/// A call while its machine runs.
+struct Running {
+    provider: ProviderKind,
+    /// See [`Sent::row`].
+    row: Option<Row>,
+    /// The entries of this call, which say whether it is open.
+    journal: Journal,
+    /// The id of the intent that was sent last.
+    sent: Option<String>,
+}
+
+impl Engine<'_> {
+    fn slice(&self) -> Slice {
+        Slice { in_use_until: self.in_use_until.get(), ..self.settings.slice.clone() }
+    }
+
+    /// Returns the provider for a call about the resource of a row.
+    pub(super) fn choose(&self, request: &Request, row: Option<&Row>) -> ProviderKind {
+        self.settings.routing.choose(Question {
+            operation: request.operation,
+            type_name: &request.type_name,
+            identifier: request.identifier.as_deref().unwrap_or_default(),
+            body: &request.placeholders.node(&request.body),
+            row,
+        })
+    }
+
+    /// Makes a call and follows it until it ends or the time of the slice is over. `row` is that of [`Sent::row`].
+    pub(super) fn call<'a>(&'a self, mut request: Request, row: Option<&'a Row>) -> Pending<'a, Result<End>> {
+        Box::pin(async move {
+            if let Some(token) = row.and_then(Row::settling) {
+                // AWS refuses calls until it has finished the resource. If it does not tell, the call says what is wrong.
+                while self.is_settled(token).await? == Settled::No {
+                    if self.is_late() {
+                        return Ok(End::Later);
+                    }
+                    self.pause(NEXT_LOOK, false).await;
+                }
+            }
+            let provider = self.choose(&request, row);
+            request.provider = provider;
+            request.versions = self.host.read_secrets(&request).await?;
+            let gives_permissions = plan::gives_permissions(&request.type_name);
+            let running = Running { provider, row: row.cloned(), journal: Journal::default(), sent: None };
+            let end = self.drive(Call::new(self.slice(), request), running).await;
+            if gives_permissions {
+                self.permissions_changed.set(self.host.now());
+            }
+            end
+        })
+    }
+
+    /// Asks for a create on which AWS still worked when its run ended (rule P31).
+    pub(super) async fn is_settled(&self, request_token: &str) -> Result<Settled> {
+        Ok(settled(&self.host.provider(ProviderKind::CloudControl).poll(request_token).await?))
+    }
+
+    /// Settles the calls that an earlier slice or run left open for a logical id. With `may_fail`, it fails if one of them has
+    /// failed for good.
+    pub(super) async fn settle(&self, logical_id: &str, may_fail: bool) -> Result<End> {
+        let is_own = |intent: &Intent| intent.logical_id == logical_id;
+        let things = self
+            .open
+            .borrow()
+            .iter()
+            .filter(|open| is_own(&open.intent))
+            .flat_map(|open| self.touched(&open.intent))
+            .collect();
+        let _locked = self.lock(&things).await;
+        self.settle_all(&is_own, may_fail).await
+    }
+
+    /// Takes things for a step, once no call is open that could change them. Returns `None` if the slice ends before.
+    pub(super) async fn take(&self, things: &BTreeSet<Thing>) -> Result<Option<Locked>> {
+        let locked = self.lock(things).await;
+        let end = self
+            .settle_all(&|intent| !things.is_empty() && !self.touched(intent).is_disjoint(things), false)
+            .await?;
+        Ok((end == End::Done).then_some(locked))
+    }
+
+    /// Returns the things that a call may change.
+    fn touched(&self, intent: &Intent) -> BTreeSet<Thing> {
+        let rows = intent.then.iter().filter_map(Change::row).flat_map(|(id, row)| concerned(id, row));
+        rows.chain(self.things_of(&intent.logical_id)).collect()
+    }
+
+    async fn settle_all(&self, is_meant: &dyn Fn(&Intent) -> bool, may_fail: bool) -> Result<End> {
+        loop {
+            let position = self.open.borrow().iter().position(|open| is_meant(&open.intent));
+            let Some(position) = position else { return Ok(End::Done) };
+            let mut open = self.open.borrow_mut().remove(position);
+            let row = self.subject(&open.intent);
+            let provider = self.settings.routing.migrate(&mut open, row.as_ref());
+            if let Err(error) = self.host.recall_secrets(&open.intent).await {
+                // The rollback has to know the call.
+                self.open.borrow_mut().push(open);
+                return Err(error);
+            }
+            self.host.provider(provider).resume(&open).await;
+            let journal = Journal { open: vec![open.clone()], ..Journal::default() };
+            let running = Running { provider, row, journal, sent: Some(open.intent.id.clone()) };
+            let recover = if may_fail { Recover::of_same_run } else { Recover::new };
+            finish!(Box::pin(self.drive(recover(self.slice(), open), running)).await?);
+        }
+    }
+
+    /// Returns the [row](Sent::row) of a call that an earlier invocation has made.
+    fn subject(&self, intent: &Intent) -> Option<Row> {
+        let named = intent.then.iter().find_map(|change| match change {
+            Change::Put { row, .. } if intent.operation == Operation::Create => Some(row.clone()),
+            Change::Forget(pending) => Some(pending.row.clone()),
+            _ => None,
+        });
+        let row = named.or_else(|| self.row(&intent.logical_id));
+        row.filter(|row| intent.part.is_empty() && row.resource_type() == intent.type_name)
+    }
+
+    async fn drive(&self, machine: impl Machine<Output = End>, mut running: Running) -> Result<End> {
+        let mut next = machine.step(self.host.now(), Vec::new());
+        loop {
+            let (machine, effects) = match next {
+                Next::Go(machine, effects) => (machine, effects),
+                Next::End(end) => {
+                    // A call without an outcome may still take effect, so nothing may build on its absence.
+                    self.open.borrow_mut().append(&mut running.journal.open);
+                    return end;
+                }
+            };
+            let mut replies = Vec::new();
+            for effect in effects {
+                replies.push(self.carry_out(effect, &mut running).await.unwrap_or_else(Reply::Failed));
+            }
+            next = machine.step(self.host.now(), replies);
+        }
+    }
+
+    async fn carry_out(&self, effect: Effect, running: &mut Running) -> Result<Reply> {
+        let (provider, row) = (self.host.provider(running.provider), running.row.as_ref());
+        match effect {
+            Effect::Number => {
+                self.intents.set(self.intents.get() + 1);
+                return Ok(Reply::Number(self.intents.get()));
+            }
+            Effect::Send(intent) => {
+                let again = running.sent.replace(intent.id.clone()).as_ref() == Some(&intent.id);
+                return provider.send(Sent { intent: &intent, row, again }).await.map(Reply::Answer);
+            }
+            Effect::Poll { request_token } => return provider.poll(&request_token).await.map(Reply::Answer),
+            Effect::FindDelete { ref type_name, ref identifier, since } => {
+                return Ok(Reply::Found(
+                    provider.find_delete(Address { type_name, identifier, row }, since).await,
+                ));
+            }
+            Effect::ReadModel { ref type_name, ref identifier } => {
+                return Ok(Reply::Model(provider.read(Address { type_name, identifier, row }).await));
+            }
+            Effect::Discard(left) => {
+                let end = Box::pin(self.discard(&Holder::pending(&left.logical_id, &left.row))).await?;
+                return Ok(Reply::Is(end.is_some()));
+            }
+            Effect::Append(entries) => self.store(entries, running).await?,
+            Effect::Pause { millis, jitter } => self.pause(millis, jitter).await,
+            Effect::WaitForTurn { type_name } => self.host.wait_for_turn(running.provider, &type_name).await,
+            Effect::Warn { logical_id, error, .. } => self.log.warn(&logical_id, error.message().to_owned()),
+            _ => return Err(out_of_step()),
+        }
+        Ok(Reply::Done)
+    }
+
+    async fn store(&self, mut entries: Vec<Entry>, running: &mut Running) -> Result<()> {
+        if !self.keeps(Safeguard::UndoFailedUpdates) {
+            entries.retain(|entry| !matches!(entry, Entry::Change(Change::FailedUpdate { .. })));
+        }
+        // Nobody has to wait until it is stored that a call was accepted. Without that, the call is sent again under its token, and
+        // gets the same answer. Only a handler would be asked to answer elsewhere.
+        if matches!(entries[..], [Entry::Accepted { .. }]) && running.provider != ProviderKind::Custom {
+            self.host.append_later(entries.clone());
+        } else {
+            self.append(entries.clone()).await?;
+        }
+        if let (Some(Entry::Outcome { .. }), Some(open)) = (entries.first(), running.journal.open.first()) {
+            self.host.provider(running.provider).forget(&open.intent).await;
+        }
+        for entry in entries.into_iter().filter(|entry| !matches!(entry, Entry::Change(_))) {
+            running.journal.take(entry);
+        }
+        Ok(())
+    }
+
+    /// Asks a question that changes nothing, and repeats it while it is throttled or not answered.
+    pub(super) async fn ask<'a, T>(&self, question: impl Fn() -> Pending<'a, Answer<T>>) -> Result<T> {
+        let mut tries = 0;
+        loop {
+            tries += 1;
+            match question().await {
+                Err(refused) if refused.may_pass() && tries < READS => self.pause(backoff(tries), true).await,
+                answer => return answer.map_err(|refused| refused.error),
+            }
+        }
+    }
+
+    /// Reads the resource of a row, or a part of it. The model may have secrets of the row, so it is neither kept nor told.
+    pub(super) async fn read(&self, row: &Row, type_name: &str, identifier: &str) -> Result<Option<Value>> {
+        let provider = self.host.provider(keeper(row));
+        self.ask(|| provider.read(Address { type_name, identifier, row: Some(row) })).await
+    }
+
+    /// Reads the resource of a row, and masks its secrets. Returns `None` if it does not exist.
+    pub(super) async fn live_model(&self, row: &Row, identifier: &str) -> Result<Option<Value>> {
+        self.host.recognize_secrets(row).await;
+        self.read(row, row.resource_type(), identifier).await
+    }
+}

@@ -1,0 +1,180 @@
+//! The one place where the provider of a call is chosen.
+
+use serde_json::{Value, json};
+
+use super::provider::{ProviderKind, States, WITH_OPTIONS, WITH_SNAPSHOT, reading};
+use crate::name::{Account, Region};
+use crate::plan::single_resource_stack::{self, STACK, is_made_by_cloudformation};
+use crate::plan::{self, Plan, Step};
+use crate::protocol::journal::{Open, Operation};
+use crate::resource_types::facts;
+use crate::schema;
+use crate::secrets::placeholders;
+use crate::services::{self, Next, Task, deletes};
+use crate::state::Row;
+use crate::state::tree::NESTED;
+use crate::value::Node;
+
+/// What decides about providers beside the resource itself.
+#[derive(Clone, Debug)]
+pub struct Routing {
+    pub account: Account,
+    pub region: Region,
+    /// Whether services are called also for types that Cloud Control supports.
+    pub service_calls: bool,
+}
+
+/// A call for which a provider is needed.
+#[derive(Clone, Copy)]
+pub(super) struct Question<'a> {
+    pub operation: Operation,
+    pub type_name: &'a str,
+    pub identifier: &'a str,
+    /// The desired state, the patch, or the options of a delete.
+    pub body: &'a Node,
+    /// The row of what is updated or deleted. A part has none.
+    pub row: Option<&'a Row>,
+}
+
+impl Routing {
+    pub(super) fn choose(&self, question: Question<'_>) -> ProviderKind {
+        let Question { operation, type_name, identifier, body, row } = question;
+        if schema::is_custom(type_name) {
+            return ProviderKind::Custom;
+        }
+        let (row, stored) =
+            (row.filter(|_| operation != Operation::Create), body.stored().unwrap_or_default());
+        let is_hidden = || row.is_some_and(|row| facts(type_name).hidden_scope(&row.properties()).is_some());
+        if operation == Operation::Delete && (stored[WITH_OPTIONS].is_object() || is_hidden()) {
+            return ProviderKind::Service;
+        }
+        // Only Cloud Control has the live model, so only it can remove what is not on record.
+        let removes_unknown = row.is_none()
+            && stored.as_array().is_some_and(|patch| patch.iter().any(|it| it["op"] == "remove"));
+        let States { before, desired } = States::new(operation, stored, row);
+        if row.is_some_and(|row| row.own(STACK).is_some())
+            || single_resource_stack::is_needed(type_name, &desired)
+        {
+            return ProviderKind::SingleResourceStack;
+        }
+        if services::is_only_way(type_name) {
+            return ProviderKind::Service;
+        }
+        // The code of the services gets no secrets.
+        let needs_model = |row: &Row| !row.lifted().secrets().is_empty() || row.view().may_deviate();
+        let task =
+            Task { operation, before: &before, ..reading(self.place(), (type_name, identifier), &desired) };
+        let is_direct = self.service_calls
+            && body.secrets().is_empty()
+            && !(operation == Operation::Update && (removes_unknown || row.is_some_and(needs_model)))
+            && services::next(&task, &[]) != Next::ByCloudControl;
+        if is_direct { ProviderKind::Service } else { ProviderKind::CloudControl }
+    }
+
+    pub(super) fn place(&self) -> (&Account, &Region) {
+        (&self.account, &self.region)
+    }
+
+    /// Names the provider in each step that makes calls, by the values that are known when the plan is made.
+    pub fn name_providers(&self, plan: &mut Plan) {
+        for step in plan.applies.iter_mut().chain(&mut plan.deletes) {
+            step.provider = self.of_step(step);
+        }
+    }
+
+    fn of_step(&self, step: &Step) -> Option<ProviderKind> {
+        let row = step.before.as_ref();
+        let (operation, body) = match step.operation {
+            _ if step.type_name == NESTED => return None,
+            plan::Operation::Create | plan::Operation::Replace => (Operation::Create, step.desired.clone()),
+            plan::Operation::Update | plan::Operation::Check => {
+                let schema = schema::lookup(&step.type_name).unwrap_or_default();
+                (Operation::Update, plan::patch(&schema, &row?.properties(), &step.desired).into())
+            }
+            plan::Operation::Delete => {
+                (Operation::Delete, delete_options(row?, step.policy.as_deref() == Some("Snapshot")))
+            }
+            plan::Operation::Adopt | plan::Operation::Note | plan::Operation::Retain => return None,
+        };
+        let properties =
+            if operation == Operation::Delete { row?.properties() } else { step.desired.clone() };
+        if let Some(parts) = schema::expand(&step.type_name, &properties) {
+            let (type_name, body) =
+                parts.first().map(|part| (part.type_name, placeholders::lift(&part.desired, None)))?;
+            return Some(self.choose(Question {
+                operation: Operation::Create,
+                type_name,
+                identifier: "",
+                body: &body,
+                row: None,
+            }));
+        }
+        let (_, identifier) = row.and_then(|row| plan::identifiers(row).pop()).unwrap_or_default();
+        let body = &placeholders::lift(&body, None);
+        Some(self.choose(Question {
+            operation,
+            type_name: &step.type_name,
+            identifier: &identifier,
+            body,
+            row,
+        }))
+    }
+
+    /// Returns the provider of an open call. A journal of a release that names none gets the one that this release has used.
+    pub(super) fn migrate(&self, open: &mut Open, row: Option<&Row>) -> ProviderKind {
+        let intent = &mut open.intent;
+        if let Some(provider) = intent.provider {
+            return provider;
+        }
+        let (type_name, identifier) =
+            (intent.type_name.as_str(), intent.identifier.as_deref().unwrap_or_default());
+        let is_stack = single_resource_stack::is_name(identifier);
+        let has_options = intent.body[WITH_OPTIONS].is_object();
+        let is_by_service = intent.body[WITH_SNAPSHOT] == true
+            || !is_stack && (has_options || is_made_by_cloudformation(type_name))
+            || deletes::is_rule(type_name, identifier);
+        let provider = if schema::is_custom(type_name) {
+            ProviderKind::Custom
+        } else if intent.operation == Operation::Delete && is_by_service {
+            if !has_options {
+                intent.body[WITH_OPTIONS] = json!({});
+            }
+            ProviderKind::Service
+        } else if is_stack || single_resource_stack::is_used(type_name, &intent.then) {
+            ProviderKind::SingleResourceStack
+        } else if let (None, Ok(body)) = (&open.request_token, &Node::from_document(&intent.body)) {
+            self.choose(Question { operation: intent.operation, type_name, identifier, body, row })
+        } else {
+            ProviderKind::CloudControl
+        };
+        *intent.provider.insert(provider)
+    }
+}
+
+/// Returns the provider that knows the resource of a row.
+pub(super) fn keeper(row: &Row) -> ProviderKind {
+    let type_name = row.resource_type();
+    if schema::is_custom(type_name) {
+        ProviderKind::Custom
+    } else if row.own(STACK).is_some() {
+        ProviderKind::SingleResourceStack
+    } else if services::is_only_way(type_name) {
+        ProviderKind::Service
+    } else {
+        ProviderKind::CloudControl
+    }
+}
+
+/// Returns the body of a delete. It is null unless only the service can delete the resource as it has to be.
+pub(super) fn delete_options(row: &Row, takes_snapshot: bool) -> Value {
+    let (type_name, properties) = (row.resource_type(), row.properties());
+    let options = deletes::options(type_name, &properties, takes_snapshot);
+    let lacks_id =
+        row.model().get("Id").is_none() && deletes::rule(type_name, row.physical_id(), &properties).is_some();
+    let is_special = options.is_object() || lacks_id || is_made_by_cloudformation(type_name);
+    if takes_snapshot || is_special && row.own(STACK).is_none() {
+        json!({ WITH_SNAPSHOT: takes_snapshot, WITH_OPTIONS: options.as_object().cloned().unwrap_or_default() })
+    } else {
+        Value::Null
+    }
+}

@@ -1,0 +1,222 @@
+//! Takes resources off the record. Every delete, in clean-up, replacement, rollback, recovery and destroy, passes
+//! [`Engine::give_up`].
+
+use serde_json::Value;
+
+use super::choice::{delete_options, keeper};
+use super::engine::{Engine, Holder, Safeguard, finish};
+use super::host::Reach;
+use super::identity::Holding;
+use super::ownership::{self, Ownership, Remnant, can_be_marked, has_generated_id};
+use super::provider::{Fault, ProviderKind};
+use super::steps::StepEnd;
+use super::target::with_placeholders;
+use crate::error::Result;
+use crate::plan::{self, Step, custom};
+use crate::protocol::call::{End, Request};
+use crate::protocol::journal::{Change, Operation};
+use crate::run::apply::{Work, is_raised};
+use crate::schema;
+use crate::services::deletes;
+use crate::state::Row;
+use crate::state::tree::{NESTED, is_inside};
+
+impl Holder {
+    /// Returns what is known of a resource that no deploy has ever put to use.
+    pub fn remnant(&self) -> Option<Remnant> {
+        Remnant::of(&self.row).filter(|_| self.is_pending)
+    }
+}
+
+impl Engine<'_> {
+    /// Carries out one step of a clean-up or a destroy.
+    pub(super) async fn delete(&self, step: &Step) -> Result<StepEnd> {
+        let (id, Some(row)) = (step.logical_id.as_str(), &step.before) else { return Ok(StepEnd::Unchanged) };
+        finish!(self.settle(id, true).await?);
+        let planned = Holder { is_pending: step.id != id, ..Holder::live(id, row) };
+        let Some(_locked) = self.take(&super::engine::concerned(id, row)).await? else {
+            return Ok(StepEnd::Later);
+        };
+        let Some(holder) = self.current(&planned) else { return Ok(StepEnd::Unchanged) };
+        match step.operation {
+            plan::Operation::Note => Ok(self.change(holder.leaves()).await?.did(Work::Note)),
+            plan::Operation::Retain => self.dispose(&holder, "Retain").await,
+            // The row stays, because the resources in the nested stack are found through it (rule E8).
+            _ if row.resource_type() == NESTED && self.is_filled(id) => Ok(StepEnd::Unchanged),
+            _ => self.dispose(&holder, step.policy.as_deref().unwrap_or("Retain")).await,
+        }
+    }
+
+    /// Whether anything of a nested stack is on record.
+    pub(super) fn is_filled(&self, path: &str) -> bool {
+        self.record().ids().any(|id| is_inside(id, path))
+            || self.waiting().iter().any(|it| is_inside(&it.logical_id, path))
+    }
+
+    /// Deletes what a failed create has left. Returns `None` if AWS refuses that. It then stays on record for a later clean-up.
+    pub(super) async fn discard(&self, left: &Holder) -> Result<Option<End>> {
+        match self.dispose(left, &plan::policy_of(&left.row)).await {
+            Err(error) if !is_raised(&error) => {
+                self.host.log_failure(&left.logical_id, &error);
+                self.log.warn(&left.logical_id, error.message().to_owned());
+                self.undeletable.borrow_mut().insert(left.logical_id.clone());
+                if let Some(mut left) = self.current(left).filter(|it| !keeper(&it.row).is_opaque()) {
+                    // Until a later run comes to it, somebody else may take its name.
+                    left.row.set_doubtful(true);
+                    self.change(left.becomes(left.row.clone())).await?;
+                }
+                Ok(None)
+            }
+            end => Ok(Some(end?.end())),
+        }
+    }
+
+    /// Takes a row off the record, and does with its things what a deletion policy says.
+    pub(super) async fn dispose(&self, holder: &Holder, policy: &str) -> Result<StepEnd> {
+        let mut holder = holder.clone();
+        let is_deleted = plan::is_deleting(policy, holder.row.resource_type());
+        // Without the row, no later run would know a single-resource stack.
+        if !is_deleted && !self.host.provider(keeper(&holder.row)).retain(&holder.row).await {
+            return Ok(StepEnd::Later);
+        }
+        let mut holdings = self.holdings(&holder.logical_id, &holder.row);
+        let Some(last) = holdings.pop().filter(|_| holder.row.resource_type() != NESTED) else {
+            return Ok(self.change(holder.leaves()).await?.did(if is_deleted {
+                Work::Delete
+            } else {
+                Work::Retain
+            }));
+        };
+        let mut did = StepEnd::Did(Work::Note);
+        for holding in holdings {
+            let mut rest = holder.row.clone();
+            if schema::is_expanded(rest.resource_type()) {
+                rest.remove_part(&holding.identifier, &holding.type_name);
+                rest.set_incomplete(true);
+            }
+            match self.give_up(&holder, &holding, policy, holder.becomes(rest.clone())).await? {
+                StepEnd::Later => return Ok(StepEnd::Later),
+                StepEnd::Did(Work::Note) => {}
+                other => did = other,
+            }
+            holder.row = rest;
+        }
+        let end = self.give_up(&holder, &last, policy, holder.leaves()).await?;
+        Ok(if end == StepEnd::Did(Work::Note) { did } else { end })
+    }
+
+    /// Ends a row's claim to a thing, and then makes the changes `then`. The thing is deleted only if the policy says so, no other
+    /// row stands for it (rule P11), and it is the stack's own (rule P2).
+    pub(super) async fn give_up(
+        &self,
+        holder: &Holder,
+        holding: &Holding,
+        policy: &str,
+        then: Vec<Change>,
+    ) -> Result<StepEnd> {
+        let Holder { logical_id, row, .. } = holder;
+        let is_doubted = self.keeps(Safeguard::DoubtFailedDeletes) && !keeper(row).is_opaque();
+        let request = Request {
+            identifier: Some(holding.identifier.clone()),
+            otherwise: if is_doubted {
+                holder.becomes(ownership::after_failed_delete(row, holding))
+            } else {
+                Vec::new()
+            },
+            ..Request::new(Operation::Delete, logical_id, &holding.type_name, then)
+        };
+        if self.keeps(Safeguard::KeepSharedThings) && !self.other_holders(&holding.thing, holder).is_empty() {
+            return Ok(Box::pin(self.hand_over(holder, holding, request)).await?.did(Work::Note));
+        }
+        if !plan::is_deleting(policy, row.resource_type()) {
+            return Ok(self.change(request.then).await?.did(Work::Retain));
+        }
+        match self.ownership(holder, holding).await? {
+            Ownership::Own => {
+                Ok(Box::pin(self.send_delete(row, request, policy == "Snapshot")).await?.did(Work::Delete))
+            }
+            Ownership::Gone => Ok(self.change(request.then).await?.did(Work::Delete)),
+            Ownership::Foreign(why) => {
+                self.log.warn(
+                    logical_id,
+                    format!("{} of `{logical_id}` stays in AWS, because {why}", holding.thing),
+                );
+                Ok(self.change(request.then).await?.did(Work::Retain))
+            }
+        }
+    }
+
+    /// Finds out whether a thing on record is the stack's own. A name from a template may be somebody else's by now.
+    pub(super) async fn ownership(&self, holder: &Holder, holding: &Holding) -> Result<Ownership> {
+        let (row, remnant) = (&holder.row, holder.remnant());
+        if keeper(row).is_opaque() || !self.keeps(Safeguard::ProveOwnership) {
+            return Ok(Ownership::Own);
+        }
+        let schema = schema::lookup(&holding.type_name).unwrap_or_default();
+        let is_unique = has_generated_id(row);
+        let is_unsure = remnant == Some(Remnant::Unproven)
+            || !is_unique && (remnant.is_some() || row.view().is_doubtful());
+        let has_marks = can_be_marked(&schema) && row.own("token").is_some();
+        if schema.provisionable() && (is_unsure || has_marks && !is_unique) {
+            match self.read(row, &holding.type_name, &holding.identifier).await {
+                Ok(Some(live)) => {
+                    if let Some(ownership) =
+                        ownership::by_marks(&schema, (row, remnant), &live, &self.key().stack)
+                    {
+                        return Ok(ownership);
+                    }
+                }
+                // A read may miss what is new, so a delete is sent all the same where that is allowed.
+                Ok(None) => {
+                    return Ok(if remnant == Some(Remnant::Unproven) {
+                        Ownership::Gone
+                    } else {
+                        Ownership::Own
+                    });
+                }
+                Err(error) if is_unsure => return Err(error),
+                // The record is proof enough for a role that may delete, but not read.
+                Err(_) => {}
+            }
+        }
+        if remnant == Some(Remnant::Unproven) {
+            return Ok(Ownership::Foreign("nothing proves that this stack has created it".to_owned()));
+        }
+        if !is_unsure && (is_unique || has_marks) {
+            return Ok(Ownership::Own);
+        }
+        let reach = if row.view().is_doubtful() { Reach::Estate } else { Reach::Run };
+        let owner = self.other_owner(&holding.thing, reach).await?;
+        Ok(owner.map_or(Ownership::Own, |owner| Ownership::Foreign(format!("{owner} has it on record"))))
+    }
+
+    async fn send_delete(&self, row: &Row, request: Request, takes_snapshot: bool) -> Result<End> {
+        if keeper(row) == ProviderKind::Custom {
+            let properties = self.host.readable(custom::written(&row.lifted())).await?;
+            let (body, placeholders) = with_placeholders(&custom::body(&properties, None))?;
+            return self.call(Request { body, placeholders, ..request }, Some(row)).await;
+        }
+        let body = delete_options(row, takes_snapshot);
+        let direct = |operation: Operation, body: Value| Request {
+            identifier: Some(row.physical_id().to_owned()),
+            body,
+            ..Request::new(operation, &request.logical_id, row.resource_type(), Vec::new())
+        };
+        if let Some(patch) =
+            deletes::preparation(row.resource_type(), &row.properties()).filter(|_| body.is_object())
+        {
+            match self.call(direct(Operation::Update, patch), None).await {
+                // An earlier try has made the update, or the resource is gone.
+                Err(error) if matches!(Fault::of(&error), Fault::NotUpdatable | Fault::NotFound) => {}
+                end => finish!(end?),
+            }
+        }
+        if takes_snapshot && keeper(row) == ProviderKind::SingleResourceStack {
+            finish!(self.call(direct(Operation::Delete, body), None).await?);
+            // CloudFormation deletes the stack, and accepts that its resource is gone.
+            return self.call(request, Some(row)).await;
+        }
+        let is_whole = request.type_name == row.resource_type();
+        self.call(Request { body, ..request }, is_whole.then_some(row)).await
+    }
+}

@@ -1,0 +1,341 @@
+//! The state that the steps of one invocation share.
+
+use std::cell::{Cell, Ref, RefCell};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use futures::channel::mpsc::UnboundedSender;
+use futures::lock::{Mutex, OwnedMutexGuard};
+
+use super::choice::Routing;
+use super::host::{Host, Reach};
+use super::identity::{self, Holding, Thing};
+use super::step_log::StepLog;
+use crate::error::Result;
+use crate::name::RecordKey;
+use crate::plan;
+use crate::protocol::call::{End, Slice};
+use crate::protocol::journal::{Change, Entry, Journal, Open};
+use crate::protocol::rollback::pending;
+use crate::state::{Record, Row};
+
+/// What stays the same during an invocation.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    pub slice: Slice,
+    pub routing: Routing,
+    /// How long it takes until all services know a changed role or policy, in milliseconds (rule P25).
+    pub permission_delay: i64,
+    /// A safeguard that is switched off. Only the simulation sets this, to show that each one is needed.
+    pub without: Option<Safeguard>,
+}
+
+/// A check without which one of the invariants breaks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Safeguard {
+    /// A delete needs proof that the stack owns the resource.
+    ProveOwnership,
+    /// A create that would overwrite looks first.
+    LookBeforeCreate,
+    /// A thing stays while another row stands for it.
+    KeepSharedThings,
+    /// It then gets the properties of that row.
+    HandOver,
+    /// Only one step at a time works on a thing.
+    LockThings,
+    KeepForeignTags,
+    /// Only what the plan names is replaced.
+    ReplaceAsPlanned,
+    /// A replacement that was not certain looks for consumers.
+    ScanBeforeReplacement,
+    /// An update that has failed half way is undone.
+    UndoFailedUpdates,
+    /// What a failed delete has left is read before it is used.
+    DoubtFailedDeletes,
+    /// A rollback that leaves a difference fails.
+    CompareAfterRollback,
+    /// A rollback keeps a replacement whose policy says so.
+    RetainOnRollback,
+    /// A generated name is never that of a retained resource.
+    FreshNames,
+    /// A template that is deployed again gets its replaced resource back.
+    Revive,
+}
+
+impl Safeguard {
+    pub const ALL: [Self; 14] = [
+        Self::ProveOwnership,
+        Self::LookBeforeCreate,
+        Self::KeepSharedThings,
+        Self::HandOver,
+        Self::LockThings,
+        Self::KeepForeignTags,
+        Self::ReplaceAsPlanned,
+        Self::ScanBeforeReplacement,
+        Self::UndoFailedUpdates,
+        Self::DoubtFailedDeletes,
+        Self::CompareAfterRollback,
+        Self::RetainOnRollback,
+        Self::FreshNames,
+        Self::Revive,
+    ];
+}
+
+/// Carries out the steps of one invocation on one stack.
+pub struct Engine<'h> {
+    pub(super) host: &'h dyn Host,
+    pub(super) settings: Settings,
+    pub log: StepLog,
+    /// The calls without an outcome that no step follows at the moment.
+    pub(super) open: RefCell<Vec<Open>>,
+    pub(super) intents: Cell<u64>,
+    /// See [`Slice::in_use_until`].
+    pub(super) in_use_until: Cell<i64>,
+    /// When this run has last changed a role or policy, in milliseconds since 1970.
+    pub(super) permissions_changed: Cell<i64>,
+    /// Tells the schedule which resources others can use although AWS still works on them (rule P30).
+    pub(super) usable: RefCell<Option<UnboundedSender<String>>>,
+    /// The logical ids whose remnants this invocation has failed to delete.
+    pub(super) undeletable: RefCell<BTreeSet<String>>,
+    /// The logical ids whose rows stand or stood for each thing. It is made when it is first needed.
+    index: RefCell<Option<HashMap<Thing, BTreeSet<String>>>>,
+    locks: RefCell<HashMap<Thing, Arc<Mutex<()>>>>,
+    /// The things of other stacks, as far as they were needed.
+    elsewhere: Mutex<HashMap<Reach, BTreeMap<Thing, RecordKey>>>,
+}
+
+/// A row of the record, or one that waits for its delete.
+#[derive(Clone, Debug)]
+pub(super) struct Holder {
+    pub logical_id: String,
+    pub row: Row,
+    pub is_pending: bool,
+}
+
+impl Holder {
+    pub fn live(logical_id: &str, row: &Row) -> Self {
+        Self { logical_id: logical_id.to_owned(), row: row.clone(), is_pending: false }
+    }
+
+    pub fn pending(logical_id: &str, row: &Row) -> Self {
+        Self { is_pending: true, ..Self::live(logical_id, row) }
+    }
+
+    pub fn is(&self, other: &Self) -> bool {
+        (&self.logical_id, self.is_pending) == (&other.logical_id, other.is_pending)
+            && self.row.is_same_resource(&other.row)
+    }
+
+    /// Returns the changes that put another version of the row in its place.
+    pub fn becomes(&self, row: Row) -> Vec<Change> {
+        if self.is_pending {
+            [self.leaves(), vec![Change::Later(pending(&self.logical_id, &row))]].concat()
+        } else {
+            vec![put(&self.logical_id, row)]
+        }
+    }
+
+    /// Returns the changes that take the row off the record.
+    pub fn leaves(&self) -> Vec<Change> {
+        let logical_id = self.logical_id.clone();
+        vec![if self.is_pending {
+            Change::Forget(pending(&logical_id, &self.row))
+        } else {
+            Change::Remove { logical_id }
+        }]
+    }
+}
+
+pub(super) fn put(logical_id: &str, row: Row) -> Change {
+    Change::Put { logical_id: logical_id.to_owned(), row }
+}
+
+/// Returns the rows of a record and its pending deletes.
+pub(super) fn all_holders(record: &Record) -> Vec<Holder> {
+    let waiting = record.pending_deletes().into_iter().map(|it| Holder::pending(&it.logical_id, &it.row));
+    record
+        .rows()
+        .map(|(id, row)| Holder { logical_id: id.to_owned(), row, is_pending: false })
+        .chain(waiting)
+        .collect()
+}
+
+/// Returns the things that a row has, or is about to have.
+pub(super) fn concerned(logical_id: &str, row: &Row) -> BTreeSet<Thing> {
+    let mut things =
+        if row.physical_id().is_empty() { BTreeSet::new() } else { identity::things(logical_id, row) };
+    things.extend(identity::described(row.resource_type(), &row.properties()).into_iter().map(|it| it.thing));
+    things
+}
+
+/// The right to work on some things. It ends when it is dropped.
+pub(super) type Locked = Vec<OwnedMutexGuard<()>>;
+
+impl<'h> Engine<'h> {
+    /// `found` is the journal as the invocation has found it.
+    pub fn new(host: &'h dyn Host, settings: Settings, found: &Journal) -> Self {
+        Self {
+            host,
+            settings,
+            log: StepLog::default(),
+            open: RefCell::new(found.open.clone()),
+            intents: Cell::new(found.intents),
+            in_use_until: Cell::new(0),
+            // An earlier slice may have changed some just now.
+            permissions_changed: Cell::new(if found.intents > 0 { host.now() } else { 0 }),
+            usable: RefCell::default(),
+            undeletable: RefCell::default(),
+            index: RefCell::default(),
+            locks: RefCell::default(),
+            elsewhere: Mutex::default(),
+        }
+    }
+
+    pub(super) fn keeps(&self, safeguard: Safeguard) -> bool {
+        self.settings.without != Some(safeguard)
+    }
+
+    pub(super) fn key(&self) -> &RecordKey {
+        &self.settings.slice.key
+    }
+
+    pub(super) fn record(&self) -> Ref<'_, Record> {
+        self.host.record().borrow()
+    }
+
+    pub(super) fn row(&self, logical_id: &str) -> Option<Row> {
+        self.record().row(logical_id)
+    }
+
+    /// Returns the pending deletes.
+    pub(super) fn waiting(&self) -> Vec<Holder> {
+        self.record().pending_deletes().iter().map(|it| Holder::pending(&it.logical_id, &it.row)).collect()
+    }
+
+    /// Returns the row of a logical id and its pending deletes.
+    pub(super) fn rows_of(&self, logical_id: &str) -> Vec<Holder> {
+        let waiting = self.waiting().into_iter().filter(|it| it.logical_id == logical_id);
+        self.row(logical_id).map(|row| Holder::live(logical_id, &row)).into_iter().chain(waiting).collect()
+    }
+
+    /// Returns a row as the record has it by now.
+    pub(super) fn current(&self, holder: &Holder) -> Option<Holder> {
+        self.rows_of(&holder.logical_id).into_iter().find(|it| it.is(holder))
+    }
+
+    pub(super) fn holdings(&self, logical_id: &str, row: &Row) -> Vec<Holding> {
+        let locate = |it: Holding| Holding {
+            identifier: plan::located(&it.identifier, self.settings.routing.place()),
+            ..it
+        };
+        identity::holdings(logical_id, row).into_iter().map(locate).collect()
+    }
+
+    /// Returns the identifier of the resource of a row.
+    pub(super) fn identifier(&self, row: &Row) -> String {
+        self.holdings("", row).into_iter().next().map(|it| it.identifier).unwrap_or_default()
+    }
+
+    /// Whether the time of this slice is over. Then no new step starts, and calls that still run are left to the next slice.
+    pub(super) fn is_late(&self) -> bool {
+        self.host.now() >= self.settings.slice.ends
+    }
+
+    /// Waits, but not past the end of the slice.
+    pub(super) async fn pause(&self, millis: u64, jitter: bool) {
+        let left = u64::try_from(self.settings.slice.ends - self.host.now()).unwrap_or(0);
+        self.host.sleep(millis.min(left), jitter && millis <= left).await;
+    }
+
+    /// Stores changes of the record that need no call.
+    pub(super) async fn change(&self, changes: Vec<Change>) -> Result<End> {
+        self.append(changes.into_iter().map(Entry::Change).collect()).await.map(|()| End::Done)
+    }
+
+    /// Stores entries in the journal, and then applies their changes to the record in memory.
+    pub(super) async fn append(&self, entries: Vec<Entry>) -> Result<()> {
+        self.host.append(entries.clone()).await?;
+        for entry in &entries {
+            let Entry::Change(change) = entry else { continue };
+            change.apply(&mut self.host.record().borrow_mut());
+            let Some((logical_id, row)) = change.row() else { continue };
+            if let Some(index) = &mut *self.index.borrow_mut() {
+                note(index, logical_id, row);
+            }
+            if let (Change::Put { .. }, true, Some(usable)) =
+                (change, row.is_unfinished(), &*self.usable.borrow())
+            {
+                // Nobody listens between two schedules.
+                let _ = usable.unbounded_send(logical_id.to_owned());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the rows that stand for a thing, except `own`. What is only to be thrown away does not count.
+    pub(super) fn other_holders(&self, thing: &Thing, own: &Holder) -> Vec<Holder> {
+        let mut index = self.index.borrow_mut();
+        let index = index.get_or_insert_with(|| {
+            let mut index = HashMap::new();
+            for holder in all_holders(&self.record()) {
+                note(&mut index, &holder.logical_id, &holder.row);
+            }
+            index
+        });
+        let holds = |it: &Holder| {
+            !it.is(own) && it.remnant().is_none() && identity::things(&it.logical_id, &it.row).contains(thing)
+        };
+        index.get(thing).into_iter().flatten().flat_map(|id| self.rows_of(id)).filter(holds).collect()
+    }
+
+    /// Returns another stack that has a thing on record.
+    pub(super) async fn other_owner(&self, thing: &Thing, reach: Reach) -> Result<Option<RecordKey>> {
+        let mut known = self.elsewhere.lock().await;
+        if let Some(things) = known.get(&reach) {
+            return Ok(things.get(thing).cloned());
+        }
+        let mut things = BTreeMap::new();
+        for (key, record) in self.host.other_stacks(reach).await? {
+            let sure = all_holders(&record)
+                .into_iter()
+                .filter(|it| !it.row.view().is_doubtful() && it.remnant().is_none());
+            let held = sure.flat_map(|it| identity::things(&it.logical_id, &it.row));
+            things.extend(
+                held.filter(|it| it.is_global() || key.region == self.key().region)
+                    .map(|it| (it, key.clone())),
+            );
+        }
+        Ok(known.entry(reach).or_insert(things).get(thing).cloned())
+    }
+
+    /// Waits until no other step works on these things. They are taken in their order, so two steps never wait for each other.
+    pub(super) async fn lock(&self, things: &BTreeSet<Thing>) -> Locked {
+        let mut locked = Vec::new();
+        for thing in things.iter().filter(|_| self.keeps(Safeguard::LockThings)) {
+            let lock = Arc::clone(self.locks.borrow_mut().entry(thing.clone()).or_default());
+            locked.push(lock.lock_owned().await);
+        }
+        locked
+    }
+
+    /// Returns the things of all rows of a logical id.
+    pub(super) fn things_of(&self, logical_id: &str) -> BTreeSet<Thing> {
+        self.rows_of(logical_id).iter().flat_map(|it| concerned(logical_id, &it.row)).collect()
+    }
+}
+
+fn note(index: &mut HashMap<Thing, BTreeSet<String>>, logical_id: &str, row: &Row) {
+    for thing in identity::things(logical_id, row) {
+        index.entry(thing).or_default().insert(logical_id.to_owned());
+    }
+}
+
+/// Returns from a function unless a call or step has come to its end in this slice.
+macro_rules! finish {
+    ($end:expr) => {
+        if $end == $crate::protocol::call::End::Later {
+            return Ok($crate::protocol::call::End::Later.into());
+        }
+    };
+}
+pub(super) use finish;

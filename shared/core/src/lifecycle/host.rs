@@ -1,0 +1,80 @@
+//! What the lifecycle needs from the place where it runs.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use super::identity::Thing;
+use super::provider::{Provider, ProviderKind};
+use crate::error::{Error, Result};
+use crate::name::RecordKey;
+use crate::plan::Step;
+use crate::protocol::call::Request;
+use crate::protocol::journal::{Entry, Intent};
+use crate::state::{Record, Row};
+use crate::template::Lookups;
+use crate::value::Node;
+
+/// Something for which the lifecycle waits.
+pub type Pending<'a, T> = futures::future::LocalBoxFuture<'a, T>;
+
+/// Which other stacks are looked at.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Reach {
+    /// Those that the same run deploys.
+    Run,
+    /// All that are on record.
+    Estate,
+}
+
+/// The clock, the journal, the secrets and the other stacks of one invocation.
+pub trait Host {
+    /// Returns the time in milliseconds since 1970.
+    fn now(&self) -> i64;
+
+    /// Waits. With `jitter`, it waits for a random part of the time.
+    fn sleep(&self, millis: u64, jitter: bool) -> Pending<'_, ()>;
+
+    /// Returns when the run has taken its lock, in milliseconds since 1970.
+    fn locked_since(&self) -> Pending<'_, Result<i64>>;
+
+    /// Returns the record of the stack, with all changes of the journal.
+    fn record(&self) -> &RefCell<Record>;
+
+    /// Stores entries in the journal.
+    fn append(&self, entries: Vec<Entry>) -> Pending<'_, Result<()>>;
+
+    /// Stores entries together with the next ones. They are lost if the invocation dies before.
+    fn append_later(&self, entries: Vec<Entry>);
+
+    fn provider(&self, kind: ProviderKind) -> &dyn Provider;
+
+    /// Waits until a provider may get a further call for a type (rule P7).
+    fn wait_for_turn<'a>(&'a self, kind: ProviderKind, type_name: &'a str) -> Pending<'a, ()>;
+
+    /// Reads the secrets that a call sends, and returns their versions.
+    fn read_secrets<'a>(&'a self, request: &'a Request) -> Pending<'a, Result<BTreeMap<String, String>>>;
+
+    /// Reads the secrets of a call that an earlier invocation has made.
+    fn recall_secrets<'a>(&'a self, intent: &'a Intent) -> Pending<'a, Result<()>>;
+
+    /// Reads the secrets of a row as far as possible, so that they are masked when AWS repeats them.
+    fn recognize_secrets<'a>(&'a self, row: &'a Row) -> Pending<'a, ()>;
+
+    /// Returns the properties whose secrets can still be read.
+    fn readable(&self, properties: Node) -> Pending<'_, Result<Node>>;
+
+    /// Answers the dynamic references for which an evaluation has asked. Returns whether there were any.
+    fn look_up<'a>(&'a self, lookups: &'a Lookups) -> Pending<'a, Result<bool>>;
+
+    /// Withdraws the [exports](Step::exports) of a step. Fails while a stack outside of the run imports one.
+    fn withdraw_exports<'a>(&'a self, step: &'a Step) -> Pending<'a, Result<()>>;
+
+    /// Reserves a thing for this stack. Returns `false` if another stack of the run was first.
+    fn claim<'a>(&'a self, thing: &'a Thing) -> Pending<'a, Result<bool>>;
+
+    /// Returns the records of other stacks.
+    fn other_stacks(&self, reach: Reach) -> Pending<'_, Result<Vec<(RecordKey, Record)>>>;
+
+    /// Logs that a step has failed.
+    fn log_failure(&self, step: &str, error: &Error);
+}

@@ -1,0 +1,167 @@
+//! Says which things in AWS a row stands for, whatever its type and logical id.
+//!
+//! An `AWS::IAM::Policy`, an `AWS::IAM::RolePolicy` and an item in the `Policies` of a role may all be the same inline policy.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde_json::{Value, json};
+
+use crate::plan;
+use crate::resource_types::facts;
+use crate::schema;
+use crate::state::Row;
+
+/// A thing in AWS. Equal values are the same thing, within an account and a region.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Thing {
+    pub kind: String,
+    pub name: String,
+}
+
+impl Thing {
+    /// Returns the thing that a resource is. Returns `None` if only its create will tell.
+    pub fn of(type_name: &str, identifier: Option<&str>, properties: &Value) -> Option<Self> {
+        let facts = facts(type_name);
+        let values: Option<Vec<String>> =
+            facts.identified_by.iter().map(|name| schema::scalar(&properties[name])).collect();
+        let mut name = values
+            .filter(|values| !values.is_empty())
+            .map(|values| values.join("|"))
+            .or(identifier.map(str::to_owned))?;
+        if let Some(scope) = facts.hidden_scope(properties) {
+            name = format!("{scope}|{name}");
+        }
+        let kind = facts.same_as.unwrap_or(type_name).to_owned();
+        let thing = Self { kind, name };
+        // IAM does not tell names apart by their case.
+        Some(if thing.is_global() { Self { name: thing.name.to_lowercase(), ..thing } } else { thing })
+    }
+
+    /// Whether the thing is the same in all regions.
+    pub fn is_global(&self) -> bool {
+        self.kind.starts_with("AWS::IAM::")
+    }
+
+    /// See [`crate::resource_types::TypeFacts::is_attachment`].
+    pub fn is_attachment(&self) -> bool {
+        facts(&self.kind).is_attachment
+    }
+}
+
+impl fmt::Display for Thing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the {} `{}`", self.kind, self.name)
+    }
+}
+
+/// A thing that exists, and that a call deletes when its row goes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Holding {
+    pub thing: Thing,
+    pub type_name: String,
+    pub identifier: String,
+}
+
+/// Returns the resource of a row, or its parts.
+pub fn holdings(logical_id: &str, row: &Row) -> Vec<Holding> {
+    let properties = row.view().properties().unwrap_or(&Value::Null);
+    let holding = |(type_name, identifier): (String, String)| {
+        // Handlers may give several custom resources the same physical id, and delete each of them.
+        let name = if schema::is_custom(&type_name) {
+            format!("{logical_id}|{identifier}")
+        } else {
+            identifier.clone()
+        };
+        Some(Holding { thing: Thing::of(&type_name, Some(&name), properties)?, type_name, identifier })
+    };
+    plan::identifiers(row).into_iter().filter_map(holding).collect()
+}
+
+/// A thing that properties describe, with its own properties.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Described {
+    pub thing: Thing,
+    pub type_name: String,
+    pub identifier: Option<String>,
+    pub properties: Value,
+}
+
+impl Described {
+    pub(super) fn of(type_name: &str, properties: Value) -> Option<Self> {
+        let identifier = schema::identifier(&schema::lookup(type_name)?, &properties);
+        let thing = Thing::of(type_name, identifier.as_deref(), &properties)?;
+        Some(Self { thing, type_name: type_name.to_owned(), identifier, properties })
+    }
+}
+
+/// Returns the things that a resource with these properties is, as far as the properties tell.
+pub fn described(type_name: &str, properties: &Value) -> Vec<Described> {
+    match schema::expand(type_name, properties) {
+        Some(parts) => {
+            parts.into_iter().filter_map(|part| Described::of(part.type_name, part.desired)).collect()
+        }
+        None => Described::of(type_name, properties.clone()).into_iter().collect(),
+    }
+}
+
+/// Returns the things that the resource of a row has in a list if it has these properties, such as the policies of a role.
+pub fn embedded(row: &Row, properties: &Value) -> Vec<Described> {
+    let Some(embedded) = &facts(row.resource_type()).embedded else { return Vec::new() };
+    let items = properties[embedded.list].as_array().into_iter().flatten().filter(|item| item.is_object());
+    let describe = |item: &Value| {
+        let mut item = item.clone();
+        item[embedded.parent] = json!(row.physical_id());
+        Described::of(embedded.type_name, item)
+    };
+    items.filter_map(describe).collect()
+}
+
+/// Returns all things that a row stands for, also those that a failed update may have added.
+pub fn things(logical_id: &str, row: &Row) -> BTreeSet<Thing> {
+    let attempted: Value = row.view().attempted().map(|(name, value)| (name, value.clone())).collect();
+    let lists = row
+        .view()
+        .properties()
+        .into_iter()
+        .chain([&attempted])
+        .flat_map(|properties| embedded(row, properties));
+    holdings(logical_id, row).into_iter().map(|it| it.thing).chain(lists.map(|it| it.thing)).collect()
+}
+
+/// Whether two rows of a logical id stand for the very same resource, so that neither replaces the other (rule P8).
+pub fn is_same(one: &Row, other: &Row) -> bool {
+    let scope = |row: &Row| facts(row.resource_type()).hidden_scope(&row.properties());
+    !schema::is_expanded(one.resource_type()) && one.has_same_id(other) && scope(one) == scope(other)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(type_name: &str, id: &str, properties: Value) -> BTreeSet<Thing> {
+        let mut row = Row::new(type_name, id);
+        row.set_properties(properties);
+        things("Any", &row)
+    }
+
+    #[test]
+    fn p11_an_inline_policy_is_one_thing_whatever_its_type() {
+        let policy =
+            |role: &str| of("AWS::IAM::Policy", "grants", json!({"PolicyName": "grants", "Roles": [role]}));
+        assert_eq!(policy("a"), of("AWS::IAM::RolePolicy", "Grants|a", json!({})));
+        assert!(policy("a").is_subset(&of(
+            "AWS::IAM::Role",
+            "a",
+            json!({"Policies": [{"PolicyName": "grants"}]})
+        )));
+        assert!(policy("a").is_disjoint(&policy("b")));
+    }
+
+    #[test]
+    fn p23_schedules_of_one_name_in_two_groups_are_two_things() {
+        let schedule = |properties: Value| of("AWS::Scheduler::Schedule", "daily", properties);
+        assert_ne!(schedule(json!({"GroupName": "a"})), schedule(json!({"GroupName": "b"})));
+        assert_eq!(schedule(json!({"GroupName": "default"})), schedule(json!({})));
+    }
+}

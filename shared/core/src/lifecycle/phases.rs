@@ -1,0 +1,160 @@
+//! The work of one invocation: to apply a plan and undo it if it fails, or to delete.
+
+use std::collections::BTreeSet;
+
+use indexmap::IndexMap;
+use serde_json::Value;
+
+use super::apply::Deploy;
+use super::engine::Engine;
+use crate::assembly::input::Wait;
+use crate::error::{Error, Result};
+use crate::plan::{self, Plan, Step};
+use crate::protocol::call::End;
+use crate::protocol::journal::Entry;
+use crate::resource_types::facts;
+use crate::run::abort::UnfinishedState;
+use crate::run::apply::{AfterFailure, OtherSteps, after_failure, is_raised};
+use crate::run::intent::begin_nested;
+use crate::state::tree::unfinished_resources;
+use crate::template::{StackTree, exported_resources};
+
+/// How long after the beginning of a run its deletes are repeated while AWS has not released a resource, in milliseconds. Lambda
+/// deletes network interfaces within 20 minutes (AWS knowledge center, "How do I delete a VPC that is attached to a Lambda function").
+const PATIENCE: i64 = 45 * 60 * 1000;
+
+/// How an invocation ended. `deletes` is the number of steps of the clean-up, or 0 until it is known.
+#[derive(Debug)]
+pub enum Worked {
+    More { deletes: usize },
+    Done { deletes: usize },
+    Failed(Error, UnfinishedState),
+}
+
+impl Worked {
+    pub(super) fn by(end: End, deletes: usize) -> Self {
+        match end {
+            End::Done => Self::Done { deletes },
+            End::Later => Self::More { deletes },
+        }
+    }
+}
+
+/// What the run says about the deploy of a stack.
+pub struct DeployOptions<'a> {
+    pub execution: &'a str,
+    pub rollback: bool,
+    pub wait: Wait,
+    /// Whether the stack reads values of other stacks of the run.
+    pub reads_from_run: bool,
+    /// The adopted resources that do not come from CloudFormation.
+    pub existing: &'a IndexMap<String, String>,
+    /// See [`crate::protocol::journal::Journal::undo`].
+    pub undo: Option<&'a (String, Value)>,
+}
+
+impl Engine<'_> {
+    /// Carries out a plan up to the clean-up, and undoes it if a step fails.
+    pub async fn apply(
+        &self,
+        tree: &StackTree<'_>,
+        plan: &Plan,
+        options: &DeployOptions<'_>,
+    ) -> Result<Worked> {
+        let undone = options.undo.filter(|(execution, _)| execution == options.execution);
+        let error = if let Some((_, cause)) = undone {
+            Error::from_cause(cause)
+        } else {
+            // Nested stacks are put on record before anything is created in them.
+            let nested = begin_nested(plan, &self.record());
+            self.change(nested).await?;
+            let error = match self.apply_steps(tree, plan, options).await {
+                Ok(End::Done) => {
+                    return Ok(Worked::Done { deletes: plan::deletes_in(tree, &self.record())?.len() });
+                }
+                Ok(End::Later) => return Ok(Worked::More { deletes: 0 }),
+                Err(error) => error,
+            };
+            match after_failure(&error, options.rollback) {
+                AfterFailure::Raise => return Err(error),
+                AfterFailure::Fail => {
+                    let unfinished = unfinished_resources(&self.record());
+                    for logical_id in unfinished {
+                        self.discard_unfinished(&logical_id).await?;
+                    }
+                    return Ok(Worked::Failed(error, UnfinishedState::Failed));
+                }
+                AfterFailure::RollBack => {}
+            }
+            self.append(vec![Entry::Undo { execution: options.execution.to_owned(), cause: error.cause() }])
+                .await?;
+            error
+        };
+        match Box::pin(self.undo(plan, undone.is_some())).await {
+            Ok(End::Done) => Ok(Worked::Failed(error, UnfinishedState::RolledBack)),
+            Ok(End::Later) => Ok(Worked::More { deletes: 0 }),
+            Err(second) if is_raised(&second) => Err(second),
+            // The first error is the one reported. What could not be undone is on record as it is.
+            Err(second) => {
+                Ok(Worked::Failed(error.detail("rollback", second.cause()), UnfinishedState::Failed))
+            }
+        }
+    }
+
+    async fn apply_steps(
+        &self,
+        tree: &StackTree<'_>,
+        plan: &Plan,
+        options: &DeployOptions<'_>,
+    ) -> Result<End> {
+        self.log.plan(plan.applies.iter().map(|step| (step.id.clone(), step)));
+        let early_needs = plan::early_needs(&plan.applies, |id| tree.depends_on(id));
+        let settle_later = if options.wait == Wait::Settled {
+            BTreeSet::new()
+        } else {
+            let root = tree.stack("")?;
+            plan::settle_later(
+                &plan.applies,
+                &early_needs,
+                &exported_resources(&root.template, &root.conditions),
+            )
+        };
+        let needs = tree.dependencies()?;
+        let deploy = Deploy {
+            engine: self,
+            tree,
+            plan,
+            new_permissions: plan::with_new_permissions(&plan.applies, &needs, options.reads_from_run),
+            new_dependencies: plan::with_new_dependencies(&plan.applies, &needs, options.reads_from_run),
+            settle_later,
+            needs,
+            existing: options.existing,
+        };
+        let steps =
+            plan.applies.iter().zip(early_needs).map(|(step, needs)| (step.id.clone(), needs, step.weight));
+        let end = self.run(OtherSteps::Stop, steps, async |id| deploy.apply(plan.step(id)?).await).await?;
+        // This checks that the outputs can be published, and reads attributes that only they use.
+        for (path, _) in tree.stacks().filter(|_| end == End::Done) {
+            deploy.evaluate(|known| tree.outputs(path, known)).await?;
+        }
+        Ok(end)
+    }
+
+    /// Carries out the steps of a clean-up or a destroy.
+    pub async fn delete_all(&self, deletes: Vec<Step>) -> Result<Worked> {
+        let plan = Plan { deletes, ..Plan::new(self.key()) };
+        self.allow_late_release(&plan.deletes).await?;
+        self.log.plan(plan.deletes.iter().map(|step| (step.id.clone(), step)));
+        let steps = plan.deletes.iter().map(|step| (step.id.clone(), step.needs.clone(), step.weight));
+        let end = self.run(OtherSteps::GoOn, steps, async |id| self.delete(plan.step(id)?).await).await?;
+        Ok(Worked::by(end, plan.deletes.len()))
+    }
+
+    /// Lets deletes be repeated while something still uses their resources, if AWS releases one of these late (rule P27).
+    pub(super) async fn allow_late_release(&self, steps: &[Step]) -> Result<()> {
+        if steps.iter().any(|step| facts(&step.type_name).is_released_late) {
+            self.in_use_until.set(self.host.locked_since().await? + PATIENCE);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,254 @@
+//! The one interface through which resources are created, read, updated and deleted.
+//!
+//! An answer says whether anything may have changed:
+//!
+//! | answer | changed |
+//! |---|---|
+//! | [`Refused`](crate::protocol::step::Refused) | nothing |
+//! | the same with `unknown` | nobody knows, so the call is sent again under its token |
+//! | [`Status::Failed`] | maybe a part |
+//! | [`Status::Success`] | everything |
+
+use std::future::ready;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::host::Pending;
+use crate::error::{Code, Error, Result};
+use crate::name::{Account, Region};
+use crate::protocol::call::mark;
+use crate::protocol::journal::{Intent, Open, Operation};
+use crate::protocol::step::{Answer, Progress, Refused, Status};
+use crate::services::{self, Next, ServiceAnswer, ServiceRequest, Task};
+use crate::state::Row;
+use crate::value::Node;
+
+/// The field in the body of a delete that asks for a final snapshot.
+pub const WITH_SNAPSHOT: &str = "Snapshot";
+/// The field in the body of a delete that [`services::deletes`] carries out. It has further parameters.
+pub const WITH_OPTIONS: &str = "Options";
+
+/// Who carries out a call. [`super::Routing`] chooses, and plan and journal name the choice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum ProviderKind {
+    /// The API of the resource's own service.
+    Service,
+    CloudControl,
+    /// CloudFormation, in a stack that has nothing else.
+    SingleResourceStack,
+    /// The handler of a custom resource.
+    Custom,
+}
+
+impl ProviderKind {
+    pub const ALL: [Self; 4] = [Self::Service, Self::CloudControl, Self::SingleResourceStack, Self::Custom];
+
+    /// Whether the provider stands between cdkd and the resource. It then names the resource, tells its attributes, and answers
+    /// only with identifiers of what it has made for this stack.
+    pub fn is_opaque(self) -> bool {
+        matches!(self, Self::SingleResourceStack | Self::Custom)
+    }
+}
+
+/// A call whose intent is in the journal.
+#[derive(Clone, Copy)]
+pub struct Sent<'a> {
+    pub intent: &'a Intent,
+    /// The row of the resource: as it is, or for a create as it will be. A part has none.
+    pub row: Option<&'a Row>,
+    /// Whether the same call may have arrived before.
+    pub again: bool,
+}
+
+/// A resource as a provider knows it.
+#[derive(Clone, Copy)]
+pub struct Address<'a> {
+    pub type_name: &'a str,
+    pub identifier: &'a str,
+    /// Its row, for types whose identifier does not say everything.
+    pub row: Option<&'a Row>,
+}
+
+/// One way to change resources. Secrets are masked in all of its answers.
+pub trait Provider {
+    /// Begins a create, an update or a delete. Under the same client token it takes effect only once.
+    fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<Answer<Progress>>>;
+
+    /// Says how far a call is that this provider has accepted.
+    fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<Answer<Progress>>>;
+
+    /// Returns the model of a resource, or `None` if it does not exist.
+    fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, Answer<Option<Value>>>;
+
+    /// Finds a delete that was sent at the time `since` or later.
+    fn find_delete<'a>(
+        &'a self,
+        _address: Address<'a>,
+        _since: i64,
+    ) -> Pending<'a, Answer<Option<Progress>>> {
+        Box::pin(ready(Ok(None)))
+    }
+
+    /// Returns the identifier of what a create with these properties would overwrite: see [`services::looks`].
+    fn look<'a>(&'a self, _type_name: &'a str, _desired: &'a Value) -> Pending<'a, Answer<Option<String>>> {
+        Box::pin(ready(Ok(None)))
+    }
+
+    /// Whether an update may delete the resource at once, in favour of a new one.
+    fn replaces_in_place<'a>(&'a self, _row: &'a Row, _desired: &'a Value) -> Pending<'a, Answer<bool>> {
+        Box::pin(ready(Ok(false)))
+    }
+
+    /// Gives up a resource that stays in AWS. Returns `false` if the next invocation has to go on.
+    fn retain<'a>(&'a self, _row: &'a Row) -> Pending<'a, bool> {
+        Box::pin(ready(true))
+    }
+
+    /// Takes up a call of an earlier invocation, before it is polled or sent again.
+    fn resume<'a>(&'a self, _open: &'a Open) -> Pending<'a, ()> {
+        Box::pin(ready(()))
+    }
+
+    /// Drops what is left of a call whose outcome is stored.
+    fn forget<'a>(&'a self, _intent: &'a Intent) -> Pending<'a, ()> {
+        Box::pin(ready(()))
+    }
+
+    /// Ends all calls that only wait for signals, because the deploy has failed.
+    fn stop_waiting(&self) -> Pending<'_, ()> {
+        Box::pin(ready(()))
+    }
+}
+
+/// Why a call has failed, as far as that decides what comes next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    NotFound,
+    /// Only a new resource can have the desired properties (rule P22).
+    NotUpdatable,
+    AlreadyExists,
+    /// The request is wrong, or the model to which AWS has applied it.
+    Invalid,
+    Other,
+}
+
+impl Fault {
+    /// Reads the code of a refusal or of a failed request.
+    pub fn of_code(code: &str) -> Self {
+        match code {
+            "NotFound" | "ResourceNotFoundException" => Self::NotFound,
+            "NotUpdatable" | "NotUpdatableException" => Self::NotUpdatable,
+            "AlreadyExists" | "AlreadyExistsException" => Self::AlreadyExists,
+            "InvalidRequest" | "ValidationException" => Self::Invalid,
+            _ => Self::Other,
+        }
+    }
+
+    pub fn of(error: &Error) -> Self {
+        Self::of_code(error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default())
+    }
+}
+
+/// The properties of a resource before and after a call.
+pub struct States {
+    /// The properties and attributes on record.
+    pub before: Value,
+    pub desired: Value,
+}
+
+impl States {
+    pub(super) fn new(operation: Operation, body: Value, row: Option<&Row>) -> Self {
+        let before = row.filter(|_| operation != Operation::Create).map(Row::model).unwrap_or_default();
+        let desired = match operation {
+            Operation::Create => body,
+            Operation::Update => services::patched(&row.map(Row::properties).unwrap_or_default(), &body),
+            Operation::Delete => Value::Null,
+        };
+        Self { before, desired }
+    }
+}
+
+impl<'a> Sent<'a> {
+    /// Returns the properties in stored form.
+    pub fn states(self) -> Result<States> {
+        let body = Node::from_document(&self.intent.body)?.stored().unwrap_or_default();
+        Ok(States::new(self.intent.operation, body, self.row))
+    }
+
+    /// Returns the call as the code of a service takes it.
+    pub fn task(self, states: &'a States, (account, region): (&'a Account, &'a Region)) -> Task<'a> {
+        Task {
+            type_name: &self.intent.type_name,
+            operation: self.intent.operation,
+            account,
+            region,
+            identifier: self
+                .intent
+                .identifier
+                .as_deref()
+                .filter(|_| self.intent.operation != Operation::Create)
+                .unwrap_or_default(),
+            before: &states.before,
+            desired: &states.desired,
+            again: self.again,
+            mark: mark(&self.intent.client_token),
+        }
+    }
+}
+
+/// Returns a task that only reads.
+pub fn reading<'a>(
+    (account, region): (&'a Account, &'a Region),
+    (type_name, identifier): (&'a str, &'a str),
+    desired: &'a Value,
+) -> Task<'a> {
+    let operation = Operation::Create;
+    Task {
+        type_name,
+        operation,
+        account,
+        region,
+        identifier,
+        before: &Value::Null,
+        desired,
+        again: false,
+        mark: "",
+    }
+}
+
+/// Makes the requests of a task one after the other. `ask` sends one, after a pause if its second argument says so.
+pub async fn call_service(
+    task: &Task<'_>,
+    next: fn(&Task<'_>, &[ServiceAnswer]) -> Next,
+    ask: impl AsyncFn(&ServiceRequest, bool) -> Answer<ServiceAnswer>,
+) -> Answer<Progress> {
+    let (mut answers, mut has_changed) = (Vec::new(), false);
+    let (identifier, status, model) = loop {
+        let (request, is_later) = match next(task, &answers) {
+            Next::Ask(request) => (request, false),
+            Next::AskLater(request) => (request, true),
+            Next::Done { identifier, model } => break (Some(identifier), Status::Success, Some(model)),
+            Next::Failed { identifier: None, code, message } if !has_changed => {
+                return Err(refusal(code, &message));
+            }
+            Next::Failed { identifier, code, message } => {
+                break (identifier, Status::Failed { code: code.to_owned(), message }, None);
+            }
+            Next::ByCloudControl => return Err(refusal("InvalidRequest", "only Cloud Control can do this")),
+        };
+        let answer = ask(&request, is_later).await?;
+        has_changed |= answer.is_ok()
+            && !["Describe", "Get", "List"].iter().any(|verb| request.action.starts_with(verb));
+        answers.push(answer);
+    };
+    Ok(Progress { request_token: String::new(), status, identifier, model, retry_after: None })
+}
+
+/// Returns the answer to a call that has changed nothing.
+pub fn refusal(code: &str, message: &str) -> Box<Refused> {
+    let error = Error::new(Code::ProvisioningFailed, format!("{code}: {message}")).detail("awsCode", code);
+    let (throttled, code, message) = (code == "Throttling", code.to_owned(), message.to_owned());
+    Box::new(Refused { code, message, throttled, unknown: false, error })
+}

@@ -1,0 +1,155 @@
+//! Makes the record true again before a run is planned: it settles open calls, and reads what failed deletes have left.
+
+use std::collections::BTreeSet;
+
+use super::choice::keeper;
+use super::engine::{Engine, Holder, all_holders, finish, put};
+use super::host::Reach;
+use super::identity::Described;
+use super::ownership::{Ownership, Remnant};
+use super::phases::Worked;
+use super::provider::ProviderKind;
+use super::steps::StepEnd;
+use crate::error::Result;
+use crate::protocol::call::End;
+use crate::protocol::journal::{Change, Entry, Intent, Operation, Outcome};
+use crate::protocol::rollback::pending;
+use crate::run::apply::{OtherSteps, PlannedStep, Work, is_raised};
+use crate::run::settling::Settled;
+use crate::state::tree::NESTED;
+use crate::state::{Record, Row};
+use crate::value::Node;
+use crate::{schema, services};
+
+/// Whether a record has rows that may not be true, so that [`Engine::recover`] has to come before the plan.
+pub fn needs_recovery(record: &Record) -> bool {
+    !unsure(record).is_empty()
+}
+
+fn unsure(record: &Record) -> BTreeSet<String> {
+    let is_unsure = |Holder { row, is_pending, .. }: &Holder| {
+        row.view().is_doubtful()
+            || !is_pending
+                && (row.settling().is_some() || row.is_unfinished() && row.resource_type() != NESTED)
+    };
+    all_holders(record).into_iter().filter(is_unsure).map(|it| it.logical_id).collect()
+}
+
+impl Engine<'_> {
+    /// Settles what earlier runs have left.
+    pub async fn recover(&self) -> Result<Worked> {
+        let calls: Vec<Intent> = self.open.borrow().iter().map(|open| open.intent.clone()).collect();
+        let planned = |it: &Intent| PlannedStep {
+            type_name: it.type_name.clone(),
+            operation: Work::Settle,
+            physical_id: None,
+        };
+        self.log.plan(calls.iter().map(|intent| (intent.logical_id.clone(), planned(intent))));
+        for intent in &calls {
+            self.drop_if_taken(intent).await?;
+        }
+        let mut ids = unsure(&self.record());
+        ids.extend(calls.iter().map(|intent| intent.logical_id.clone()));
+        let steps = ids.into_iter().map(|id| (id, Vec::new(), 1));
+        let end = self.run(OtherSteps::Stop, steps, async |id| {
+            finish!(self.settle(id, false).await?);
+            let Some(_locked) = self.take(&self.things_of(id)).await? else { return Ok(StepEnd::Later) };
+            self.record_settled(id).await?;
+            self.confirm_all(id).await?;
+            let has_work = calls.iter().any(|intent| intent.logical_id == id)
+                || self.row(id).is_some_and(|row| row.is_unfinished());
+            Ok(if has_work {
+                self.discard_unfinished(id).await?.did(Work::Settle)
+            } else {
+                StepEnd::Unchanged
+            })
+        });
+        Ok(Worked::by(end.await?, 0))
+    }
+
+    /// Gives up a create that would overwrite what another stack has made since the run of the create died.
+    async fn drop_if_taken(&self, intent: &Intent) -> Result<()> {
+        if intent.operation != Operation::Create
+            || intent.provider == Some(ProviderKind::CloudControl)
+            || !services::looks(&intent.type_name)
+        {
+            return Ok(());
+        }
+        let wanted =
+            Described::of(&intent.type_name, Node::from_document(&intent.body)?.stored().unwrap_or_default());
+        let Some(wanted) = wanted else { return Ok(()) };
+        let is_absent = matches!(self.look(&wanted.type_name, &wanted.properties).await, Ok(None));
+        if !is_absent && self.other_owner(&wanted.thing, Reach::Estate).await?.is_some() {
+            let outcome = Outcome::Failed { code: "AlreadyExists".to_owned(), message: String::new() };
+            self.append(vec![Entry::Outcome { id: intent.id.clone(), outcome }]).await?;
+            self.open.borrow_mut().retain(|open| open.intent.id != intent.id);
+        }
+        Ok(())
+    }
+
+    /// [Confirms](Self::confirm) the rows of a logical id as far as AWS answers. Whoever needs one of the others asks again.
+    pub(super) async fn confirm_all(&self, logical_id: &str) -> Result<()> {
+        for holder in self.rows_of(logical_id) {
+            match self.confirm(&holder).await {
+                Err(error) if is_raised(&error) => return Err(error),
+                Err(error) => self.host.log_failure(logical_id, &error),
+                Ok(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes off the record what a [doubtful](crate::state::RowView::is_doubtful) row does not have any more. Returns what is left.
+    pub(super) async fn confirm(&self, holder: &Holder) -> Result<Option<Row>> {
+        let mut row = holder.row.clone();
+        if !row.view().is_doubtful() {
+            return Ok(Some(row));
+        }
+        for holding in self.holdings(&holder.logical_id, &holder.row) {
+            let is_readable = keeper(&row) == ProviderKind::Service
+                || schema::lookup(&holding.type_name).is_some_and(|it| it.provisionable());
+            let exists =
+                !is_readable || self.read(&row, &holding.type_name, &holding.identifier).await?.is_some();
+            if exists && self.ownership(holder, &holding).await? == Ownership::Own {
+                continue;
+            }
+            if !schema::is_expanded(row.resource_type()) {
+                return self.change(holder.leaves()).await.map(|_| None);
+            }
+            row.remove_part(&holding.identifier, &holding.type_name);
+            row.set_incomplete(true);
+        }
+        row.set_doubtful(false);
+        self.change(holder.becomes(row.clone())).await?;
+        Ok(Some(row))
+    }
+
+    /// Puts on record what has become of a resource on which AWS still worked when its run ended (rule P31). If its create has
+    /// failed, the resource counts as unfinished, so this run deletes it and creates it again.
+    async fn record_settled(&self, logical_id: &str) -> Result<()> {
+        let Some(mut row) = self.row(logical_id) else { return Ok(()) };
+        let Some(token) = row.settling() else { return Ok(()) };
+        match self.is_settled(token).await? {
+            Settled::No | Settled::Unknown => return Ok(()),
+            Settled::Yes => {}
+            Settled::Failed => row.set_unfinished(),
+        }
+        row.set_settling(None);
+        self.change(vec![put(logical_id, row)]).await.map(drop)
+    }
+
+    /// Takes a resource off the record whose create has failed after others could use it (rule P30), and deletes it. If AWS refuses
+    /// that because others still use it, a later clean-up deletes it after them.
+    pub(super) async fn discard_unfinished(&self, logical_id: &str) -> Result<End> {
+        let row = self.row(logical_id).filter(|row| row.is_unfinished() && row.resource_type() != NESTED);
+        let is_open = self.open.borrow().iter().any(|open| open.intent.logical_id == logical_id);
+        let Some(mut row) = row.filter(|_| !is_open) else { return Ok(End::Done) };
+        Remnant::Proven.note(&mut row);
+        self.change(vec![
+            Change::Remove { logical_id: logical_id.to_owned() },
+            Change::Later(pending(logical_id, &row)),
+        ])
+        .await?;
+        Ok(self.discard(&Holder::pending(logical_id, &row)).await?.unwrap_or(End::Done))
+    }
+}

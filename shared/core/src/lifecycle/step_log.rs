@@ -1,0 +1,95 @@
+//! This module notes what the steps of a slice do, for people: `progress.json` while they run, and
+//! `result.json` afterwards.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use super::engine::Engine;
+use crate::run::apply::{DoneStep, PlannedStep, Work, logical_id};
+use crate::run::progress::Progress;
+use crate::schedule::Schedule;
+
+/// What the steps of a slice have done, and what they do now.
+#[derive(Default)]
+pub struct StepLog {
+    /// The finished steps that had an effect.
+    pub done: RefCell<Vec<DoneStep>>,
+    pub failed: RefCell<Vec<DoneStep>>,
+    /// The steps that are being carried out, or were last.
+    pub(super) schedule: RefCell<Schedule>,
+    /// What these steps are to do, by their ids.
+    planned: RefCell<BTreeMap<String, PlannedStep>>,
+    /// When the steps at work have started, by their ids.
+    running: RefCell<BTreeMap<String, i64>>,
+    /// What people should know about the steps, by logical id.
+    warnings: RefCell<BTreeMap<String, String>>,
+}
+
+impl StepLog {
+    /// Notes what the next steps are to do, by their ids.
+    pub(super) fn plan<S: Into<PlannedStep>>(&self, steps: impl IntoIterator<Item = (String, S)>) {
+        self.planned.replace(steps.into_iter().map(|(id, step)| (id, step.into())).collect());
+    }
+
+    /// Notes that a step starts. If an earlier slice of this run has begun its call, the step has started
+    /// then.
+    pub(super) fn start(&self, engine: &Engine<'_>, id: &str) {
+        let settles = self.planned.borrow().get(id).is_some_and(|step| step.operation == Work::Settle);
+        let open = engine.open.borrow();
+        // A call to be settled is that of another run.
+        let calls = open.iter().filter(|open| !settles && open.intent.logical_id == logical_id(id));
+        let since = calls.map(|open| open.intent.at).min().unwrap_or_else(|| engine.host.now());
+        self.running.borrow_mut().insert(id.to_owned(), since);
+    }
+
+    /// Notes that a step has come to its end. `did` is what it did, or `None` if it failed.
+    pub(super) fn end(&self, engine: &Engine<'_>, id: &str, did: Option<Work>) {
+        let now = engine.host.now();
+        let started = self.running.borrow_mut().remove(id).unwrap_or(now);
+        let planned = self.planned.borrow().get(id).cloned();
+        let row = engine.row(logical_id(id)).filter(|_| !matches!(did, Some(Work::Delete | Work::Retain)));
+        let retained =
+            planned.as_ref().filter(|_| did == Some(Work::Retain)).and_then(|step| step.physical_id.clone());
+        let type_name = row.as_ref().map(|row| row.resource_type().to_owned());
+        let step = DoneStep {
+            logical_id: logical_id(id).to_owned(),
+            operation: did.or(planned.as_ref().map(|step| step.operation)).unwrap_or(Work::Settle),
+            type_name: type_name.or(planned.map(|step| step.type_name)),
+            physical_id: row.as_ref().map(|row| row.physical_id().to_owned()).or(retained),
+            started,
+            milliseconds: now - started,
+            waited_for: self.schedule.borrow().waited_for(id).map(|id| logical_id(id).to_owned()),
+            warning: self.warnings.borrow_mut().remove(logical_id(id)),
+        };
+        let list = if did.is_some() { &self.done } else { &self.failed };
+        list.borrow_mut().push(step);
+    }
+
+    /// Puts a step back that has started too early.
+    pub(super) fn put_back(&self, id: &str) {
+        self.running.borrow_mut().remove(id);
+        self.schedule.borrow_mut().put_back(id);
+    }
+
+    /// Notes that a step had nothing to do.
+    pub(super) fn skip(&self, id: &str) {
+        self.running.borrow_mut().remove(id);
+        self.schedule.borrow_mut().had_nothing_to_do(id);
+    }
+
+    pub(super) fn warn(&self, logical_id: &str, warning: String) {
+        self.warnings.borrow_mut().insert(logical_id.to_owned(), warning);
+    }
+
+    /// Says how far the steps are.
+    pub fn progress(&self, execution: &str) -> Progress {
+        let ended = (&self.done.borrow()[..], &self.failed.borrow()[..]);
+        Progress::of(
+            execution,
+            &self.schedule.borrow(),
+            &self.planned.borrow(),
+            &self.running.borrow(),
+            ended,
+        )
+    }
+}

@@ -1,0 +1,147 @@
+//! The desired state of one resource.
+
+use serde_json::{Value, json};
+
+use crate::assembly::input::Wait;
+use crate::error::{Code, Error, Result};
+use crate::plan::{self, Provisioner, RequiredChange, single_resource_stack};
+use crate::protocol::call::Request;
+use crate::protocol::journal::{Change, Operation};
+use crate::schema::TypeSchema;
+use crate::secrets::placeholders::SecretPlaceholders;
+use crate::state::Row;
+use crate::template::DeletionPolicy;
+use crate::value::{Node, Reason};
+
+/// The field of a row with the properties that a rollback could not take back, because AWS keeps their values.
+pub(super) const RESIDUE: &str = "residue";
+
+#[derive(Clone)]
+pub(super) struct Target<'a> {
+    /// For a resource of a nested stack, this begins with the path of that stack.
+    pub logical_id: &'a str,
+    /// How resources of this type are made.
+    pub by_type: Provisioner,
+    pub schema: TypeSchema,
+    /// The desired properties in stored form, with the tags of the stack, but without the name and the tags that cdkd adds to
+    /// a create.
+    pub desired: Value,
+    /// The same properties with placeholders for secrets. Calls are made from them.
+    pub body: Value,
+    pub placeholders: SecretPlaceholders,
+    pub dependencies: Vec<String>,
+    pub deletion_policy: Option<&'static str>,
+    pub update_replace_policy: Option<&'static str>,
+    /// See [`Request::has_new_permissions`].
+    pub has_new_permissions: bool,
+    /// See [`Request::has_new_dependencies`].
+    pub has_new_dependencies: bool,
+    /// The generated ids of the dependencies that this run has created. Nothing that is named after one can have existed.
+    pub new_ids: Vec<String>,
+    /// See [`Request::wait`].
+    pub wait: Wait,
+    /// The row to which a rollback returns.
+    pub restores: Option<&'a Row>,
+}
+
+/// Returns a value with placeholders for its secrets.
+pub(super) fn with_placeholders(node: &Node) -> Result<(Value, SecretPlaceholders)> {
+    SecretPlaceholders::of(node).map_err(|reason| not_known(&reason))
+}
+
+pub(super) fn not_known(reason: &Reason) -> Error {
+    Error::new(Code::InternalError, format!("a property is still not known when its turn comes: {reason}"))
+}
+
+impl<'a> Target<'a> {
+    /// Returns the state that a row had before the run.
+    pub fn of_row(logical_id: &'a str, row: &'a Row) -> Result<Self> {
+        let (by_type, schema) = plan::provisioner(row.resource_type())?;
+        let (body, placeholders) = with_placeholders(&row.lifted())?;
+        let policy =
+            |field: &str| row.policy(field).and_then(DeletionPolicy::parse).map(DeletionPolicy::name);
+        Ok(Self {
+            logical_id,
+            by_type,
+            schema,
+            desired: row.properties(),
+            body,
+            placeholders,
+            dependencies: row.dependencies(),
+            deletion_policy: policy("deletionPolicy"),
+            update_replace_policy: policy("updateReplacePolicy"),
+            // The rollback may have changed roles and policies back just before, and services learn of that late.
+            has_new_permissions: true,
+            has_new_dependencies: false,
+            new_ids: Vec::new(),
+            wait: Wait::Settled,
+            restores: Some(row),
+        })
+    }
+
+    pub fn type_name(&self) -> &str {
+        &self.schema.type_name
+    }
+
+    pub fn node(&self) -> Node {
+        self.placeholders.node(&self.body)
+    }
+
+    /// Returns the properties of a row, as they are compared with the desired ones.
+    pub fn before(&self, row: &Row) -> Value {
+        plan::comparable(row.view(), &self.node()).into_owned()
+    }
+
+    /// Decides what has to be done with the resource of a row.
+    pub fn verdict(&self, row: &Row) -> RequiredChange {
+        let provisioner = single_resource_stack::provisioner(
+            self.by_type,
+            (self.type_name(), &self.desired),
+            Some(row.view()),
+        );
+        plan::change_of_row(
+            plan::verdict(provisioner, &self.schema, &self.before(row), &self.desired),
+            row.view(),
+        )
+    }
+
+    pub fn request(&self, operation: Operation, body: Value, then: Vec<Change>) -> Request {
+        Request {
+            body,
+            placeholders: self.placeholders.clone(),
+            has_new_permissions: self.has_new_permissions,
+            has_new_dependencies: self.has_new_dependencies,
+            ..Request::new(operation, self.logical_id, self.type_name(), then)
+        }
+    }
+
+    /// Returns the row with the dependencies and policies of the target.
+    pub fn noted(&self, before: &Row) -> Row {
+        let mut row = before.clone();
+        row.set_dependencies(&self.dependencies);
+        row.set_policy("deletionPolicy", self.deletion_policy);
+        row.set_policy("updateReplacePolicy", self.update_replace_policy);
+        row
+    }
+
+    /// Returns the row as it will be once the resource has the desired properties.
+    pub fn after(&self, before: &Row) -> Row {
+        let mut row = self.noted(before);
+        row.clear_deviations();
+        row.set_marked(&self.body, &self.placeholders);
+        if row.text("provisionedBy").is_none() {
+            // This says in which form the physical id is on record, so it does not change with later calls. A row that exists
+            // without it is one of the command line tool, from before version 7.
+            row.set_text("provisionedBy", if before.physical_id().is_empty() { "cc-api" } else { "sdk" });
+        }
+        row.unset_own(RESIDUE);
+        if let Some(restored) = self.restores {
+            row.set_rank(restored.rank());
+            let kept = plan::kept_by_aws(&self.schema, &before.properties(), &self.desired);
+            if !kept.is_empty() && before.own(single_resource_stack::STACK).is_none() {
+                row.set_own(RESIDUE, json!(kept));
+            }
+        }
+        row
+    }
+}

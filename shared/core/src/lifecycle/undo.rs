@@ -1,0 +1,351 @@
+//! Rolls a failed deploy back, and fails unless the stack is as before.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use super::choice::keeper;
+use super::create::Name;
+use super::engine::{Engine, Holder, Safeguard, concerned, finish, put};
+use super::identity;
+use super::ownership::Remnant;
+use super::steps::StepEnd;
+use super::target::{RESIDUE, Target};
+use crate::error::{Code, Error, Result};
+use crate::plan::single_resource_stack::STACK;
+use crate::plan::{self, Operation, Plan, Step, dependents_to_undo};
+use crate::protocol::call::End;
+use crate::protocol::journal::{self, Change};
+use crate::protocol::rollback::{self, Undo, pending};
+use crate::run::apply::{OtherSteps, PlannedStep, Work, is_raised};
+use crate::schema;
+use crate::state::tree::NESTED;
+use crate::state::{Record, Row};
+
+impl Engine<'_> {
+    /// Brings the stack back to the rows that it had before this run. `goes_on` says whether an earlier slice has begun with it.
+    pub(super) async fn undo(&self, plan: &Plan, goes_on: bool) -> Result<End> {
+        self.stop_waiting().await;
+        self.allow_late_release(&plan.applies).await?;
+        // A call of the rollback that has failed is not repeated by each slice.
+        let failed = RefCell::new(BTreeMap::new());
+        // Calls that are still open decide what there is to undo, so they are settled first.
+        let steps = plan.applies.iter().map(|step| (step.id.clone(), Vec::new(), 1));
+        let settled = self.run(OtherSteps::Stop, steps, async |id| {
+            let is_undoing = goes_on && self.is_undoing(plan.step(id)?);
+            match self.settle(id, is_undoing).await {
+                Err(error) if is_undoing && !is_raised(&error) => {
+                    drop(failed.borrow_mut().insert(id.to_owned(), error))
+                }
+                end => {
+                    finish!(end?);
+                    finish!(self.sweep(plan, id).await?);
+                }
+            }
+            Ok(StepEnd::Unchanged)
+        });
+        finish!(settled.await?);
+        let undone = self.undo_steps(plan, &failed).await;
+        if undone.as_ref().map_or_else(is_raised, |end| *end == End::Later) {
+            return undone;
+        }
+        let recreated = self.recreate_all(plan, &failed).await;
+        if recreated.as_ref().map_or_else(is_raised, |end| *end == End::Later) {
+            return recreated;
+        }
+        let mut errors: Vec<Error> = undone.err().into_iter().chain(recreated.err()).collect();
+        errors.extend(failed.take().into_values());
+        if self.keeps(Safeguard::CompareAfterRollback) {
+            let is_named = |id: &str| {
+                errors
+                    .iter()
+                    .flat_map(Error::each)
+                    .any(|it| it.details().get("logicalId").is_some_and(|named| named == id))
+            };
+            let steps = plan
+                .applies
+                .iter()
+                .filter(|step| errors.is_empty() || step.before.is_some() && !is_named(&step.id));
+            let differences: Vec<Error> = steps.filter_map(|step| self.difference(plan, step)).collect();
+            errors.extend(differences);
+        }
+        Error::collect(errors.into_iter().map(Err::<(), _>)).map(|_| End::Done)
+    }
+
+    /// Whether an open call deletes the resource of a step, or makes it what it was before the run.
+    fn is_undoing(&self, step: &Step) -> bool {
+        let is_before = |change: &Change| matches!(change, Change::Put { row, .. } if step.before.as_ref().is_some_and(|it| it.properties() == row.properties()));
+        let open = self.open.borrow();
+        let mut intents =
+            open.iter().map(|open| &open.intent).filter(|intent| intent.logical_id == step.logical_id);
+        intents
+            .any(|intent| intent.operation == journal::Operation::Delete || intent.then.iter().any(is_before))
+    }
+
+    /// Returns the pending deletes that this run has added for a logical id.
+    fn added_deletes(&self, plan: &Plan, id: &str) -> Vec<Holder> {
+        self.rows_of(id)
+            .into_iter()
+            .filter(|it| it.is_pending && earlier_delete(plan, id, &it.row).is_none())
+            .collect()
+    }
+
+    /// Finds out what failed deletes of this run have left, and deletes what its failed creates have left.
+    async fn sweep(&self, plan: &Plan, id: &str) -> Result<End> {
+        let Some(_locked) = self.take(&self.things_of(id)).await? else { return Ok(End::Later) };
+        self.confirm_all(id).await?;
+        let is_tried = self.undeletable.borrow().contains(id);
+        for left in self.added_deletes(plan, id).iter().filter(|it| it.remnant().is_some() && !is_tried) {
+            finish!(self.discard(left).await?.unwrap_or(End::Done));
+        }
+        Ok(End::Done)
+    }
+
+    /// Undoes the steps of a plan, dependents first.
+    async fn undo_steps(&self, plan: &Plan, failed: &RefCell<BTreeMap<String, Error>>) -> Result<End> {
+        let mut before = Record::new(&plan.key);
+        for step in &plan.applies {
+            let Some(mut row) = step.before.clone() else { continue };
+            // CloudFormation may have replaced the resource in a stack into which only this run has imported it.
+            if let Some(now) = self.row(&step.id).filter(|now| {
+                (now.resource_type(), now.generation()) == (row.resource_type(), row.generation())
+            }) {
+                keep_stack(&mut row, &now);
+                if now.own("token") != row.own("token") && !schema::is_expanded(row.resource_type()) {
+                    // An earlier slice of the rollback has created it again.
+                    row = now;
+                }
+            }
+            before.put_row(&step.id, row);
+        }
+        let order: Vec<String> = plan.applies.iter().map(|step| step.id.clone()).collect();
+        let back = rollback::undo(&before, &self.record(), &order);
+        let needs = rollback::order(&back, |id| dependents_to_undo(&plan.applies, id));
+        let steps = back.iter().zip(needs).enumerate();
+        let steps = steps.map(|(position, (step, needs))| {
+            (step.logical_id().to_owned(), needs, (back.len() - position) as u64)
+        });
+        self.log.plan(back.iter().map(|step| (step.logical_id().to_owned(), step)));
+        // What failed was only to undo an earlier run, if the row is as it was.
+        failed.borrow_mut().retain(|id, _| match back.iter().find(|step| step.logical_id() == id) {
+            Some(step) => !matches!(step, Undo::Note { .. }),
+            None => before.row(id).is_some() && self.row(id).is_none(),
+        });
+        let undone = self.run(OtherSteps::GoOn, steps, async |id| {
+            failed.borrow_mut().remove(id).map_or(Ok(()), Err)?;
+            let things =
+                before.row(id).iter().flat_map(|row| concerned(id, row)).chain(self.things_of(id)).collect();
+            let Some(_locked) = self.take(&things).await? else { return Ok(StepEnd::Later) };
+            match back.iter().find(|step| step.logical_id() == id) {
+                Some(Undo::Delete { row, .. }) => self.undo_create(plan, id, row).await,
+                Some(Undo::Restore { before, .. }) => self.restore(id, before).await,
+                Some(Undo::Return { before, replacement, .. }) => {
+                    self.undo_replacement(plan, id, before, replacement).await
+                }
+                Some(Undo::Note { before, .. }) => {
+                    self.restore_row(id, before).await.map(|_| StepEnd::Unchanged)
+                }
+                None => Ok(StepEnd::Unchanged),
+            }
+        });
+        undone.await
+    }
+
+    async fn undo_create(&self, plan: &Plan, id: &str, row: &Row) -> Result<StepEnd> {
+        let own = Holder::live(id, row);
+        if plan.step(id)?.operation == Operation::Adopt {
+            // The run has not created it.
+            return Ok(self.change(own.leaves()).await?.did(Work::Retain));
+        }
+        if let Some(earlier) = earlier_delete(plan, id, row) {
+            return self.undo_revival(id, earlier, own.leaves()).await;
+        }
+        if self.is_filled(id) {
+            // Some resources in the nested stack stay, and they are found through this row.
+            return Ok(StepEnd::Unchanged);
+        }
+        // `RetainExceptOnCreate` does not keep what a failed deploy has created (rule P12).
+        if row.policy("deletionPolicy") == Some("Retain") && !row.is_unfinished() && !self.is_shared(&own) {
+            // The row stays too, so that the next deploy continues with it.
+            return Ok(self.change(own.becomes(orphaned(row))).await?.did(Work::Retain));
+        }
+        self.dispose(&own, "Delete").await
+    }
+
+    /// Whether another row stands for a thing of this one.
+    fn is_shared(&self, own: &Holder) -> bool {
+        self.holdings(&own.logical_id, &own.row)
+            .iter()
+            .any(|it| !self.other_holders(&it.thing, own).is_empty())
+    }
+
+    /// Lets a resource wait for its delete again, which this run has taken back into use.
+    async fn undo_revival(&self, id: &str, earlier: &Row, mut changes: Vec<Change>) -> Result<StepEnd> {
+        finish!(self.restore(id, earlier).await?.end());
+        changes.extend(self.row(id).map(|row| Change::Later(pending(id, &row))));
+        Ok(self.change(changes).await?.did(Work::Restore))
+    }
+
+    async fn undo_replacement(
+        &self,
+        plan: &Plan,
+        id: &str,
+        before: &Row,
+        replacement: &Row,
+    ) -> Result<StepEnd> {
+        let (new, waiting) = (Holder::live(id, replacement), self.current(&Holder::pending(id, before)));
+        let replace_policy = replacement.policy("updateReplacePolicy");
+        let is_gone = waiting.is_none()
+            && (before.view().is_doubtful()
+                || plan::is_deleted_first(replace_policy, before, replacement.resource_type()));
+        if waiting.is_none() && !is_gone && identity::is_same(before, replacement) {
+            // The create has changed the resource that was there (rule P8).
+            return self.restore(id, before).await;
+        }
+        let mut changes = match &waiting {
+            // An update may have failed half way before the resource was replaced.
+            Some(old) => [old.leaves(), vec![put(id, Target::of_row(id, before)?.noted(&old.row))]].concat(),
+            None if is_gone => new.leaves(),
+            None => vec![put(id, before.clone())],
+        };
+        let policies = [replace_policy, replacement.policy("deletionPolicy")];
+        let did = if let Some(earlier) = earlier_delete(plan, id, replacement) {
+            self.undo_revival(id, earlier, changes).await?
+        } else if policies.contains(&Some("Retain"))
+            && !self.is_shared(&new)
+            && self.keeps(Safeguard::RetainOnRollback)
+        {
+            // The next deploy takes it into use, or names it and forgets it.
+            let mut row = orphaned(replacement);
+            row.set_policy("deletionPolicy", Some("Retain"));
+            changes.push(Change::Later(pending(id, &row)));
+            self.change(changes).await?.did(Work::Retain)
+        } else {
+            let mut row = replacement.clone();
+            Remnant::Proven.note(&mut row);
+            if replace_policy == Some("Snapshot") {
+                row.set_policy("deletionPolicy", replace_policy);
+            }
+            changes.push(Change::Later(pending(id, &row)));
+            self.change(changes).await?;
+            self.dispose(&Holder::pending(id, &row), &plan::policy_of(&row)).await?
+        };
+        finish!(did.end());
+        if self.row(id).is_some_and(|now| rollback::has_changed(before, &now)) {
+            finish!(self.restore(id, before).await?.end());
+        }
+        Ok(did)
+    }
+
+    /// Updates a resource to what its row said before the run.
+    async fn restore(&self, id: &str, before: &Row) -> Result<StepEnd> {
+        let Some(now) = self.row(id) else { return Ok(StepEnd::Unchanged) };
+        // The resources in a nested stack have been rolled back by now, so its outputs are what they were.
+        if before.resource_type() != NESTED {
+            let Some(now) = self.confirm(&Holder::live(id, &now)).await? else {
+                return Ok(StepEnd::Unchanged);
+            };
+            finish!(self.update(&Target::of_row(id, before)?, &now).await?);
+        }
+        Ok(self.restore_row(id, before).await?.did(Work::Restore))
+    }
+
+    /// Puts the row from before the run on record, with what only AWS decides as it is now.
+    async fn restore_row(&self, id: &str, before: &Row) -> Result<End> {
+        let mut row = before.clone();
+        if let Some(now) = self.row(id).filter(|now| now.resource_type() != NESTED) {
+            if !now.view().may_deviate() {
+                row.clear_deviations();
+            }
+            row.set_attributes(now.attributes());
+            row.set_answered_as(&now);
+            for field in ["parts", RESIDUE, STACK] {
+                row.set_or_unset(field, now.own(field).cloned());
+            }
+            if keeper(&now).is_opaque() {
+                // The handler or CloudFormation may have returned another physical id during the rollback.
+                row.set_physical_id(now.physical_id());
+            }
+        }
+        self.change(vec![put(id, row)]).await
+    }
+
+    /// Creates again what was deleted to make room for a replacement, dependencies first.
+    async fn recreate_all(&self, plan: &Plan, failed: &RefCell<BTreeMap<String, Error>>) -> Result<End> {
+        let is_lost = |step: &&Step| {
+            step.before.as_ref().is_some_and(|row| !row.view().is_doubtful()) && self.row(&step.id).is_none()
+        };
+        let lost: Vec<&Step> = plan.applies.iter().filter(is_lost).collect();
+        if lost.is_empty() {
+            return Ok(End::Done);
+        }
+        self.log.plan(lost.iter().map(|step| {
+            (step.id.clone(), PlannedStep { operation: Work::Restore, ..PlannedStep::from(*step) })
+        }));
+        let steps = lost.iter().map(|step| (step.id.clone(), step.needs.clone(), step.weight));
+        let recreated = self.run(OtherSteps::GoOn, steps, async |id| {
+            failed.borrow_mut().remove(id).map_or(Ok(()), Err)?;
+            let Some(before) = &plan.step(id)?.before else { return Ok(StepEnd::Unchanged) };
+            let Some(_locked) = self.take(&concerned(id, before)).await? else { return Ok(StepEnd::Later) };
+            let target = Target::of_row(id, before)?;
+            let mut row = target.after(&Row::new(before.resource_type(), ""));
+            row.set_own("generation", before.generation().into());
+            Ok(self
+                .create(&target, row, before.generated_name().map(Name::Former), Vec::new())
+                .await?
+                .did(Work::Restore))
+        });
+        recreated.await
+    }
+
+    /// Returns what is not as before about the resource of a step, although all calls of the rollback have been made.
+    fn difference(&self, plan: &Plan, step: &Step) -> Option<Error> {
+        let id = step.id.as_str();
+        let what = if let Some(left) = self.added_deletes(plan, id).iter().find(|it| it.remnant().is_some()) {
+            format!("has left `{}` in AWS", left.row.physical_id())
+        } else if self.open.borrow().iter().any(|open| open.intent.logical_id == id) {
+            "has a call whose outcome is not known".to_owned()
+        } else {
+            let (before, now) = (step.before.as_ref()?, self.row(id)?);
+            let is_other = before.generation() == now.generation()
+                && self.holdings(id, before) != self.holdings(id, &now);
+            if let Some(kept) = now.own(RESIDUE).filter(|kept| before.own(RESIDUE) != Some(kept)) {
+                format!("keeps the values of {kept}, which no update can remove")
+            } else if is_other && !keeper(&now).is_opaque() && !schema::is_expanded(now.resource_type()) {
+                format!(
+                    "was `{}`, which had to be deleted, and is now `{}`",
+                    before.physical_id(),
+                    now.physical_id()
+                )
+            } else {
+                return None;
+            }
+        };
+        let error = Error::new(Code::ProvisioningFailed, format!("`{id}` ({}) {what}", step.type_name));
+        Some(error.hint("deploy the template that you want").detail("logicalId", id))
+    }
+}
+
+/// Returns the row with which a resource waited for its delete before the run.
+fn earlier_delete<'p>(plan: &'p Plan, id: &str, row: &Row) -> Option<&'p Row> {
+    let steps = plan.deletes.iter().filter(|step| step.logical_id == id);
+    steps.filter_map(|step| step.before.as_ref()).find(|earlier| earlier.is_same_resource(row))
+}
+
+/// Returns the row of a resource that a rollback retains. AWS may delete it together with what it is built on.
+fn orphaned(row: &Row) -> Row {
+    let mut row = row.clone();
+    if !row.dependencies().is_empty() && !keeper(&row).is_opaque() && row.resource_type() != NESTED {
+        row.set_doubtful(true);
+    }
+    row
+}
+
+/// Notes the single-resource stack in a row that goes back to an earlier state. CloudFormation may have imported the resource only
+/// in the failed run, and keeps it there. It may also have replaced it.
+fn keep_stack(row: &mut Row, now: &Row) {
+    if let Some(stack) = now.own(STACK) {
+        row.set_own(STACK, stack.clone());
+        row.set_physical_id(now.physical_id());
+        row.set_attributes(now.attributes());
+    }
+}

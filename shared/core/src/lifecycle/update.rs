@@ -1,0 +1,173 @@
+//! Updates resources in place, and keeps what others have added to them.
+
+use serde_json::Value;
+
+use super::create::superseded;
+use super::engine::{Engine, Safeguard, put};
+use super::provider::{Fault, ProviderKind};
+use super::target::{Target, with_placeholders};
+use crate::error::Result;
+use crate::plan::{self, Provisioner, custom};
+use crate::protocol::call::{End, Request};
+use crate::protocol::journal::{Change, Operation};
+use crate::schema;
+use crate::state::Row;
+use crate::value::GeneratedSecret;
+
+impl Target<'_> {
+    /// Returns the patch for the resource of a row, with placeholders for secrets.
+    pub(super) fn patch(&self, row: &Row) -> Vec<Value> {
+        let mut before = self.before(row);
+        schema::coerce(&self.schema, &mut before);
+        let mut patch = plan::patch(&self.schema, &before, &self.desired);
+        for operation in patch.iter_mut().filter(|operation| operation["op"] == "add") {
+            let name = plan::patched(operation).unwrap_or_default();
+            if let Some(value) = self.body.get(&name) {
+                operation["value"] = plan::updatable(&self.schema, &name, value);
+            }
+        }
+        self.drop_unknown_secrets(row, &mut patch);
+        patch
+    }
+
+    /// Drops operations that only repeat an unchanged property with a secret that nobody but the handler of a custom resource
+    /// knows. The resource has it already (rule S18).
+    fn drop_unknown_secrets(&self, row: &Row, patch: &mut Vec<Value>) {
+        let changed = plan::changed(&self.before(row), &self.desired);
+        let is_of_handler = |minted: &GeneratedSecret| schema::is_custom(&minted.type_name);
+        patch.retain(|operation| {
+            changed.contains(&plan::patched(operation).unwrap_or_default())
+                || !self
+                    .placeholders
+                    .node(&operation["value"])
+                    .secrets()
+                    .iter()
+                    .any(|it| it.minted.as_ref().is_some_and(is_of_handler))
+        });
+    }
+}
+
+impl Engine<'_> {
+    /// Brings the resource of a row to the desired state.
+    pub(super) async fn update(&self, target: &Target<'_>, row: &Row) -> Result<End> {
+        match target.by_type {
+            Provisioner::Expansion => Box::pin(self.write_parts(target, row, Vec::new())).await,
+            Provisioner::Custom => self.update_custom(target, row).await,
+            _ => match self.shared(target, row) {
+                Some(shared) => Box::pin(self.write_whole(target, row, &shared, Vec::new())).await,
+                None => Box::pin(self.send_patch(target, row)).await,
+            },
+        }
+    }
+
+    fn patch_request(&self, target: &Target<'_>, row: &Row, patch: &[Value], then: &[Change]) -> Request {
+        Request {
+            identifier: Some(self.identifier(row)),
+            ..target.request(Operation::Update, patch.into(), then.to_vec())
+        }
+    }
+
+    /// Returns the provider that applies a patch.
+    pub(super) fn updater(&self, target: &Target<'_>, row: &Row, patch: &[Value]) -> ProviderKind {
+        self.choose(&self.patch_request(target, row, patch, &[]), Some(row))
+    }
+
+    async fn send_patch(&self, target: &Target<'_>, row: &Row) -> Result<End> {
+        let (mut sent, mut row, mut after) = (target.clone(), row.clone(), target.after(row));
+        self.share_embedded(&mut sent, &mut row, &mut after).await?;
+        let (target, row) = (&sent, &row);
+        let own = target.patch(row);
+        if own.is_empty() {
+            return self.change(vec![put(target.logical_id, after)]).await;
+        }
+        // The call waits until AWS has finished the resource.
+        after.set_settling(None);
+        let then = [put(target.logical_id, after)];
+        let (provider, identifier) = (self.updater(target, row, &own), self.identifier(row));
+        let mut patch = own.clone();
+        // Cloud Control sets lists as a whole. The others change only the items that differ from those on record.
+        let sets_list =
+            plan::changes_shared_list(target.type_name(), &own) || plan::changes_tags(&target.schema, &own);
+        if provider == ProviderKind::CloudControl
+            && sets_list
+            && let Some(live) = self.live_model(row, &identifier).await?
+        {
+            self.keep_additions(target, row, &live, &mut patch)?;
+        }
+        let error = match self.call(self.patch_request(target, row, &patch, &then), Some(row)).await {
+            // The reason may be the model to which AWS has applied the patch (rules P21, P24).
+            Err(error)
+                if provider == ProviderKind::CloudControl
+                    && matches!(Fault::of(&error), Fault::Invalid | Fault::NotUpdatable) =>
+            {
+                error
+            }
+            end => return end,
+        };
+        let Some(live) = self.live_model(row, &identifier).await? else { return Err(error) };
+        let mut complete = plan::complete_patch(&target.schema, &live, &target.body, &own);
+        target.drop_unknown_secrets(row, &mut complete);
+        self.keep_additions(target, row, &live, &mut complete)?;
+        if complete == patch {
+            return Err(error);
+        }
+        if complete.is_empty() {
+            return self.change(then.to_vec()).await;
+        }
+        // The row counts as changed, so that this patch also goes to Cloud Control.
+        let mut row = row.clone();
+        row.set_incomplete(true);
+        self.call(self.patch_request(target, &row, &complete, &then), Some(&row)).await
+    }
+
+    /// Keeps in a patch the tags and list items that the template has not set.
+    fn keep_additions(
+        &self,
+        target: &Target<'_>,
+        row: &Row,
+        live: &Value,
+        patch: &mut Vec<Value>,
+    ) -> Result<()> {
+        if self.keeps(Safeguard::KeepForeignTags) {
+            plan::keep_tags_of_others(&target.schema, (&self.record(), row), live, patch)?;
+        }
+        plan::keep_items_of_others((&self.record(), row), live, patch)
+    }
+
+    async fn update_custom(&self, target: &Target<'_>, row: &Row) -> Result<End> {
+        let after = target.after(row);
+        // Another handler or a longer time limit is no change of the resource. Some handlers would answer with another physical id,
+        // and then delete the resource that is still in use.
+        let is_of_request = |name: &String| ["ServiceTimeout", "ServiceToken"].contains(&name.as_str());
+        if plan::changed(&target.before(row), &target.desired).iter().all(is_of_request) {
+            return self.change(vec![put(target.logical_id, after)]).await;
+        }
+        // If the handler returns another physical id, the clean-up deletes the old resource.
+        self.ask_handler(target, Some(row), after, vec![superseded(target, row)]).await
+    }
+
+    /// Asks the handler of a custom resource to create it, or to update it if there is a row `before`.
+    pub(super) async fn ask_handler(
+        &self,
+        target: &Target<'_>,
+        before: Option<&Row>,
+        after: Row,
+        later: Vec<Change>,
+    ) -> Result<End> {
+        if target.has_new_permissions {
+            // A handler that is called before all services know its permissions may fail, and nobody can tell whether it may be
+            // called again (rule P25).
+            let left = self.permissions_changed.get() + self.settings.permission_delay - self.host.now();
+            self.pause(u64::try_from(left).unwrap_or(0), false).await;
+        }
+        let old = match before {
+            Some(before) => Some(self.host.readable(custom::written(&before.last_sent())).await?),
+            None => None,
+        };
+        let (body, placeholders) = with_placeholders(&custom::body(&target.node(), old.as_ref()))?;
+        let then = [vec![put(target.logical_id, after)], later].concat();
+        let operation = if before.is_some() { Operation::Update } else { Operation::Create };
+        let identifier = before.map(|before| before.physical_id().to_owned());
+        self.call(Request { identifier, placeholders, ..target.request(operation, body, then) }, before).await
+    }
+}
