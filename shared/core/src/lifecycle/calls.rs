@@ -8,14 +8,15 @@ use super::choice::{Question, keeper};
 use super::engine::{Engine, Holder, Locked, Safeguard, concerned, finish};
 use super::host::Pending;
 use super::identity::Thing;
-use super::provider::{Address, ProviderKind, Sent};
+use super::provider::{Address, Fault, ProviderKind, Sent};
 use crate::error::Result;
 use crate::plan;
-use crate::protocol::call::{Call, End, Recover, Request, Slice};
-use crate::protocol::journal::{Change, Entry, Intent, Journal, Open, Operation};
-use crate::protocol::step::{Answer, Effect, Machine, Next, Reply, out_of_step};
+use crate::protocol::call::{Call, End, Recover, Request, Slice, mark};
+use crate::protocol::journal::{Change, Entry, Intent, Journal, Operation};
+use crate::protocol::step::{Answer, Effect, Machine, Next, Progress, Reply, Status, out_of_step};
 use crate::run::settling::{Settled, settled};
 use crate::schedule::backoff;
+use crate::services;
 use crate::state::Row;
 
 /// How often a read is repeated if it is throttled or not answered.
@@ -169,7 +170,10 @@ impl Engine<'_> {
             }
             Effect::Send(intent) => {
                 let again = running.sent.replace(intent.id.clone()).as_ref() == Some(&intent.id);
-                return provider.send(Sent { intent: &intent, row, again }).await.map(Reply::Answer);
+                return self
+                    .send(running.provider, Sent { intent: &intent, row, again })
+                    .await
+                    .map(Reply::Answer);
             }
             Effect::Poll { request_token } => return provider.poll(&request_token).await.map(Reply::Answer),
             Effect::FindDelete { ref type_name, ref identifier, since } => {
@@ -191,6 +195,34 @@ impl Engine<'_> {
             _ => return Err(out_of_step()),
         }
         Ok(Reply::Done)
+    }
+
+    /// Sends a call. If a service refuses to repeat a create whose identifier only the lost answer had, this looks for what the first
+    /// try has made.
+    async fn send(&self, provider: ProviderKind, call: Sent<'_>) -> Result<Answer<Progress>> {
+        let Intent { logical_id, operation, type_name, identifier, .. } = call.intent;
+        let is_nameless = call.again
+            && provider == ProviderKind::Service
+            && *operation == Operation::Create
+            && identifier.is_none();
+        let refused = match self.host.provider(provider).send(call).await? {
+            Err(refused)
+                if is_nameless
+                    && !refused.may_pass()
+                    && Fault::of_code(&refused.code) != Fault::AlreadyExists =>
+            {
+                refused
+            }
+            answer => return Ok(answer),
+        };
+        if !services::looks(type_name) {
+            let mark = mark(&call.intent.client_token);
+            self.log.warn(logical_id, format!("an unanswered create of `{logical_id}` may have left a resource with the tag `cdkd:token={mark}`"));
+            return Ok(Err(refused));
+        }
+        let identifier = self.look(type_name, &call.states()?.desired).await?;
+        let status = Status::Failed { code: refused.code, message: refused.message };
+        Ok(Ok(Progress { request_token: String::new(), status, identifier, model: None, retry_after: None }))
     }
 
     async fn store(&self, mut entries: Vec<Entry>, running: &mut Running) -> Result<()> {

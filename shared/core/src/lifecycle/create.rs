@@ -167,14 +167,14 @@ impl Engine<'_> {
                 }
             };
             if is_in_the_way {
-                finish!(self.dispose(left, &plan::policy_of(&left.row)).await?.end());
+                finish!(self.throw_away(left).await?);
             }
         }
         if let Some(wanted) = wanted.filter(|_| !provider.is_opaque()) {
             let name = wanted.thing.name.to_lowercase();
             let is_new = new_ids.iter().any(|id| name.contains(&id.to_lowercase()));
             if is_new || self.is_vacant(&request.logical_id, &wanted, provider, row).await? {
-                request.unused_name = wanted.identifier.clone().or(request.unused_name);
+                request.unused_name = Some(wanted.identifier.clone().unwrap_or_default());
             }
             request.identifier = wanted.identifier;
         }

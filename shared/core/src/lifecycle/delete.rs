@@ -55,7 +55,7 @@ impl Engine<'_> {
 
     /// Deletes what a failed create has left. Returns `None` if AWS refuses that. It then stays on record for a later clean-up.
     pub(super) async fn discard(&self, left: &Holder) -> Result<Option<End>> {
-        match self.dispose(left, &plan::policy_of(&left.row)).await {
+        match self.throw_away(left).await {
             Err(error) if !is_raised(&error) => {
                 self.host.log_failure(&left.logical_id, &error);
                 self.log.warn(&left.logical_id, error.message().to_owned());
@@ -67,8 +67,38 @@ impl Engine<'_> {
                 }
                 Ok(None)
             }
-            end => Ok(Some(end?.end())),
+            end => end.map(Some),
         }
+    }
+
+    /// Deletes a remnant. One without a proof stays on record as retained, so that a result names it even if this invocation dies.
+    pub(super) async fn throw_away(&self, left: &Holder) -> Result<End> {
+        let mut left = left.clone();
+        let holding = self.holdings(&left.logical_id, &left.row).pop();
+        if let Some(holding) = holding.filter(|_| left.remnant() == Some(Remnant::Unproven)) {
+            match self.ownership(&left, &holding).await? {
+                Ownership::Gone => return self.change(left.leaves()).await,
+                Ownership::Own => Remnant::Proven.note(&mut left.row),
+                Ownership::Foreign(why) => {
+                    self.warn_that_it_stays(&left, &holding, &why);
+                    left.row.set_policy("deletionPolicy", Some("Retain"));
+                    return self.change(left.becomes(left.row.clone())).await;
+                }
+            }
+        }
+        Ok(self.dispose(&left, &plan::policy_of(&left.row)).await?.end())
+    }
+
+    fn warn_that_it_stays(
+        &self,
+        Holder { logical_id, .. }: &Holder,
+        Holding { type_name, identifier, .. }: &Holding,
+        why: &str,
+    ) {
+        self.log.warn(
+            logical_id,
+            format!("the {type_name} `{identifier}` of `{logical_id}` stays in AWS, because {why}"),
+        );
     }
 
     /// Takes a row off the record, and does with its things what a deletion policy says.
@@ -137,10 +167,7 @@ impl Engine<'_> {
             }
             Ownership::Gone => Ok(self.change(request.then).await?.did(Work::Delete)),
             Ownership::Foreign(why) => {
-                self.log.warn(
-                    logical_id,
-                    format!("{} of `{logical_id}` stays in AWS, because {why}", holding.thing),
-                );
+                self.warn_that_it_stays(holder, holding, &why);
                 Ok(self.change(request.then).await?.did(Work::Retain))
             }
         }

@@ -110,7 +110,9 @@ impl Engine<'_> {
                 || schema::lookup(&holding.type_name).is_some_and(|it| it.provisionable());
             let exists =
                 !is_readable || self.read(&row, &holding.type_name, &holding.identifier).await?.is_some();
-            if exists && self.ownership(holder, &holding).await? == Ownership::Own {
+            // The delete of a remnant without a proof looks for one, and names what it leaves.
+            let is_unproven = holder.remnant() == Some(Remnant::Unproven);
+            if exists && (is_unproven || self.ownership(holder, &holding).await? == Ownership::Own) {
                 continue;
             }
             if !schema::is_expanded(row.resource_type()) {

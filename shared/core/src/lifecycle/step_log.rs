@@ -81,6 +81,10 @@ impl StepLog {
         self.warnings.borrow_mut().insert(logical_id.to_owned(), warning);
     }
 
+    pub(super) fn has_warning(&self, id: &str) -> bool {
+        self.warnings.borrow().contains_key(logical_id(id))
+    }
+
     /// Says how far the steps are.
     pub fn progress(&self, execution: &str) -> Progress {
         let ended = (&self.done.borrow()[..], &self.failed.borrow()[..]);

@@ -96,6 +96,9 @@ impl Engine<'_> {
             };
             let Some((id, outcome)) = ended else { break };
             let done = matches!(outcome, Ok(StepEnd::Unchanged | StepEnd::Did(_)));
+            if matches!(outcome, Ok(StepEnd::Unchanged | StepEnd::Later)) && self.log.has_warning(&id) {
+                self.log.end(self, &id, Some(Work::Note));
+            }
             match outcome {
                 Ok(StepEnd::Unchanged) => self.log.skip(&id),
                 Ok(StepEnd::Did(operation)) => self.log.end(self, &id, Some(operation)),

@@ -300,7 +300,9 @@ impl Engine<'_> {
     /// Returns what is not as before about the resource of a step, although all calls of the rollback have been made.
     fn difference(&self, plan: &Plan, step: &Step) -> Option<Error> {
         let id = step.id.as_str();
-        let what = if let Some(left) = self.added_deletes(plan, id).iter().find(|it| it.remnant().is_some()) {
+        let what = if let Some(left) =
+            self.added_deletes(plan, id).iter().find(|it| it.remnant().is_some() && plan::is_deleted(&it.row))
+        {
             format!("has left `{}` in AWS", left.row.physical_id())
         } else if self.open.borrow().iter().any(|open| open.intent.logical_id == id) {
             "has a call whose outcome is not known".to_owned()

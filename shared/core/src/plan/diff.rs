@@ -364,7 +364,7 @@ pub fn keep_items_of_others((record, row): (&Record, &Row), live: &Value, patch:
 
 /// Whether somebody has asked to undo what was changed by hand in a property, so that additions go too.
 pub(super) fn is_reverted(record: &Record, row: &Row, name: &str) -> bool {
-    record.deploy().is_none_or(|deploy| deploy.has_accepted_changes)
+    record.deploy().is_some_and(|deploy| deploy.has_accepted_changes)
         && row.view().changed_by_hand().any(|changed| changed == name)
 }
 

@@ -64,6 +64,7 @@ pub struct Intent {
     /// Who carries out the call. Journals of earlier releases do not say.
     pub provider: Option<ProviderKind>,
     /// For a create, a name or an identifier that nothing had before: it was generated, or a read found nothing (rule P2).
+    /// It is empty if the read has found nothing by other properties, so that any identifier is new.
     pub unused_name: Option<String>,
     /// The idempotency token of the call.
     pub client_token: String,

@@ -1,0 +1,212 @@
+//! The things that exist. The cloud knows who has made each of them, which cdkd cannot see.
+
+use std::collections::BTreeMap;
+
+use cdkd_core::schema::{self, TypeSchema};
+use serde_json::{Value, json};
+
+use crate::app::{
+    ALIAS, CUSTOM, FILTER, FOREIGN, GROUP, OUTSIDE, PARAMETER, ROLE, ROLE_POLICY, STREAM, SUBSCRIPTION,
+    TABLE, TOPIC_PART, topic,
+};
+
+/// The type and the identifier of a thing.
+pub type Key = (String, String);
+pub type Objects = BTreeMap<Key, Object>;
+
+pub fn key(type_name: &str, identifier: &str) -> Key {
+    (type_name.to_owned(), identifier.to_owned())
+}
+
+pub fn text<'v>(properties: &'v Value, name: &str) -> &'v str {
+    properties[name].as_str().unwrap_or_default()
+}
+
+pub fn schema_of(type_name: &str) -> TypeSchema {
+    schema::lookup(type_name).unwrap_or_default()
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Object {
+    /// This tells a thing, with its data, from a later one of the same name.
+    pub serial: u64,
+    /// The stack that has made or adopted it.
+    pub owner: Option<usize>,
+    pub logical_id: String,
+    pub properties: Value,
+    /// Whether a result has said that it stays in AWS.
+    pub is_named: bool,
+}
+
+#[derive(Default)]
+pub struct Cloud {
+    pub objects: Objects,
+    serial: u64,
+    /// The stack and the logical id whose request is being served.
+    pub caller: (Option<usize>, String),
+    /// What requests have deleted since the last check, without what a parent took along.
+    pub deleted: Vec<(Key, Object)>,
+    /// What a stack has done to things of others.
+    pub trespasses: Vec<String>,
+}
+
+/// Returns the thing inside which one with these properties lives.
+pub fn parent(type_name: &str, properties: &Value) -> Option<Key> {
+    match type_name {
+        ROLE_POLICY => Some(key(ROLE, text(properties, "RoleName"))),
+        FILTER | STREAM => Some(key(GROUP, text(properties, "LogGroupName"))),
+        _ => None,
+    }
+}
+
+/// Returns what no two things of a type can share, if the properties have it.
+pub fn unique_name(type_name: &str, properties: &Value) -> Option<String> {
+    match type_name {
+        SUBSCRIPTION => Some(text(properties, "Endpoint").to_owned()),
+        _ => schema::identifier(&schema_of(type_name), properties),
+    }
+}
+
+/// Returns the tags of a model, whether it has them as a list or as an object.
+pub fn tags(properties: &Value) -> BTreeMap<String, Value> {
+    let listed = properties["Tags"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|tag| (text(tag, "Key").to_owned(), tag["Value"].clone()));
+    listed.chain(properties["Tags"].as_object().cloned().unwrap_or_default()).collect()
+}
+
+pub fn set_tags(type_name: &str, properties: &mut Value, tags: BTreeMap<String, Value>) {
+    properties["Tags"] = match type_name {
+        PARAMETER => json!(tags),
+        _ => tags.into_iter().map(|(key, value)| json!({ "Key": key, "Value": value })).collect(),
+    };
+}
+
+impl Cloud {
+    /// Returns a cloud with the things of other people.
+    pub fn new() -> Self {
+        let mut cloud = Self::default();
+        let document = json!({ "Id": FOREIGN });
+        for name in OUTSIDE.into_iter().chain([FOREIGN]) {
+            cloud.create(
+                ROLE,
+                json!({ "RoleName": name, "Path": "f0", "AssumeRolePolicyDocument": document }),
+            );
+            cloud.create(GROUP, json!({ "LogGroupName": name }));
+        }
+        for (type_name, properties) in [
+            (
+                TABLE,
+                json!({ "TableName": FOREIGN, "KeySchema": [{ "AttributeName": "f0" }], "TableClass": "s0" }),
+            ),
+            (
+                ROLE_POLICY,
+                json!({ "PolicyName": FOREIGN, "RoleName": OUTSIDE[0], "PolicyDocument": document }),
+            ),
+            (ALIAS, json!({ "AliasName": FOREIGN, "TargetKeyId": "s0" })),
+            (SUBSCRIPTION, json!({ "TopicArn": topic(OUTSIDE[0]), "Protocol": "sqs", "Endpoint": FOREIGN })),
+            (TOPIC_PART, json!({ "TopicArn": topic(FOREIGN), "PolicyDocument": document })),
+            (FILTER, json!({ "FilterName": FOREIGN, "LogGroupName": OUTSIDE[0] })),
+            (STREAM, json!({ "LogStreamName": FOREIGN, "LogGroupName": OUTSIDE[0] })),
+            (PARAMETER, json!({ "Name": FOREIGN })),
+        ] {
+            cloud.create(type_name, properties);
+        }
+        cloud
+    }
+
+    /// Returns the thing that has the name of one with these properties.
+    pub fn namesake(&self, type_name: &str, properties: &Value) -> Option<Key> {
+        let name = unique_name(type_name, properties)?;
+        let is_it = |(key, it): &(&Key, &Object)| {
+            key.0 == type_name && (key.1 == name || it.properties["Endpoint"] == name)
+        };
+        self.objects.iter().find(is_it).map(|(key, _)| key.clone())
+    }
+
+    pub fn lacks_parent(&self, type_name: &str, properties: &Value) -> bool {
+        parent(type_name, properties).is_some_and(|parent| !self.objects.contains_key(&parent))
+    }
+
+    /// Makes a thing, or overwrites the one that has its name. Returns its identifier.
+    pub fn create(&mut self, type_name: &str, properties: Value) -> String {
+        let key = self.namesake(type_name, &properties).unwrap_or_else(|| {
+            self.serial += 1;
+            let identifier = match type_name {
+                SUBSCRIPTION => format!("{}:{:08}", text(&properties, "TopicArn"), self.serial),
+                _ => unique_name(type_name, &properties).unwrap_or_else(|| format!("id-{:08}", self.serial)),
+            };
+            let (owner, logical_id) = self.caller.clone();
+            let object =
+                Object { serial: self.serial, owner, logical_id, properties: json!({}), is_named: false };
+            self.objects.insert(key(type_name, &identifier), object);
+            key(type_name, &identifier)
+        });
+        self.change(&key, |known| *known = properties);
+        key.1
+    }
+
+    /// Changes a thing. Returns `None` if it does not exist.
+    pub fn change(&mut self, key: &Key, change: impl FnOnce(&mut Value)) -> Option<()> {
+        let object = self.objects.get_mut(key)?;
+        if object.owner != self.caller.0 {
+            self.trespasses.push(format!("{key:?} was changed"));
+        }
+        change(&mut object.properties);
+        let is_default = |name: &str, value: &Value| {
+            value.is_null() || *value == "" || name == "MaxSessionDuration" && *value == 3600
+        };
+        object.properties.as_object_mut()?.retain(|name, value| !is_default(name, value));
+        Some(())
+    }
+
+    /// Deletes a thing with its children. Returns `None` if it does not exist.
+    pub fn delete(&mut self, key: &Key) -> Option<()> {
+        let object = self.objects.remove(key)?;
+        // A role can be deleted only after its policies, also those that were retained.
+        let holder = parent(&key.0, &object.properties).and_then(|parent| self.objects.get(&parent));
+        let goes_with_parent = object.is_named
+            && holder.is_some_and(|it| (it.owner, &it.logical_id) == (self.caller.0, &self.caller.1));
+        if object.owner != self.caller.0 && !goes_with_parent {
+            self.trespasses.push(format!("{key:?} was deleted"));
+        }
+        self.objects.retain(|child, it| parent(&child.0, &it.properties).as_ref() != Some(key));
+        self.deleted.push((key.clone(), object));
+        Some(())
+    }
+
+    /// Returns the inline policies of a role.
+    pub fn policies(&self, role: &str) -> Vec<Value> {
+        let own =
+            self.objects.iter().filter(|(key, it)| key.0 == ROLE_POLICY && it.properties["RoleName"] == role);
+        own.map(|(_, it)| json!({ "PolicyName": it.properties["PolicyName"], "PolicyDocument": it.properties["PolicyDocument"] })).collect()
+    }
+
+    /// Returns a thing as a read shows it.
+    pub fn model(&self, key: &Key) -> Option<Value> {
+        let (mut model, schema) = (self.objects.get(key)?.properties.clone(), schema_of(&key.0));
+        schema.strip_write_only(&mut model);
+        for path in &schema.read_only {
+            model[path.top()] = json!(key.1);
+        }
+        if key.0 == ROLE && !self.policies(&key.1).is_empty() {
+            model["Policies"] = self.policies(&key.1).into();
+        }
+        Some(if key.0 == CUSTOM { json!({}) } else { model })
+    }
+
+    /// Lets another tool tag everything that can have tags.
+    pub fn tag_all(&mut self) {
+        for ((type_name, _), object) in self
+            .objects
+            .iter_mut()
+            .filter(|(key, _)| [TABLE, ROLE, GROUP, PARAMETER].contains(&key.0.as_str()))
+        {
+            let mut all = tags(&object.properties);
+            all.insert("backup".to_owned(), json!("daily"));
+            set_tags(type_name, &mut object.properties, all);
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The APIs of IAM, KMS, SNS and CloudWatch Logs, as far as the types of the app need them.
+
+use cdkd_core::services::{Refusal, Service, ServiceAnswer, ServiceRequest};
+use serde_json::{Value, json};
+
+use crate::app::{ALIAS, GROUP, ROLE, ROLE_POLICY, SUBSCRIPTION};
+use crate::cloud::{Cloud, key, set_tags, tags, text};
+
+pub fn refuse(code: &str) -> Refusal {
+    Refusal { code: code.to_owned(), message: String::new() }
+}
+
+impl Cloud {
+    pub fn serve(&mut self, request: &ServiceRequest) -> ServiceAnswer {
+        let mut input = request.input.clone();
+        for (_, document) in
+            input.as_object_mut().into_iter().flatten().filter(|(name, _)| name.ends_with("Document"))
+        {
+            *document = serde_json::from_str(document.as_str().unwrap_or_default()).unwrap_or_default();
+        }
+        let of = |type_name: &str, name: &str| key(type_name, text(&input, name));
+        let (role, alias, group) = (of(ROLE, "RoleName"), of(ALIAS, "AliasName"), of(GROUP, "logGroupName"));
+        let (policy, subscription) = (
+            key(ROLE_POLICY, &format!("{}|{}", text(&input, "PolicyName"), role.1)),
+            of(SUBSCRIPTION, "SubscriptionArn"),
+        );
+        let done = |found: Option<()>| found.map(|()| json!({}));
+        let all = |type_name: &'static str| self.objects.iter().filter(move |(key, _)| key.0 == type_name);
+        let answer = match request.action {
+            "CreateRole" if self.objects.contains_key(&role) => return Err(refuse("EntityAlreadyExists")),
+            "CreateAlias" if self.objects.contains_key(&alias) => {
+                return Err(refuse("AlreadyExistsException"));
+            }
+            "CreateLogGroup" if self.objects.contains_key(&group) => {
+                return Err(refuse("ResourceAlreadyExistsException"));
+            }
+            "DeleteRole" if !self.policies(&role.1).is_empty() => return Err(refuse("DeleteConflict")),
+            "CreateRole" => {
+                self.create(ROLE, input);
+                Some(json!({ "Role": self.model(&role) }))
+            }
+            "GetRole" | "ListAttachedRolePolicies" => self.model(&role).map(|model| json!({ "Role": model })),
+            "ListRolePolicies" => Some(
+                json!({ "PolicyNames": self.policies(&role.1).iter().map(|it| it["PolicyName"].clone()).collect::<Value>() }),
+            ),
+            "UpdateAssumeRolePolicy" => {
+                done(self.change(&role, |it| it["AssumeRolePolicyDocument"] = input["PolicyDocument"].take()))
+            }
+            "UpdateRole" => done(self.change(&role, |it| {
+                for (name, value) in input.as_object().into_iter().flatten() {
+                    it[name] = value.clone();
+                }
+            })),
+            "TagRole" | "UntagRole" => done(self.change(&role, |it| {
+                let mut known = tags(it);
+                known.extend(tags(&input));
+                known.retain(|key, _| {
+                    !input["TagKeys"].as_array().is_some_and(|keys| keys.contains(&json!(key)))
+                });
+                set_tags(ROLE, it, known);
+            })),
+            "DeleteRole" => done(self.delete(&role)),
+            "GetRolePolicy" => self.model(&policy),
+            "PutRolePolicy" => {
+                self.objects.contains_key(&role).then(|| json!(self.create(ROLE_POLICY, input)))
+            }
+            "DeleteRolePolicy" => done(self.delete(&policy)),
+            "CreateAlias" => Some(json!(self.create(ALIAS, input))),
+            "DescribeKey" => self.model(&of(ALIAS, "KeyId")),
+            "ListAliases" => {
+                let aliases = all(ALIAS).map(|(_, it)| it.properties.clone());
+                Some(
+                    json!({ "Aliases": aliases.filter(|it| input.get("KeyId").is_none_or(|id| it["TargetKeyId"] == *id)).collect::<Value>() }),
+                )
+            }
+            "UpdateAlias" => done(self.change(&alias, |it| *it = input)),
+            "DeleteAlias" => done(self.delete(&alias)),
+            "ListSubscriptionsByTopic" => {
+                let listed = all(SUBSCRIPTION).map(|(key, it)| {
+                    let mut listed = it.properties.clone();
+                    listed["SubscriptionArn"] = json!(key.1);
+                    listed
+                });
+                Some(json!({ "Subscriptions": listed.collect::<Value>() }))
+            }
+            "Subscribe" => {
+                let mut properties = input["Attributes"].take();
+                for name in ["Endpoint", "Protocol", "TopicArn"] {
+                    properties[name] = input[name].take();
+                }
+                Some(json!({ "SubscriptionArn": self.create(SUBSCRIPTION, properties) }))
+            }
+            "GetSubscriptionAttributes" => self.model(&subscription),
+            "SetSubscriptionAttributes" => done(self.change(&subscription, |it| {
+                it[text(&input, "AttributeName")] = input["AttributeValue"].clone()
+            })),
+            "Unsubscribe" => done(self.delete(&subscription)),
+            "CreateLogGroup" => {
+                let mut properties = json!({ "LogGroupName": group.1 });
+                set_tags(GROUP, &mut properties, tags(&json!({ "Tags": input["tags"] })));
+                Some(json!(self.create(GROUP, properties)))
+            }
+            "ListTagsForResource" => {
+                let name = text(&input, "resourceArn").rsplit(':').next().unwrap_or_default();
+                self.model(&key(GROUP, name)).map(|model| json!({ "tags": tags(&model) }))
+            }
+            "PutRetentionPolicy" | "DeleteRetentionPolicy" => {
+                done(self.change(&group, |it| it["RetentionInDays"] = input["retentionInDays"].take()))
+            }
+            "DeleteLogGroup" => done(self.delete(&group)),
+            other => panic!("the cloud in memory does not know {other}"),
+        };
+        answer.ok_or_else(|| {
+            refuse(match request.service {
+                Service::Iam => "NoSuchEntity",
+                Service::Kms => "NotFoundException",
+                Service::Sns => "NotFound",
+                _ => "ResourceNotFoundException",
+            })
+        })
+    }
+}
