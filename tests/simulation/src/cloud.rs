@@ -46,6 +46,7 @@ pub struct Cloud {
     pub caller: (Option<usize>, String),
     /// What requests have deleted since the last check, without what a parent took along.
     pub deleted: Vec<(Key, Object)>,
+    pub taken_along: Vec<(Key, Object)>,
     /// What a stack has done to things of others.
     pub trespasses: Vec<String>,
 }
@@ -126,6 +127,17 @@ impl Cloud {
         self.objects.iter().find(is_it).map(|(key, _)| key.clone())
     }
 
+    /// Gives a stack a thing of nobody that is just what its unanswered create would have made. Nothing tells the two apart.
+    pub fn concede(&mut self, stack: usize, type_name: &str, properties: &Value) {
+        let found = self.namesake(type_name, properties).and_then(|key| self.objects.get_mut(&key));
+        let has_all = |it: &Object| {
+            properties.as_object().into_iter().flatten().all(|(name, value)| it.properties[name] == *value)
+        };
+        if let Some(object) = found.filter(|it| it.owner.is_none() && it.is_named && has_all(it)) {
+            object.owner = Some(stack);
+        }
+    }
+
     pub fn lacks_parent(&self, type_name: &str, properties: &Value) -> bool {
         parent(type_name, properties).is_some_and(|parent| !self.objects.contains_key(&parent))
     }
@@ -172,7 +184,9 @@ impl Cloud {
         if object.owner != self.caller.0 && !goes_with_parent {
             self.trespasses.push(format!("{key:?} was deleted"));
         }
-        self.objects.retain(|child, it| parent(&child.0, &it.properties).as_ref() != Some(key));
+        self.taken_along.extend(
+            self.objects.extract_if(.., |child, it| parent(&child.0, &it.properties).as_ref() == Some(key)),
+        );
         self.deleted.push((key.clone(), object));
         Some(())
     }

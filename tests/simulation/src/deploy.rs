@@ -180,6 +180,7 @@ impl World {
             self.invoke(played, async |engine, _| engine.recover().await)?;
         }
         self.cloud.borrow_mut().deleted.clear();
+        self.cloud.borrow_mut().taken_along.clear();
         played.before = self.cloud.borrow().objects.clone();
         played.outcome = "refused";
         let imported = || Error::new(Code::StackHasActiveImportsError, "it is imported");

@@ -102,7 +102,12 @@ fn note_named(cloud: &mut Cloud, played: &Played<'_>) {
         let is_told = played.steps.iter().any(|step| {
             step.operation == Work::Retain
                 && names(step.type_name.as_deref().unwrap_or_default(), step.physical_id.as_deref(), key)
-                || step.warning.as_ref().is_some_and(|warning| warning.contains(&format!("`{}` of", key.1)))
+                || step.warning.as_ref().is_some_and(|warning| {
+                    [Some(key.clone()), parent(&key.0, &object.properties)]
+                        .iter()
+                        .flatten()
+                        .any(|it| warning.contains(&format!("{} `{}`", it.0, it.1)))
+                })
         });
         // An invocation that dies reports nothing.
         let is_planned =
@@ -145,12 +150,13 @@ fn upper_bound(cloud: &Cloud, played: &Played<'_>) -> Checked {
                 (POLICY | ROLE, ROLE_POLICY) | (TOPIC_POLICY, TOPIC_PART)
             );
             let goes = matches!(step.operation, Operation::Delete | Operation::Replace) || step.may_replace;
+            let is_revived =
+                played.plan.warnings.iter().any(|it| it.starts_with(&format!("`{}` gets", step.logical_id)));
+            let is_updated = is_revived || matches!(step.operation, Operation::Update | Operation::Check);
             let has_it = names(old_type(step), step.identifier.as_deref(), key)
                 || is_item
                     && step.before.as_ref().is_some_and(|it| it.to_value().to_string().contains(&key.1));
-            has_it
-                && (goes && !step.retains()
-                    || is_item && matches!(step.operation, Operation::Update | Operation::Check))
+            has_it && (goes && !step.retains() || is_item && is_updated)
         };
         ensure(played.plan.steps().any(shows), || {
             format!("{key:?} was deleted, which the plan did not show")
@@ -310,7 +316,12 @@ fn deployable(cloud: &Cloud, played: &Played<'_>, error: &Error) -> Checked {
 
 /// Whether a name in the template of a resource is that of a thing which it cannot have.
 fn collides(cloud: &Cloud, played: &Played<'_>, id: &str) -> bool {
-    let all = || cloud.objects.iter().chain(cloud.deleted.iter().map(|(key, object)| (key, object)));
+    let all = || {
+        cloud
+            .objects
+            .iter()
+            .chain(cloud.deleted.iter().chain(&cloud.taken_along).map(|(key, object)| (key, object)))
+    };
     // The failed run has no outputs, so a reference may stand for any parent that the stack has.
     let parents = all()
         .filter(|(key, it)| [ROLE, GROUP].contains(&key.0.as_str()) && it.owner == Some(played.run.stack))

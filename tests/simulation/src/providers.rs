@@ -189,6 +189,9 @@ impl Provider for Simulated<'_> {
         Box::pin(async move {
             let (states, intent, token) = (call.states()?, call.intent, &call.intent.client_token);
             if self.kind == ProviderKind::Service {
+                if call.again && intent.operation == Operation::Create {
+                    self.world.cloud.borrow_mut().concede(self.stack, &intent.type_name, &states.desired);
+                }
                 let task = call.task(&states, self.world.place());
                 return Ok(call_service(&task, services::next, async |request, _| {
                     self.ask(&intent.logical_id, request).await

@@ -91,13 +91,13 @@ impl Deploy<'_> {
         if step.operation == Operation::Adopt {
             return engine.adopt(step, target, self.existing.contains_key(target.logical_id)).await;
         }
-        // An earlier slice may have done a part of the step.
+        // An earlier slice may have done a part of the step. Its create may also have failed since.
+        finish!(engine.discard_unfinished(target.logical_id).await?);
         let making = if step.before.is_some() { Work::Replace } else { Work::Create };
         let Some(row) = engine.row(target.logical_id) else {
             return Ok(self.create(step, target, None).await?.did(making));
         };
-        // An unfinished row is that of a create which an earlier slice has begun, and which has failed since.
-        if row.resource_type() != target.type_name() || row.is_unfinished() {
+        if row.resource_type() != target.type_name() {
             return Ok(self.create(step, target, Some(&row)).await?.did(making));
         }
         if row.view().failed_undo() == Some(&engine.settings.slice.nonce) && is_only_undo(&row, target) {

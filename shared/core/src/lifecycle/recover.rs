@@ -10,6 +10,7 @@ use super::ownership::{Ownership, Remnant};
 use super::phases::Worked;
 use super::provider::ProviderKind;
 use super::steps::StepEnd;
+use crate::drift::compare::compare;
 use crate::error::Result;
 use crate::protocol::call::End;
 use crate::protocol::journal::{Change, Entry, Intent, Operation, Outcome};
@@ -67,7 +68,7 @@ impl Engine<'_> {
         Ok(Worked::by(end.await?, 0))
     }
 
-    /// Gives up a create that would overwrite what another stack has made since the run of the create died.
+    /// Gives up a create that would overwrite what somebody else has made since the run of the create died.
     async fn drop_if_taken(&self, intent: &Intent) -> Result<()> {
         if intent.operation != Operation::Create
             || intent.provider == Some(ProviderKind::CloudControl)
@@ -78,8 +79,17 @@ impl Engine<'_> {
         let wanted =
             Described::of(&intent.type_name, Node::from_document(&intent.body)?.stored().unwrap_or_default());
         let Some(wanted) = wanted else { return Ok(()) };
-        let is_absent = matches!(self.look(&wanted.type_name, &wanted.properties).await, Ok(None));
-        if !is_absent && self.other_owner(&wanted.thing, Reach::Estate).await?.is_some() {
+        let Some(identifier) = self.look(&wanted.type_name, &wanted.properties).await? else { return Ok(()) };
+        // One call writes an attachment, so this create has not made one with other properties.
+        let live = if wanted.thing.is_attachment() {
+            self.read(&Row::new(&wanted.type_name, &identifier), &wanted.type_name, &identifier).await?
+        } else {
+            None
+        };
+        let differs = live.zip(schema::lookup(&wanted.type_name)).is_some_and(|(live, schema)| {
+            !compare(&schema, &wanted.properties, None, &live).deployed.is_empty()
+        });
+        if differs || self.other_owner(&wanted.thing, Reach::Estate).await?.is_some() {
             let outcome = Outcome::Failed { code: "AlreadyExists".to_owned(), message: String::new() };
             self.append(vec![Entry::Outcome { id: intent.id.clone(), outcome }]).await?;
             self.open.borrow_mut().retain(|open| open.intent.id != intent.id);

@@ -128,6 +128,7 @@ pub fn build_tree(tree: &StackTree<'_>, record: &Record, imports: &dyn Imports) 
         }
     }
     let deletes = deletes_in(tree, record)?;
+    warnings.extend(deletes.iter().filter_map(|left| warning_about_revival(left, &applies)));
     let mut plan = Plan {
         parameters: tree.parameters("", ValueSources { resources: &foresight, imports })?,
         nested: nested::stack_ids(tree),
@@ -187,6 +188,18 @@ fn warning_about_pipeline(step: &Step) -> Option<String> {
             "the pipeline `{}` deploys with CloudFormation, which would create the stacks of cdkd a second time; let it start `cdkd-deploy`",
             step.id
         )
+    })
+}
+
+/// Says that a resource which an earlier deploy has left may be taken into use again, instead of a new one.
+fn warning_about_revival(left: &Step, applies: &[Step]) -> Option<String> {
+    let row = left.before.as_ref().filter(|row| {
+        left.id != left.logical_id && crate::lifecycle::ownership::Remnant::of(row).is_none()
+    })?;
+    let step = applies.iter().find(|step| step.id == left.logical_id && step.type_name == left.type_name)?;
+    let is_new = step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace);
+    (is_new && matches!(step.provisioner, Provisioner::CloudControl | Provisioner::Service)).then(|| {
+        format!("`{}` gets `{}` back, which an earlier deploy has left, if an update can make that fit the template", step.id, row.physical_id())
     })
 }
 
