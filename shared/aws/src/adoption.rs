@@ -22,6 +22,7 @@ use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use cdkd_core::assembly::description::StackDescription;
 use cdkd_core::name::Region;
+use cdkd_core::resource_types::facts;
 use cdkd_core::run::Run;
 use cdkd_core::state::tree::NESTED;
 use cdkd_core::template::cloudformation_only::find_resource_with_macro;
@@ -405,7 +406,8 @@ fn changed_properties(change: &ResourceChange) -> Vec<String> {
 /// Visits the physical ids of the Elastic IP addresses in a stack and its nested stacks.
 fn elastic_ips(stack: &mut StackDescription, visit: &mut dyn FnMut(&mut String)) {
     for (logical_id, physical_id) in &mut stack.resources {
-        if stack.template["Resources"][logical_id.as_str()]["Type"] == "AWS::EC2::EIP" {
+        let type_name = stack.template["Resources"][logical_id.as_str()]["Type"].as_str();
+        if facts(type_name.unwrap_or_default()).needs_allocation_id {
             visit(physical_id);
         }
     }

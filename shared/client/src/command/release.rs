@@ -6,6 +6,7 @@ use cdkd_client::{Client, Consumer, Machine, Result};
 use cdkd_core::Code;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::plan::{Deployed, HandBack};
+use cdkd_core::schema::is_expanded;
 use clap::Args;
 use serde_json::json;
 
@@ -192,12 +193,11 @@ fn described(plan: &HandBack) -> String {
         lines.push("  and creates these again:".to_owned());
     }
     lines.extend(plan.anew.iter().map(|(id, type_name)| {
-        let what = match type_name.as_str() {
-            // The new one has the same name, and takes the place of the old one.
-            "AWS::IAM::Policy" | "AWS::SQS::QueuePolicy" | "AWS::SNS::TopicPolicy" => {
-                "replaces the old one without an interruption"
-            }
-            _ => "the old one stays in AWS",
+        let what = if is_expanded(type_name) {
+            // The new policy has the same name, and takes the place of the old one.
+            "replaces the old one without an interruption"
+        } else {
+            "the old one stays in AWS"
         };
         format!("  + {id}  {type_name}  {what}")
     }));

@@ -13,6 +13,7 @@ use super::nested::NestedTemplate;
 use super::order::{Dependencies, sort_into_levels};
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::name::{Account, RecordKey, Region, StackName};
+use crate::resource_types;
 use crate::state::tree::key_of;
 use crate::template::{NestedStack, ParameterSources, PseudoParameters, Template, nest};
 
@@ -180,9 +181,9 @@ impl SelectedStack {
 
     /// Whether the stack, or one nested in it, adds types to the registry of the account. Other stacks of the run may need them.
     pub fn changes_registry(&self) -> bool {
-        let names = ["AWS::CloudFormation::TypeActivation", "AWS::CloudFormation::ResourceVersion"];
         let has_any = |template: &[u8]| {
-            names.iter().any(|name| memchr::memmem::find(template, name.as_bytes()).is_some())
+            let mut types = resource_types::all().filter(|facts| facts.changes_registry);
+            types.any(|facts| memchr::memmem::find(template, facts.name.as_bytes()).is_some())
         };
         has_any(&self.template) || self.nested.values().any(|nested| has_any(&nested.template))
     }

@@ -6,6 +6,7 @@ use serde_json::{Map, Value};
 use super::same::{is_same_scalar, parse_embedded_json};
 use super::shown::{HIDDEN, is_user_defined, shown};
 use crate::plan::shared_lists;
+use crate::resource_types::facts;
 use crate::schema::{TypeSchema, scalar};
 use crate::state::RowView;
 use crate::value::{MASK, Node};
@@ -31,53 +32,6 @@ pub struct Differences {
     /// Changes that do not count as drift: of properties that no template sets, and of those that AWS or other resources may change.
     pub others: Vec<Difference>,
 }
-
-/// Lists to which services add items, by type and property. [`shared_lists`] has those to which other resources add some.
-const EXTENDED_BY_AWS: [(&str, &str); 2] =
-    [("AWS::EC2::Instance", "BlockDeviceMappings"), ("AWS::EC2::Instance", "Volumes")];
-
-/// Properties that AWS returns with more items than the template has, by type.
-const FILLED_BY_AWS: [(&str, &str); 10] = [
-    ("AWS::CloudTrail::Trail", "EventSelectors"),
-    ("AWS::Cognito::UserPool", "Schema"),
-    ("AWS::Cognito::UserPoolIdentityProvider", "ProviderDetails"),
-    ("AWS::EC2::VPNConnection", "VpnTunnelOptionsSpecifications"),
-    ("AWS::ElasticBeanstalk::ConfigurationTemplate", "OptionSettings"),
-    ("AWS::ElasticLoadBalancingV2::Listener", "ListenerAttributes"),
-    ("AWS::ElasticLoadBalancingV2::LoadBalancer", "LoadBalancerAttributes"),
-    ("AWS::ElasticLoadBalancingV2::TargetGroup", "TargetGroupAttributes"),
-    ("AWS::KinesisFirehose::DeliveryStream", "ExtendedS3DestinationConfiguration"),
-    ("AWS::RDS::OptionGroup", "OptionConfigurations"),
-];
-
-/// Properties that services of AWS change by themselves, because they scale, upgrade or deploy to a resource.
-const CHANGED_BY_AWS: [(&str, &str); 14] = [
-    ("AWS::AmazonMQ::Broker", "EngineVersion"),
-    ("AWS::ApplicationAutoScaling::ScalableTarget", "SuspendedState"),
-    ("AWS::AutoScaling::AutoScalingGroup", "DesiredCapacity"),
-    ("AWS::DynamoDB::Table", "ProvisionedThroughput"),
-    ("AWS::ECS::Service", "DesiredCount"),
-    ("AWS::ECS::Service", "TaskDefinition"),
-    ("AWS::ElastiCache::CacheCluster", "EngineVersion"),
-    ("AWS::ElastiCache::ReplicationGroup", "EngineVersion"),
-    ("AWS::ElasticLoadBalancingV2::Listener", "DefaultActions"),
-    ("AWS::Lambda::Alias", "FunctionVersion"),
-    ("AWS::Lambda::Alias", "RoutingConfig"),
-    ("AWS::RDS::DBCluster", "EngineVersion"),
-    ("AWS::RDS::DBInstance", "AllocatedStorage"),
-    ("AWS::RDS::DBInstance", "EngineVersion"),
-];
-
-/// Properties that AWS returns in any case if they have a value, by type. The empty name stands for all properties.
-const ALWAYS_RETURNED: [(&str, &str); 7] = [
-    ("AWS::Events::Rule", ""),
-    ("AWS::IAM::Role", ""),
-    ("AWS::Lambda::Function", "Environment"),
-    ("AWS::Logs::LogGroup", ""),
-    ("AWS::S3::Bucket", ""),
-    ("AWS::SNS::Topic", ""),
-    ("AWS::SQS::Queue", ""),
-];
 
 /// Members that tell the items of a list apart. AWS returns most lists in an order of its own
 /// (cloudformation-coverage-roadmap issue 1369).
@@ -114,21 +68,20 @@ fn masked(node: &Node) -> Value {
 ///
 /// `deployed` is the result of [`deployed`](fn@deployed), and `earlier` that of [`observed`].
 pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, found: &Value) -> Differences {
+    let facts = facts(&schema.type_name);
     let comparable = comparable(schema, deployed);
     let mut differences = Differences::default();
     let comparison = Comparison { schema, deployed, is_exact: false };
     for (place, difference) in comparison.all(&comparable, found) {
-        let is =
-            |(type_name, property): &(&str, &str)| schema.type_name == *type_name && place.top() == *property;
         let is_added = difference.before.is_none();
-        if is_added && FILLED_BY_AWS.iter().any(is) {
+        if is_added && facts.filled_by_aws.contains(&place.top()) {
             continue;
         }
         // Others may add items, but a change inside an item of the template is drift.
-        let is_extended =
-            EXTENDED_BY_AWS.iter().any(is) || shared_lists(&schema.type_name).contains(&place.top());
+        let is_extended = facts.extended_by_aws.contains(&place.top())
+            || shared_lists(&schema.type_name).contains(&place.top());
         let is_item_of_others = is_added && place.path.len() == 2 && is_extended;
-        let list = if is_item_of_others || CHANGED_BY_AWS.iter().any(is) {
+        let list = if is_item_of_others || facts.changed_by_aws.contains(&place.top()) {
             &mut differences.others
         } else {
             &mut differences.deployed
@@ -152,8 +105,8 @@ pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, f
             continue;
         }
         // What the template sets in the latter was compared before.
-        let by_aws = [&CHANGED_BY_AWS[..], &FILLED_BY_AWS].concat();
-        let is_by_aws = by_aws.contains(&(schema.type_name.as_str(), place.top()));
+        let is_by_aws =
+            facts.changed_by_aws.contains(&place.top()) || facts.filled_by_aws.contains(&place.top());
         if !is_by_aws && is_set(&comparable, &place.path) {
             differences.deployed.push(difference);
         } else {
@@ -284,9 +237,8 @@ impl Comparison<'_> {
             return;
         }
         let mut place = place.clone();
-        // AWS returns documents that are texts unchanged. Only to the rules of a cost category, it adds their type.
         let is_text =
-            (before.is_string() || now.is_string()) && self.schema.type_name != "AWS::CE::CostCategory";
+            (before.is_string() || now.is_string()) && !facts(&self.schema.type_name).adds_to_documents;
         place.in_document |= is_text || !place.path.is_empty() && is_policy(before);
         match (&*parse_embedded_json(before), &*parse_embedded_json(now)) {
             (Value::Object(before), Value::Object(now)) => self.objects(&place, before, now, found),
@@ -329,9 +281,8 @@ impl Comparison<'_> {
 
     /// Whether a property has lost its value, instead of being one that AWS does not return.
     fn is_gone(&self, place: &Place, name: &str, value: &Value) -> bool {
-        let of_type = |known: &str| ALWAYS_RETURNED.contains(&(self.schema.type_name.as_str(), known));
         let is_off = scalar(value).is_some_and(|text| ["false", "0"].contains(&text.as_str()));
-        place.path.is_empty() && !is_off && (of_type("") || of_type(name))
+        place.path.is_empty() && !is_off && facts(&self.schema.type_name).always_returned.contains(name)
     }
 
     /// Compares lists without regard to their order.

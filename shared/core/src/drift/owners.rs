@@ -5,28 +5,13 @@ use serde_json::Value;
 
 use super::resource::{Resource, of_row};
 use super::same::is_same_scalar;
+use crate::resource_types::{ListedResources, facts};
 use crate::state::{Record, Row};
-
-/// Lists with items that are resources of their own: the type and its list, the type of the items, and the property in which
-/// an item names what has the list. Where there is none, the list has the identifiers of the items.
-const OWNERS: [(&str, &str, &str, Option<&str>); 8] = [
-    ("AWS::EC2::SecurityGroup", "SecurityGroupEgress", "AWS::EC2::SecurityGroupEgress", Some("GroupId")),
-    ("AWS::EC2::SecurityGroup", "SecurityGroupIngress", "AWS::EC2::SecurityGroupIngress", Some("GroupId")),
-    ("AWS::IAM::Group", "ManagedPolicyArns", "AWS::IAM::ManagedPolicy", None),
-    ("AWS::IAM::Group", "Policies", "AWS::IAM::GroupPolicy", Some("GroupName")),
-    ("AWS::IAM::Role", "ManagedPolicyArns", "AWS::IAM::ManagedPolicy", None),
-    ("AWS::IAM::Role", "Policies", "AWS::IAM::RolePolicy", Some("RoleName")),
-    ("AWS::IAM::User", "ManagedPolicyArns", "AWS::IAM::ManagedPolicy", None),
-    ("AWS::IAM::User", "Policies", "AWS::IAM::UserPolicy", Some("UserName")),
-];
 
 /// Removes the items that are other resources of the stack from what AWS has for a resource. They are compared on their own.
 pub fn without_other_resources(resource: &Resource, found: &mut Value, all: &[Resource]) {
-    for (type_name, list, item_type, owner) in OWNERS {
+    for &ListedResources { list, item_type, owner } in facts(&resource.type_name).listed_resources {
         let Some(items) = found.get_mut(list).and_then(Value::as_array_mut) else { continue };
-        if resource.type_name != type_name {
-            continue;
-        }
         let others: Vec<&Resource> = all.iter().filter(|other| other.type_name == item_type).collect();
         items.retain(|item| !others.iter().any(|other| is_item(other, owner, &resource.identifier, item)));
     }

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use crate::resource_types::is_list_of_settings;
 use crate::schema::{TypeSchema, has_secret_word};
 use crate::secrets::dynamic_reference::HEAD;
 
@@ -70,9 +71,7 @@ fn may_be_secret(schema: &TypeSchema, path: &[String], text: &str) -> bool {
         .tagging
         .as_ref()
         .is_some_and(|tagging| path.first().is_some_and(|it| it == tagging.property.top()));
-    // Load balancers have lists of settings with these names.
-    let is_setting = path.first().is_some_and(|it| it.ends_with("Attributes"))
-        && schema.type_name.starts_with("AWS::ElasticLoadBalancingV2::");
+    let is_setting = path.first().is_some_and(|it| is_list_of_settings(&schema.type_name, it));
     if is_tag || is_setting {
         return false;
     }

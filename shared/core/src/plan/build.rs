@@ -90,9 +90,8 @@ pub fn build_tree(tree: &StackTree<'_>, record: &Record, imports: &dyn Imports) 
     for id in &order {
         let Some((stack, resource)) = tree.resource(id) else { continue };
         if is_passed_over(resource) {
-            warnings.extend((resource.type_name == ASSOCIATION).then(|| {
-                format!("`{id}` is left out, because applications of AppRegistry can only have stacks of CloudFormation")
-            }));
+            let reason = facts(&resource.type_name).passed_over_because;
+            warnings.extend(reason.map(|reason| format!("`{id}` is left out, because {reason}")));
             continue;
         }
         let own = own.get(id).map(Vec::as_slice).unwrap_or_default();
@@ -106,7 +105,7 @@ pub fn build_tree(tree: &StackTree<'_>, record: &Record, imports: &dyn Imports) 
                 step.weight = weights.get(id).copied().unwrap_or(1);
                 step.needs = needs.get(id).cloned().unwrap_or_default();
                 foresight.note(&step);
-                warnings.extend(warning_about_pipeline(&step));
+                warnings.extend(warning_of_type(&step));
                 warnings.extend(warning_about_kept_values(&step));
                 applies.push(step);
             }
@@ -166,29 +165,15 @@ pub fn is_wanted(template: &Template, conditions: &IndexMap<String, bool>, logic
     })
 }
 
-const ASSOCIATION: &str = "AWS::ServiceCatalogAppRegistry::ResourceAssociation";
-
 /// Whether a resource is neither deployed nor recorded: the metadata of CDK, and what adds the stack of CloudFormation to an
 /// application.
 pub(super) fn is_passed_over(resource: &Resource) -> bool {
-    let properties = &resource.properties;
-    // A text names another stack, which CloudFormation may have.
-    let is_of_stack = properties["ResourceType"] == "CFN_STACK" && !properties["Resource"].is_string();
-    resource.type_name == "AWS::CDK::Metadata" || resource.type_name == ASSOCIATION && is_of_stack
+    facts(&resource.type_name).is_passed_over.is_some_and(|is| is(&resource.properties))
 }
 
-/// Warns of a pipeline, such as one of CDK Pipelines, that would deploy the app with CloudFormation.
-fn warning_about_pipeline(step: &Step) -> Option<String> {
-    let items = |value: &Value| value.as_array().cloned().unwrap_or_default();
-    let actions = items(&step.desired["Stages"]).into_iter().flat_map(|stage| items(&stage["Actions"]));
-    let deploys = step.type_name == "AWS::CodePipeline::Pipeline"
-        && actions.into_iter().any(|action| action["ActionTypeId"]["Provider"] == "CloudFormation");
-    deploys.then(|| {
-        format!(
-            "the pipeline `{}` deploys with CloudFormation, which would create the stacks of cdkd a second time; let it start `cdkd-deploy`",
-            step.id
-        )
-    })
+/// Returns the warning that the type of a resource has about its properties.
+fn warning_of_type(step: &Step) -> Option<String> {
+    facts(&step.type_name).warning?(&step.id, &step.desired)
 }
 
 /// Says that a resource which an earlier deploy has left may be taken into use again, instead of a new one.
@@ -658,12 +643,11 @@ fn deletion_policy(given: Option<&str>, type_name: &str, properties: &Value) -> 
         schema::DefaultDeletion::Delete => "Delete",
     };
     let policy = given.unwrap_or_else(default);
-    // RDS takes no last snapshot of them, and neither does CloudFormation.
-    let is_dependent = ["DBClusterIdentifier", "SourceDBClusterIdentifier", "SourceDBInstanceIdentifier"]
+    let has_none = facts(type_name)
+        .no_snapshot_with
         .iter()
         .any(|name| properties.get(name).is_some_and(|source| !source.is_null()));
-    let is_instance = type_name == "AWS::RDS::DBInstance";
-    if policy == "Snapshot" && is_instance && is_dependent { "Delete" } else { policy }.to_owned()
+    if policy == "Snapshot" && has_none { "Delete" } else { policy }.to_owned()
 }
 
 /// Plans the deletes of rows that are not `wanted` any more, and all pending deletes. Dependents go first.

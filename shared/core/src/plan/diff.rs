@@ -145,28 +145,14 @@ fn minted_anew(before: &Node, desired: &Node) -> Vec<String> {
     changed.map(|(key, _)| key.clone()).collect()
 }
 
-/// Write-only properties that an update contains only if they have changed, by type.
-const NOT_SENT_AGAIN: &[(&str, &str)] = &[
-    // A function's code is uploaded again only when it changes (rule P15).
-    ("AWS::Lambda::Function", "Code"),
-];
-
-/// Write-only properties that AWS carries out whenever it gets them. It would generate another password, or take back one that
-/// was rotated since (AWS CloudFormation Template Reference, `AWS::SecretsManager::Secret`).
-const CARRIED_OUT_AGAIN: &[(&str, &str)] = &[
-    ("AWS::SecretsManager::Secret", "GenerateSecretString"),
-    ("AWS::SecretsManager::Secret", "SecretString"),
-];
-
 /// Whether a write-only property does harm if it is sent again, because AWS cannot tell that it is the same. A database would be
 /// replaced by one from its old snapshot.
 pub fn does_harm_again(schema: &TypeSchema, name: &str) -> bool {
     let path = PropertyPath::new([name]);
-    // A new version of a document has only the attachments that come with it.
-    let may_replace = schema.type_name != "AWS::SSM::Document"
+    let facts = facts(&schema.type_name);
+    let may_replace = !facts.needs_write_only_again
         && schema.conditional_create_only.iter().any(|fixed| fixed.covers(&path));
-    CARRIED_OUT_AGAIN.contains(&(schema.type_name.as_str(), name))
-        || may_replace && schema.is_write_only(&path)
+    facts.carried_out_again.contains(&name) || may_replace && schema.is_write_only(&path)
 }
 
 /// Creates the patch (RFC 6902) that leads from the last stored properties to the desired ones.
@@ -188,7 +174,7 @@ pub fn patch(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<Value>
             hidden.top() == key
                 && hidden.first(desired).is_some()
                 && !schema.create_only.iter().any(|fixed| fixed.covers(hidden))
-        }) && !NOT_SENT_AGAIN.contains(&(schema.type_name.as_str(), key.as_str()))
+        }) && !facts(&schema.type_name).not_sent_again.contains(&key.as_str())
             && !does_harm_again(schema, key);
         let fixed = schema.create_only.iter().any(|create_only| create_only.covers(&path));
         if changed.contains(key) || (sent_again && !fixed) {
@@ -235,22 +221,18 @@ pub fn updatable(schema: &TypeSchema, name: &str, value: &Value) -> Value {
     property.get_mut(name).map_or_else(|| json!({}), Value::take)
 }
 
-/// Sends the definition of a state machine in the form that the template has. The model of AWS has it as text, in which
-/// everything is substituted, and a state machine can have only one form.
-///
-/// Source: AWS CloudFormation Template Reference, `AWS::StepFunctions::StateMachine`.
+/// Sends a definition in the form that the template has, instead of the text in the model of AWS.
 fn send_whole_definition(type_name: &str, wanted: &Map<String, Value>, operations: &mut Vec<Value>) {
-    const TEXT: &str = "DefinitionString";
-    let is_definition = |name: String| name.starts_with("Definition");
-    if type_name != "AWS::StepFunctions::StateMachine"
-        || !operations.iter().filter_map(patched).any(is_definition)
-        || operations.iter().filter_map(patched).any(|name| name == TEXT)
+    let Some((prefix, as_text)) = facts(type_name).definition else { return };
+    let is_definition = |name: String| name.starts_with(prefix);
+    if !operations.iter().filter_map(patched).any(is_definition)
+        || operations.iter().filter_map(patched).any(|name| name == as_text)
     {
         return;
     }
-    operations.push(match wanted.get(TEXT) {
-        Some(text) => json!({ "op": "add", "path": pointer(TEXT), "value": text }),
-        None => json!({ "op": "remove", "path": pointer(TEXT) }),
+    operations.push(match wanted.get(as_text) {
+        Some(text) => json!({ "op": "add", "path": pointer(as_text), "value": text }),
+        None => json!({ "op": "remove", "path": pointer(as_text) }),
     });
 }
 
@@ -298,14 +280,7 @@ pub fn complete_patch(schema: &TypeSchema, live: &Value, desired: &Value, patch:
 
 /// The lists of a type to which other resources add items, such as the policies of a role. Cloud Control sets them as a whole.
 pub fn shared_lists(type_name: &str) -> &'static [&'static str] {
-    match type_name {
-        "AWS::EC2::SecurityGroup" => &["SecurityGroupEgress", "SecurityGroupIngress"],
-        "AWS::IAM::Group" | "AWS::IAM::Role" => &["ManagedPolicyArns", "Policies"],
-        "AWS::IAM::ManagedPolicy" => &["Groups", "Roles", "Users"],
-        "AWS::IAM::User" => &["Groups", "ManagedPolicyArns", "Policies"],
-        "AWS::SNS::Topic" => &["Subscription"],
-        _ => &[],
-    }
+    facts(type_name).shared_lists
 }
 
 /// Whether a patch changes a list to which other resources may have added items.
@@ -324,7 +299,7 @@ pub fn keep_items_of_others((record, row): (&Record, &Row), live: &Value, patch:
     let before = &row.properties();
     let row_view = row.view();
     let items = |model: &Value, name: &str| model[name].as_array().cloned().unwrap_or_default();
-    let is_group = row.resource_type() == "AWS::EC2::SecurityGroup";
+    let is_group = facts(row.resource_type()).has_traffic_rules();
     let same = |one: &Value, other: &Value| match one.get("PolicyName") {
         Some(name) => other.get("PolicyName") == Some(name),
         None if is_group => services::is_same_rule(one, other),

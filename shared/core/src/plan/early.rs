@@ -6,64 +6,18 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use super::Step;
+use crate::resource_types::facts;
 use crate::schedule::Needs;
-
-/// The types whose resources only store the name or the ARN of another resource.
-const STORE_NAMES: &[&str] = &[
-    "AWS::ApiGatewayV2::Integration",
-    "AWS::ApiGatewayV2::Route",
-    "AWS::CloudWatch::Alarm",
-    "AWS::CloudWatch::Dashboard",
-    "AWS::Events::Rule",
-    "AWS::IAM::ManagedPolicy",
-    "AWS::IAM::Policy",
-    "AWS::IAM::RolePolicy",
-    "AWS::Lambda::Permission",
-    "AWS::S3::BucketPolicy",
-    "AWS::SSM::Parameter",
-];
-
-/// The types of resources that others can use before AWS has finished them, each with the types that can do
-/// so in addition to [`STORE_NAMES`].
-const USABLE_EARLY: &[(&str, &[&str])] = &[
-    // The handler of a deployment to a bucket invalidates paths, which a distribution accepts at any time.
-    ("AWS::CloudFront::Distribution", &["AWS::Route53::RecordSet", "Custom::CDKBucketDeployment"]),
-    // A function gets the name of the table in its environment. A stream or auto scaling needs the table
-    // itself.
-    ("AWS::DynamoDB::Table", &["AWS::Lambda::Function"]),
-    // Routes can lead to a gateway that is still pending. Only traffic has to wait.
-    ("AWS::EC2::NatGateway", &["AWS::EC2::Route"]),
-    (
-        "AWS::ElasticLoadBalancingV2::LoadBalancer",
-        &[
-            "AWS::ECS::Service",
-            "AWS::ElasticLoadBalancingV2::Listener",
-            "AWS::ElasticLoadBalancingV2::ListenerRule",
-            "AWS::Route53::RecordSet",
-        ],
-    ),
-    // A pending function refuses calls, versions and aliases, but not these (AWS Lambda Developer Guide,
-    // "Lambda function states").
-    ("AWS::Lambda::Function", &["AWS::Lambda::EventSourceMapping", "AWS::Lambda::Url"]),
-];
-
-/// The types of resources that do their work while AWS still spreads them, so that a run does not wait for the
-/// end of their creates (rule P31).
-const SETTLE_LATER: &[&str] = &[
-    // It takes four minutes until all edge locations have a new distribution. Its domain name works earlier,
-    // and requests come to edge locations that have it.
-    "AWS::CloudFront::Distribution",
-];
 
 /// Whether others can use a resource of this type before AWS has finished it.
 pub fn is_usable_early(type_name: &str) -> bool {
-    USABLE_EARLY.iter().any(|(known, _)| *known == type_name)
+    facts(type_name).usable_early_by.is_some()
 }
 
 /// Whether a resource of the type `dependent` can use one of the type `needed` on which AWS still works.
 fn can_use_early(dependent: &str, needed: &str) -> bool {
-    let others = USABLE_EARLY.iter().find(|(known, _)| *known == needed).map(|(_, others)| *others);
-    others.is_some_and(|others| others.contains(&dependent) || STORE_NAMES.contains(&dependent))
+    let others = facts(needed).usable_early_by;
+    others.is_some_and(|others| others.contains(&dependent) || facts(dependent).only_stores_names)
 }
 
 /// Returns what each step of a plan waits for, in the order of the steps. `applies` has dependencies first, and
@@ -114,7 +68,7 @@ pub fn early_needs(applies: &[Step], depends_on: impl Fn(&str) -> Vec<String>) -
 pub fn settle_later(applies: &[Step], needs: &[Needs], exported: &BTreeSet<&str>) -> BTreeSet<String> {
     let awaited: HashSet<&str> = needs.iter().flat_map(|needs| &needs.done).map(String::as_str).collect();
     let ids = applies.iter().filter(|step| {
-        SETTLE_LATER.contains(&step.type_name.as_str())
+        facts(&step.type_name).settles_later
             && !awaited.contains(step.id.as_str())
             && !exported.contains(step.logical_id.as_str())
     });

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use super::recorded::{attribute, can_be_read, pending, reference};
 use super::{Operation, Plan, Step};
 use crate::error::Result;
+use crate::resource_types::{facts, is_table_stream};
 use crate::schema::{self, PropertyPath, TypeSchema};
 use crate::state::Record;
 use crate::template::Resources;
@@ -115,21 +116,10 @@ impl Resources for PlannedResources<'_> {
     }
 }
 
-/// What names a version of a resource, so that each update changes it. `Ref` is what that function returns.
-const VERSIONS: [(&str, &str); 7] = [
-    ("AWS::Backup::BackupPlan", "VersionId"),
-    ("AWS::Batch::JobDefinition", "JobDefinitionArn"),
-    ("AWS::Batch::JobDefinition", "Ref"),
-    ("AWS::EC2::LaunchTemplate", "DefaultVersionNumber"),
-    ("AWS::EC2::LaunchTemplate", "LatestVersionNumber"),
-    ("AWS::Lambda::NetworkConnector", "LatestVersionArn"),
-    ("AWS::StepFunctions::StateMachine", "StateMachineRevisionId"),
-];
-
 /// Whether a resource has to be read after an update, because its handler may return the old version.
 pub fn has_to_be_read(type_name: &str) -> bool {
-    // The handler of state machines returns the new revision.
-    type_name != "AWS::StepFunctions::StateMachine" && VERSIONS.iter().any(|(known, _)| *known == type_name)
+    let facts = facts(type_name);
+    !facts.update_returns_version && !facts.versions.is_empty()
 }
 
 /// Whether an update may give a resource an attribute that it lacks: a table a stream, a custom resource what its handler answers,
@@ -147,20 +137,18 @@ fn may_come_with_update(type_name: &str, attribute: &str, lacks: &dyn Fn(&str) -
 
 /// Whether an update in place may change what `Ref` returns: a version, or the name of a policy.
 fn reference_may_change(type_name: &str) -> bool {
-    VERSIONS.contains(&(type_name, "Ref")) || schema::is_expanded(type_name)
+    facts(type_name).versions.contains(&"Ref") || schema::is_expanded(type_name)
 }
 
 /// Whether an attribute is part of the identity of a resource. An update in place never changes it.
 fn is_identity(type_name: &str, attribute: &str) -> bool {
-    // A table whose stream has another view type has another stream.
-    let is_stream = attribute == "StreamArn" && type_name.starts_with("AWS::DynamoDB::");
     let path = PropertyPath::new([attribute]);
     let is_fixed = |schema: TypeSchema| {
         let is_named_so =
             schema.is_read_only(&path) && (attribute.ends_with("Arn") || attribute.ends_with("Id"));
         is_named_so || schema.create_only.contains(&path) || schema.primary_identifier.contains(&path)
     };
-    !is_stream
-        && !VERSIONS.contains(&(type_name, attribute))
+    !is_table_stream(type_name, attribute)
+        && !facts(type_name).versions.contains(&attribute)
         && schema::lookup(type_name).is_some_and(is_fixed)
 }

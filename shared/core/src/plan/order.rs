@@ -6,6 +6,7 @@ use std::hash::Hash;
 use indexmap::{IndexMap, IndexSet};
 
 use crate::error::{Code, Error, Result};
+use crate::resource_types::facts;
 
 /// Sorts ids so that each comes after the ids that it needs. Apart from that, they keep their order. Needs
 /// that are not among the ids are ignored.
@@ -108,24 +109,8 @@ pub fn weights(
 
 /// Returns about how many seconds AWS needs to create a resource of this type. This only decides what is started first.
 pub fn typical_seconds(type_name: &str) -> u64 {
-    SLOW.iter().find(|(slow, _)| *slow == type_name).map_or(2, |(_, seconds)| *seconds)
+    facts(type_name).typical_seconds
 }
-
-/// Types for which AWS works for a long time, with medians from public logs of stack events.
-const SLOW: &[(&str, u64)] = &[
-    ("AWS::CloudFront::Distribution", 232),
-    ("AWS::DynamoDB::Table", 14),
-    ("AWS::EC2::Instance", 15),
-    ("AWS::EC2::NatGateway", 96),
-    ("AWS::ECS::Service", 62),
-    ("AWS::ElasticLoadBalancingV2::LoadBalancer", 156),
-    ("AWS::ElasticLoadBalancingV2::TargetGroup", 17),
-    ("AWS::KMS::Key", 15),
-    ("AWS::Lambda::Function", 8),
-    ("AWS::Lambda::LayerVersion", 7),
-    ("AWS::RDS::DBCluster", 300),
-    ("AWS::RDS::DBInstance", 339),
-];
 
 #[cfg(test)]
 mod tests {

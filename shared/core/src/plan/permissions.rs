@@ -6,10 +6,11 @@ use std::collections::BTreeSet;
 use indexmap::IndexMap;
 
 use super::{Operation, Step};
+use crate::resource_types::is_of_iam;
 
 /// Whether resources of this type give permissions.
 pub fn gives_permissions(type_name: &str) -> bool {
-    type_name.starts_with("AWS::IAM::") || type_name.ends_with("Policy")
+    is_of_iam(type_name) || type_name.ends_with("Policy")
 }
 
 /// Returns the ids of all resources that depend on a role or policy which the plan creates or changes.

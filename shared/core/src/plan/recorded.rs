@@ -7,6 +7,7 @@ use super::single_resource_stack;
 use crate::error::{Code, Error, Result, nearest};
 use crate::name::{Account, Region};
 use crate::protocol::call::{ADDED_LATER, names_of_attributes};
+use crate::resource_types::{ToolId, UNLOCATED_APPSYNC, facts};
 use crate::schema;
 use crate::secrets::placeholders::{self, SecretNotes, SecretPlaceholders};
 use crate::services::deletes;
@@ -205,45 +206,15 @@ impl Row {
 
 /// Returns the identifier for Cloud Control if the physical id of a row has a form that only the command line tool uses, or is the
 /// compound identifier itself.
-///
-/// Source: `src/provisioning/providers` and `src/deployment/intrinsic-function-resolver.ts` in go-to-k/cdkd.
 fn tool_identifier(row: RowView<'_>) -> Option<String> {
     let (type_name, id) = (row.resource_type(), row.physical_id());
     let parts: Vec<&str> = id.split('|').collect();
-    match (type_name, parts.as_slice()) {
-        ("AWS::CloudTrail::Trail", [arn]) => arn.split_once(":trail/").map(|(_, name)| name.to_owned()),
-        ("AWS::EC2::VPCGatewayAttachment", [gateway, vpc]) => {
-            let kind =
-                [("igw-", "IGW"), ("vgw-", "VGW")].into_iter().find(|(start, _)| gateway.starts_with(start));
-            Some(format!("{}|{vpc}", kind.map_or(*gateway, |(_, kind)| kind)))
+    match facts(type_name).tool_id {
+        Some(ToolId::Whole(identifier)) if parts.len() == 1 => identifier(id),
+        Some(ToolId::Parts(count, identifier)) if parts.len() == count => {
+            identifier(&parts, row.properties())
         }
-        ("AWS::Events::Rule", [arn]) => arn.starts_with("arn:").then(|| id.to_owned()),
-        ("AWS::Glue::Table", [database, table]) => {
-            let property = |name: &str| row.properties()?.get(name).and_then(schema::scalar);
-            let catalog =
-                property("CatalogId").filter(|_| property("DatabaseName").as_deref() == Some(*database))?;
-            Some(format!("{catalog}|{database}|{table}"))
-        }
-        ("AWS::Route53::RecordSet", [zone, name, kind]) => {
-            let set = row.properties()?.get("SetIdentifier").and_then(schema::scalar).unwrap_or_default();
-            Some(format!("{name}|{zone}|{kind}|{set}"))
-        }
-        ("AWS::WAFv2::WebACL", [arn]) => {
-            // arn:aws:wafv2:eu-west-1:123456789012:regional/webacl/name/id
-            let [scope, _, name, id] =
-                arn.split(':').nth(5)?.split('/').collect::<Vec<_>>().try_into().ok()?;
-            let scope = if scope == "global" { "CLOUDFRONT" } else { "REGIONAL" };
-            Some(format!("{name}|{id}|{scope}"))
-        }
-        // The tool has the name of a repository, and identifiers of parents for the others.
-        (
-            "AWS::AppSync::DataSource"
-            | "AWS::AppSync::Resolver"
-            | "AWS::Batch::JobDefinition"
-            | "AWS::CodeCommit::Repository"
-            | "AWS::S3Tables::Table",
-            _,
-        ) => schema::identifier(&schema::lookup(type_name)?, &row.model()),
+        Some(ToolId::Unrelated) => schema::identifier(&schema::lookup(type_name)?, &row.model()),
         _ => {
             let schema = schema::lookup(type_name)?;
             schema::is_compound_identifier(&schema, id, &row.model()).then(|| id.to_owned())
@@ -251,34 +222,18 @@ fn tool_identifier(row: RowView<'_>) -> Option<String> {
     }
 }
 
-/// How ARNs of `AppSync` begin that early versions of the command line tool have recorded, without region and account.
-const APPSYNC: &str = "arn:aws:appsync:*:*:";
-
 /// Returns the ARN that Cloud Control wants, if the command line tool has not recorded it.
-fn appsync_arn(row: &Row, model: &Value) -> Option<String> {
+fn unrecorded_arn(row: &Row, model: &Value) -> Option<String> {
     let id = row.physical_id();
-    let (attribute, path) = match (row.resource_type(), id.split('|').collect::<Vec<_>>().as_slice()) {
-        ("AWS::AppSync::GraphQLApi", [api]) => ("Arn", format!("apis/{api}")),
-        ("AWS::AppSync::DataSource", [api, name]) => {
-            ("DataSourceArn", format!("apis/{api}/datasources/{name}"))
-        }
-        ("AWS::AppSync::Resolver", [api, of_type, field]) => {
-            ("ResolverArn", format!("apis/{api}/types/{of_type}/resolvers/{field}"))
-        }
-        _ => return None,
-    };
-    (model.get(attribute).is_none() && !id.starts_with("arn:")).then(|| format!("{APPSYNC}{path}"))
+    let (attribute, arn) = facts(row.resource_type()).unrecorded_arn?(&id.split('|').collect::<Vec<_>>())?;
+    (model.get(attribute).is_none() && !id.starts_with("arn:")).then_some(arn)
 }
 
 /// Returns an identifier with the region and the account, if it has `*` in their places.
 pub fn located(identifier: &str, (account, region): (&Account, &Region)) -> String {
     let here = format!("arn:{}:appsync:{region}:{account}:", region.partition().name);
-    identifier.replacen(APPSYNC, &here, 1)
+    identifier.replacen(UNLOCATED_APPSYNC, &here, 1)
 }
-
-/// Types whose physical id is always the identifier. The command line tool may have changed the name that the template gives.
-const IDENTIFIED_BY_PHYSICAL_ID: [&str; 4] =
-    ["AWS::IAM::Group", "AWS::IAM::InstanceProfile", "AWS::IAM::Role", "AWS::IAM::User"];
 
 /// Returns the types and identifiers by which Cloud Control knows the resources of a row. If a resource was not created through
 /// Cloud Control, its row has the physical id of CloudFormation or of the command line tool, which may differ from the identifier.
@@ -311,11 +266,11 @@ pub fn identifiers(row: &Row) -> Vec<(String, String)> {
     {
         return vec![(row.resource_type().to_owned(), rule)];
     }
-    if let Some(arn) = appsync_arn(row, &model) {
+    if let Some(arn) = unrecorded_arn(row, &model) {
         return vec![(row.resource_type().to_owned(), arn)];
     }
     if row.text("provisionedBy") != Some("cc-api")
-        && !IDENTIFIED_BY_PHYSICAL_ID.contains(&row.resource_type())
+        && !facts(row.resource_type()).physical_id_is_identifier
         && let Some(schema) = schema::lookup(row.resource_type())
     {
         let identifier = tool_identifier(row.view())

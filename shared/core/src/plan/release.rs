@@ -21,6 +21,7 @@ use super::single_resource_stack::{
 };
 use crate::error::{Code, Error, Result};
 use crate::name::{Account, RecordKey};
+use crate::resource_types::facts;
 use crate::services::deletes::is_rule;
 use crate::state::tree::{NESTED, key_of};
 use crate::state::{Deploy, Import, OutputRead, Record, Row};
@@ -36,11 +37,6 @@ const IMPORTED: &str = "cdkd:imported";
 
 /// How many resources CloudFormation imports at once (AWS CloudFormation API Reference, `CreateChangeSet`).
 const MOST_IMPORTED: usize = 200;
-
-/// Custom resources of CDK whose handlers refuse to create what exists: a provider of identities, and parameters in other regions.
-/// CloudFormation cannot import an API of `AppSync` either, although it can read one.
-const CREATED_ONCE: [&str; 3] =
-    ["AWS::AppSync::GraphQLApi", "Custom::AWSCDKOpenIdConnectProvider", "Custom::CrossRegionExportWriter"];
 
 /// A resource that CloudFormation imports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -134,12 +130,12 @@ pub fn copied_policies(template: &Value) -> Vec<InlinePolicy> {
 /// Returns the inline policies in a row.
 fn inline_policies(row: &Row) -> Vec<InlinePolicy> {
     let policies = identifiers(row).into_iter().filter_map(|(type_name, identifier)| {
-        let of = type_name.strip_prefix("AWS::IAM::")?.strip_suffix("Policy")?.to_owned();
+        let of = facts(&type_name).inline_policy_of?.to_owned();
         let (name, owner) = identifier.split_once('|')?;
         let document = row.properties()["PolicyDocument"].clone();
         Some(InlinePolicy { of, owner: owner.to_owned(), name: name.to_owned(), document })
     });
-    if row.resource_type() == "AWS::IAM::Policy" { policies.collect() } else { Vec::new() }
+    if schema::is_expanded(row.resource_type()) { policies.collect() } else { Vec::new() }
 }
 
 /// What was deployed, for the update after the import.
@@ -271,9 +267,9 @@ fn way(key: &RecordKey, logical_id: &str, row: &Row) -> Result<Way> {
         let name = schema.primary_identifier.first().map(ToString::to_string).unwrap_or_default();
         return moved(IndexMap::from([(name, row.physical_id().to_owned())]), stack.to_owned());
     }
-    let has_name = row.properties().get("Name").is_some() || type_name != "AWS::CodeBuild::Project";
+    let has_name = facts(type_name).coexists_without.is_none_or(|name| row.properties().get(name).is_some());
     let is_found = identifiers(row).iter().all(|(name, identifier)| !is_rule(name, identifier));
-    if services::is_only_way(type_name) && has_name || CREATED_ONCE.contains(&type_name) || !is_found {
+    if services::is_only_way(type_name) && has_name || facts(type_name).is_created_once || !is_found {
         return refused(
             format!(
                 "CloudFormation can neither import `{logical_id}` of {key} nor create it again beside the existing one, because of its type {type_name}"

@@ -6,6 +6,7 @@
 use serde_json::{Value, json};
 
 use super::{Operation, Plan, Step};
+use crate::resource_types::{Grant, facts};
 use crate::value::same;
 
 /// How a resource widens rights.
@@ -55,12 +56,11 @@ fn of_step(step: &Step) -> Vec<Value> {
     let mut found = of_statements(&before, after);
     found.extend(of_identity(&before, after));
     found.extend(of_network(&step.type_name, &before, after));
-    if step.type_name == "AWS::Lambda::Permission" && !same(&before, after) && !after.is_null() {
-        let what = json!({
-            "Effect": "Allow", "Principal": after["Principal"], "Action": after["Action"],
-            "Resource": after["FunctionName"], "SourceArn": after["SourceArn"],
-        });
-        found.push((Change::Allow, what));
+    if let Some(Grant::Statement(statement)) = facts(&step.type_name).grant
+        && !same(&before, after)
+        && !after.is_null()
+    {
+        found.push((Change::Allow, statement(after)));
     }
     let who: Vec<&Value> = ["Roles", "Users", "Groups"]
         .into_iter()
@@ -158,15 +158,15 @@ fn of_network(type_name: &str, before: &Value, after: &Value) -> Vec<(Change, Va
         let new = new.into_iter().filter(|rule| !rule.is_null() && !old.iter().any(|old| same(old, rule)));
         new.map(|rule| (change, rule.clone())).collect::<Vec<_>>()
     };
-    match type_name {
-        "AWS::EC2::SecurityGroup" => {
+    match facts(type_name).grant {
+        Some(Grant::Rules) => {
             [("SecurityGroupIngress", Change::LetIn), ("SecurityGroupEgress", Change::LetOut)]
                 .into_iter()
                 .flat_map(|(field, change)| added(change, list(&before[field]), list(&after[field])))
                 .collect()
         }
-        "AWS::EC2::SecurityGroupIngress" => added(Change::LetIn, vec![before], vec![after]),
-        "AWS::EC2::SecurityGroupEgress" => added(Change::LetOut, vec![before], vec![after]),
+        Some(Grant::Ingress) => added(Change::LetIn, vec![before], vec![after]),
+        Some(Grant::Egress) => added(Change::LetOut, vec![before], vec![after]),
         _ => Vec::new(),
     }
 }

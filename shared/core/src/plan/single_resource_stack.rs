@@ -10,12 +10,13 @@ use crate::error::{Code, Error, Result};
 use crate::name::StackName;
 use crate::protocol::journal::{Change, Operation};
 use crate::protocol::step::Status;
+use crate::resource_types::facts;
 use crate::schema::{self, TypeSchema};
 use crate::services::{self, deletes};
 use crate::state::tree::{NESTED, parts};
 use crate::state::{Row, RowView};
 use crate::template::cloudformation_only::{
-    self, APPLICATION, ATTRIBUTES, INSTANCE, STACK_NAME, TRANSFORM, WAIT_CONDITION,
+    self, APPLICATION, ATTRIBUTES, STACK_NAME, TRANSFORM, WAIT_CONDITION,
 };
 use crate::value::Secret;
 
@@ -77,24 +78,6 @@ pub const REFERENCE: &str = "Reference";
 const CONDITION: &str = "ConditionReference";
 /// The identifiers that schemas have for types without handlers. CloudFormation has no such attributes.
 const NO_ATTRIBUTES: [&str; 2] = ["Id", "StackId"];
-
-/// Attributes that the schemas only know as properties, although a resource has them in any case.
-const MORE: [(&str, &str); 2] =
-    [("AWS::DocDB::DBCluster", "Port"), ("AWS::EC2::ClientVpnTargetNetworkAssociation", "AssociationId")];
-
-/// An attribute of a type, and the property with the values without which a resource lacks it.
-type Conditional = (&'static str, &'static str, Option<(&'static str, &'static [&'static str])>);
-
-/// Attributes that a resource has only if a property has certain values. No value stands for an attribute that is no text.
-const CONDITIONAL: [Conditional; 6] = [
-    // Only the virtual machines in an ONTAP file system have names (cloudformation-coverage-roadmap issue 1989).
-    ("AWS::FSx::FileSystem", "DNSName", Some(("FileSystemType", &["LUSTRE", "OPENZFS", "WINDOWS"]))),
-    ("AWS::FSx::FileSystem", "LustreMountName", Some(("FileSystemType", &["LUSTRE"]))),
-    ("AWS::FSx::FileSystem", "RootVolumeId", Some(("FileSystemType", &["OPENZFS"]))),
-    ("AWS::MediaLive::Channel", "Inputs", None),
-    ("AWS::OpsWorks::Instance", "PublicDnsName", None),
-    ("AWS::OpsWorks::Instance", "PublicIp", None),
-];
 
 /// Whether CloudFormation makes resources of this type.
 pub fn is_made_by_cloudformation(type_name: &str) -> bool {
@@ -305,7 +288,7 @@ fn is_attribute(name: &str) -> bool {
 pub fn deleted_by_hand(schema: &TypeSchema, mut properties: Value) -> Option<Value> {
     let is_fixed = |name: &str| schema.create_only.iter().any(|path| path.top() == name);
     properties.as_object_mut()?.retain(|name, _| is_fixed(name) || is_attribute(name));
-    (schema.type_name != INSTANCE).then_some(properties)
+    (!facts(&schema.type_name).is_made_again_with_new_id).then_some(properties)
 }
 
 /// Returns the properties with which a resource that somebody has deleted is made again under the same identifier.
@@ -354,9 +337,9 @@ pub fn made_by(mark: &str) -> String {
 /// Returns the attributes with the names of their outputs.
 fn attributes(schema: &TypeSchema) -> impl Iterator<Item = (String, String)> {
     let listed = schema.read_only.iter().map(|path| path.segments().join("."));
-    let more = MORE.iter().filter(|(type_name, _)| schema.type_name == *type_name);
+    let more = facts(&schema.type_name).more_attributes.iter();
     let all = listed
-        .chain(more.map(|(_, name)| (*name).to_owned()))
+        .chain(more.map(|name| (*name).to_owned()))
         .filter(|name| !NO_ATTRIBUTES.contains(&name.as_str()));
     // The name of an output has only letters and digits.
     all.map(|name| (name.replace('.', "0"), name))
@@ -371,8 +354,8 @@ pub fn without_refused(mut template: Value, message: &str) -> Option<Value> {
 
 /// Whether a resource with these properties has an attribute.
 fn has(schema: &TypeSchema, properties: &Value, attribute: &str) -> bool {
-    let known = CONDITIONAL.iter().find(|(name, of, _)| schema.type_name == *name && attribute == *of);
-    known.is_none_or(|(_, _, condition)| {
+    let known = facts(&schema.type_name).conditional_attributes.iter().find(|(of, _)| attribute == *of);
+    known.is_none_or(|(_, condition)| {
         condition.is_some_and(|(name, values)| values.iter().any(|value| properties[name] == **value))
     })
 }
@@ -572,7 +555,7 @@ mod tests {
                 Some(json!({"StackName": "s"})),
                 json!({"MinSize": 1, "AutoScalingGroupName": "id"}),
             ),
-            (INSTANCE, json!({}), None, json!({})),
+            ("AWS::EC2::Instance", json!({}), None, json!({})),
         ] {
             let schema = lookup(type_name).unwrap();
             assert_eq!(deleted_by_hand(&schema, properties.clone()), left);

@@ -1,10 +1,87 @@
-//! What is special about the types `AWS::EC2::*`.
+//! What is special about the types of EC2.
 
-use super::{ORDINARY, TypeFacts};
+use serde_json::Value;
+
+use super::{Grant, ListedResources, Naming, ORDINARY, ServiceDelete, ToolId, TypeFacts};
 
 pub(super) const TYPES: &[TypeFacts] = &[
+    TypeFacts {
+        name: "AWS::EC2::ClientVpnTargetNetworkAssociation",
+        more_attributes: &["AssociationId"],
+        ..ORDINARY
+    },
+    TypeFacts { name: "AWS::EC2::EIP", reference: Some("PublicIp"), needs_allocation_id: true, ..ORDINARY },
+    TypeFacts {
+        name: "AWS::EC2::Instance",
+        typical_seconds: 15,
+        extended_by_aws: &["BlockDeviceMappings", "Volumes"],
+        may_wait_for_signals: true,
+        is_made_again_with_new_id: true,
+        ..ORDINARY
+    },
     TypeFacts { name: "AWS::EC2::InternetGateway", is_released_late: true, ..ORDINARY },
-    TypeFacts { name: "AWS::EC2::SecurityGroup", is_released_late: true, name_scope: &["VpcId"], ..ORDINARY },
+    TypeFacts {
+        name: "AWS::EC2::LaunchTemplate",
+        naming: Naming::AnyCase("LaunchTemplateName", 128),
+        versions: &["DefaultVersionNumber", "LatestVersionNumber"],
+        has_user_data_of_group: true,
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::EC2::NatGateway",
+        typical_seconds: 96,
+        // Routes can lead to a gateway that is still pending. Only traffic has to wait.
+        usable_early_by: Some(&["AWS::EC2::Route"]),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::EC2::SecurityGroup",
+        is_released_late: true,
+        name_scope: &["VpcId"],
+        naming: Naming::AnyCase("GroupName", 255),
+        reserved_prefixes: &["sg-"],
+        grant: Some(Grant::Rules),
+        shared_lists: &["SecurityGroupEgress", "SecurityGroupIngress"],
+        listed_resources: &[
+            ListedResources {
+                list: "SecurityGroupEgress",
+                item_type: "AWS::EC2::SecurityGroupEgress",
+                owner: Some("GroupId"),
+            },
+            ListedResources {
+                list: "SecurityGroupIngress",
+                item_type: "AWS::EC2::SecurityGroupIngress",
+                owner: Some("GroupId"),
+            },
+        ],
+        ..ORDINARY
+    },
+    TypeFacts { name: "AWS::EC2::SecurityGroupEgress", grant: Some(Grant::Egress), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::EC2::SecurityGroupIngress",
+        grant: Some(Grant::Ingress),
+        // Early versions of the command line tool have not recorded the id of a rule.
+        service_delete: Some(ServiceDelete::Rule),
+        ..ORDINARY
+    },
     TypeFacts { name: "AWS::EC2::Subnet", is_released_late: true, ..ORDINARY },
-    TypeFacts { name: "AWS::EC2::VPCGatewayAttachment", is_released_late: true, ..ORDINARY },
+    TypeFacts { name: "AWS::EC2::Volume", service_delete: Some(ServiceDelete::Volume), ..ORDINARY },
+    TypeFacts { name: "AWS::EC2::VPCCidrBlock", reference: Some("Id"), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::EC2::VPCGatewayAttachment",
+        is_released_late: true,
+        tool_id: Some(ToolId::Parts(2, attachment_identifier)),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::EC2::VPNConnection",
+        filled_by_aws: &["VpnTunnelOptionsSpecifications"],
+        ..ORDINARY
+    },
 ];
+
+fn attachment_identifier(parts: &[&str], _: Option<&Value>) -> Option<String> {
+    let [gateway, vpc] = parts else { return None };
+    let kind = [("igw-", "IGW"), ("vgw-", "VGW")].into_iter().find(|(start, _)| gateway.starts_with(start));
+    Some(format!("{}|{vpc}", kind.map_or(*gateway, |(_, kind)| kind)))
+}

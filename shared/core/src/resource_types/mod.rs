@@ -1,44 +1,78 @@
 //! What is special about a resource type and stands in no schema. Each type has one entry, in the file of its service.
+//!
+//! Small services share the file of their area. What holds for all types of a service is a function in its file.
+//! The requests of the types that cdkd makes itself are in [`crate::services`].
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use serde_json::Value;
 
-mod certificate_manager;
-mod dynamodb;
-mod ec2;
-mod eks;
-mod events;
-mod iam;
-mod kms;
-mod lambda;
-mod s3;
-mod scheduler;
-mod sns;
-mod sqs;
-mod ssm;
-mod vpc_lattice;
+use crate::name::{Account, Region};
+use crate::schema::Suffix;
 
-const SERVICES: &[&[TypeFacts]] = &[
-    certificate_manager::TYPES,
-    dynamodb::TYPES,
+mod analytics;
+mod api_gateway;
+mod appsync;
+mod cloudformation;
+mod cognito;
+mod compute;
+mod containers;
+mod databases;
+mod developer_tools;
+mod ec2;
+mod iam;
+mod lambda;
+mod load_balancing;
+mod management;
+mod media;
+mod messaging;
+mod monitoring;
+mod networking;
+mod rds;
+mod security;
+mod storage;
+#[cfg(test)]
+mod tests;
+mod values;
+
+pub use appsync::UNLOCATED_APPSYNC;
+pub use cloudformation::{APPLICATION, WAIT_CONDITION};
+pub use databases::is_table_stream;
+pub use iam::is_of_iam;
+pub use load_balancing::is_list_of_settings;
+pub use values::{
+    Conditional, DeleteAction, DeleteOptions, Embedded, Expansion, Grant, IdentifierPart, Identifiers,
+    ListedResources, Naming, Properties, ServiceDelete, Stay, ToolId, UnrecordedArn, Warning,
+};
+
+static SERVICES: &[&[TypeFacts]] = &[
+    analytics::TYPES,
+    api_gateway::TYPES,
+    appsync::TYPES,
+    cloudformation::TYPES,
+    cognito::TYPES,
+    compute::TYPES,
+    containers::TYPES,
+    databases::TYPES,
+    developer_tools::TYPES,
     ec2::TYPES,
-    eks::TYPES,
-    events::TYPES,
     iam::TYPES,
-    kms::TYPES,
     lambda::TYPES,
-    s3::TYPES,
-    scheduler::TYPES,
-    sns::TYPES,
-    sqs::TYPES,
-    ssm::TYPES,
-    vpc_lattice::TYPES,
+    load_balancing::TYPES,
+    management::TYPES,
+    media::TYPES,
+    messaging::TYPES,
+    monitoring::TYPES,
+    networking::TYPES,
+    rds::TYPES,
+    security::TYPES,
+    storage::TYPES,
 ];
 
 /// The facts about one type.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub struct TypeFacts {
     pub name: &'static str,
     /// Another type whose resources are the same things in AWS.
@@ -58,18 +92,156 @@ pub struct TypeFacts {
     /// Whether AWS releases a resource only some time after the delete of what has used it, such as a function with its network
     /// interfaces (rule P27).
     pub is_released_late: bool,
-}
 
-/// A list whose items are attachments that could also be resources of their own.
-#[derive(Debug)]
-pub struct Embedded {
-    pub list: &'static str,
-    /// The type of such a resource.
-    pub type_name: &'static str,
-    /// Its property that names the resource with the list.
-    pub parent: &'static str,
-    /// Its properties that an item has.
-    pub fields: &'static [&'static str],
+    // These facts say how cdkd names a resource.
+    /// Where the rule for a generated name comes from.
+    pub naming: Naming,
+    /// An ending that the name needs if a certain property is true.
+    pub name_suffix: Option<Suffix>,
+    /// Properties that choose another way of naming. If one of them is set, cdkd sets no name.
+    pub named_otherwise_by: &'static [&'static str],
+    /// The beginnings of names that the service reserves, in lower case, from its API reference.
+    pub reserved_prefixes: &'static [&'static str],
+
+    // These facts say how a resource is referred to.
+    /// The property that `Ref` returns, if that is not the identifier. It comes from the section "Return
+    /// values" of the type in the CloudFormation Template Reference. For some types this section names a
+    /// string that CloudFormation generates (`AWS::ApiGateway::Method`, `AWS::EC2::Route`). No API accepts
+    /// such a string, so cdkd uses the identifier instead.
+    pub reference: Option<&'static str>,
+    /// Computes what `Ref` returns from the identifier, if no property has it.
+    pub reference_of_identifier: Option<fn(&str) -> Option<String>>,
+    /// The reverse of [`Self::reference_of_identifier`].
+    pub identifier_of_reference: Option<fn(&Account, &Region, &str) -> String>,
+    /// Finds a part of the identifier that neither the template has nor the physical id as a whole.
+    pub missing_identifier_part: Option<IdentifierPart>,
+    /// The attributes that have another name in `Fn::GetAtt` than in the schema, each with its path in the
+    /// schema.
+    pub attribute_aliases: &'static [(&'static str, &'static str)],
+    /// The secrets that AWS generates. They come from the read-only properties in the schema.
+    pub minted_secrets: &'static [&'static str],
+    /// The attributes that name a version of a resource, so that each update changes them. `Ref` stands for
+    /// what that function returns.
+    pub versions: &'static [&'static str],
+    /// Whether the handler of an update returns the new version. Others may return the old one.
+    pub update_returns_version: bool,
+
+    // These facts say what a plan makes of a resource.
+    /// How a resource is split into parts, if Cloud Control serves only these.
+    pub expansion: Option<&'static Expansion>,
+    /// Whether a resource with these properties is neither deployed nor recorded.
+    pub is_passed_over: Option<fn(&Value) -> bool>,
+    /// The reason that a warning gives for that. Without one, there is no warning.
+    pub passed_over_because: Option<&'static str>,
+    /// Warns of the desired properties of a resource.
+    pub warning: Option<Warning>,
+    /// How a resource gives rights other than by a policy.
+    pub grant: Option<Grant>,
+
+    // These facts say what waits for a resource.
+    /// About how long AWS needs for a create. For slow types it is the median from public logs of stack
+    /// events.
+    pub typical_seconds: u64,
+    /// Whether a resource only stores the name or the ARN of another one.
+    pub only_stores_names: bool,
+    /// If others can use a resource before AWS has finished it, the types that can do so in addition to those
+    /// that only store names (rule P30).
+    pub usable_early_by: Option<&'static [&'static str]>,
+    /// Whether a resource does its work while AWS still spreads it, so that a run does not wait for the end
+    /// of its create (rule P31).
+    pub settles_later: bool,
+    /// The property with the name under which other stacks can read a resource from Parameter Store.
+    pub parameter_name: Option<&'static str>,
+    /// Whether a resource adds a type to the registry of the account.
+    pub changes_registry: bool,
+
+    // These facts say how a resource is updated.
+    /// Properties whose change needs a new resource, although the schema does not say so.
+    pub also_create_only: &'static [&'static str],
+    /// Write-only properties that an update contains only if they have changed.
+    pub not_sent_again: &'static [&'static str],
+    /// Write-only properties that AWS carries out whenever it gets them.
+    pub carried_out_again: &'static [&'static str],
+    /// Whether an update needs even those write-only properties again that may replace the resource.
+    pub needs_write_only_again: bool,
+    /// For a definition that has several forms, how the names of their properties begin, and the property in
+    /// which the model of AWS has it as text.
+    pub definition: Option<(&'static str, &'static str)>,
+    /// The lists to which other resources add items, such as the policies of a role. Cloud Control sets them
+    /// as a whole.
+    pub shared_lists: &'static [&'static str],
+
+    // These facts say how a resource is deleted.
+    /// Whether a resource with these properties leaves a snapshot if its template has no deletion policy
+    /// (CloudFormation Template Reference, "`DeletionPolicy` attribute").
+    pub leaves_snapshot: Option<fn(&Value) -> bool>,
+    /// Properties with which a resource leaves no snapshot, whatever its deletion policy says.
+    pub no_snapshot_with: &'static [&'static str],
+    /// How a resource is deleted where Cloud Control cannot do it: see [`crate::services::deletes`].
+    pub service_delete: Option<ServiceDelete>,
+    /// Finds what such a delete has to remove, if the physical id does not name it.
+    pub deleted_identifiers: Option<Identifiers>,
+    /// Finds parameters of a delete that Cloud Control does not know, because they are write-only.
+    pub delete_options: Option<DeleteOptions>,
+    /// Returns the patch that a resource with these properties needs before its service can delete it.
+    pub before_delete: Option<fn(&Value) -> Option<Value>>,
+    /// A refusal of a delete about which nothing has to be done.
+    pub stays_by_design: Option<Stay>,
+
+    // These facts say what counts as drift.
+    /// Lists to which services add items. [`Self::shared_lists`] has those to which other resources add some.
+    pub extended_by_aws: &'static [&'static str],
+    /// Properties that AWS returns with more items than the template has.
+    pub filled_by_aws: &'static [&'static str],
+    /// Properties that services of AWS change by themselves, because they scale, upgrade or deploy to a
+    /// resource.
+    pub changed_by_aws: &'static [&'static str],
+    /// Properties that AWS returns in any case if they have a value.
+    pub always_returned: Properties,
+    /// Whether AWS adds something to documents that are texts. It returns those of most types unchanged.
+    pub adds_to_documents: bool,
+    /// Lists in which AWS returns items that are resources of their own.
+    pub listed_resources: &'static [ListedResources],
+
+    // These facts are about resources in single-resource stacks.
+    /// The parts of an `UpdatePolicy` that CloudFormation carries out.
+    pub update_policies: &'static [&'static str],
+    /// Whether CloudFormation carries out every `CreationPolicy` and `UpdatePolicy`.
+    pub acts_on_any_policy: bool,
+    /// Whether a resource can wait for signals.
+    pub may_wait_for_signals: bool,
+    /// Whether a resource launches instances whose user data stands in another resource.
+    pub is_group_of_instances: bool,
+    /// Whether a resource has the user data of such a group.
+    pub has_user_data_of_group: bool,
+    /// The property for which a resource needs a macro, and how the names of its versions begin.
+    pub needed_macro: Option<(&'static str, &'static str)>,
+    /// Attributes that the schema lacks or only knows as properties, although a resource has them in any case.
+    pub more_attributes: &'static [&'static str],
+    /// Attributes that a resource has only if a property has certain values.
+    pub conditional_attributes: &'static [Conditional],
+    /// Whether a resource that somebody has deleted would have another identifier if it were made again.
+    pub is_made_again_with_new_id: bool,
+
+    // These facts say how a resource comes from another tool, or goes back to CloudFormation.
+    /// Whether the physical id is always the identifier. The command line tool may have changed the name that
+    /// the template gives.
+    pub physical_id_is_identifier: bool,
+    /// The form of the physical id that only the command line tool uses. Source: `src/provisioning/providers`
+    /// and `src/deployment/intrinsic-function-resolver.ts` in go-to-k/cdkd.
+    pub tool_id: Option<ToolId>,
+    /// Makes the ARN that Cloud Control wants, for rows in which the command line tool has not recorded it.
+    pub unrecorded_arn: Option<UnrecordedArn>,
+    /// Whether the physical id is a public address, beside which Cloud Control needs the id of its
+    /// allocation.
+    pub needs_allocation_id: bool,
+    /// Whether CloudFormation can neither import a resource nor create it again beside the existing one.
+    pub is_created_once: bool,
+    /// For a type that only its service can make, the property without which CloudFormation can create a
+    /// second resource beside the existing one.
+    pub coexists_without: Option<&'static str>,
+    /// For an inline policy of IAM, the kind of identity that has it, as the actions of IAM name it.
+    pub inline_policy_of: Option<&'static str>,
 }
 
 const ORDINARY: TypeFacts = TypeFacts {
@@ -82,16 +254,84 @@ const ORDINARY: TypeFacts = TypeFacts {
     embedded: None,
     resets: &[],
     is_released_late: false,
+    naming: Naming::BySchema,
+    name_suffix: None,
+    named_otherwise_by: &[],
+    reserved_prefixes: &[],
+    reference: None,
+    reference_of_identifier: None,
+    identifier_of_reference: None,
+    missing_identifier_part: None,
+    attribute_aliases: &[],
+    minted_secrets: &[],
+    versions: &[],
+    update_returns_version: false,
+    expansion: None,
+    is_passed_over: None,
+    passed_over_because: None,
+    warning: None,
+    grant: None,
+    typical_seconds: 2,
+    only_stores_names: false,
+    usable_early_by: None,
+    settles_later: false,
+    parameter_name: None,
+    changes_registry: false,
+    also_create_only: &[],
+    not_sent_again: &[],
+    carried_out_again: &[],
+    needs_write_only_again: false,
+    definition: None,
+    shared_lists: &[],
+    leaves_snapshot: None,
+    no_snapshot_with: &[],
+    service_delete: None,
+    deleted_identifiers: None,
+    delete_options: None,
+    before_delete: None,
+    stays_by_design: None,
+    extended_by_aws: &[],
+    filled_by_aws: &[],
+    changed_by_aws: &[],
+    always_returned: Properties::Only(&[]),
+    adds_to_documents: false,
+    listed_resources: &[],
+    update_policies: &[],
+    acts_on_any_policy: false,
+    may_wait_for_signals: false,
+    is_group_of_instances: false,
+    has_user_data_of_group: false,
+    needed_macro: None,
+    more_attributes: &[],
+    conditional_attributes: &[],
+    is_made_again_with_new_id: false,
+    physical_id_is_identifier: false,
+    tool_id: None,
+    unrecorded_arn: None,
+    needs_allocation_id: false,
+    is_created_once: false,
+    coexists_without: None,
+    inline_policy_of: None,
 };
 
 /// Returns the facts about a type. About most types there is nothing to say.
 pub fn facts(type_name: &str) -> &'static TypeFacts {
     static ALL: LazyLock<BTreeMap<&str, &TypeFacts>> =
-        LazyLock::new(|| SERVICES.iter().copied().flatten().map(|facts| (facts.name, facts)).collect());
+        LazyLock::new(|| all().map(|facts| (facts.name, facts)).collect());
     ALL.get(type_name).copied().unwrap_or(&ORDINARY)
 }
 
+/// Returns the entries of all types that have one.
+pub fn all() -> impl Iterator<Item = &'static TypeFacts> {
+    SERVICES.iter().copied().flatten()
+}
+
 impl TypeFacts {
+    /// Whether a resource has the lists of rules of a security group.
+    pub fn has_traffic_rules(&self) -> bool {
+        matches!(self.grant, Some(Grant::Rules))
+    }
+
     /// Returns the parent of a resource that Cloud Control can create, but neither read, update nor delete.
     pub fn hidden_scope(&self, properties: &Value) -> Option<String> {
         let (property, visible) = self.scope_outside_identifier?;

@@ -7,6 +7,7 @@ use super::lookup;
 use super::name::{NameSeed, plain_name};
 use super::path::scalar;
 use super::reference::identifier;
+use crate::resource_types::{Expansion, facts};
 
 /// A resource of Cloud Control that is a part of a resource in the template.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,40 +23,8 @@ pub struct ExpandedPart {
     pub desired: Value,
 }
 
-/// A type whose resources are split into parts, one for each target.
-struct Expansion {
-    type_name: &'static str,
-    /// For each list of targets: the property that contains the list, the type of the parts, and the property
-    /// in which a part has its target.
-    targets: &'static [(&'static str, &'static str, &'static str)],
-    /// The properties that every part copies.
-    shared: &'static [&'static str],
-}
-
-const EXPANSIONS: &[Expansion] = &[
-    Expansion {
-        type_name: "AWS::IAM::Policy",
-        targets: &[
-            ("Groups", "AWS::IAM::GroupPolicy", "GroupName"),
-            ("Roles", "AWS::IAM::RolePolicy", "RoleName"),
-            ("Users", "AWS::IAM::UserPolicy", "UserName"),
-        ],
-        shared: &["PolicyName", "PolicyDocument"],
-    },
-    Expansion {
-        type_name: "AWS::SNS::TopicPolicy",
-        targets: &[("Topics", "AWS::SNS::TopicInlinePolicy", "TopicArn")],
-        shared: &["PolicyDocument"],
-    },
-    Expansion {
-        type_name: "AWS::SQS::QueuePolicy",
-        targets: &[("Queues", "AWS::SQS::QueueInlinePolicy", "Queue")],
-        shared: &["PolicyDocument"],
-    },
-];
-
 fn expansion(type_name: &str) -> Option<&'static Expansion> {
-    EXPANSIONS.iter().find(|expansion| expansion.type_name == type_name)
+    facts(type_name).expansion
 }
 
 /// Whether this is the type of a custom resource, which a Lambda function or an SNS topic creates.
@@ -113,9 +82,8 @@ pub fn expand(type_name: &str, properties: &Value) -> Option<Vec<ExpandedPart>> 
 /// CloudFormation generates. Returns `None` for a type without parts, or if the name of the policy is not
 /// known yet.
 pub fn expanded_reference(type_name: &str, seed: &NameSeed<'_>, properties: &Value) -> Option<String> {
-    expansion(type_name)?;
-    if type_name == "AWS::IAM::Policy" {
-        return properties.get("PolicyName").and_then(scalar);
+    if let Some(property) = expansion(type_name)?.reference {
+        return properties.get(property).and_then(scalar);
     }
     Some(plain_name(seed))
 }
@@ -182,8 +150,9 @@ mod tests {
     /// Cloud Control has to serve the parts, but not the types that are split.
     #[test]
     fn expansions_agree_with_the_schemas() {
-        for expansion in EXPANSIONS {
-            assert!(lookup(expansion.type_name).is_some_and(|schema| !schema.provisionable()));
+        for facts in crate::resource_types::all() {
+            let Some(expansion) = facts.expansion else { continue };
+            assert!(lookup(facts.name).is_some_and(|schema| !schema.provisionable()));
             for (_, part, property) in expansion.targets {
                 let schema = lookup(part).unwrap_or_default();
                 assert!(schema.mutable(), "{part}");

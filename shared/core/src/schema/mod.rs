@@ -5,7 +5,7 @@
 //! [`TypeSchema::from_schema`] reads the schema that `DescribeType` returns. [`coerce`](fn@coerce) converts
 //! scalars to the types that a schema wants.
 //!
-//! Some facts are in no schema. Small tables that people have reviewed contain them: what `Ref` returns
+//! Some facts are in no schema. They come from [`crate::resource_types`]: what `Ref` returns
 //! ([`reference`](fn@reference)), how resources are named ([`physical_name`]), which attributes are secrets
 //! that AWS generates ([`minted_secrets`]), and for which types Cloud Control serves only the parts
 //! ([`expand()`]).
@@ -17,6 +17,7 @@ use std::sync::LazyLock;
 use flate2::read::DeflateDecoder;
 use serde_json::Value;
 
+use crate::resource_types::facts;
 use crate::value::MASK;
 
 mod coerce;
@@ -132,7 +133,7 @@ pub fn lookup(type_name: &str) -> Option<TypeSchema> {
         return may_be_registered(type_name).then(unknown);
     };
     let mut schema = TypeSchema::parse_line(line)?;
-    schema.apply_reviewed_tables();
+    schema.apply_facts();
     Some(schema)
 }
 
@@ -201,30 +202,22 @@ fn find_line<'t>(table: &'t str, type_name: &str) -> Option<&'t str> {
     None
 }
 
-/// Properties whose change needs a new resource, although the schema does not say so.
-const ALSO_CREATE_ONLY: &[(&str, &str)] = &[
-    // An update would add a record with the new name, and leave the old one.
-    ("AWS::Route53::RecordSet", "Name"),
-    // The group is a part of the ARN.
-    ("AWS::Scheduler::Schedule", "GroupName"),
-];
-
 impl TypeSchema {
-    fn apply_reviewed_tables(&mut self) {
+    fn apply_facts(&mut self) {
         name::apply_reviewed_rules(self);
-        let also = ALSO_CREATE_ONLY.iter().filter(|(type_name, _)| *type_name == self.type_name);
-        self.create_only.extend(also.map(|(_, property)| PropertyPath::new([(*property).to_owned()])));
+        let also = facts(&self.type_name).also_create_only.iter();
+        self.create_only.extend(also.map(|property| PropertyPath::new([(*property).to_owned()])));
     }
 
     /// Reads the schema of a resource type, from the `Schema` of `DescribeType` or from a file of cfn-lint.
     /// Returns `None` if the value is not such a schema.
     pub fn from_schema(schema: &Value) -> Option<Self> {
         let mut result = Self::from_schema_alone(schema)?;
-        result.apply_reviewed_tables();
+        result.apply_facts();
         Some(result)
     }
 
-    /// Reads the schema without the additions from the reviewed tables. This is what a line of the table
+    /// Reads the schema without the additions from the [`facts`]. This is what a line of the table
     /// contains.
     pub fn from_schema_alone(schema: &Value) -> Option<Self> {
         let type_name = schema.get("typeName")?.as_str()?.to_owned();
@@ -338,8 +331,7 @@ impl TypeSchema {
 
     /// Whether a resource with these properties is deleted before its replacement is created.
     pub fn goes_first(&self, properties: &Value) -> bool {
-        self.delete_then_create
-            || crate::resource_types::facts(&self.type_name).hidden_scope(properties).is_some()
+        self.delete_then_create || facts(&self.type_name).hidden_scope(properties).is_some()
     }
 
     /// Whether the schema says of a change that it needs a new resource, or may need one.

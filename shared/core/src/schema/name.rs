@@ -8,6 +8,7 @@ use sha2::{Digest, Sha256};
 use super::path::scalar;
 use super::{TypeSchema, read_strings, resolve};
 use crate::name::{Account, LogicalId, Region, StackName};
+use crate::resource_types::{Naming, facts};
 
 /// The number of base32 digits in the hash of a name. They contain 50 bits.
 const HASH_LENGTH: usize = 10;
@@ -323,158 +324,30 @@ fn parse_quantifier(text: &str) -> Option<(Option<usize>, &str)> {
     Some((most, rest))
 }
 
-/// Applies the reviewed tables to the rule for a type's name: see [`REVIEWED`] and [`NEVER_NAMED`].
+/// Applies the facts about a type to the rule for its name.
 pub(super) fn apply_reviewed_rules(schema: &mut TypeSchema) {
-    let type_name = schema.type_name.as_str();
-    if NEVER_NAMED.contains(&type_name) {
-        schema.name = None;
-        return;
-    }
-    if let Some(&(_, property, max_length, form)) = REVIEWED.iter().find(|(name, ..)| *name == type_name) {
-        schema.name = Some(NameRule {
-            property: property.to_owned(),
-            max_length,
-            lower_case: form.starts_with('a'),
-            separator: form.chars().nth(1),
-            suffix: None,
-            reserved: &[],
-            unless: &[],
-        });
+    let facts = facts(&schema.type_name);
+    match facts.naming {
+        Naming::BySchema => {}
+        Naming::Never => schema.name = None,
+        Naming::AnyCase(property, max_length) | Naming::LowerCase(property, max_length) => {
+            schema.name = Some(NameRule {
+                property: property.to_owned(),
+                max_length,
+                lower_case: matches!(facts.naming, Naming::LowerCase(..)),
+                separator: Some('-'),
+                suffix: None,
+                reserved: &[],
+                unless: &[],
+            });
+        }
     }
     if let Some(rule) = &mut schema.name {
-        rule.suffix = SUFFIXES.iter().find(|(name, _)| *name == type_name).map(|(_, suffix)| *suffix);
-        rule.unless = UNLESS.iter().find(|(name, _)| *name == type_name).map_or(&[], |(_, names)| *names);
-        rule.reserved = RESERVED.iter().find(|(name, _)| *name == type_name).map_or(&[], |(_, words)| *words);
+        rule.suffix = facts.name_suffix;
+        rule.unless = facts.named_otherwise_by;
+        rule.reserved = facts.reserved_prefixes;
     }
 }
-
-/// Types whose names have a meaning outside of the stack, so that a generated one would be wrong.
-const NEVER_NAMED: &[&str] = &[
-    // The name is a part of the URL.
-    "AWS::ApiGateway::Stage",
-    // These are names of people.
-    "AWS::Cognito::UserPoolUser",
-    "AWS::IdentityStore::User",
-    // The template has the name a second time, in `DatabaseInput` or `TableInput`.
-    "AWS::Glue::Database",
-    "AWS::Glue::Table",
-    // These are domain names.
-    "AWS::Route53::HostedZone",
-    "AWS::ServiceDiscovery::Service",
-    // The name contains the availability zone.
-    "AWS::S3Express::AccessPoint",
-    "AWS::S3Express::DirectoryBucket",
-    // A thing connects with its name, which may also be in its certificate and policies.
-    "AWS::IoT::Thing",
-];
-
-const FIFO_QUEUE: Suffix = Suffix { when: "FifoQueue", text: ".fifo" };
-const FIFO_TOPIC: Suffix = Suffix { when: "FifoTopic", text: ".fifo" };
-
-const SUFFIXES: &[(&str, Suffix)] = &[("AWS::SNS::Topic", FIFO_TOPIC), ("AWS::SQS::Queue", FIFO_QUEUE)];
-
-const UNLESS: &[(&str, &[&str])] = &[("AWS::S3::Bucket", &["BucketNamePrefix", "BucketNamespace"])];
-
-/// The beginnings of names that services reserve, from their API references.
-const RESERVED: &[(&str, &[&str])] = &[
-    ("AWS::Config::ConfigRule", &["aws"]),
-    ("AWS::EC2::SecurityGroup", &["sg-"]),
-    ("AWS::ECS::CapacityProvider", &["aws", "ecs", "fargate"]),
-    ("AWS::ElasticLoadBalancingV2::LoadBalancer", &["internal-"]),
-    ("AWS::Logs::LogGroup", &["aws/"]),
-    ("AWS::S3::Bucket", &["xn-", "sthree-", "amzn-s3-demo-"]),
-    ("AWS::SSM::Document", &["aws", "amazon", "amzn"]),
-    ("AWS::SSM::Parameter", &["aws", "ssm"]),
-    ("AWS::VpcLattice::Service", &["svc-"]),
-    ("AWS::VpcLattice::ServiceNetwork", &["servicenetwork-"]),
-    ("AWS::VpcLattice::TargetGroup", &["tg-"]),
-];
-
-/// Rules for names whose limits are missing in the schema or too wide there, for example because the pattern
-/// also allows ARNs. They come from the API references of the services. The columns are the type, the
-/// property, the largest length, and `A` or `a` (only lower case) with the separator. RDS and similar
-/// services store identifiers in lower case, so any other name would be different when it is read.
-const REVIEWED: &[(&str, &str, usize, &str)] = &[
-    ("AWS::AutoScaling::AutoScalingGroup", "AutoScalingGroupName", 255, "A-"),
-    ("AWS::AutoScaling::LaunchConfiguration", "LaunchConfigurationName", 255, "A-"),
-    ("AWS::Batch::ComputeEnvironment", "ComputeEnvironmentName", 128, "A-"),
-    ("AWS::Batch::JobDefinition", "JobDefinitionName", 128, "A-"),
-    ("AWS::Batch::JobQueue", "JobQueueName", 128, "A-"),
-    ("AWS::Batch::SchedulingPolicy", "Name", 128, "A-"),
-    ("AWS::CloudTrail::Trail", "TrailName", 128, "A-"),
-    ("AWS::CloudWatch::Alarm", "AlarmName", 255, "A-"),
-    ("AWS::CloudWatch::CompositeAlarm", "AlarmName", 255, "A-"),
-    ("AWS::CloudWatch::Dashboard", "DashboardName", 255, "A-"),
-    ("AWS::CloudWatch::MetricStream", "Name", 255, "A-"),
-    ("AWS::CodeBuild::Project", "Name", 150, "A-"),
-    ("AWS::CodePipeline::Pipeline", "Name", 100, "A-"),
-    ("AWS::Config::ConfigRule", "ConfigRuleName", 128, "A-"),
-    ("AWS::DocDB::DBClusterParameterGroup", "Name", 255, "a-"),
-    ("AWS::DocDB::DBSubnetGroup", "DBSubnetGroupName", 255, "a-"),
-    ("AWS::DynamoDB::GlobalTable", "TableName", 255, "A-"),
-    ("AWS::DynamoDB::Table", "TableName", 255, "A-"),
-    ("AWS::EC2::LaunchTemplate", "LaunchTemplateName", 128, "A-"),
-    ("AWS::EC2::SecurityGroup", "GroupName", 255, "A-"),
-    ("AWS::ECR::Repository", "RepositoryName", 256, "a-"),
-    ("AWS::ECS::CapacityProvider", "Name", 255, "A-"),
-    ("AWS::ECS::Cluster", "ClusterName", 255, "A-"),
-    ("AWS::ECS::Service", "ServiceName", 255, "A-"),
-    ("AWS::EKS::FargateProfile", "FargateProfileName", 63, "A-"),
-    ("AWS::EKS::Nodegroup", "NodegroupName", 63, "A-"),
-    ("AWS::ElastiCache::CacheCluster", "ClusterName", 50, "a-"),
-    ("AWS::ElastiCache::ReplicationGroup", "ReplicationGroupId", 40, "a-"),
-    ("AWS::ElastiCache::SubnetGroup", "CacheSubnetGroupName", 255, "a-"),
-    ("AWS::ElasticLoadBalancing::LoadBalancer", "LoadBalancerName", 32, "A-"),
-    ("AWS::ElasticLoadBalancingV2::LoadBalancer", "Name", 32, "A-"),
-    ("AWS::ElasticLoadBalancingV2::TargetGroup", "Name", 32, "A-"),
-    ("AWS::Elasticsearch::Domain", "DomainName", 28, "a-"),
-    ("AWS::Glue::Crawler", "Name", 255, "A-"),
-    ("AWS::Glue::Job", "Name", 255, "A-"),
-    ("AWS::Glue::Trigger", "Name", 255, "A-"),
-    ("AWS::Glue::Workflow", "Name", 255, "A-"),
-    ("AWS::IAM::Group", "GroupName", 128, "A-"),
-    ("AWS::IAM::InstanceProfile", "InstanceProfileName", 128, "A-"),
-    ("AWS::IAM::ManagedPolicy", "ManagedPolicyName", 128, "A-"),
-    ("AWS::IAM::Role", "RoleName", 64, "A-"),
-    ("AWS::IAM::User", "UserName", 64, "A-"),
-    ("AWS::Lambda::Function", "FunctionName", 64, "A-"),
-    ("AWS::Logs::LogGroup", "LogGroupName", 512, "A-"),
-    ("AWS::Logs::LogStream", "LogStreamName", 512, "A-"),
-    ("AWS::Logs::MetricFilter", "FilterName", 512, "A-"),
-    ("AWS::Logs::SubscriptionFilter", "FilterName", 512, "A-"),
-    ("AWS::Neptune::DBCluster", "DBClusterIdentifier", 63, "a-"),
-    ("AWS::Neptune::DBClusterParameterGroup", "Name", 255, "a-"),
-    ("AWS::Neptune::DBInstance", "DBInstanceIdentifier", 63, "a-"),
-    ("AWS::Neptune::DBParameterGroup", "Name", 255, "a-"),
-    ("AWS::Neptune::DBSubnetGroup", "DBSubnetGroupName", 255, "a-"),
-    ("AWS::OpenSearchService::Domain", "DomainName", 28, "a-"),
-    ("AWS::RDS::DBCluster", "DBClusterIdentifier", 63, "a-"),
-    ("AWS::RDS::DBClusterParameterGroup", "DBClusterParameterGroupName", 255, "a-"),
-    ("AWS::RDS::DBInstance", "DBInstanceIdentifier", 63, "a-"),
-    ("AWS::RDS::DBParameterGroup", "DBParameterGroupName", 255, "a-"),
-    ("AWS::RDS::DBSubnetGroup", "DBSubnetGroupName", 255, "a-"),
-    ("AWS::RDS::EventSubscription", "SubscriptionName", 255, "a-"),
-    ("AWS::RDS::GlobalCluster", "GlobalClusterIdentifier", 63, "a-"),
-    ("AWS::RDS::OptionGroup", "OptionGroupName", 255, "a-"),
-    ("AWS::Redshift::Cluster", "ClusterIdentifier", 63, "a-"),
-    ("AWS::Redshift::ClusterParameterGroup", "ParameterGroupName", 255, "a-"),
-    ("AWS::S3::AccessPoint", "Name", 50, "a-"),
-    ("AWS::S3::Bucket", "BucketName", 63, "a-"),
-    ("AWS::SES::ConfigurationSet", "Name", 64, "A-"),
-    ("AWS::SNS::Topic", "TopicName", 256, "A-"),
-    ("AWS::SQS::Queue", "QueueName", 80, "A-"),
-    ("AWS::SSM::Parameter", "Name", 1011, "A-"),
-    ("AWS::SageMaker::Endpoint", "EndpointName", 63, "A-"),
-    ("AWS::SageMaker::EndpointConfig", "EndpointConfigName", 63, "A-"),
-    ("AWS::SageMaker::Model", "ModelName", 63, "A-"),
-    // An ending of `-` and six characters would be mistaken for the random part of the ARN. The hash in our
-    // names has ten.
-    ("AWS::SecretsManager::Secret", "Name", 512, "A-"),
-    ("AWS::StepFunctions::StateMachine", "StateMachineName", 80, "A-"),
-    ("AWS::VpcLattice::Service", "Name", 40, "a-"),
-    ("AWS::VpcLattice::ServiceNetwork", "Name", 63, "a-"),
-    ("AWS::VpcLattice::TargetGroup", "Name", 128, "a-"),
-];
 
 #[cfg(test)]
 pub(super) mod tests {
@@ -635,7 +508,13 @@ pub(super) mod tests {
 
     #[test]
     fn reviewed_types_and_properties_are_in_the_schemas() {
-        for (type_name, property, max_length, _) in REVIEWED {
+        for facts in crate::resource_types::all() {
+            let (Naming::AnyCase(property, max_length) | Naming::LowerCase(property, max_length)) =
+                &facts.naming
+            else {
+                continue;
+            };
+            let type_name = facts.name;
             let schema = lookup(type_name).unwrap_or_default();
             assert!(!schema.required.iter().any(|required| required == property), "{type_name} {property}");
             let fixed = schema.create_only.iter().chain(&schema.primary_identifier);
@@ -646,12 +525,5 @@ pub(super) mod tests {
             );
             assert!(*max_length >= SHORTEST_NAME, "{type_name}");
         }
-        for (type_name, _) in RESERVED {
-            assert!(lookup(type_name).is_some_and(|schema| schema.name.is_some()), "{type_name}");
-        }
-        for type_name in NEVER_NAMED.iter().chain(SUFFIXES.iter().map(|(name, _)| name)) {
-            assert!(lookup(type_name).is_some(), "{type_name}");
-        }
-        assert!(REVIEWED.is_sorted());
     }
 }

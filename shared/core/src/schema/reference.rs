@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::path::{PropertyPath, scalar};
 use super::{TypeSchema, lookup};
 use crate::name::{Account, Region};
+use crate::resource_types::{self, facts};
 
 /// Returns the identifier of a resource for Cloud Control: the values of the primary identifier, joined by
 /// `|`. Returns `None` if one of them is missing or not a scalar.
@@ -16,16 +17,16 @@ pub fn identifier(schema: &TypeSchema, model: &Value) -> Option<String> {
 }
 
 /// Returns what `Ref` gives for a resource that was created through Cloud Control. For most types this is the
-/// identifier. `REFERENCES` lists the others.
+/// identifier. The others say so in their [`facts`].
 ///
 /// `model` has the properties and attributes of the resource. It is used if the identifier does not contain
 /// the value. A resource that CloudFormation itself created does not need this function, because its physical
 /// id is what `Ref` returns.
 pub fn reference(type_name: &str, identifier: &str, model: &Value) -> String {
-    if type_name == "AWS::Events::Rule" {
-        return rule_reference(identifier).unwrap_or_else(|| identifier.to_owned());
+    if let Some(reference_of) = facts(type_name).reference_of_identifier {
+        return reference_of(identifier).unwrap_or_else(|| identifier.to_owned());
     }
-    let Some((_, property)) = REFERENCES.iter().find(|(name, _)| *name == type_name) else {
+    let Some(property) = facts(type_name).reference else {
         return identifier.to_owned();
     };
     identifier_part(type_name, identifier, property)
@@ -41,10 +42,8 @@ pub fn identifier_of_reference(
     reference: &str,
     properties: &Value,
 ) -> Option<String> {
-    let type_name = schema.type_name.as_str();
-    if type_name == "AWS::Events::Rule" {
-        let path = reference.replace('|', "/");
-        return Some(format!("arn:{}:events:{region}:{account}:rule/{path}", region.partition().name));
+    if let Some(identifier_of) = facts(&schema.type_name).identifier_of_reference {
+        return Some(identifier_of(account, region, reference));
     }
     identifier_with(schema, reference, properties)
 }
@@ -56,12 +55,12 @@ pub fn identifier_with(schema: &TypeSchema, reference: &str, model: &Value) -> O
     if is_compound_identifier(schema, reference, model) {
         return Some(reference.to_owned());
     }
-    let listed = REFERENCES.iter().find(|(name, _)| *name == type_name).map(|(_, property)| *property);
+    let listed = facts(type_name).reference;
     let only = match schema.primary_identifier.as_slice() {
         [only] => Some(only.top()),
         _ => None,
     };
-    let part = part_of_reference(type_name, reference, model);
+    let part = facts(type_name).missing_identifier_part.and_then(|find| find(reference, model));
     let mut model = model.clone();
     if let (Some(property), Some(model)) = (listed.or(only), model.as_object_mut()) {
         model.insert(property.to_owned(), reference.into());
@@ -84,29 +83,9 @@ pub fn is_compound_identifier(schema: &TypeSchema, id: &str, model: &Value) -> b
     names.len() > 1 && names.len() == parts.len() && names.iter().zip(&parts).all(is_part)
 }
 
-/// Returns a part of the identifier that neither the template has nor the physical id as a whole, with its name.
-fn part_of_reference<'r>(
-    type_name: &str,
-    reference: &'r str,
-    model: &'r Value,
-) -> Option<(&'static str, &'r str)> {
-    match type_name {
-        "AWS::AppSync::ApiKey" => Some(("ApiKeyId", reference.rsplit_once('/')?.1)),
-        // The id of a target is `service/cluster/name|ecs:service:DesiredCount|ecs`.
-        "AWS::ApplicationAutoScaling::ScalingPolicy" => {
-            Some(("ScalableDimension", model.get("ScalingTargetId")?.as_str()?.split('|').nth(1)?))
-        }
-        "AWS::Batch::JobDefinition" => {
-            Some(("JobDefinitionName", reference.rsplit_once('/')?.1.split(':').next()?))
-        }
-        "AWS::Route53::RecordSet" => Some(("SetIdentifier", "")),
-        _ => None,
-    }
-}
-
 /// Whether [`reference()`] may need the model for this type.
 pub fn refers_by_property(type_name: &str) -> bool {
-    REFERENCES.iter().any(|(name, _)| *name == type_name)
+    facts(type_name).reference.is_some()
 }
 
 /// Returns the value of a property in a compound identifier. Returns `None` if the identifier does not
@@ -118,16 +97,6 @@ fn identifier_part(type_name: &str, identifier: &str, property: &str) -> Option<
     (parts.len() == names.len()).then(|| parts.get(position).map(|part| (*part).to_owned()))?
 }
 
-/// Returns the reference of an EventBridge rule: `name` for `arn:…:rule/name`, and `bus|name` for
-/// `arn:…:rule/bus/name`. The name of a partner's bus contains slashes.
-fn rule_reference(arn: &str) -> Option<String> {
-    let (_, path) = arn.split_once(":rule/")?;
-    Some(match path.rsplit_once('/') {
-        Some((bus, name)) => format!("{bus}|{name}"),
-        None => path.to_owned(),
-    })
-}
-
 /// Returns the value of `Fn::GetAtt` from the properties and attributes of a resource. A dot in the name
 /// leads into an object (`Endpoint.Address`), unless the model has a key with exactly this name.
 pub fn attribute<'m>(type_name: &str, model: &'m Value, name: &str) -> Option<&'m Value> {
@@ -136,7 +105,8 @@ pub fn attribute<'m>(type_name: &str, model: &'m Value, name: &str) -> Option<&'
     };
     find(name)
         .or_else(|| {
-            let (.., property) = ALIASES.iter().find(|(ty, att, _)| *ty == type_name && *att == name)?;
+            let (_, property) =
+                facts(type_name).attribute_aliases.iter().find(|(alias, _)| *alias == name)?;
             find(property)
         })
         .filter(|value| !value.is_null())
@@ -144,17 +114,18 @@ pub fn attribute<'m>(type_name: &str, model: &'m Value, name: &str) -> Option<&'
 
 /// Whether `Fn::GetAtt` finds a property under this other name.
 pub(super) fn has_alias(type_name: &str, attribute: &str) -> bool {
-    ALIASES.iter().any(|(ty, name, _)| *ty == type_name && *name == attribute)
+    facts(type_name).attribute_aliases.iter().any(|(alias, _)| *alias == attribute)
 }
 
 /// Returns the attributes of a type that are secrets generated by AWS. Their values are never stored.
 pub fn minted_secrets(type_name: &str) -> &'static [&'static str] {
-    MINTED_SECRETS.iter().find(|(name, _)| *name == type_name).map_or(&[], |(_, attributes)| attributes)
+    facts(type_name).minted_secrets
 }
 
 /// Whether a text, such as a record, names a type of which AWS generates secrets.
 pub fn names_minted_secrets(text: &[u8]) -> bool {
-    MINTED_SECRETS.iter().any(|(name, _)| memchr::memmem::find(text, name.as_bytes()).is_some())
+    let mut minting = resource_types::all().filter(|facts| !facts.minted_secrets.is_empty());
+    minting.any(|facts| memchr::memmem::find(text, facts.name.as_bytes()).is_some())
 }
 
 /// What CloudFormation does with a removed resource that has no `DeletionPolicy`.
@@ -165,104 +136,14 @@ pub enum DefaultDeletion {
     Snapshot,
 }
 
-/// Returns the deletion policy of a resource whose template has none. Clusters and stand-alone instances of
-/// RDS leave a snapshot (CloudFormation Template Reference, "`DeletionPolicy` attribute").
+/// Returns the deletion policy of a resource whose template has none.
 pub fn default_deletion_policy(type_name: &str, properties: &Value) -> DefaultDeletion {
-    let in_cluster = properties.get("DBClusterIdentifier").is_some_and(|cluster| !cluster.is_null());
-    match type_name {
-        "AWS::RDS::DBCluster" => DefaultDeletion::Snapshot,
-        "AWS::RDS::DBInstance" if !in_cluster => DefaultDeletion::Snapshot,
-        _ => DefaultDeletion::Delete,
+    if facts(type_name).leaves_snapshot.is_some_and(|leaves| leaves(properties)) {
+        DefaultDeletion::Snapshot
+    } else {
+        DefaultDeletion::Delete
     }
 }
-
-/// The types for which `Ref` does not return the identifier, each with the property that it returns. They
-/// come from the section "Return values" of each type in the CloudFormation Template Reference. For some
-/// types this section names a string that CloudFormation generates (`AWS::ApiGateway::Method`,
-/// `AWS::EC2::Route`). No API accepts such a string, so cdkd uses the identifier instead.
-#[rustfmt::skip]
-const REFERENCES: &[(&str, &str)] = &[
-    ("AWS::ApiGateway::Authorizer", "AuthorizerId"),
-    ("AWS::ApiGateway::Deployment", "DeploymentId"),
-    ("AWS::ApiGateway::DocumentationPart", "DocumentationPartId"),
-    ("AWS::ApiGateway::DocumentationVersion", "DocumentationVersion"),
-    ("AWS::ApiGateway::Model", "Name"),
-    ("AWS::ApiGateway::RequestValidator", "RequestValidatorId"),
-    ("AWS::ApiGateway::Resource", "ResourceId"),
-    ("AWS::ApiGateway::Stage", "StageName"),
-    ("AWS::ApiGatewayV2::ApiMapping", "ApiMappingId"),
-    ("AWS::ApiGatewayV2::Authorizer", "AuthorizerId"),
-    ("AWS::ApiGatewayV2::Deployment", "DeploymentId"),
-    ("AWS::ApiGatewayV2::Integration", "IntegrationId"),
-    ("AWS::ApiGatewayV2::IntegrationResponse", "IntegrationResponseId"),
-    ("AWS::ApiGatewayV2::Model", "ModelId"),
-    ("AWS::ApiGatewayV2::Route", "RouteId"),
-    ("AWS::ApiGatewayV2::RouteResponse", "RouteResponseId"),
-    ("AWS::ApiGatewayV2::Stage", "StageName"),
-    ("AWS::AppConfig::ConfigurationProfile", "ConfigurationProfileId"),
-    ("AWS::AppConfig::Deployment", "DeploymentNumber"),
-    ("AWS::AppConfig::Environment", "EnvironmentId"),
-    ("AWS::AppConfig::HostedConfigurationVersion", "VersionNumber"),
-    ("AWS::AppSync::ApiKey", "Arn"),
-    ("AWS::ApplicationAutoScaling::ScalingPolicy", "Arn"),
-    ("AWS::AutoScaling::LifecycleHook", "LifecycleHookName"),
-    ("AWS::AutoScaling::ScheduledAction", "ScheduledActionName"),
-    ("AWS::Batch::JobDefinition", "JobDefinitionArn"),
-    ("AWS::CodeDeploy::DeploymentGroup", "DeploymentGroupName"),
-    ("AWS::Cognito::UserPoolClient", "ClientId"),
-    ("AWS::Cognito::UserPoolDomain", "Domain"),
-    ("AWS::Cognito::UserPoolGroup", "GroupName"),
-    ("AWS::Cognito::UserPoolIdentityProvider", "ProviderName"),
-    ("AWS::Cognito::UserPoolResourceServer", "Identifier"),
-    ("AWS::Cognito::UserPoolUser", "Username"),
-    ("AWS::EC2::EIP", "PublicIp"),
-    ("AWS::EC2::VPCCidrBlock", "Id"),
-    ("AWS::ECS::Service", "ServiceArn"),
-    ("AWS::EMR::InstanceFleetConfig", "InstanceFleetId"),
-    ("AWS::EMR::InstanceGroupConfig", "InstanceGroupId"),
-    ("AWS::ElasticBeanstalk::ApplicationVersion", "Id"),
-    ("AWS::ElasticBeanstalk::ConfigurationTemplate", "TemplateName"),
-    ("AWS::Glue::Connection", "Name"),
-    ("AWS::Glue::Integration", "IntegrationArn"),
-    ("AWS::Glue::Table", "Name"),
-    ("AWS::GuardDuty::Filter", "Name"),
-    ("AWS::GuardDuty::IPSet", "Id"),
-    ("AWS::GuardDuty::Master", "MasterId"),
-    ("AWS::GuardDuty::Member", "MemberId"),
-    ("AWS::GuardDuty::ThreatIntelSet", "Id"),
-    ("AWS::Lambda::Permission", "Id"),
-    ("AWS::Logs::LogStream", "LogStreamName"),
-    ("AWS::Logs::MetricFilter", "FilterName"),
-    ("AWS::Logs::SubscriptionFilter", "FilterName"),
-    ("AWS::Route53::RecordSet", "Name"),
-    ("AWS::S3Tables::Namespace", "Namespace"),
-    ("AWS::S3Tables::Table", "TableName"),
-    ("AWS::SES::ReceiptRule", "RuleName"),
-    ("AWS::SSM::MaintenanceWindowTarget", "WindowTargetId"),
-    ("AWS::SSM::MaintenanceWindowTask", "WindowTaskId"),
-    ("AWS::ServiceDiscovery::Instance", "InstanceId"),
-];
-
-/// The attributes that have another name in `Fn::GetAtt` than in the schema: type, attribute, and path in the
-/// schema.
-const ALIASES: &[(&str, &str, &str)] = &[
-    ("AWS::DataPipeline::Pipeline", "Id", "PipelineId"),
-    ("AWS::DirectoryService::SimpleAD", "Id", "DirectoryId"),
-    ("AWS::Redshift::Cluster", "Id", "ClusterIdentifier"),
-];
-
-/// The secrets that AWS generates, by type. They come from the read-only properties in the schemas. A
-/// template may also set the `Value` of an API key, which is a secret in any case.
-const MINTED_SECRETS: &[(&str, &[&str])] = &[
-    ("AWS::ApiGateway::ApiKey", &["Value"]),
-    ("AWS::AppSync::ApiKey", &["ApiKey"]),
-    ("AWS::Cognito::UserPoolClient", &["ClientSecret"]),
-    ("AWS::IAM::AccessKey", &["SecretAccessKey"]),
-    ("AWS::IVS::IngestConfiguration", &["StreamKey"]),
-    ("AWS::IVS::StreamKey", &["Value"]),
-    ("AWS::ManagedBlockchain::Accessor", &["BillingToken"]),
-    ("AWS::MediaPackage::Channel", &["HlsIngest"]),
-];
 
 #[cfg(test)]
 mod tests {
@@ -373,19 +254,15 @@ mod tests {
         }
     }
 
-    /// Every entry of the tables has to name a type and a property that exist.
+    /// What `Ref` returns has to be a part of the identifier, or an attribute.
     #[test]
     fn tables_agree_with_the_schemas() {
-        for (type_name, property) in REFERENCES {
+        for (type_name, property) in resource_types::all().filter_map(|it| Some((it.name, it.reference?))) {
             let schema = lookup(type_name).unwrap_or_default();
             let is_part = schema.primary_identifier.iter().any(|path| path.to_string() == *property);
             let read_only = schema.read_only.iter().any(|path| path.to_string() == *property);
-            assert!(is_part || read_only || *type_name == "AWS::S3Tables::Table", "{type_name} {property}");
+            assert!(is_part || read_only || type_name == "AWS::S3Tables::Table", "{type_name} {property}");
         }
-        for (type_name, _) in MINTED_SECRETS {
-            assert!(lookup(type_name).is_some(), "{type_name}");
-        }
-        assert!(REFERENCES.is_sorted());
     }
 
     #[test]

@@ -12,174 +12,25 @@ use serde_json::{Map, Value, json};
 
 use super::ec2_security_group::permission;
 use super::{Service, ServiceAnswer, ServiceRequest};
+use crate::resource_types::{DeleteAction, ServiceDelete, facts};
 
-/// How a service deletes resources of a type.
-struct DeletedType {
-    name: &'static str,
-    service: Service,
-    action: &'static str,
-    /// The parameters for the parts of the identifier. One whose name ends with `s` has a list.
-    identifier: &'static [&'static str],
-    /// The parameter with the name of the last snapshot.
-    snapshot: Option<&'static str>,
-    /// The parameter that declines a snapshot, if the service requires it. Cloud Control knows it for its types.
-    no_snapshot: Option<&'static str>,
-    /// The action that describes the resource until it is gone, its parameter, and where the status stands in the answer.
-    describe: Option<[&'static str; 3]>,
-}
-
-const VOLUME: &str = "AWS::EC2::Volume";
-
-const CLUSTER: DeletedType = DeletedType {
-    name: "AWS::RDS::DBCluster",
-    service: Service::Rds,
-    action: "DeleteDBCluster",
-    identifier: &["DBClusterIdentifier"],
-    snapshot: Some("FinalDBSnapshotIdentifier"),
-    no_snapshot: Some("SkipFinalSnapshot"),
-    describe: Some(["DescribeDBClusters", "DBClusterIdentifier", "/DBClusters/DBCluster/Status"]),
-};
-
-const INSTANCE: DeletedType = DeletedType {
-    name: "AWS::RDS::DBInstance",
-    action: "DeleteDBInstance",
-    identifier: &["DBInstanceIdentifier"],
-    no_snapshot: None,
-    describe: Some([
-        "DescribeDBInstances",
-        "DBInstanceIdentifier",
-        "/DBInstances/DBInstance/DBInstanceStatus",
-    ]),
-    ..CLUSTER
-};
-
-const CACHE: DeletedType = DeletedType {
-    name: "AWS::ElastiCache::CacheCluster",
-    service: Service::ElastiCache,
-    action: "DeleteCacheCluster",
-    identifier: &["CacheClusterId"],
-    snapshot: Some("FinalSnapshotIdentifier"),
-    no_snapshot: None,
-    describe: Some([
-        "DescribeCacheClusters",
-        "CacheClusterId",
-        "/CacheClusters/CacheCluster/CacheClusterStatus",
-    ]),
-};
-
-const TYPES: [DeletedType; 13] = [
-    // DocumentDB and Neptune have the API of RDS.
-    DeletedType { name: "AWS::DocDB::DBCluster", ..CLUSTER },
-    DeletedType { name: "AWS::DocDB::DBInstance", snapshot: None, ..INSTANCE },
-    DeletedType {
-        name: REPOSITORY,
-        service: Service::Ecr,
-        action: "DeleteRepository",
-        identifier: &["repositoryName"],
-        snapshot: None,
-        no_snapshot: None,
-        describe: None,
-    },
-    CACHE,
-    DeletedType {
-        name: "AWS::ElastiCache::ReplicationGroup",
-        action: "DeleteReplicationGroup",
-        identifier: &["ReplicationGroupId"],
-        describe: Some([
-            "DescribeReplicationGroups",
-            "ReplicationGroupId",
-            "/ReplicationGroups/ReplicationGroup/Status",
-        ]),
-        ..CACHE
-    },
-    DeletedType {
-        name: "AWS::EMR::Cluster",
-        service: Service::Emr,
-        action: "TerminateJobFlows",
-        identifier: &["JobFlowIds"],
-        snapshot: None,
-        no_snapshot: None,
-        describe: Some(["DescribeCluster", "ClusterId", "/Cluster/Status/State"]),
-    },
-    DeletedType {
-        name: "AWS::FSx::FileSystem",
-        service: Service::Fsx,
-        action: "DeleteFileSystem",
-        identifier: &["FileSystemId"],
-        snapshot: None,
-        no_snapshot: None,
-        describe: Some(["DescribeFileSystems", "FileSystemIds", "/FileSystems/0/Lifecycle"]),
-    },
-    DeletedType {
-        name: ACCESS_KEY,
-        service: Service::Iam,
-        action: "DeleteAccessKey",
-        identifier: &["UserName", "AccessKeyId"],
-        snapshot: None,
-        no_snapshot: None,
-        describe: None,
-    },
-    DeletedType {
-        name: MEMBERSHIP,
-        service: Service::Iam,
-        action: "RemoveUserFromGroup",
-        identifier: &["GroupName", "UserName"],
-        snapshot: None,
-        no_snapshot: None,
-        describe: None,
-    },
-    DeletedType { name: "AWS::Neptune::DBCluster", ..CLUSTER },
-    CLUSTER,
-    INSTANCE,
-    DeletedType {
-        name: "AWS::Redshift::Cluster",
-        service: Service::Redshift,
-        action: "DeleteCluster",
-        identifier: &["ClusterIdentifier"],
-        snapshot: Some("FinalClusterSnapshotIdentifier"),
-        no_snapshot: None,
-        describe: Some(["DescribeClusters", "ClusterIdentifier", "/Clusters/Cluster/ClusterStatus"]),
-    },
-];
-
-const REPOSITORY: &str = "AWS::ECR::Repository";
-
-/// Returns parameters of a delete that Cloud Control does not know, because they are write-only: it could not delete a repository with
-/// images (cloudformation-coverage-roadmap issue 2046), and would delete the backups of a database. Returns `null` if there are none.
+/// Returns parameters of a delete that Cloud Control does not know, because they are write-only.
+/// Returns `null` if there are none.
 pub fn options(type_name: &str, properties: &Value, takes_snapshot: bool) -> Value {
-    match type_name {
-        REPOSITORY if properties["EmptyOnDelete"] == true => json!({ "force": true }),
-        "AWS::RDS::DBCluster" | "AWS::RDS::DBInstance" if properties["DeleteAutomatedBackups"] == false => {
-            let mut options = json!({ "DeleteAutomatedBackups": false });
-            if !takes_snapshot {
-                options["SkipFinalSnapshot"] = json!(true);
-            }
-            options
-        }
-        _ => Value::Null,
-    }
+    facts(type_name)
+        .delete_options
+        .and_then(|options| options(properties, takes_snapshot))
+        .unwrap_or_default()
 }
 
-/// Returns the update that a cluster needs before its service can delete it: RDS deletes no member of a global database. Cloud Control
-/// removes the cluster from it if the identifier is empty (AWS CloudFormation Template Reference, `AWS::RDS::DBCluster`).
+/// Returns the update that a resource needs before its service can delete it.
 pub fn preparation(type_name: &str, properties: &Value) -> Option<Value> {
-    let is_member =
-        properties["GlobalClusterIdentifier"].as_str().is_some_and(|database| !database.is_empty());
-    // RDS refuses to delete a protected cluster, which then has to stay in its database.
-    let is_deleted = properties["DeletionProtection"] != true;
-    (type_name == CLUSTER.name && is_member && is_deleted)
-        .then(|| json!([{ "op": "add", "path": "/GlobalClusterIdentifier", "value": "" }]))
+    facts(type_name).before_delete?(properties)
 }
-
-const ACCESS_KEY: &str = "AWS::IAM::AccessKey";
-const MEMBERSHIP: &str = "AWS::IAM::UserToGroupAddition";
-
-/// A rule of a security group. Early versions of the command line tool have not recorded its id.
-const RULE: &str = "AWS::EC2::SecurityGroupIngress";
 
 /// Returns the group and the permission of a rule without an id, as [`begin`] needs them.
 pub fn rule(type_name: &str, physical_id: &str, properties: &Value) -> Option<String> {
-    if type_name != RULE || !physical_id.starts_with("sg-") {
+    if !is_deleted_as(type_name, ServiceDelete::Rule) || !physical_id.starts_with("sg-") {
         return None;
     }
     let mut rule = properties.clone();
@@ -194,14 +45,18 @@ pub fn rule(type_name: &str, physical_id: &str, properties: &Value) -> Option<St
 
 /// Whether an identifier is one of [`rule`].
 pub fn is_rule(type_name: &str, identifier: &str) -> bool {
-    type_name == RULE && identifier.contains("|{")
+    is_deleted_as(type_name, ServiceDelete::Rule) && identifier.contains("|{")
 }
 
-/// Types of which nothing is left to delete: a schema belongs to its API, and a handle is a URL.
-const NOTHING: [&str; 2] = ["AWS::AppSync::GraphQLSchema", "AWS::CloudFormation::WaitConditionHandle"];
+fn find(type_name: &str) -> Option<&'static DeleteAction> {
+    match facts(type_name).service_delete? {
+        ServiceDelete::Action(action) => Some(action),
+        _ => None,
+    }
+}
 
-fn find(type_name: &str) -> Option<&'static DeletedType> {
-    TYPES.iter().find(|known| known.name == type_name)
+fn is_deleted_as(type_name: &str, way: ServiceDelete) -> bool {
+    facts(type_name).service_delete == Some(way)
 }
 
 /// Whether the service goes on with a delete after it has answered.
@@ -211,25 +66,20 @@ pub fn takes_time(type_name: &str) -> bool {
 
 /// Whether a last snapshot can be taken of resources of this type.
 pub fn takes_snapshot(type_name: &str) -> bool {
-    type_name == VOLUME || find(type_name).is_some_and(|known| known.snapshot.is_some())
+    is_deleted_as(type_name, ServiceDelete::Volume)
+        || find(type_name).is_some_and(|known| known.snapshot.is_some())
 }
 
 /// Returns the identifiers of what has to be deleted of a resource without a single-resource stack. Returns `None` if cdkd cannot
 /// delete resources of this type.
 pub fn identifiers(type_name: &str, physical_id: &str, properties: &Value) -> Option<Vec<String>> {
-    if NOTHING.contains(&type_name) {
-        return Some(Vec::new());
+    let facts = facts(type_name);
+    match (facts.service_delete?, facts.deleted_identifiers) {
+        (ServiceDelete::Nothing, _) => Some(Vec::new()),
+        (ServiceDelete::Action(_), Some(identifiers)) => identifiers(physical_id, properties),
+        (ServiceDelete::Action(_), None) => Some(vec![physical_id.to_owned()]),
+        (ServiceDelete::Volume | ServiceDelete::Rule, _) => None,
     }
-    find(type_name)?;
-    if type_name == ACCESS_KEY {
-        return Some(vec![format!("{}|{physical_id}", properties["UserName"].as_str()?)]);
-    }
-    if type_name != MEMBERSHIP {
-        return Some(vec![physical_id.to_owned()]);
-    }
-    let group = properties["GroupName"].as_str()?;
-    let users = properties["Users"].as_array()?.iter().filter_map(Value::as_str);
-    Some(users.map(|user| format!("{group}|{user}")).collect())
 }
 
 /// Returns a name for the last snapshot of a resource. All of these services accept it.
@@ -247,7 +97,7 @@ fn parameter(name: &str, value: &str) -> (String, Value) {
 /// Returns the request that begins to delete a resource, or the snapshot of a volume. `snapshot` is the name of the last one, and
 /// `options` are those of [`options`].
 pub fn begin(type_name: &str, identifier: &str, snapshot: Option<&str>, options: &Value) -> ServiceRequest {
-    if type_name == RULE {
+    if is_deleted_as(type_name, ServiceDelete::Rule) {
         let (group, permission) = identifier.split_once('|').unwrap_or_default();
         let permission: Value = serde_json::from_str(permission).unwrap_or_default();
         let input = json!({ "GroupId": group, "IpPermissions": [permission] });
@@ -271,7 +121,7 @@ pub fn begin(type_name: &str, identifier: &str, snapshot: Option<&str>, options:
 
 /// Returns the request that tells how far the delete is, unless [`begin`] was all. `snapshot` is that of a volume.
 pub fn look(type_name: &str, identifier: &str, snapshot: &str) -> Option<ServiceRequest> {
-    if type_name == RULE {
+    if is_deleted_as(type_name, ServiceDelete::Rule) {
         return None;
     }
     let Some(known) = find(type_name) else {
@@ -286,7 +136,11 @@ pub fn look(type_name: &str, identifier: &str, snapshot: &str) -> Option<Service
 /// Returns the request that deletes a volume after its snapshot.
 pub fn end(type_name: &str, identifier: &str) -> Option<ServiceRequest> {
     let input = json!({ "VolumeId": identifier });
-    (type_name == VOLUME).then_some(ServiceRequest { service: Service::Ec2, action: "DeleteVolume", input })
+    is_deleted_as(type_name, ServiceDelete::Volume).then_some(ServiceRequest {
+        service: Service::Ec2,
+        action: "DeleteVolume",
+        input,
+    })
 }
 
 /// Whether a service refuses a request because the resource does not exist.
@@ -310,7 +164,9 @@ pub fn state(type_name: &str, answer: &ServiceAnswer) -> State {
     let answer = match answer {
         Ok(answer) => answer,
         // A missing snapshot does not mean that its volume may be deleted.
-        Err(refusal) if is_missing(&refusal.code) && type_name != VOLUME => return State::Done,
+        Err(refusal) if is_missing(&refusal.code) && !is_deleted_as(type_name, ServiceDelete::Volume) => {
+            return State::Done;
+        }
         Err(refusal) => return State::Other(refusal.message.clone()),
     };
     let place =
@@ -330,6 +186,12 @@ mod tests {
     use crate::plan::single_resource_stack::is_made_by_cloudformation;
     use crate::services::Refusal;
 
+    const ACCESS_KEY: &str = "AWS::IAM::AccessKey";
+    const MEMBERSHIP: &str = "AWS::IAM::UserToGroupAddition";
+    const REPOSITORY: &str = "AWS::ECR::Repository";
+    const RULE: &str = "AWS::EC2::SecurityGroupIngress";
+    const VOLUME: &str = "AWS::EC2::Volume";
+    const CLUSTER: &str = "AWS::RDS::DBCluster";
     const DATABASE: &str = "AWS::RDS::DBInstance";
 
     /// The local AWS checks the requests against the models of the services.
@@ -337,7 +199,12 @@ mod tests {
     fn the_requests_that_delete() {
         let asked =
             |request: ServiceRequest| format!("{:?} {} {}\n", request.service, request.action, request.input);
-        let told = TYPES.iter().map(|known| known.name).chain([VOLUME]).flat_map(|name| {
+        let mut names: Vec<&str> = crate::resource_types::all()
+            .map(|facts| facts.name)
+            .filter(|name| find(name).is_some())
+            .collect();
+        names.sort_by_key(|name| name.to_lowercase());
+        let told = names.into_iter().chain([VOLUME]).flat_map(|name| {
             let has_parts = find(name).is_some_and(|known| known.identifier.len() > 1);
             let identifier = if has_parts { "user|id0123456789abcdef" } else { "fs-0123456789" };
             let plain = is_made_by_cloudformation(name).then(|| begin(name, identifier, None, &Value::Null));
@@ -366,10 +233,10 @@ mod tests {
         let member = json!({ "GlobalClusterIdentifier": "world" });
         let guarded = json!({ "GlobalClusterIdentifier": "world", "DeletionProtection": true });
         for (type_name, properties, expected) in [
-            (CLUSTER.name, &member, true),
-            (CLUSTER.name, &guarded, false),
-            (CLUSTER.name, &json!({ "GlobalClusterIdentifier": "" }), false),
-            (CLUSTER.name, &json!({}), false),
+            (CLUSTER, &member, true),
+            (CLUSTER, &guarded, false),
+            (CLUSTER, &json!({ "GlobalClusterIdentifier": "" }), false),
+            (CLUSTER, &json!({}), false),
             (DATABASE, &member, false),
         ] {
             assert_eq!(preparation(type_name, properties).is_some(), expected, "{type_name} {properties}");

@@ -17,44 +17,15 @@ use indexmap::IndexMap;
 use serde_json::{Map, Value, json};
 
 use super::Resource;
+use crate::resource_types::{self, facts};
 
-const ALIAS: &str = "AWS::Lambda::Alias";
-const GROUP: &str = "AWS::AutoScaling::AutoScalingGroup";
-pub const INSTANCE: &str = "AWS::EC2::Instance";
-pub const WAIT_CONDITION: &str = "AWS::CloudFormation::WaitCondition";
-
-const FLEET: &str = "AWS::AppStream::Fleet";
-
-/// The parts of an `UpdatePolicy` that CloudFormation carries out, by type.
-const UPDATES: [(&str, &[&str]); 5] = [
-    (ALIAS, &["CodeDeployLambdaAliasUpdate"]),
-    (GROUP, &["AutoScalingReplacingUpdate", "AutoScalingRollingUpdate"]),
-    ("AWS::ElastiCache::ReplicationGroup", &["UseOnlineResharding"]),
-    ("AWS::Elasticsearch::Domain", &["EnableVersionUpgrade"]),
-    ("AWS::OpenSearchService::Domain", &["EnableVersionUpgrade"]),
-];
-
-/// The types with the user data of a group.
-const LAUNCHING: [&str; 2] = ["AWS::AutoScaling::LaunchConfiguration", "AWS::EC2::LaunchTemplate"];
-
-/// The types that wait for signals.
-const WAITING: [&str; 3] = [GROUP, INSTANCE, WAIT_CONDITION];
+pub use crate::resource_types::{APPLICATION, WAIT_CONDITION};
 
 /// The attributes that stand among the properties.
 pub const ATTRIBUTES: [&str; 4] = ["CreationPolicy", "Metadata", TRANSFORM, "UpdatePolicy"];
 
 /// The section of a template that declares its macros. Among the properties of a resource, it names the macro that the resource needs.
 pub const TRANSFORM: &str = "Transform";
-
-/// An application of the Serverless Application Repository. Its macro makes it a nested stack.
-pub const APPLICATION: &str = "AWS::Serverless::Application";
-const ROTATION: &str = "AWS::SecretsManager::RotationSchedule";
-
-/// The types that may need a macro, with the property for which they need it, and how the names of its versions begin.
-const MACROS: [(&str, &str, &str); 2] = [
-    (APPLICATION, "Location", "AWS::Serverless-"),
-    (ROTATION, "HostedRotationLambda", "AWS::SecretsManager-"),
-];
 
 /// The field in the section `Metadata` of a template that says that CloudFormation has deployed it. The record then gets what
 /// CloudFormation has made of these attributes, and the next deploy carries them out.
@@ -68,26 +39,30 @@ const OWN_STACKS: &str = "arn:${AWS::Partition}:cloudformation:${AWS::Region}:${
 
 /// Whether resources of a type can have such attributes.
 pub fn may_have_attributes(type_name: &str) -> bool {
-    type_name == FLEET
-        || WAITING.contains(&type_name)
-        || UPDATES.iter().any(|(known, _)| *known == type_name)
-        || MACROS.iter().any(|(known, ..)| *known == type_name)
+    let facts = facts(type_name);
+    facts.acts_on_any_policy
+        || facts.may_wait_for_signals
+        || !facts.update_policies.is_empty()
+        || facts.needed_macro.is_some()
+}
+
+fn macros() -> impl Iterator<Item = (&'static str, &'static str)> {
+    resource_types::all().filter_map(|facts| facts.needed_macro)
 }
 
 /// Whether only a macro can carry out a property.
 pub fn is_for_macro(property: &str) -> bool {
-    MACROS.iter().any(|(_, known, _)| *known == property)
+    macros().any(|(known, _)| known == property)
 }
 
 /// Whether a single-resource stack can have a macro.
 pub(super) fn is_supported_macro(name: &str) -> bool {
-    MACROS.iter().any(|(.., prefix)| name.starts_with(prefix))
+    macros().any(|(_, prefix)| name.starts_with(prefix))
 }
 
 /// Returns the property for which a resource needs a macro, and how the names of its versions begin.
 fn needed_macro(type_name: &str, properties: &Value) -> Option<(&'static str, &'static str)> {
-    let (_, property, prefix) = MACROS.iter().find(|(known, ..)| *known == type_name)?;
-    properties.get(property).map(|_| (*property, *prefix))
+    facts(type_name).needed_macro.filter(|(property, _)| properties.get(property).is_some())
 }
 
 /// Returns the logical id of a resource for which a macro makes a nested stack.
@@ -119,7 +94,7 @@ pub(super) fn is_supported(resource: &Resource, attribute: &str, part: &str) -> 
 /// Whether a part is refused only because no user data sends the signals for which it waits.
 pub(super) fn lacks_signals(resource: &Resource, part: &str) -> bool {
     let waits = part == "ResourceSignal" || part == "AutoScalingRollingUpdate";
-    waits && WAITING.contains(&resource.type_name.as_str())
+    waits && facts(&resource.type_name).may_wait_for_signals
 }
 
 /// Removes the attributes from resources that CloudFormation has created.
@@ -143,7 +118,7 @@ pub(super) fn note_macros(resources: &mut IndexMap<String, Resource>, macros: &[
 /// Moves the attributes that only CloudFormation carries out to the properties. `stack` is the name of the stack.
 pub(super) fn move_attributes(resources: &mut IndexMap<String, Resource>, stack: &str) {
     move_init_to_groups(resources);
-    let may_wait = |resource: &Resource| WAITING.contains(&resource.type_name.as_str());
+    let may_wait = |resource: &Resource| facts(&resource.type_name).may_wait_for_signals;
     let wanted =
         resources.iter().filter(|(_, it)| may_wait(it) && (waits_for_signals(it) || !init(it).is_empty()));
     let wanted: BTreeSet<String> = wanted.map(|(id, _)| id.clone()).collect();
@@ -176,13 +151,16 @@ pub(super) fn move_attributes(resources: &mut IndexMap<String, Resource>, stack:
 /// Moves the metadata that `cfn-init` reads from launch templates to the groups that use them. The single-resource stack of a group has
 /// nothing else.
 fn move_init_to_groups(resources: &mut IndexMap<String, Resource>) {
-    let templates = resources.iter().filter(|(_, it)| LAUNCHING.contains(&it.type_name.as_str()));
+    let templates = resources.iter().filter(|(_, it)| facts(&it.type_name).has_user_data_of_group);
     let with_init = templates.filter(|(_, it)| !init(it).is_empty()).map(|(id, _)| id.clone());
     for template in with_init.collect::<Vec<String>>() {
         let uses = |it: &Resource| {
             // The stack of another group has a name that instances do not know.
             let is_known = waits_for_signals(it) || !has_update_by_cloudformation(it);
-            it.type_name == GROUP && is_known && init(it).is_empty() && refers_to(&it.properties, &template)
+            facts(&it.type_name).is_group_of_instances
+                && is_known
+                && init(it).is_empty()
+                && refers_to(&it.properties, &template)
         };
         let mut groups = resources.iter().filter(|(_, it)| uses(it)).map(|(id, _)| id.clone());
         let (Some(group), None) = (groups.next(), groups.next()) else { continue };
@@ -229,11 +207,9 @@ fn rename_resource(value: &mut Value, id: &str, other: &str) {
 
 fn has_update_by_cloudformation(resource: &Resource) -> bool {
     let has_any = |policy: &Value| policy.as_object().is_some_and(|parts| !parts.is_empty());
-    // Both policies of a fleet start or stop it.
-    let is_fleet = resource.type_name == FLEET;
-    let known = UPDATES.iter().filter(|(type_name, _)| resource.type_name == *type_name);
-    is_fleet && (has_any(&resource.update_policy) || has_any(&resource.creation_policy))
-        || known.flat_map(|(_, parts)| *parts).any(|part| resource.update_policy.get(part).is_some())
+    let facts = facts(&resource.type_name);
+    facts.acts_on_any_policy && (has_any(&resource.update_policy) || has_any(&resource.creation_policy))
+        || facts.update_policies.iter().any(|part| resource.update_policy.get(part).is_some())
 }
 
 fn waits_for_signals(resource: &Resource) -> bool {
@@ -332,6 +308,9 @@ fn is_end_of_id(text: &str, at: usize) -> bool {
 mod tests {
     use super::*;
     use crate::template::Template;
+
+    const GROUP: &str = "AWS::AutoScaling::AutoScalingGroup";
+    const INSTANCE: &str = "AWS::EC2::Instance";
 
     fn resources(document: &Value) -> IndexMap<String, Resource> {
         Template::parse(json!({ "Resources": document }).to_string().as_bytes(), "Web").unwrap().resources

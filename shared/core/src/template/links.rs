@@ -16,6 +16,7 @@ use super::{
 };
 use crate::error::TemplateLocation;
 use crate::name::RecordKey;
+use crate::resource_types::facts;
 use crate::value::{Node, Reason};
 
 /// What a stack exports to other stacks and what it reads from them.
@@ -132,9 +133,9 @@ impl Links {
             }
         }
         for (name, resource) in &template.resources {
-            let is_made = resource.type_name == "AWS::SSM::Parameter"
-                && holds(resource.condition.as_deref(), conditions);
-            let expression = resource.properties.get("Name").filter(|_| is_made);
+            let Some(property) = facts(&resource.type_name).parameter_name else { continue };
+            let is_made = holds(resource.condition.as_deref(), conditions);
+            let expression = resource.properties.get(property).filter(|_| is_made);
             self.parameters.extend(expression.and_then(|expression| text_of(name, expression)));
         }
     }

@@ -6,6 +6,7 @@ use crate::error::{Code, Error};
 use crate::name::RecordKey;
 use crate::plan::custom::ANSWERED;
 use crate::protocol::journal::{Change, Intent, Operation};
+use crate::resource_types::facts;
 use crate::schedule::is_throttled;
 use crate::schema::{self, TypeSchema};
 use crate::state::tree::{key_of, parts};
@@ -81,19 +82,8 @@ pub(super) fn model_of_identifier(schema: &TypeSchema, identifier: &str) -> Valu
 
 /// Returns a warning if AWS cannot delete a resource now, and nothing has to be done about it. The resource then counts as deleted.
 pub(super) fn stays_by_design(intent: &Intent, message: &str) -> Option<Error> {
-    let name = &intent.logical_id;
-    let warning = match intent.type_name.as_str() {
-        // Rule P20. Source: Amazon SNS Developer Guide, "Deleting an Amazon SNS topic and subscription".
-        "AWS::SNS::Subscription" if message.contains("pending confirmation") => format!(
-            "nobody has confirmed the subscription `{name}`, so it cannot be deleted; Amazon SNS removes it after 48 hours"
-        ),
-        // CloudFormation leaves it, too (aws-cdk-cli pull request 1564).
-        "AWS::Lambda::Version" if message.contains("replicated function") => format!(
-            "the version `{name}` of a function still has replicas at edge locations, so it stays until its function is deleted"
-        ),
-        _ => return None,
-    };
-    Some(Error::new(Code::ProvisioningFailed, warning))
+    let stay = facts(&intent.type_name).stays_by_design.filter(|stay| message.contains(stay.refusal))?;
+    Some(Error::new(Code::ProvisioningFailed, (stay.warning)(&intent.logical_id)))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,0 +1,35 @@
+//! What is special about the types of CloudFormation, of its macros and of CDK.
+
+use super::{ORDINARY, ServiceDelete, TypeFacts};
+
+pub(super) const TYPES: &[TypeFacts] = &[
+    TypeFacts { name: "AWS::CDK::Metadata", is_passed_over: Some(|_| true), ..ORDINARY },
+    TypeFacts { name: "AWS::CloudFormation::ResourceVersion", changes_registry: true, ..ORDINARY },
+    TypeFacts { name: "AWS::CloudFormation::TypeActivation", changes_registry: true, ..ORDINARY },
+    TypeFacts { name: WAIT_CONDITION, may_wait_for_signals: true, ..ORDINARY },
+    TypeFacts {
+        name: "AWS::CloudFormation::WaitConditionHandle",
+        // A handle is a URL.
+        service_delete: Some(ServiceDelete::Nothing),
+        ..ORDINARY
+    },
+    TypeFacts { name: APPLICATION, needed_macro: Some(("Location", "AWS::Serverless-")), ..ORDINARY },
+    TypeFacts {
+        name: "Custom::AWSCDKOpenIdConnectProvider",
+        // The handler of CDK refuses to create a provider of identities that exists.
+        is_created_once: true,
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "Custom::CrossRegionExportWriter",
+        // The handler of CDK refuses to create parameters in other regions that exist.
+        is_created_once: true,
+        ..ORDINARY
+    },
+];
+
+/// An application of the Serverless Application Repository. Its macro makes it a nested stack.
+pub const APPLICATION: &str = "AWS::Serverless::Application";
+
+/// A wait condition, which stands in the single-resource stack of its handle.
+pub const WAIT_CONDITION: &str = "AWS::CloudFormation::WaitCondition";

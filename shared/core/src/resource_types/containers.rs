@@ -1,0 +1,53 @@
+//! What is special about the types of ECR, ECS and EKS.
+
+use serde_json::json;
+
+use super::{DeleteAction, Naming, ORDINARY, ServiceDelete, TypeFacts};
+use crate::services::Service;
+
+pub(super) const TYPES: &[TypeFacts] = &[
+    TypeFacts {
+        name: "AWS::ECR::Repository",
+        naming: Naming::LowerCase("RepositoryName", 256),
+        service_delete: Some(ServiceDelete::Action(&DeleteAction {
+            service: Service::Ecr,
+            action: "DeleteRepository",
+            identifier: &["repositoryName"],
+            snapshot: None,
+            no_snapshot: None,
+            describe: None,
+        })),
+        // Cloud Control could not delete a repository with images (cloudformation-coverage-roadmap issue
+        // 2046).
+        delete_options: Some(|properties, _| {
+            (properties["EmptyOnDelete"] == true).then(|| json!({ "force": true }))
+        }),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::ECS::CapacityProvider",
+        naming: Naming::AnyCase("Name", 255),
+        reserved_prefixes: &["aws", "ecs", "fargate"],
+        ..ORDINARY
+    },
+    TypeFacts { name: "AWS::ECS::Cluster", naming: Naming::AnyCase("ClusterName", 255), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::ECS::Service",
+        naming: Naming::AnyCase("ServiceName", 255),
+        reference: Some("ServiceArn"),
+        typical_seconds: 62,
+        changed_by_aws: &["DesiredCount", "TaskDefinition"],
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::EKS::FargateProfile",
+        naming: Naming::AnyCase("FargateProfileName", 63),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::EKS::Nodegroup",
+        name_scope: &["ClusterName"],
+        naming: Naming::AnyCase("NodegroupName", 63),
+        ..ORDINARY
+    },
+];

@@ -1,0 +1,71 @@
+//! What is special about the types of DynamoDB, of caches and of ledgers.
+
+use super::{DeleteAction, Naming, ORDINARY, ServiceDelete, TypeFacts};
+use crate::services::Service;
+
+pub(super) const TYPES: &[TypeFacts] = &[
+    TypeFacts {
+        name: "AWS::DynamoDB::GlobalTable",
+        same_as: Some("AWS::DynamoDB::Table"),
+        naming: Naming::AnyCase("TableName", 255),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::DynamoDB::Table",
+        naming: Naming::AnyCase("TableName", 255),
+        typical_seconds: 14,
+        // A function gets the name of the table in its environment. A stream or auto scaling needs the table
+        // itself.
+        usable_early_by: Some(&["AWS::Lambda::Function"]),
+        changed_by_aws: &["ProvisionedThroughput"],
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::ElastiCache::CacheCluster",
+        naming: Naming::LowerCase("ClusterName", 50),
+        service_delete: Some(ServiceDelete::Action(&CACHE)),
+        changed_by_aws: &["EngineVersion"],
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::ElastiCache::ReplicationGroup",
+        naming: Naming::LowerCase("ReplicationGroupId", 40),
+        service_delete: Some(ServiceDelete::Action(&DeleteAction {
+            action: "DeleteReplicationGroup",
+            identifier: &["ReplicationGroupId"],
+            describe: Some([
+                "DescribeReplicationGroups",
+                "ReplicationGroupId",
+                "/ReplicationGroups/ReplicationGroup/Status",
+            ]),
+            ..CACHE
+        })),
+        changed_by_aws: &["EngineVersion"],
+        update_policies: &["UseOnlineResharding"],
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::ElastiCache::SubnetGroup",
+        naming: Naming::LowerCase("CacheSubnetGroupName", 255),
+        ..ORDINARY
+    },
+    TypeFacts { name: "AWS::ManagedBlockchain::Accessor", minted_secrets: &["BillingToken"], ..ORDINARY },
+];
+
+/// Whether an attribute is the stream of a table. A table whose stream has another view type has another stream.
+pub fn is_table_stream(type_name: &str, attribute: &str) -> bool {
+    attribute == "StreamArn" && type_name.starts_with("AWS::DynamoDB::")
+}
+
+const CACHE: DeleteAction = DeleteAction {
+    service: Service::ElastiCache,
+    action: "DeleteCacheCluster",
+    identifier: &["CacheClusterId"],
+    snapshot: Some("FinalSnapshotIdentifier"),
+    no_snapshot: None,
+    describe: Some([
+        "DescribeCacheClusters",
+        "CacheClusterId",
+        "/CacheClusters/CacheCluster/CacheClusterStatus",
+    ]),
+};

@@ -1,0 +1,62 @@
+//! What is special about the types of the services that configure and manage an account.
+
+use serde_json::Value;
+
+use super::{Naming, ORDINARY, TypeFacts};
+
+pub(super) const TYPES: &[TypeFacts] = &[
+    TypeFacts {
+        name: "AWS::AppConfig::ConfigurationProfile",
+        reference: Some("ConfigurationProfileId"),
+        ..ORDINARY
+    },
+    TypeFacts { name: "AWS::AppConfig::Deployment", reference: Some("DeploymentNumber"), ..ORDINARY },
+    TypeFacts { name: "AWS::AppConfig::Environment", reference: Some("EnvironmentId"), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::AppConfig::HostedConfigurationVersion",
+        reference: Some("VersionNumber"),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::CE::CostCategory",
+        // AWS adds their type to the rules.
+        adds_to_documents: true,
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::Config::ConfigRule",
+        naming: Naming::AnyCase("ConfigRuleName", 128),
+        reserved_prefixes: &["aws"],
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::ServiceCatalogAppRegistry::ResourceAssociation",
+        is_passed_over: Some(adds_own_stack),
+        passed_over_because: Some("applications of AppRegistry can only have stacks of CloudFormation"),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::SSM::Document",
+        reserved_prefixes: &["aws", "amazon", "amzn"],
+        // A new version of a document has only the attachments that come with it.
+        needs_write_only_again: true,
+        ..ORDINARY
+    },
+    TypeFacts { name: "AWS::SSM::MaintenanceWindowTarget", reference: Some("WindowTargetId"), ..ORDINARY },
+    TypeFacts { name: "AWS::SSM::MaintenanceWindowTask", reference: Some("WindowTaskId"), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::SSM::Parameter",
+        resets: &[("AllowedPattern", r#""""#), ("Description", r#""""#)],
+        naming: Naming::AnyCase("Name", 1011),
+        reserved_prefixes: &["aws", "ssm"],
+        only_stores_names: true,
+        parameter_name: Some("Name"),
+        ..ORDINARY
+    },
+];
+
+/// Whether an association adds the stack of CloudFormation to an application.
+fn adds_own_stack(properties: &Value) -> bool {
+    // A text names another stack, which CloudFormation may have.
+    properties["ResourceType"] == "CFN_STACK" && !properties["Resource"].is_string()
+}

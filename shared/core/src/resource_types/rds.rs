@@ -1,0 +1,153 @@
+//! What is special about the types of RDS, and of the databases that have its API.
+
+use serde_json::{Value, json};
+
+use super::{DeleteAction, Naming, ORDINARY, ServiceDelete, TypeFacts};
+use crate::services::Service;
+
+pub(super) const TYPES: &[TypeFacts] = &[
+    TypeFacts {
+        name: "AWS::DocDB::DBCluster",
+        // DocumentDB has the API of RDS.
+        service_delete: Some(ServiceDelete::Action(&CLUSTER)),
+        more_attributes: &["Port"],
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::DocDB::DBClusterParameterGroup",
+        naming: Naming::LowerCase("Name", 255),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::DocDB::DBInstance",
+        // DocumentDB has the API of RDS.
+        service_delete: Some(ServiceDelete::Action(&DeleteAction { snapshot: None, ..INSTANCE })),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::DocDB::DBSubnetGroup",
+        naming: Naming::LowerCase("DBSubnetGroupName", 255),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::Neptune::DBCluster",
+        naming: Naming::LowerCase("DBClusterIdentifier", 63),
+        // Neptune has the API of RDS.
+        service_delete: Some(ServiceDelete::Action(&CLUSTER)),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::Neptune::DBClusterParameterGroup",
+        naming: Naming::LowerCase("Name", 255),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::Neptune::DBInstance",
+        naming: Naming::LowerCase("DBInstanceIdentifier", 63),
+        ..ORDINARY
+    },
+    TypeFacts { name: "AWS::Neptune::DBParameterGroup", naming: Naming::LowerCase("Name", 255), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::Neptune::DBSubnetGroup",
+        naming: Naming::LowerCase("DBSubnetGroupName", 255),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::RDS::DBCluster",
+        naming: Naming::LowerCase("DBClusterIdentifier", 63),
+        typical_seconds: 300,
+        leaves_snapshot: Some(|_| true),
+        service_delete: Some(ServiceDelete::Action(&CLUSTER)),
+        delete_options: Some(keep_backups),
+        before_delete: Some(leave_global_database),
+        changed_by_aws: &["EngineVersion"],
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::RDS::DBClusterParameterGroup",
+        naming: Naming::LowerCase("DBClusterParameterGroupName", 255),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::RDS::DBInstance",
+        naming: Naming::LowerCase("DBInstanceIdentifier", 63),
+        typical_seconds: 339,
+        // Only a stand-alone instance does.
+        leaves_snapshot: Some(|properties| properties["DBClusterIdentifier"].is_null()),
+        // RDS takes no last snapshot of such an instance, and neither does CloudFormation.
+        no_snapshot_with: &["DBClusterIdentifier", "SourceDBClusterIdentifier", "SourceDBInstanceIdentifier"],
+        service_delete: Some(ServiceDelete::Action(&INSTANCE)),
+        delete_options: Some(keep_backups),
+        changed_by_aws: &["AllocatedStorage", "EngineVersion"],
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::RDS::DBParameterGroup",
+        naming: Naming::LowerCase("DBParameterGroupName", 255),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::RDS::DBSubnetGroup",
+        naming: Naming::LowerCase("DBSubnetGroupName", 255),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::RDS::EventSubscription",
+        naming: Naming::LowerCase("SubscriptionName", 255),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::RDS::GlobalCluster",
+        naming: Naming::LowerCase("GlobalClusterIdentifier", 63),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::RDS::OptionGroup",
+        naming: Naming::LowerCase("OptionGroupName", 255),
+        filled_by_aws: &["OptionConfigurations"],
+        ..ORDINARY
+    },
+];
+
+const CLUSTER: DeleteAction = DeleteAction {
+    service: Service::Rds,
+    action: "DeleteDBCluster",
+    identifier: &["DBClusterIdentifier"],
+    snapshot: Some("FinalDBSnapshotIdentifier"),
+    no_snapshot: Some("SkipFinalSnapshot"),
+    describe: Some(["DescribeDBClusters", "DBClusterIdentifier", "/DBClusters/DBCluster/Status"]),
+};
+
+const INSTANCE: DeleteAction = DeleteAction {
+    action: "DeleteDBInstance",
+    identifier: &["DBInstanceIdentifier"],
+    no_snapshot: None,
+    describe: Some([
+        "DescribeDBInstances",
+        "DBInstanceIdentifier",
+        "/DBInstances/DBInstance/DBInstanceStatus",
+    ]),
+    ..CLUSTER
+};
+
+/// Keeps the backups of a database, which Cloud Control would delete.
+fn keep_backups(properties: &Value, takes_snapshot: bool) -> Option<Value> {
+    (properties["DeleteAutomatedBackups"] == false).then(|| {
+        let mut options = json!({ "DeleteAutomatedBackups": false });
+        if !takes_snapshot {
+            options["SkipFinalSnapshot"] = json!(true);
+        }
+        options
+    })
+}
+
+/// Returns the update that a cluster needs before its service can delete it: RDS deletes no member of a global database. Cloud Control
+/// removes the cluster from it if the identifier is empty (AWS CloudFormation Template Reference, `AWS::RDS::DBCluster`).
+fn leave_global_database(properties: &Value) -> Option<Value> {
+    let is_member =
+        properties["GlobalClusterIdentifier"].as_str().is_some_and(|database| !database.is_empty());
+    // RDS refuses to delete a protected cluster, which then has to stay in its database.
+    let is_deleted = properties["DeletionProtection"] != true;
+    (is_member && is_deleted)
+        .then(|| json!([{ "op": "add", "path": "/GlobalClusterIdentifier", "value": "" }]))
+}

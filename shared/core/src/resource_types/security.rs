@@ -1,0 +1,53 @@
+//! What is special about the types of the services for keys, secrets, directories and protection.
+
+use super::{Naming, ORDINARY, ToolId, TypeFacts};
+
+pub(super) const TYPES: &[TypeFacts] = &[
+    TypeFacts {
+        name: "AWS::CertificateManager::Certificate",
+        // Load balancers and domains use it for a while after their deletes (aws-cdk issue 4179).
+        is_released_late: true,
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::DirectoryService::SimpleAD",
+        attribute_aliases: &[("Id", "DirectoryId")],
+        ..ORDINARY
+    },
+    TypeFacts { name: "AWS::GuardDuty::Filter", reference: Some("Name"), ..ORDINARY },
+    TypeFacts { name: "AWS::GuardDuty::IPSet", reference: Some("Id"), ..ORDINARY },
+    TypeFacts { name: "AWS::GuardDuty::Master", reference: Some("MasterId"), ..ORDINARY },
+    TypeFacts { name: "AWS::GuardDuty::Member", reference: Some("MemberId"), ..ORDINARY },
+    TypeFacts { name: "AWS::GuardDuty::ThreatIntelSet", reference: Some("Id"), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::IdentityStore::User",
+        // The name is that of a person.
+        naming: Naming::Never,
+        ..ORDINARY
+    },
+    TypeFacts { name: "AWS::KMS::Alias", is_attachment: true, ..ORDINARY },
+    TypeFacts { name: "AWS::KMS::Key", typical_seconds: 15, ..ORDINARY },
+    TypeFacts {
+        name: "AWS::SecretsManager::RotationSchedule",
+        needed_macro: Some(("HostedRotationLambda", "AWS::SecretsManager-")),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::SecretsManager::Secret",
+        // An ending of `-` and six characters would be mistaken for the random part of the ARN. The hash in
+        // our names has ten.
+        naming: Naming::AnyCase("Name", 512),
+        // AWS would generate another password, or take back one that was rotated since (AWS CloudFormation
+        // Template Reference, `AWS::SecretsManager::Secret`).
+        carried_out_again: &["GenerateSecretString", "SecretString"],
+        ..ORDINARY
+    },
+    TypeFacts { name: "AWS::WAFv2::WebACL", tool_id: Some(ToolId::Whole(web_acl_identifier)), ..ORDINARY },
+];
+
+fn web_acl_identifier(arn: &str) -> Option<String> {
+    // An example is `arn:aws:wafv2:eu-west-1:123456789012:regional/webacl/name/id`.
+    let [scope, _, name, id] = arn.split(':').nth(5)?.split('/').collect::<Vec<_>>().try_into().ok()?;
+    let scope = if scope == "global" { "CLOUDFRONT" } else { "REGIONAL" };
+    Some(format!("{name}|{id}|{scope}"))
+}

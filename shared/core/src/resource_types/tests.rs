@@ -1,0 +1,167 @@
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use regex_lite::Regex;
+
+use super::*;
+use crate::schema::{is_custom, is_listed, lookup};
+
+#[test]
+fn each_type_has_one_entry() {
+    let mut seen = BTreeSet::new();
+    for facts in all() {
+        assert!(seen.insert(facts.name), "{} has two entries", facts.name);
+    }
+}
+
+#[test]
+fn the_types_of_a_service_are_in_one_file() {
+    let mut files = BTreeMap::new();
+    for (file, types) in SERVICES.iter().enumerate() {
+        for facts in *types {
+            let (service, _) = facts.name.rsplit_once("::").unwrap();
+            assert_eq!(*files.entry(service).or_insert(file), file, "{service}");
+        }
+    }
+}
+
+/// Returns the types that an entry names, each with the properties that it names of them.
+fn named(facts: &TypeFacts) -> Vec<(&'static str, Vec<&'static str>)> {
+    let mut own = [
+        facts.identified_by,
+        facts.name_scope,
+        facts.named_otherwise_by,
+        facts.minted_secrets,
+        facts.also_create_only,
+        facts.not_sent_again,
+        facts.carried_out_again,
+        facts.shared_lists,
+        facts.no_snapshot_with,
+        facts.extended_by_aws,
+        facts.filled_by_aws,
+        facts.changed_by_aws,
+        facts.more_attributes,
+    ]
+    .concat();
+    own.extend([facts.reference, facts.parameter_name, facts.coexists_without].into_iter().flatten());
+    own.extend(
+        facts.resets.iter().chain(&facts.scope_outside_identifier).chain(&facts.needed_macro).map(|it| it.0),
+    );
+    own.extend(facts.attribute_aliases.iter().chain(&facts.definition).map(|it| it.1));
+    own.extend(facts.versions.iter().filter(|name| **name != "Ref"));
+    own.extend(facts.name_suffix.map(|suffix| suffix.when));
+    if let Naming::AnyCase(property, _) | Naming::LowerCase(property, _) = facts.naming {
+        own.push(property);
+    }
+    if let Properties::Only(names) = facts.always_returned {
+        own.extend(names);
+    }
+    for (attribute, condition) in facts.conditional_attributes {
+        own.push(attribute);
+        own.extend(condition.map(|(property, _)| property));
+    }
+    let others = facts.usable_early_by.into_iter().flatten().chain(&facts.same_as);
+    let mut named: Vec<_> = others.map(|other| (*other, Vec::new())).collect();
+    if let Some(embedded) = &facts.embedded {
+        own.push(embedded.list);
+        named.push((embedded.type_name, [embedded.fields, &[embedded.parent]].concat()));
+    }
+    if let Some(expansion) = facts.expansion {
+        own.extend(expansion.shared.iter().chain(&expansion.reference));
+        for &(list, part, target) in expansion.targets {
+            own.push(list);
+            named.push((part, [expansion.shared, &[target]].concat()));
+        }
+    }
+    for listed in facts.listed_resources {
+        own.push(listed.list);
+        named.push((listed.item_type, listed.owner.into_iter().collect()));
+    }
+    named.push((facts.name, own));
+    named
+}
+
+#[test]
+fn types_and_properties_are_in_the_schemas() {
+    let mut unknown = BTreeSet::new();
+    for (type_name, properties) in all().flat_map(named) {
+        if !is_listed(type_name) && !is_custom(type_name) && type_name != "AWS::CDK::Metadata" {
+            unknown.insert(type_name.to_owned());
+        }
+        let schema = lookup(type_name).unwrap_or_default();
+        let known = schema.attribute_names();
+        // The table of the schemas lacks optional properties that accept any value.
+        let missing = properties.iter().filter(|name| !known.contains(name) && **name != "PolicyDocument");
+        unknown.extend(missing.map(|name| format!("{type_name}.{name}")));
+    }
+    // The schema of this type does not list the attribute at all.
+    unknown.remove("AWS::EC2::ClientVpnTargetNetworkAssociation.AssociationId");
+    assert!(unknown.is_empty(), "{unknown:#?}");
+}
+
+#[test]
+fn only_types_with_generated_names_restrict_them() {
+    for facts in all() {
+        let is_free = facts.name_suffix.is_none()
+            && facts.reserved_prefixes.is_empty()
+            && facts.named_otherwise_by.is_empty();
+        assert!(is_free || lookup(facts.name).unwrap().name.is_some(), "{}", facts.name);
+    }
+}
+
+/// The names of types and services that other files may have.
+const ALLOWED: &[(&str, &str)] = &[
+    // Nested stacks, custom resources, macros and the metadata for `cfn-init` are part of the template language.
+    ("shared/core/src/state/tree.rs", "AWS::CloudFormation::Stack"),
+    ("shared/core/src/schema/expand.rs", "AWS::CloudFormation::CustomResource"),
+    ("shared/core/src/schema/mod.rs", "AWS::Serverless::"),
+    ("shared/core/src/plan/build.rs", "AWS::Serverless::"),
+    ("shared/core/src/assembly/description.rs", "AWS::CloudFormation::"),
+    ("shared/core/src/assets/rewrite/mod.rs", "AWS::CloudFormation::"),
+    ("shared/core/src/template/cloudformation_only.rs", "AWS::CloudFormation::"),
+    // A hint gives it as an example.
+    ("shared/core/src/plan/build.rs", "AWS::Lambda::Function"),
+    // cdkd writes these resources into templates of its own.
+    ("shared/core/src/plan/release.rs", "AWS::CloudFormation::WaitConditionHandle"),
+    ("shared/core/src/plan/single_resource_stack.rs", "AWS::SecretsManager::Secret"),
+    // All names of IAM are the same in every region.
+    ("shared/core/src/lifecycle/identity.rs", "AWS::IAM::"),
+    // The rules of a group are never masked.
+    ("functions/provision/src/secrets.rs", "AWS::EC2::SecurityGroup"),
+];
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the test reads the sources")]
+fn other_code_names_no_resource_types() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let skipped =
+        Regex::new(r"^shared/core/src/(resource_types|services)$|[/_](tests|testing)(\.rs)?$").unwrap();
+    let name = Regex::new(r"(AWS|Alexa)::\w+::[\w:]*|Custom::\w+").unwrap();
+    let mut paths = vec!["shared".to_owned(), "functions".to_owned()];
+    let (mut files, mut wrong) = (0, Vec::new());
+    while let Some(path) = paths.pop() {
+        let place = root.join(&path);
+        if place.is_dir() {
+            let inner = fs::read_dir(place)
+                .unwrap()
+                .map(|entry| format!("{path}/{}", entry.unwrap().file_name().to_string_lossy()));
+            paths.extend(inner.filter(|path| !skipped.is_match(path)));
+        } else if place.extension().is_some_and(|extension| extension == "rs") {
+            files += 1;
+            let text = fs::read_to_string(place).unwrap();
+            let lines = text
+                .lines()
+                .take_while(|line| !line.ends_with("mod tests {") && !line.ends_with("mod testing {"));
+            let code = lines.filter(|line| line.contains("::") && !line.trim_start().starts_with("//"));
+            for found in code.flat_map(|line| name.find_iter(line)).map(|found| found.as_str()) {
+                // The types of parameters have four parts.
+                if found.split("::").count() < 4 && !ALLOWED.contains(&(path.as_str(), found)) {
+                    wrong.push(format!("{path}: {found}"));
+                }
+            }
+        }
+    }
+    assert!(files > 100, "only {files} sources were found");
+    assert!(wrong.is_empty(), "say in `resource_types` what is special about these types: {wrong:#?}");
+}

@@ -1,0 +1,151 @@
+//! The values that the facts about a type are made of.
+
+use serde_json::Value;
+
+use crate::services::Service;
+
+/// Where the rule for a generated name comes from.
+///
+/// The limits of a name may be missing in the schema or too wide there, for example because the pattern also
+/// allows ARNs. Then they come from the API reference of the service, and words are separated by `-`.
+#[derive(Clone, Copy, Debug)]
+pub enum Naming {
+    /// The schema says whether cdkd sets a name, and which.
+    BySchema,
+    /// The name has a meaning outside of the stack, so that a generated one would be wrong.
+    Never,
+    /// The name stands in this property, and has at most this length.
+    AnyCase(&'static str, usize),
+    /// The same holds, and the name has no capital letters. RDS and similar services store identifiers in lower
+    /// case, so any other name would be different when it is read.
+    LowerCase(&'static str, usize),
+}
+
+/// A list whose items are attachments that could also be resources of their own.
+#[derive(Debug)]
+pub struct Embedded {
+    pub list: &'static str,
+    /// The type of such a resource.
+    pub type_name: &'static str,
+    /// Its property that names the resource with the list.
+    pub parent: &'static str,
+    /// Its properties that an item has.
+    pub fields: &'static [&'static str],
+}
+
+/// How a resource is split into parts, one for each target.
+#[derive(Debug)]
+pub struct Expansion {
+    /// For each list of targets: the property that contains the list, the type of the parts, and the property
+    /// in which a part has its target.
+    pub targets: &'static [(&'static str, &'static str, &'static str)],
+    /// The properties that every part copies.
+    pub shared: &'static [&'static str],
+    /// The property that `Ref` returns. Without one, it returns a generated id.
+    pub reference: Option<&'static str>,
+}
+
+/// How a resource gives rights other than by a policy.
+#[derive(Clone, Copy, Debug)]
+pub enum Grant {
+    /// It stands for the statement that the function makes of its properties.
+    Statement(fn(&Value) -> Value),
+    /// It has the lists of rules of a security group.
+    Rules,
+    /// It is a rule that lets traffic in.
+    Ingress,
+    /// It is a rule that lets traffic out.
+    Egress,
+}
+
+/// How a resource is deleted without Cloud Control.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServiceDelete {
+    /// One action deletes it, and takes its last snapshot.
+    Action(&'static DeleteAction),
+    /// EC2 takes its snapshot first, and deletes it when that is complete.
+    Volume,
+    /// It is revoked from its security group by its content.
+    Rule,
+    /// Nothing is left to delete.
+    Nothing,
+}
+
+/// How a service deletes resources of a type.
+#[derive(Debug, PartialEq, Eq)]
+pub struct DeleteAction {
+    pub service: Service,
+    pub action: &'static str,
+    /// The parameters for the parts of the identifier. One whose name ends with `s` has a list.
+    pub identifier: &'static [&'static str],
+    /// The parameter with the name of the last snapshot.
+    pub snapshot: Option<&'static str>,
+    /// The parameter that declines a snapshot, if the service requires it. Cloud Control knows it for its types.
+    pub no_snapshot: Option<&'static str>,
+    /// The action that describes the resource until it is gone, its parameter, and where the status stands in the answer.
+    pub describe: Option<[&'static str; 3]>,
+}
+
+/// A refusal of a delete after which the resource counts as deleted.
+#[derive(Clone, Copy, Debug)]
+pub struct Stay {
+    /// A part of the message of AWS.
+    pub refusal: &'static str,
+    /// Makes the warning for a logical id.
+    pub warning: fn(&str) -> String,
+}
+
+/// Some or all properties of a type.
+#[derive(Clone, Copy, Debug)]
+pub enum Properties {
+    All,
+    Only(&'static [&'static str]),
+}
+
+impl Properties {
+    pub fn contains(self, name: &str) -> bool {
+        match self {
+            Self::All => true,
+            Self::Only(names) => names.contains(&name),
+        }
+    }
+}
+
+/// A list with items that are resources of their own.
+#[derive(Debug)]
+pub struct ListedResources {
+    pub list: &'static str,
+    pub item_type: &'static str,
+    /// The property in which an item names what has the list. Without one, the list has the identifiers of the items.
+    pub owner: Option<&'static str>,
+}
+
+/// A form of the physical ids of the command line tool, with the way to the identifier for Cloud Control.
+#[derive(Clone, Copy, Debug)]
+pub enum ToolId {
+    /// The id has no `|`.
+    Whole(fn(&str) -> Option<String>),
+    /// The id has so many parts, joined by `|`. The function gets them and the properties.
+    Parts(usize, fn(&[&str], Option<&Value>) -> Option<String>),
+    /// The id is of no use, so the identifier comes from the model.
+    Unrelated,
+}
+
+/// An attribute, and the property with the values without which a resource lacks it. `None` stands for an
+/// attribute that is no text.
+pub type Conditional = (&'static str, Option<(&'static str, &'static [&'static str])>);
+
+/// Takes the physical id and the model, and returns the name and the value of a part of the identifier.
+pub type IdentifierPart = for<'r> fn(&'r str, &'r Value) -> Option<(&'static str, &'r str)>;
+
+/// Takes the physical id and the properties, and returns identifiers for a [`DeleteAction`].
+pub type Identifiers = fn(&str, &Value) -> Option<Vec<String>>;
+
+/// Takes the properties and whether a last snapshot is taken, and returns parameters for a [`DeleteAction`].
+pub type DeleteOptions = fn(&Value, bool) -> Option<Value>;
+
+/// Takes the parts of the physical id, and returns the attribute that would have the ARN, and the ARN.
+pub type UnrecordedArn = fn(&[&str]) -> Option<(&'static str, String)>;
+
+/// Takes the id of a step and its desired properties, and returns a warning.
+pub type Warning = fn(&str, &Value) -> Option<String>;
