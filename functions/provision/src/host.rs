@@ -14,10 +14,11 @@ use cdkd_core::plan::Step;
 use cdkd_core::protocol::call::Request;
 use cdkd_core::protocol::journal::{Entry, Intent, Operation};
 use cdkd_core::references::export_state::lock_of;
+use cdkd_core::run::RunOperation;
 use cdkd_core::state::{Record, Row};
 use cdkd_core::template::Lookups;
 use cdkd_core::value::Node;
-use cdkd_core::{Error, Result};
+use cdkd_core::{Code, Error, Result};
 use futures::future;
 
 use crate::context::{Context, rate};
@@ -27,10 +28,13 @@ use crate::providers::custom::CustomProvider;
 use crate::providers::service::ServiceProvider;
 use crate::providers::single_resource_stack::StackProvider;
 
+/// How many records of other stacks are held at once.
+const IN_MEMORY: usize = 128;
+
 pub(crate) struct AwsHost<'s> {
     context: &'s Context<'s>,
     pub exports: Exports<'s>,
-    /// The other stacks that the run deploys.
+    /// The other stacks of the run.
     neighbours: Vec<RecordKey>,
     service: ServiceProvider<'s>,
     cloud_control: CloudControlProvider<'s>,
@@ -137,29 +141,49 @@ impl Host for AwsHost<'_> {
         })
     }
 
-    fn other_stacks(&self, reach: Reach) -> Pending<'_, Result<Vec<(RecordKey, Record)>>> {
-        let Session { invocation, key: own, .. } = self.context.session;
+    fn other_stacks<'a>(
+        &'a self,
+        reach: Reach,
+        visit: &'a mut dyn FnMut(&RecordKey, &Record),
+    ) -> Pending<'a, Result<()>> {
+        let Session { invocation, run, key: own, .. } = self.context.session;
+        let is_destroy = run.operation == RunOperation::Destroy;
         Box::pin(async move {
-            if reach == Reach::Estate {
-                let keys = invocation
-                    .estate()
-                    .await?
-                    .records
-                    .into_iter()
-                    .map(|(key, _)| key)
-                    .filter(|key| lock_of(key) != *own);
-                let read = invocation.records().read_all(keys.collect()).await;
-                return read.into_iter().map(|(key, record)| Ok((key, record?))).collect();
+            if reach == Reach::Run {
+                let reads = self
+                    .neighbours
+                    .iter()
+                    .filter(|_| !is_destroy)
+                    .map(|key| invocation.records().tree(key, &[]));
+                for (key, tree) in self.neighbours.iter().zip(future::try_join_all(reads).await?) {
+                    if let Some(record) = tree.merged() {
+                        visit(key, &record);
+                    }
+                }
+                return Ok(());
             }
-            let trees =
-                future::try_join_all(self.neighbours.iter().map(|key| invocation.records().tree(key, &[])))
-                    .await?;
-            Ok(self
-                .neighbours
-                .iter()
-                .zip(trees)
-                .filter_map(|(key, tree)| Some((key.clone(), tree.merged()?)))
-                .collect())
+            let is_other = |root: RecordKey| root != *own && !(is_destroy && self.neighbours.contains(&root));
+            let keys: Vec<_> = invocation
+                .estate()
+                .await?
+                .records
+                .into_iter()
+                .map(|(key, _)| key)
+                .filter(|key| is_other(lock_of(key)))
+                .collect();
+            for keys in keys.chunks(IN_MEMORY) {
+                for (key, record) in invocation.records().read_all(keys.to_vec()).await {
+                    match record {
+                        Ok(record) => visit(&key, &record),
+                        // The record of one stack must not keep all others from being deployed (rule E38).
+                        Err(error)
+                            if matches!(error.code(), Code::InvalidState | Code::UnsupportedStateVersion) => {
+                        }
+                        Err(error) => return Err(error),
+                    }
+                }
+            }
+            Ok(())
         })
     }
 

@@ -98,10 +98,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         let records = session.record().await?;
         let config = invocation.documents(&run).read::<RunConfig>().await?;
         let context = Context::new(session, records.record.clone(), margin);
-        let neighbours = config
-            .stacks()
-            .into_iter()
-            .filter(|key| run.operation == RunOperation::Deploy && *key != session.key);
+        let neighbours = config.stacks().into_iter().filter(|key| *key != session.key);
         let host = AwsHost::new(&context, records, neighbours.collect());
         let (engine, ended) =
             (Engine::new(&host, settings_of(&context, &config, action), &session.found), Notify::new());

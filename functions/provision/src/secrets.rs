@@ -6,6 +6,7 @@ use cdkd_aws::plaintext::Plaintext;
 use cdkd_aws::secrets::SecretReader;
 use cdkd_core::protocol::journal::Intent;
 use cdkd_core::protocol::step::{Answer, Progress, Status};
+use cdkd_core::resource_types::facts;
 use cdkd_core::secrets::placeholders;
 use cdkd_core::value::{MASK, Node};
 use cdkd_core::{Kind, Result, plan, schema};
@@ -127,7 +128,7 @@ impl Secrets {
         let properties = model.as_object().into_iter().flatten();
         let kept = properties.map(|(name, value)| {
             // The rules of a security group have no secrets, and have to be known to change them.
-            let plain = names.contains(&name.as_str()) || type_name == "AWS::EC2::SecurityGroup";
+            let plain = names.contains(&name.as_str()) || facts(type_name).has_traffic_rules();
             (name.clone(), if plain { value.clone() } else { json!(MASK) })
         });
         Value::Object(kept.collect())

@@ -128,6 +128,7 @@ async fn deployed(
     let (planned, evaluation) = evaluate(session, &config, stack, &records).await?;
     let plan = &planned.plan;
     let mut warnings = plan.warnings.clone();
+    warnings.extend(plan.retained_unreported(&records.record, &steps));
     warnings.extend(steps.iter().filter_map(|step| step.warning.clone()));
     warnings.extend(evaluation.warnings().cloned());
     warnings.extend(planned.stack.parameters.unmatched.iter().map(|name| {
@@ -181,7 +182,8 @@ async fn destroyed(
     }
     records.delete().await?;
     let counts = Some(plan.counts_after(&records.record, &steps));
-    let mut warnings = plan.warnings;
+    let mut warnings = plan.warnings.clone();
+    warnings.extend(plan.retained_unreported(&records.record, &steps));
     warnings.extend(steps.iter().filter_map(|step| step.warning.clone()));
     warnings.extend(records.index().await);
     let row = StackSummary { counts, ..StackSummary::new(key, Outcome::Destroyed) };

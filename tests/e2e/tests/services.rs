@@ -245,23 +245,26 @@ fn p21_values_that_aws_has_added_do_not_stop_an_update() {
 }
 
 #[test]
-fn p22_a_call_that_is_refused_as_not_updatable_replaces_the_resource() {
+fn p22_a_call_that_is_refused_as_not_updatable_replaces_what_the_plan_allows() {
+    const TABLE: &str = "AWS::DynamoDB::Table";
     let world = world_of_cloud_control();
-    let queue = |seconds: u32| {
-        Stack::with(
-            "Replaced",
-            &json!({ "Q": { "Type": QUEUE, "Properties": { "VisibilityTimeout": seconds } } }),
-        )
+    let table = |key: &str| {
+        let properties = json!({
+            "KeySchema": [{ "AttributeName": key, "KeyType": "HASH" }], "BillingMode": "PAY_PER_REQUEST",
+            "AttributeDefinitions": [{ "AttributeName": key, "AttributeType": "S" }],
+        });
+        Stack::with("Replaced", &json!({ "T": { "Type": TABLE, "Properties": properties } }))
     };
-    world.deploy(queue(30));
-    let before = world.physical_id("Replaced", "Q");
+    world.deploy(table("id"));
+    let before = world.physical_id("Replaced", "T");
     world.fault(&json!({
-        "type": QUEUE, "operation": "UPDATE", "match": "Replaced", "mode": "call", "times": null,
-        "error": { "name": "NotUpdatableException", "StatusMessage": "VisibilityTimeout cannot be updated" },
+        "type": TABLE, "operation": "UPDATE", "match": "Replaced", "mode": "call", "times": null,
+        "error": { "name": "NotUpdatableException", "StatusMessage": "KeySchema cannot be updated" },
     }));
-    world.deploy(queue(31));
-    assert_ne!(world.physical_id("Replaced", "Q"), before);
-    assert_eq!(world.aws.api().queue(&before).unwrap(), None);
+    world.deploy(table("other"));
+    let tables = world.aws.api().inventory([TABLE]).unwrap();
+    let exists = |name: String| tables.iter().any(|(_, known)| *known == name);
+    assert_eq!([before, world.physical_id("Replaced", "T")].map(exists), [false, true]);
     world.destroy("Replaced");
 }
 

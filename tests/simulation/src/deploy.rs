@@ -134,6 +134,9 @@ impl World {
         if run.is_tagged {
             self.cloud.borrow_mut().tag_all();
         }
+        if run.adopts && !stack.is_torn.get() {
+            as_from_cloudformation(&mut stack.record.borrow_mut());
+        }
         self.faults.replace(run.faults.iter().copied().collect());
         self.clock.death.set(run.death.map(|(waits, _)| waits));
         let mut played = Played {
@@ -320,5 +323,15 @@ impl World {
             }
         }
         Err(Error::new(Code::InternalError, "the run does not end"))
+    }
+}
+
+/// Gives policies the rows that they have after their stack was taken over from CloudFormation: these list no parts.
+fn as_from_cloudformation(record: &mut Record) {
+    let policies = record.rows().filter(|(_, row)| row.own("parts").is_some() && !row.view().may_deviate());
+    for (id, mut row) in policies.map(|(id, row)| (id.to_owned(), row)).collect::<Vec<_>>() {
+        row.unset_own("parts");
+        row.set_text("provisionedBy", "sdk");
+        record.put_row(&id, row);
     }
 }

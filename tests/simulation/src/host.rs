@@ -123,12 +123,16 @@ impl Host for Invocation<'_> {
         Box::pin(ready(Ok(true)))
     }
 
-    fn other_stacks(&self, reach: Reach) -> Pending<'_, Result<Vec<(RecordKey, Record)>>> {
+    fn other_stacks<'a>(
+        &'a self,
+        reach: Reach,
+        visit: &'a mut dyn FnMut(&RecordKey, &Record),
+    ) -> Pending<'a, Result<()>> {
         let other = &self.world.stacks[1 - self.run.stack];
-        Box::pin(ready(Ok((reach == Reach::Estate)
-            .then(|| (other.key.clone(), other.record.borrow().clone()))
-            .into_iter()
-            .collect())))
+        if reach == Reach::Estate {
+            visit(&other.key, &other.record.borrow());
+        }
+        Box::pin(ready(Ok(())))
     }
 
     fn log_failure(&self, step: &str, error: &Error) {

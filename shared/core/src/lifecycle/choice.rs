@@ -178,3 +178,51 @@ pub(super) fn delete_options(row: &Row, takes_snapshot: bool) -> Value {
         Value::Null
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::journal;
+
+    #[test]
+    fn an_open_call_of_a_journal_without_providers_goes_where_it_was_sent() {
+        use ProviderKind::{CloudControl, Custom, Service, SingleResourceStack};
+        let routing = Routing {
+            account: "123456789012".parse().unwrap(),
+            region: "us-east-1".parse().unwrap(),
+            service_calls: true,
+        };
+        let (queue, stack) = (json!({"QueueName": "q"}), Some("cdkd-resource-Web-A-1"));
+        for (operation, type_name, identifier, body, accepted, expected) in [
+            ("create", "AWS::SQS::Queue", None, queue.clone(), None, Service),
+            ("create", "AWS::SQS::Queue", None, queue, Some("4f2c"), CloudControl),
+            ("create", "AWS::SSM::Parameter", None, json!({}), None, CloudControl),
+            ("create", "AWS::WAF::IPSet", None, json!({}), None, SingleResourceStack),
+            ("update", "Custom::Thing", Some("a"), json!({}), Some("answer"), Custom),
+            ("delete", "AWS::EC2::Instance", stack, Value::Null, Some("stack"), SingleResourceStack),
+            (
+                "delete",
+                "AWS::RDS::DBCluster",
+                Some("db"),
+                json!({"Snapshot": true, "Options": null}),
+                Some("delete"),
+                Service,
+            ),
+            ("delete", "AWS::EMR::Cluster", Some("j-1"), Value::Null, None, Service),
+        ] {
+            let mut entries = vec![
+                json!({"fence": "i", "execution": "e", "deadline": 1, "stackId": "s"}),
+                json!({
+                    "intent": "1", "logicalId": "A", "operation": operation, "type": type_name, "part": "",
+                    "identifier": identifier, "body": body, "versions": {}, "then": [], "clientToken": "t", "at": 1,
+                }),
+            ];
+            entries.extend(
+                accepted.map(|token| json!({"accepted": "1", "requestToken": token, "identifier": null})),
+            );
+            let mut found =
+                journal::read(&[(0, json!({ "entries": entries }).to_string().into_bytes())]).unwrap();
+            assert_eq!(routing.migrate(&mut found.open[0], None), expected, "{operation} {type_name}");
+        }
+    }
+}

@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 use super::choice::{delete_options, keeper};
-use super::engine::{Engine, Holder, Safeguard, finish};
+use super::engine::{Engine, Holder, Safeguard, concerned, finish};
 use super::host::Reach;
 use super::identity::Holding;
 use super::ownership::{self, Ownership, Remnant, can_be_marked, has_generated_id};
@@ -17,7 +17,7 @@ use crate::protocol::call::{End, Request};
 use crate::protocol::journal::{Change, Operation};
 use crate::run::apply::{Work, is_raised};
 use crate::schema;
-use crate::services::deletes;
+use crate::services::{self, deletes};
 use crate::state::Row;
 use crate::state::tree::{NESTED, is_inside};
 
@@ -34,7 +34,7 @@ impl Engine<'_> {
         let (id, Some(row)) = (step.logical_id.as_str(), &step.before) else { return Ok(StepEnd::Unchanged) };
         finish!(self.settle(id, true).await?);
         let planned = Holder { is_pending: step.id != id, ..Holder::live(id, row) };
-        let Some(_locked) = self.take(&super::engine::concerned(id, row)).await? else {
+        let Some(_locked) = self.take(&concerned(id, row)).await? else {
             return Ok(StepEnd::Later);
         };
         let Some(holder) = self.current(&planned) else { return Ok(StepEnd::Unchanged) };
@@ -212,7 +212,16 @@ impl Engine<'_> {
         if !is_unsure && (is_unique || has_marks) {
             return Ok(Ownership::Own);
         }
-        let reach = if row.view().is_doubtful() { Reach::Estate } else { Reach::Run };
+        // Two runs at the same moment may both have written a setting of something that is outside of both stacks.
+        let is_parent = |id: &str| {
+            self.rows_of(id)
+                .iter()
+                .any(|it| holding.thing.name.to_lowercase().contains(&it.row.physical_id().to_lowercase()))
+        };
+        let is_exposed = holding.thing.is_attachment()
+            && services::looks(&holding.type_name)
+            && !row.view().dependencies().any(is_parent);
+        let reach = if is_exposed || row.view().is_doubtful() { Reach::Estate } else { Reach::Run };
         let owner = self.other_owner(&holding.thing, reach).await?;
         Ok(owner.map_or(Ownership::Own, |owner| Ownership::Foreign(format!("{owner} has it on record"))))
     }

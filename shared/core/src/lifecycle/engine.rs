@@ -295,8 +295,8 @@ impl<'h> Engine<'h> {
             return Ok(things.get(thing).cloned());
         }
         let mut things = BTreeMap::new();
-        for (key, record) in self.host.other_stacks(reach).await? {
-            let sure = all_holders(&record)
+        let mut visit = |key: &RecordKey, record: &Record| {
+            let sure = all_holders(record)
                 .into_iter()
                 .filter(|it| !it.row.view().is_doubtful() && it.remnant().is_none());
             let held = sure.flat_map(|it| identity::things(&it.logical_id, &it.row));
@@ -304,7 +304,8 @@ impl<'h> Engine<'h> {
                 held.filter(|it| it.is_global() || key.region == self.key().region)
                     .map(|it| (it, key.clone())),
             );
-        }
+        };
+        self.host.other_stacks(reach, &mut visit).await?;
         Ok(known.entry(reach).or_insert(things).get(thing).cloned())
     }
 

@@ -72,8 +72,12 @@ pub trait Host {
     /// Reserves a thing for this stack. Returns `false` if another stack of the run was first.
     fn claim<'a>(&'a self, thing: &'a Thing) -> Pending<'a, Result<bool>>;
 
-    /// Returns the records of other stacks.
-    fn other_stacks(&self, reach: Reach) -> Pending<'_, Result<Vec<(RecordKey, Record)>>>;
+    /// Shows the records of other stacks to `visit`, except of those that the same run destroys.
+    fn other_stacks<'a>(
+        &'a self,
+        reach: Reach,
+        visit: &'a mut dyn FnMut(&RecordKey, &Record),
+    ) -> Pending<'a, Result<()>>;
 
     /// Logs that a step has failed.
     fn log_failure(&self, step: &str, error: &Error);

@@ -8,7 +8,7 @@ use std::fmt;
 use serde_json::{Value, json};
 
 use crate::plan;
-use crate::resource_types::facts;
+use crate::resource_types::{facts, is_of_iam};
 use crate::schema;
 use crate::state::Row;
 
@@ -40,7 +40,7 @@ impl Thing {
 
     /// Whether the thing is the same in all regions.
     pub fn is_global(&self) -> bool {
-        self.kind.starts_with("AWS::IAM::")
+        is_of_iam(&self.kind)
     }
 
     /// See [`crate::resource_types::TypeFacts::is_attachment`].

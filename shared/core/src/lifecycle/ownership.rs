@@ -150,6 +150,28 @@ mod tests {
     use super::*;
 
     #[test]
+    fn p2_a_remnant_that_was_noted_without_a_proof_needs_its_mark() {
+        let mut row = Row::from_value(&json!({
+        "physicalId": "orders", "resourceType": "AWS::DynamoDB::Table", "properties": {"TableName": "orders"},
+        "provisionedBy": "cc-api", "metadata": {"cdkd": {"generation": 0, "token": "t"}},
+    })).unwrap();
+        assert_eq!(Remnant::of(&row), Some(Remnant::Unproven));
+        let schema = schema::lookup(row.resource_type()).unwrap();
+        let owner = |key: &str, value: &str| {
+            by_marks(
+                &schema,
+                (&row, None),
+                &json!({"Tags": [{"Key": key, "Value": value}]}),
+                &"Web".parse().unwrap(),
+            )
+        };
+        assert_eq!([owner(MARK, "t"), owner("team", "a")], [Some(Ownership::Own), None]);
+        assert!(matches!(owner("cdkd:stack", "Other"), Some(Ownership::Foreign(_))));
+        row.set_attributes(row.properties().as_object().cloned().unwrap());
+        assert_eq!(Remnant::of(&row), None, "a resource that was replaced");
+    }
+
+    #[test]
     fn p2_only_an_id_that_aws_made_up_is_a_proof() {
         for (type_name, identifier, properties, expected) in [
             ("AWS::EC2::VPC", "vpc-0a1b2c3d4e", json!({"CidrBlock": "10.0.0.0/16"}), true),

@@ -52,6 +52,10 @@ impl Engine<'_> {
         if recreated.as_ref().map_or_else(is_raised, |end| *end == End::Later) {
             return recreated;
         }
+        // What the rollback has retained may have gone with its parent.
+        for step in plan.applies.iter().filter(|_| undone.is_ok()) {
+            self.confirm_all(&step.id).await?;
+        }
         let mut errors: Vec<Error> = undone.err().into_iter().chain(recreated.err()).collect();
         errors.extend(failed.take().into_values());
         if self.keeps(Safeguard::CompareAfterRollback) {
@@ -289,6 +293,12 @@ impl Engine<'_> {
             let target = Target::of_row(id, before)?;
             let mut row = target.after(&Row::new(before.resource_type(), ""));
             row.set_own("generation", before.generation().into());
+            self.log.warn(
+                id,
+                format!(
+                    "`{id}` was deleted to make room for its replacement; only its properties can come back"
+                ),
+            );
             Ok(self
                 .create(&target, row, before.generated_name().map(Name::Former), Vec::new())
                 .await?

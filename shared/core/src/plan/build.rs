@@ -570,9 +570,9 @@ fn may_need_replacement(
         RequiredChange::Same => false,
         RequiredChange::Replace { .. } => true,
         RequiredChange::Update { .. } => {
-            row.is_doubtful()
-                || provisioner == Provisioner::Custom
-                || !schema::is_listed(&schema.type_name)
+            // Handlers and CloudFormation decide by themselves.
+            matches!(provisioner, Provisioner::Custom | Provisioner::SingleResourceStack)
+                || row.is_doubtful()
                 || schema.may_replace(before, desired)
         }
     }

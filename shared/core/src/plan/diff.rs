@@ -563,6 +563,7 @@ mod tests {
         let mut other = Row::new("AWS::EC2::SecurityGroupEgress", "sgr");
         other.set_properties(json!({"GroupId": "sg", "IpProtocol": "tcp", "FromPort": 443, "ToPort": 443, "CidrIp": "10.0.0.0/8"}));
         record.put_row("Rule", other);
+        record.set_deploy(&crate::state::Deploy { has_accepted_changes: true, ..Default::default() });
         let ports = |before: &[u16], live: &[Value], wanted: &[u16], is_by_hand: bool| -> Vec<Value> {
             let rules = |ports: &[u16]| ports.iter().map(|port| rule(*port)).collect::<Vec<_>>();
             let mut row = Row::new("AWS::EC2::SecurityGroup", "sg");

@@ -263,13 +263,7 @@ impl Plan {
             _ => Some(step.operation),
         });
         let waiting = record.pending_deletes();
-        let is_left = |step: &Step| {
-            step.pending().is_some_and(|it| {
-                waiting.iter().any(|known| known.is_same_resource(&it))
-                    || record.row(&it.logical_id).is_some_and(|row| row.is_same_resource(&it.row))
-            })
-        };
-        let deleted = self.deletes.iter().filter(|step| !is_left(step)).map(|step| {
+        let deleted = self.deletes.iter().filter(|step| !step.is_on_record(record, &waiting)).map(|step| {
             // A thing stays if another row stands for it, or if it is somebody else's.
             Some(match ended.iter().rfind(|it| it.logical_id == step.id).map(|it| it.operation) {
                 Some(Work::Retain) => Operation::Retain,
@@ -278,6 +272,28 @@ impl Plan {
             })
         });
         self.count(applied.chain(deleted))
+    }
+
+    /// Returns a warning for each resource that has left the record and stays in AWS, unless a step that has `ended` names it. An
+    /// invocation that dies reports no steps.
+    pub fn retained_unreported(&self, record: &Record, ended: &[DoneStep]) -> Vec<String> {
+        let waiting = record.pending_deletes();
+        let is_reported = |step: &Step| {
+            ended.iter().any(|it| {
+                it.logical_id == step.logical_id && matches!(it.operation, Work::Retain | Work::Note)
+            })
+        };
+        let steps = self.steps().filter(|step| {
+            step.retains()
+                && !is_reported(step)
+                && step.before.is_some()
+                && !step.is_on_record(record, &waiting)
+        });
+        steps
+            .filter_map(|step| {
+                Some(format!("`{}` of `{}` stays in AWS", step.identifier.as_ref()?, step.logical_id))
+            })
+            .collect()
     }
 
     fn count(&self, operations: impl Iterator<Item = Option<Operation>>) -> Counts {
@@ -331,6 +347,14 @@ impl Plan {
 }
 
 impl Step {
+    /// Whether the resource from before the step is among the rows of a record, or among its pending deletes `waiting`.
+    fn is_on_record(&self, record: &Record, waiting: &[PendingDelete]) -> bool {
+        self.pending().is_some_and(|it| {
+            waiting.iter().any(|known| known.is_same_resource(&it))
+                || record.row(&it.logical_id).is_some_and(|row| row.is_same_resource(&it.row))
+        })
+    }
+
     /// Whether the policy of the step leaves the old resource in AWS.
     pub fn retains(&self) -> bool {
         self.policy.as_deref().is_some_and(|policy| policy.starts_with("Retain"))

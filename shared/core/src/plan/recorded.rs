@@ -247,6 +247,9 @@ pub fn identifiers(row: &Row) -> Vec<(String, String)> {
             .filter_map(|part| Some((part.type_name.to_owned(), part.identifier?)))
             .collect();
     }
+    if schema::is_expanded(row.resource_type()) {
+        return row.cloud_control_resources();
+    }
     let stack = row.own(single_resource_stack::STACK).and_then(Value::as_str);
     if stack.is_some() || single_resource_stack::is_made_by_cloudformation(row.resource_type()) {
         let known = match stack {

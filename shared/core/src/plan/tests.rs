@@ -214,11 +214,16 @@ fn p6_a_replacement_reaches_what_refers_to_it_and_an_update_makes_it_look_again(
         .on_record("Queue", queue.clone())
         .on_record("Topic", topic.clone());
     assert_eq!(replaced.steps(), ["replace Queue (FifoQueue)", "update Topic (DisplayName)"]);
-    // An update in place may change an attribute. The topic, which only uses the attribute, is checked again
-    // when the value is known.
-    let updated = Case::new(queue_and_topic(&json!({"DelaySeconds": 5})))
-        .on_record("Queue", queue)
+    let mut updated = Case::new(queue_and_topic(&json!({"DelaySeconds": 5})))
+        .on_record("Queue", queue.clone())
         .on_record("Topic", topic);
+    assert_eq!(updated.steps(), ["update Queue (DelaySeconds)"], "an update never changes a name");
+    // It may change another attribute. The topic is then checked again when the value is known.
+    let mut queue = queue;
+    queue.set_attributes([("KmsMasterKeyId".to_owned(), json!("q"))].into_iter().collect());
+    updated.record.put_row("Queue", queue);
+    updated.template["Resources"]["Topic"]["Properties"]["DisplayName"] =
+        json!({"Fn::GetAtt": ["Queue", "KmsMasterKeyId"]});
     assert_eq!(updated.steps(), ["update Queue (DelaySeconds)", "check Topic"]);
 }
 
@@ -303,10 +308,10 @@ fn p11_a_physical_id_that_another_row_holds_is_never_deleted() {
     let template = json!({"Resources": {"New": {"Type": "AWS::SQS::Queue"}}});
     let mut case = Case::new(template).on_record("New", queue("q", json!({})));
     case.record.add_pending_delete(&PendingDelete { logical_id: "Old".into(), row: queue("q", json!({})) });
-    assert_eq!(case.steps(), [] as [String; 0]);
+    assert_eq!(case.steps(), ["note Old#0"]);
     case.record
         .add_pending_delete(&PendingDelete { logical_id: "New".into(), row: queue("before", json!({})) });
-    assert_eq!(case.steps(), ["delete New#1"]);
+    assert_eq!(case.steps(), ["delete New#1", "note Old#0"]);
 }
 
 #[test]

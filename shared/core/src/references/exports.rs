@@ -690,7 +690,14 @@ mod tests {
             ("v", &template, step(Operation::Delete, "Queue", &queue), Some("Queue")),
             ("v", &template, step(Operation::Update, "Queue", &queue), None),
             ("v", &template, step(Operation::Retain, "Queue", &queue), None),
-            ("v", &template, step(Operation::Replace, "Queue", &retained), None),
+            (
+                "v",
+                &template,
+                Step { policy: Some("Retain".into()), ..step(Operation::Replace, "Queue", &queue) },
+                None,
+            ),
+            // The policy of the new template counts, not the one on record.
+            ("v", &template, step(Operation::Replace, "Queue", &retained), Some("Queue")),
             ("v", &template, step(Operation::Replace, "Topic", &topic), None),
             // Here the expression has no references, so the ids and attributes on record decide.
             ("https://sqs/jobs", &literal, step(Operation::Delete, "Queue", &queue), Some("Queue")),

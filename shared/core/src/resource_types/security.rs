@@ -26,7 +26,12 @@ pub(super) const TYPES: &[TypeFacts] = &[
         ..ORDINARY
     },
     TypeFacts { name: "AWS::KMS::Alias", is_attachment: true, ..ORDINARY },
-    TypeFacts { name: "AWS::KMS::Key", typical_seconds: 15, ..ORDINARY },
+    TypeFacts {
+        name: "AWS::KMS::Key",
+        resets: &[("RotationPeriodInDays", "365")],
+        typical_seconds: 15,
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::SecretsManager::RotationSchedule",
         needed_macro: Some(("HostedRotationLambda", "AWS::SecretsManager-")),

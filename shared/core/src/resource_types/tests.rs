@@ -125,10 +125,6 @@ const ALLOWED: &[(&str, &str)] = &[
     // cdkd writes these resources into templates of its own.
     ("shared/core/src/plan/release.rs", "AWS::CloudFormation::WaitConditionHandle"),
     ("shared/core/src/plan/single_resource_stack.rs", "AWS::SecretsManager::Secret"),
-    // All names of IAM are the same in every region.
-    ("shared/core/src/lifecycle/identity.rs", "AWS::IAM::"),
-    // The rules of a group are never masked.
-    ("functions/provision/src/secrets.rs", "AWS::EC2::SecurityGroup"),
 ];
 
 #[test]

@@ -607,7 +607,7 @@ mod tests {
         };
         for (type_name, expected) in [("Custom::AWS", false), ("AWS::SQS::Queue", true)] {
             let (one, other) = (of(type_name, "One"), of(type_name, "Other"));
-            assert_eq!(one.is_same_resource(&other), expected, "{type_name}");
+            assert_eq!(one.is_held_by(&other.logical_id, &other.row), expected, "{type_name}");
             assert!(one.is_same_resource(&one), "{type_name}");
         }
     }
