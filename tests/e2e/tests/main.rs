@@ -23,6 +23,7 @@ mod inputs;
 mod kills;
 mod language;
 mod leaks;
+mod lifecycle;
 mod locks;
 mod nested;
 mod pipelines;

@@ -1,0 +1,14 @@
+//! What must always be true of resources, from the second deploy on. Each module shows one invariant.
+//!
+//! The tests ask the services what exists. The record only tells them the names that cdkd has generated.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+mod like_cloudformation;
+mod outside;
+mod ownership;
+mod plan_bounds;
+pub(crate) mod resources;
+mod rollback;
+pub(crate) mod runs;
+mod success;

@@ -1,0 +1,161 @@
+//! cdkd changes and deletes only what the stack owns.
+
+use cdkd_e2e::{QUEUE, Stack, World, world, world_of_cloud_control};
+use cdkd_test_support::{Json, Query};
+use serde_json::json;
+
+use super::outside::{
+    check_filled, endpoints, fill, grants, key_of, make_key, make_role, make_topic, subscribe,
+};
+use super::resources::{
+    RECEIVE, SEND, TABLE, alias, allow, policy, queue_arn, resource, role_policy, subscription, table, trust,
+};
+use super::runs::check_collision;
+
+#[test]
+fn p2_a_failed_create_does_not_delete_the_table_whose_name_it_echoes() {
+    let world = world();
+    for code in ["AccessDenied", "InvalidRequest", "Throttling"] {
+        let name = format!("orders-{code}");
+        let mut orders = table("id");
+        orders["Properties"]["TableName"] = json!(name);
+        world.aws.api().json(Json::DynamoDb, "CreateTable", &orders["Properties"]).unwrap();
+        fill(&world, &name);
+        world.fault(&json!({
+            "type": TABLE, "operation": "CREATE", "match": name, "mode": "event",
+            "error": { "HandlerErrorCode": code, "StatusMessage": "not today" },
+        }));
+        let run = world.try_deploy(Stack::with(&format!("Echo{code}"), &json!({ "Orders": orders })));
+        check_filled(&world, &name);
+        run.refused("ProvisioningFailed");
+    }
+}
+
+#[test]
+fn the_inline_policy_of_another_stack_is_refused() {
+    let (world, role) = (world(), "owned-grants");
+    make_role(&world, role);
+    world.deploy(Stack::with("GrantsFirst", &json!({ "Grants": policy(role, SEND) })));
+    for second in [policy(role, RECEIVE), role_policy(role, RECEIVE), policy(role, SEND)] {
+        check_collision(&world.try_deploy(Stack::with("GrantsSecond", &json!({ "Grants": second }))));
+        assert_eq!(grants(&world, role), Some(allow(SEND)));
+    }
+    world.try_destroy(&["GrantsSecond"]);
+    assert_eq!(grants(&world, role), Some(allow(SEND)));
+}
+
+#[test]
+fn two_stacks_of_one_run_do_not_both_get_an_inline_policy() {
+    let (world, role) = (world(), "raced-grants");
+    make_role(&world, role);
+    let stacks = [("RaceLeft", SEND), ("RaceRight", RECEIVE)];
+    let run = world.try_deploy(
+        stacks.map(|(name, action)| Stack::with(name, &json!({ "Grants": policy(role, action) }))),
+    );
+    check_collision(&run);
+    let winner = stacks.iter().find(|(name, _)| run.outcomes().contains(&format!("{name} deployed")));
+    assert_eq!(grants(&world, role), winner.map(|(_, action)| allow(action)), "{}", run.outcome);
+}
+
+#[test]
+fn an_alias_that_exists_is_refused_although_it_leads_to_the_same_key() {
+    let (world, name) = (world(), "alias/of-others");
+    let key = make_key(&world);
+    world
+        .aws
+        .api()
+        .json(Json::Kms, "CreateAlias", &json!({ "AliasName": name, "TargetKeyId": key }))
+        .unwrap();
+    check_collision(&world.try_deploy(Stack::with("TakenAlias", &json!({ "Alias": alias(name, &key) }))));
+    assert_eq!(key_of(&world, name), Some(key));
+}
+
+#[test]
+fn a_subscription_that_exists_is_refused_also_on_a_later_page() {
+    let world = world();
+    let api = world.aws.api();
+    let topic = make_topic(api, "of-others");
+    for number in 0..100 {
+        subscribe(api, &topic, &format!("earlier-{number}"));
+    }
+    let arn = subscribe(api, &topic, "taken");
+    let mut by_cloud_control = subscription(&topic, "taken");
+    by_cloud_control["Properties"]["Region"] = json!("us-east-1");
+    for taken in [subscription(&topic, "taken"), by_cloud_control] {
+        check_collision(&world.try_deploy(Stack::with("TakenSubscription", &json!({ "Taken": taken }))));
+        api.query(Query::Sns, "GetSubscriptionAttributes", &[("SubscriptionArn", &arn)]).unwrap();
+    }
+}
+
+#[test]
+fn a_subscription_that_exists_in_another_region_is_refused() {
+    let world = world();
+    let far = world.aws.api().in_region("eu-west-1");
+    let topic = make_topic(&far, "far-of-others");
+    subscribe(&far, &topic, "taken");
+    let mut taken = subscription(&topic, "taken");
+    taken["Properties"]["Region"] = json!("eu-west-1");
+    check_collision(&world.try_deploy(Stack::with("FarSubscription", &json!({ "Taken": taken }))));
+    assert_eq!(endpoints(&far, &topic), [queue_arn("taken")]);
+}
+
+fn check_that_foreign_tags_stay(world: &World, name: &str) {
+    let api = world.aws.api();
+    let app = |team: Option<&str>| {
+        let mut resources = json!({
+            "Table": table("id"), "Queue": resource(QUEUE, &json!({})),
+            "Group": resource("AWS::Logs::LogGroup", &json!({ "LogGroupName": name })),
+        });
+        if let Some(team) = team {
+            for id in ["Table", "Queue", "Group"] {
+                resources[id]["Properties"]["Tags"] = json!([{ "Key": "team", "Value": team }]);
+            }
+        }
+        Stack::with(name, &resources)
+    };
+    world.deploy(app(Some("red")));
+    let arn = api.table(&world.physical_id(name, "Table")).unwrap().unwrap()["TableArn"].take();
+    let url = world.physical_id(name, "Queue");
+    let (map, list) = (json!({ "backup": "daily" }), json!([{ "Key": "backup", "Value": "daily" }]));
+    api.json(Json::DynamoDb, "TagResource", &json!({ "ResourceArn": arn, "Tags": list })).unwrap();
+    api.json(Json::Sqs, "TagQueue", &json!({ "QueueUrl": url, "Tags": map })).unwrap();
+    api.json(Json::Logs, "TagLogGroup", &json!({ "logGroupName": name, "tags": map })).unwrap();
+    for team in [Some("blue"), None] {
+        world.deploy(app(team));
+        for tags in [
+            api.json(Json::DynamoDb, "ListTagsOfResource", &json!({ "ResourceArn": arn })),
+            api.json(Json::Sqs, "ListQueueTags", &json!({ "QueueUrl": url })),
+            api.json(Json::Logs, "ListTagsLogGroup", &json!({ "logGroupName": name })),
+        ] {
+            let tags = tags.unwrap().to_string();
+            let found = ["daily", "red", "blue"].map(|value| tags.contains(&format!("\"{value}\"")));
+            assert_eq!(found, [true, false, team.is_some()], "{tags}");
+        }
+    }
+}
+
+#[test]
+fn a_tag_of_another_tool_stays() {
+    check_that_foreign_tags_stay(&world(), "ForeignTags");
+}
+
+#[test]
+fn a_tag_of_another_tool_stays_if_cloud_control_makes_everything() {
+    check_that_foreign_tags_stay(&world_of_cloud_control(), "ForeignTagsControl");
+}
+
+#[test]
+fn a_patch_of_a_role_keeps_the_inline_policy_of_another_stack() {
+    let (world, role) = (world_of_cloud_control(), "patched-grants");
+    let app = |action: &str| {
+        let properties = json!({
+            "RoleName": role, "AssumeRolePolicyDocument": trust("lambda"),
+            "Policies": [{ "PolicyName": "own", "PolicyDocument": allow(action) }],
+        });
+        Stack::with("PatchedRole", &json!({ "Role": resource("AWS::IAM::Role", &properties) }))
+    };
+    world.deploy(app(SEND));
+    world.deploy(Stack::with("PatchedGuest", &json!({ "Grants": policy(role, SEND) })));
+    world.deploy(app(RECEIVE));
+    assert_eq!(grants(&world, role), Some(allow(SEND)));
+}

@@ -1,0 +1,188 @@
+//! Nothing is deleted or replaced that the plan did not show as such, and results name what stays in AWS.
+
+use cdkd_e2e::{Handler, QUEUE, Stack, World, consumer, success, world};
+use cdkd_test_support::Query;
+use serde_json::{Value, json};
+
+use super::outside::{check_filled, fill, get};
+use super::resources::{TABLE, resource, table, trust};
+use super::runs::{document, plan, roll_back, steps};
+
+/// Returns a stack that exports the physical id of its resource `It` under its own name.
+fn exporter(name: &str, resource: &Value) -> Stack {
+    let outputs = json!({ "It": { "Value": { "Ref": "It" }, "Export": { "Name": name } } });
+    Stack::new(name, &json!({ "Resources": { "It": resource }, "Outputs": outputs }))
+}
+
+#[track_caller]
+fn check_only_updates(world: &World, mark: u64) {
+    let calls = world.mutations(mark);
+    assert!(calls.iter().all(|call| call.starts_with("Update")), "{calls:#?}");
+}
+
+/// Lets AWS answer `NotUpdatable` when the key of this table changes.
+fn fix_key(world: &World, table: &str) {
+    world.fault(&json!({ "type": TABLE, "operation": "UPDATE", "match": table, "mode": "conditionalCreateOnly", "times": null }));
+}
+
+#[test]
+fn the_authentication_mode_of_a_cluster_changes_in_place() {
+    let (world, name) = (world(), "ClusterAccess");
+    let app = |mode: &str| {
+        let resources = json!({
+            "Role": resource("AWS::IAM::Role", &json!({ "AssumeRolePolicyDocument": trust("eks") })),
+            "Cluster": { "Type": "AWS::EKS::Cluster", "Properties": {
+                "RoleArn": { "Fn::GetAtt": ["Role", "Arn"] },
+                "ResourcesVpcConfig": { "SubnetIds": ["subnet-00000001", "subnet-00000002"] },
+                "AccessConfig": { "BootstrapClusterCreatorAdminPermissions": true, "AuthenticationMode": mode },
+            } },
+        });
+        Stack::with(name, &resources)
+    };
+    world.deploy(app("API_AND_CONFIG_MAP"));
+    let path = format!("/clusters/{}", world.physical_id(name, "Cluster"));
+    let mode = || get(&world, "eks", &path).unwrap()["cluster"]["accessConfig"]["authenticationMode"].take();
+    assert_eq!(mode(), "API_AND_CONFIG_MAP");
+    let mark = world.mark();
+    world.deploy(app("API"));
+    check_only_updates(&world, mark);
+    assert_eq!(mode(), "API");
+}
+
+#[test]
+fn an_update_whose_second_patch_fails_replaces_nothing() {
+    const CHECK: &str = "AWS::Route53::HealthCheck";
+    let world = world();
+    let app = |path: &str| {
+        let config =
+            json!({ "Type": "HTTP", "FullyQualifiedDomainName": "example.com", "ResourcePath": path });
+        Stack::with(
+            "SecondPatch",
+            &json!({ "Check": resource(CHECK, &json!({ "HealthCheckConfig": config })) }),
+        )
+    };
+    world.deploy(app("/one"));
+    // A fault that comes afterwards spares the patch that is refused because of the value that AWS has added.
+    world.fault(&json!({
+        "type": CHECK, "operation": "UPDATE", "match": "/two", "mode": "event", "after": true, "times": null,
+        "error": { "HandlerErrorCode": "GeneralServiceException", "StatusMessage": "not today" },
+    }));
+    let mark = world.mark();
+    let run = world.try_deploy(app("/two"));
+    check_only_updates(&world, mark);
+    run.refused("ProvisioningFailed");
+}
+
+#[test]
+fn the_plan_says_that_a_table_with_another_key_may_be_replaced() {
+    let world = world();
+    world.deploy(exporter("KeyPlanned", &table("id")));
+    let run = plan(&world, exporter("KeyPlanned", &table("other")));
+    let text = document(&world, &run, "plan.txt");
+    assert!(text.contains("may be replaced") && text.contains("data would be lost"), "{text}");
+    assert_eq!(world.result(&run)["shown"][0]["resources"][0]["mayReplace"], true);
+}
+
+#[test]
+fn a_conditional_replacement_is_refused_while_a_stack_outside_of_the_run_imports() {
+    let (world, name) = (world(), "KeyImported");
+    world.deploy([exporter(name, &table("id")), consumer("KeyOutsider", &[name])]);
+    let old = world.held("KeyOutsider");
+    fill(&world, &old);
+    fix_key(&world, &old);
+    let run = world.try_deploy(exporter(name, &table("other")));
+    check_filled(&world, &old);
+    run.refused("StackHasActiveImportsError");
+    assert_eq!(world.exported(name, name), old);
+}
+
+#[test]
+fn a_conditional_replacement_deletes_the_old_table_after_the_consumer_in_the_run_has_moved() {
+    let (world, name) = (world(), "KeyMoved");
+    let app = |key: &str| [exporter(name, &table(key)), consumer("KeyFollower", &[name])];
+    world.deploy(app("id"));
+    let old = world.held("KeyFollower");
+    fix_key(&world, &old);
+    let mark = world.mark();
+    let run = world.deploy(app("other"));
+    let (api, new) = (world.aws.api(), world.held("KeyFollower"));
+    assert_eq!(api.table(&new).unwrap().unwrap()["KeySchema"][0]["AttributeName"], "other");
+    assert_eq!(api.table(&old).unwrap(), None);
+    let calls = world.mutations(mark);
+    let at = |start: &str| calls.iter().position(|call| call.starts_with(start)).unwrap();
+    assert!(
+        at("UpdateResource AWS::SSM::Parameter") < at("DeleteResource AWS::DynamoDB::Table"),
+        "{calls:#?}"
+    );
+    assert_eq!(steps(&world, &run, "replace"), [new]);
+}
+
+#[test]
+fn a_conditional_change_that_aws_makes_in_place_passes_while_others_import() {
+    let (world, name) = (world(), "Tenancy");
+    let app = |tenancy: &str| {
+        exporter(
+            name,
+            &resource("AWS::EC2::VPC", &json!({ "CidrBlock": "10.7.0.0/16", "InstanceTenancy": tenancy })),
+        )
+    };
+    world.deploy([app("dedicated"), consumer("Tenant", &[name])]);
+    let mark = world.mark();
+    world.deploy(app("default"));
+    check_only_updates(&world, mark);
+    let found =
+        world.aws.api().query(Query::Ec2, "DescribeVpcs", &[("VpcId.1", &world.held("Tenant"))]).unwrap();
+    assert_eq!(found.get("vpcSet/item/instanceTenancy"), Some("default"));
+}
+
+/// Returns a handler whose physical ids are the property `Name`.
+fn handler(world: &World, name: &str) -> Handler {
+    Handler::new(world, name, |event| {
+        Some(success(event, event["ResourceProperties"]["Name"].as_str()?, &json!({})))
+    })
+}
+
+#[test]
+fn a_custom_resource_that_others_import_is_not_replaced_by_its_handler() {
+    let (world, name) = (world(), "CustomImported");
+    let handler = handler(&world, name);
+    let app = |id: &str| {
+        exporter(name, &resource("Custom::Thing", &json!({ "ServiceToken": handler.token, "Name": id })))
+    };
+    world.deploy([app("old"), consumer("CustomOutsider", &[name])]);
+    let run = world.try_deploy(app("new"));
+    assert_eq!(handler.take(), ["Create", "Update old", "Delete new"]);
+    run.refused("StackHasActiveImportsError");
+    assert_eq!(world.exported(name, name), "old");
+}
+
+#[test]
+fn a_custom_resource_cannot_change_its_type() {
+    let (world, name) = (world(), "CustomRetyped");
+    let handler = handler(&world, name);
+    let app = |kind: &str| {
+        exporter(name, &resource(kind, &json!({ "ServiceToken": handler.token, "Name": "same" })))
+    };
+    world.deploy(app("Custom::Old"));
+    plan(&world, app("Custom::New")).refused("UnsupportedResourceType");
+    world.try_deploy(app("Custom::New")).refused("UnsupportedResourceType");
+    assert_eq!(handler.take(), ["Create"]);
+}
+
+#[test]
+fn a_rollback_keeps_a_replacement_that_is_to_be_retained() {
+    let (world, name) = (world(), "KeptReplacement");
+    let resources = |queue: &str| json!({ "Queue": { "Type": QUEUE, "Properties": { "QueueName": queue }, "UpdateReplacePolicy": "Retain" } });
+    world.deploy(Stack::with(name, &resources("kept-original")));
+    let run = roll_back(&world, name, resources("kept-replacement"));
+    assert_eq!(["kept-original", "kept-replacement"].map(|queue| world.queue_lives(queue)), [true, true]);
+    let retained = steps(&world, &run, "retain");
+    assert!(retained.iter().any(|url| url.ends_with("/kept-replacement")), "{retained:?}");
+
+    let run = world.deploy(Stack::with(name, &resources("kept-successor")));
+    let retained = steps(&world, &run, "retain");
+    assert!(
+        matches!(&retained[..], [url] if url.ends_with("/kept-original") && world.queue_lives(url)),
+        "{retained:?}"
+    );
+}

@@ -1,0 +1,115 @@
+//! `rolledBack` means as before. Otherwise the outcome is `failed`, and the next deploy repairs the stack.
+
+use cdkd_e2e::{Stack, world};
+use cdkd_fault_proxy::Rule;
+use cdkd_test_support::Json;
+use serde_json::{Value, json};
+
+use super::outside::{endpoints, grants, key_of, make_key, make_role, make_topic};
+use super::resources::{
+    RECEIVE, SEND, alias, allow, malformed_policies, policy, queue_arn, resource, subscription, trust,
+};
+use super::runs::{check_rolled_back, roll_back};
+use crate::adopt::{adopt, deploy_with_cloudformation};
+
+fn role(name: &str, trusted: &str, policies: &Value) -> Stack {
+    let role = json!({ "RoleName": name, "AssumeRolePolicyDocument": trust(trusted), "Policies": policies });
+    Stack::with(name, &json!({ "Role": resource("AWS::IAM::Role", &role) }))
+}
+
+#[test]
+fn an_update_that_fails_after_its_first_call_is_undone() {
+    let (world, name) = (world(), "HalfUpdated");
+    world.deploy(role(name, "lambda", &json!([])));
+    let before = world.aws.api().role(name).unwrap();
+    check_rolled_back(&world.try_deploy(role(name, "ec2", &malformed_policies())), name);
+    assert_eq!(world.aws.api().role(name).unwrap(), before);
+}
+
+#[test]
+fn an_update_that_cannot_be_undone_is_failed_and_the_old_template_repairs_it() {
+    let (world, name) = (world(), "NotUndone");
+    world.deploy(role(name, "lambda", &json!([])));
+    {
+        let _refusals = [("iam", "UpdateAssumeRolePolicy"), ("cloudcontrol", "UpdateResource")].map(
+            |(service, action)| {
+                world.rule(Rule::on(service, action).body("lambda.amazonaws.com").answer(
+                    400,
+                    "InvalidInput",
+                    "not today",
+                ))
+            },
+        );
+        let run = world.try_deploy(role(name, "ec2", &malformed_policies()));
+        assert_eq!(run.outcomes(), [format!("{name} failed")], "{}", run.outcome);
+    }
+    assert_eq!(world.deploy(role(name, "lambda", &json!([]))).word(), "deployed");
+    assert_eq!(world.aws.api().role(name).unwrap().unwrap().trust, trust("lambda"));
+}
+
+#[test]
+fn the_first_change_of_an_adopted_policy_is_undone() {
+    let (world, name) = (world(), "AdoptedGrants");
+    make_role(&world, name);
+    let app = Stack::with(name, &json!({ "Grants": policy(name, SEND) })).into();
+    deploy_with_cloudformation(world.aws.api(), &app, &[(name, "AdoptedGrants.template.json")]);
+    let run = adopt(&world, &[name]);
+    assert!(run.outcome.succeeded(), "{}", run.outcome);
+    assert_eq!(grants(&world, name), Some(allow(SEND)));
+    roll_back(&world, name, json!({ "Grants": policy(name, RECEIVE) }));
+    assert_eq!(grants(&world, name), Some(allow(SEND)));
+}
+
+#[test]
+fn what_gets_a_new_logical_id_survives_the_rollback() {
+    let (world, name, known_as) = (world(), "RenamedBack", "alias/renamed-back");
+    make_role(&world, name);
+    let (key, topic) = (make_key(&world), make_topic(world.aws.api(), name));
+    let old = json!({ "A": alias(known_as, &key), "S": subscription(&topic, "q"), "G": policy(name, SEND) });
+    let there = || (key_of(&world, known_as), endpoints(world.aws.api(), &topic), grants(&world, name));
+    world.deploy(Stack::with(name, &old));
+    for (new_key, action) in [(key.clone(), SEND), (make_key(&world), RECEIVE)] {
+        roll_back(
+            &world,
+            name,
+            json!({ "A2": alias(known_as, &new_key), "S2": old["S"], "G2": policy(name, action) }),
+        );
+        assert_eq!(there(), (Some(key.clone()), vec![queue_arn("q")], Some(allow(SEND))));
+    }
+    world.destroy(name);
+    assert_eq!(there(), (None, vec![], None));
+}
+
+#[test]
+fn what_a_replacement_deletes_first_comes_back_or_is_named_as_lost() {
+    let (world, name) = (world(), "DeletedFirst");
+    let app = |filter: &str, unit: &str| {
+        let resources = json!({
+            "Group": resource("AWS::Logs::LogGroup", &json!({ "LogGroupName": name })),
+            "Filter": { "Type": "AWS::Logs::MetricFilter", "Properties": {
+                "LogGroupName": { "Ref": "Group" }, "FilterName": filter, "FilterPattern": "x",
+                "MetricTransformations": [{ "MetricName": "m", "MetricNamespace": "n", "MetricValue": "1", "Unit": unit }],
+            } },
+        });
+        Stack::with(name, &resources)
+    };
+    let filters = || -> Vec<Value> {
+        let found = world
+            .aws
+            .api()
+            .json(Json::Logs, "DescribeMetricFilters", &json!({ "logGroupName": name }))
+            .unwrap();
+        found["metricFilters"].as_array().unwrap().iter().map(|it| it["filterName"].clone()).collect()
+    };
+    world.deploy(app("old-filter", "Count"));
+    assert_eq!(filters(), ["old-filter"]);
+    let run = world.try_deploy(app("new-filter", "Counts"));
+    if filters().is_empty() {
+        assert_eq!(run.outcomes(), [format!("{name} failed")], "{}", run.outcome);
+        assert!(world.result(&run).to_string().contains("old-filter"), "{}", run.outcome);
+    } else {
+        check_rolled_back(&run, name);
+    }
+    world.deploy(app("old-filter", "Count"));
+    assert_eq!(filters(), ["old-filter"]);
+}
