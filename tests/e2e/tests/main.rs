@@ -29,6 +29,7 @@ mod nested;
 mod pipelines;
 mod plans;
 mod properties;
+mod providers;
 mod publish;
 mod races;
 mod records;
