@@ -301,7 +301,6 @@ types:
       RotationPeriodInDays:
         with: {EnableKeyRotation: true}
         values: [90, 180]
-        stays: It is write-only, so no patch removes it.
       Tags: *tags
 
   AWS::Logs::LogGroup:
