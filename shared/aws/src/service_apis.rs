@@ -302,6 +302,8 @@ mod tests {
 
     use super::*;
     use crate::clients::tests::{Script, scripted};
+    use cdkd_core::protocol::journal::Operation;
+    use cdkd_core::protocol::step::Status;
 
     fn apis<'a>(answers: impl IntoIterator<Item = Option<(u16, &'a str)>>) -> (ServiceApis, Script) {
         let (config, script) = scripted(answers);
@@ -326,7 +328,7 @@ mod tests {
             again: false,
             mark: "m",
         };
-        apis.carry_out(&task).await.expect("a type that is known")
+        apis.carry_out(&task).await
     }
 
     #[tokio::test]
@@ -392,9 +394,8 @@ mod tests {
         let form = "Action=CreateInternetGateway&Version=2016-11-15&TagSpecification.1.ResourceType=internet-gateway&\
                     TagSpecification.1.Tag.1.Key=k&TagSpecification.1.Tag.1.Value=v";
         assert_eq!(script.asked.lock().unwrap()[0][2], form);
-        let refused = carry_out(&apis, task, &gateway, "eu-west-1").await.unwrap();
-        let message = "InternetGatewayLimitExceeded: no".to_owned();
-        assert_eq!(refused.status, Status::Failed { code: "InvalidRequest".into(), message });
+        let refused = carry_out(&apis, task, &gateway, "eu-west-1").await.unwrap_err();
+        assert_eq!([refused.code, refused.message], ["InvalidRequest", "InternetGatewayLimitExceeded: no"]);
     }
 
     #[tokio::test]
@@ -415,8 +416,7 @@ mod tests {
                     ReturnSubscriptionArn=true";
         assert_eq!(script.asked.lock().unwrap()[0][2], form);
         let task = (Operation::Delete, "AWS::SNS::Subscription");
-        let progress = carry_out(&apis, task, &Value::Null, "eu-west-1").await.unwrap();
-        let Status::Failed { message, .. } = progress.status else { panic!("{progress:?}") };
+        let message = carry_out(&apis, task, &Value::Null, "eu-west-1").await.unwrap_err().message;
         assert!(message.contains("pending confirmation"), "{message}");
     }
 
@@ -449,14 +449,7 @@ mod tests {
         let table = [
             ("eu-west-1", Some((200, "{}")), Ok(Status::Success)),
             ("cn-north-1", Some((400, gone)), Ok(Status::Success)),
-            (
-                "eu-west-1",
-                Some((400, denied)),
-                Ok(Status::Failed {
-                    code: "AccessDenied".into(),
-                    message: "AccessDeniedException: no".into(),
-                }),
-            ),
+            ("eu-west-1", Some((400, denied)), Err(false)),
             ("eu-west-1", None, Err(true)),
         ];
         for (region, answer, expected) in table {

@@ -112,15 +112,15 @@ impl<'w, S: Subject> Case<'w, S> {
     }
 
     fn a_lost_response_makes_nothing_twice(&self) {
-        let lose = |action: &str| self.world.rule(Rule::on(S::SERVICE, action).nth(1).drop_after());
+        let drop_answer = |action: &str| self.world.rule(Rule::on(S::SERVICE, action).nth(1).drop_after());
         let [create, update, delete] = S::ACTIONS;
         for (action, value) in [(create, 1), (update, 2)] {
-            let lost = lose(action);
+            let lost = drop_answer(action);
             self.world.deploy(self.app(value));
             self.only(value);
             assert_eq!(lost.fired(), 1, "{action}");
         }
-        let lost = lose(delete);
+        let lost = drop_answer(delete);
         self.world.destroy(&self.stack);
         self.check_gone();
         assert_eq!(lost.fired(), 1, "{delete}");

@@ -164,11 +164,7 @@ impl World {
         });
         played.error = self.carry_out(&mut played).err();
         self.tell(|| {
-            format!(
-                "  {}: {}",
-                played.outcome,
-                played.error.as_ref().map(|it| it.message()).unwrap_or_default()
-            )
+            format!("  {}: {}", played.outcome, played.error.as_ref().map(Error::message).unwrap_or_default())
         });
         invariants::check(&mut self.cloud.borrow_mut(), &played, stack.is_torn.get())?;
         if !["rolledBack", "refused"].contains(&played.outcome) {
@@ -180,7 +176,7 @@ impl World {
     fn carry_out(&self, played: &mut Played<'_>) -> Result<()> {
         let (run, Stack { key, record, journal, .. }) = (played.run, &self.stacks[played.run.stack]);
         if !journal.borrow().open.is_empty() || needs_recovery(&record.borrow()) {
-            self.invoke(played, async |engine, _| engine.recover().await)?;
+            self.invoke(played, &async |engine, _| engine.recover().await)?;
         }
         self.cloud.borrow_mut().deleted.clear();
         self.cloud.borrow_mut().taken_along.clear();
@@ -194,7 +190,7 @@ impl World {
             }
             (played.plan, played.outcome) = (plan()?, "failed");
             export_state::withdraw_all(&mut record.borrow_mut());
-            self.invoke(played, async |engine, _| engine.delete_all(plan()?.deletes).await)?;
+            self.invoke(played, &async |engine, _| engine.delete_all(plan()?.deletes).await)?;
             played.outcome = "destroyed";
             return cdkd_core::run::commit::check_destroyed(key, &record.replace(Record::new(key)));
         }
@@ -213,7 +209,7 @@ impl World {
         });
         (played.plan, played.outcome) = (plan.clone(), "failed");
         invariants::adopt(&mut self.cloud.borrow_mut(), played);
-        self.invoke(played, async |engine, found| {
+        self.invoke(played, &async |engine, found| {
             let (rollback, existing, undo) = (!run.no_rollback, &stack.existing, found.undo.as_ref());
             engine
                 .apply(
@@ -236,7 +232,7 @@ impl World {
         export_state::publish(&mut record.borrow_mut(), &published, []);
         (played.outputs, played.outcome) = (published.outputs, "deletesPending");
         let deletes = || plan::deletes_in(&tree, &record.borrow());
-        self.invoke(played, async |engine, _| engine.delete_all(deletes()?).await)?;
+        self.invoke(played, &async |engine, _| engine.delete_all(deletes()?).await)?;
         played.outcome = "deployed";
         Ok(())
     }
@@ -278,7 +274,7 @@ impl World {
     fn invoke(
         &self,
         played: &mut Played<'_>,
-        work: impl AsyncFn(&Engine<'_>, &Journal) -> Result<Worked>,
+        work: &impl AsyncFn(&Engine<'_>, &Journal) -> Result<Worked>,
     ) -> Result<()> {
         let (run, stack) = (played.run, &self.stacks[played.run.stack]);
         for number in 0..200 {

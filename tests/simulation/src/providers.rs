@@ -222,7 +222,7 @@ impl Provider for Simulated<'_> {
                             code
                         }
                     });
-                    let status = code.map_or(Status::Success, |code| Status::Failed {
+                    let ended = code.map_or(Status::Success, |code| Status::Failed {
                         code: code.to_owned(),
                         message: String::new(),
                     });
@@ -230,7 +230,7 @@ impl Provider for Simulated<'_> {
                         self.world.clock.now(),
                         Progress {
                             request_token: token.clone(),
-                            status,
+                            status: ended,
                             identifier,
                             model,
                             retry_after: None,

@@ -92,7 +92,7 @@ impl Cloud {
             }
             "GetSubscriptionAttributes" => self.model(&subscription),
             "SetSubscriptionAttributes" => done(self.change(&subscription, |it| {
-                it[text(&input, "AttributeName")] = input["AttributeValue"].clone()
+                it[text(&input, "AttributeName")] = input["AttributeValue"].clone();
             })),
             "Unsubscribe" => done(self.delete(&subscription)),
             "CreateLogGroup" => {

@@ -20,12 +20,11 @@ use crate::value::Node;
 /// Returns the properties that a row gives a thing.
 fn content(row: &Row, thing: &Thing) -> Option<Node> {
     let (body, placeholders) = with_placeholders(&row.lifted()).ok()?;
-    let all = |properties: &Value| {
-        identity::described(row.resource_type(), properties)
-            .into_iter()
-            .chain(identity::embedded(row, properties))
-    };
-    let (_, found) = all(&row.properties()).zip(all(&body)).find(|(stored, _)| stored.thing == *thing)?;
+    let own = identity::described(row.resource_type(), &row.properties())
+        .into_iter()
+        .zip(identity::described(row.resource_type(), &body));
+    let own = own.map(|(stored, sent)| Described { thing: stored.thing, ..sent });
+    let found = own.chain(identity::embedded(row, &body)).find(|it| it.thing == *thing)?;
     Some(placeholders.node(&found.properties))
 }
 
@@ -119,7 +118,7 @@ impl Engine<'_> {
     ) -> Result<End> {
         let id = target.logical_id;
         let parts = schema::expand(target.type_name(), &target.desired).unwrap_or_default();
-        let wanted: Vec<(String, Holding)> = parts
+        let mut wanted: Vec<(String, Holding)> = parts
             .into_iter()
             .filter_map(|part| {
                 let thing = Thing::of(part.type_name, part.identifier.as_deref(), &part.desired)?;
@@ -129,7 +128,14 @@ impl Engine<'_> {
                 ))
             })
             .collect();
+        // A rollback returns to the parts that existed, even if those were not all.
+        let all = wanted.len();
+        if let Some(existed) = target.restores.map(|before| identity::things(id, before)) {
+            wanted.retain(|(_, part)| existed.contains(&part.thing));
+        }
+        let lacks_parts = wanted.len() < all;
         let mut working = target.after(row);
+        working.set_incomplete(lacks_parts);
         working.copy_parts(row);
         self.outrank(target, &mut working, wanted.iter().map(|(_, it)| &it.thing));
         if let Some(name) = target
@@ -166,7 +172,7 @@ impl Engine<'_> {
         let mut own = Holder::live(id, row);
         for (position, (key, part)) in work.iter().enumerate() {
             let then = |row: &Row| [vec![put(id, row.clone())], later.clone()].concat();
-            working.set_incomplete(position + 1 < work.len());
+            working.set_incomplete(lacks_parts || position + 1 < work.len());
             if let Some(key) = key {
                 working.set_part(key, &part.type_name, &part.identifier);
                 let mut unsure = working.clone();

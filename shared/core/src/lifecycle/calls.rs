@@ -98,9 +98,25 @@ impl Engine<'_> {
 
     /// Takes things for a step, once no call is open that could change them. Returns `None` if the slice ends before.
     pub(super) async fn take(&self, things: &BTreeSet<Thing>) -> Result<Option<Locked>> {
-        let locked = self.lock(things).await;
+        let (mut things, mut locked) = (things.clone(), Locked::new());
+        while !things.is_empty() {
+            locked = self.lock(&things).await;
+            // An open call may also change other things, and whoever settles it needs them all.
+            let touched: Vec<_> = self
+                .open
+                .borrow()
+                .iter()
+                .map(|open| self.touched(&open.intent))
+                .filter(|it| !it.is_disjoint(&things))
+                .collect();
+            if touched.iter().all(|it| it.is_subset(&things)) {
+                break;
+            }
+            things.extend(touched.into_iter().flatten());
+            locked.clear();
+        }
         let end = self
-            .settle_all(&|intent| !things.is_empty() && !self.touched(intent).is_disjoint(things), false)
+            .settle_all(&|intent| !things.is_empty() && !self.touched(intent).is_disjoint(&things), false)
             .await?;
         Ok((end == End::Done).then_some(locked))
     }

@@ -89,7 +89,7 @@ impl Engine<'_> {
         Ok(self.dispose(&left, &plan::policy_of(&left.row)).await?.end())
     }
 
-    fn warn_that_it_stays(
+    pub(super) fn warn_that_it_stays(
         &self,
         Holder { logical_id, .. }: &Holder,
         Holding { type_name, identifier, .. }: &Holding,
@@ -110,6 +110,8 @@ impl Engine<'_> {
             return Ok(StepEnd::Later);
         }
         let mut holdings = self.holdings(&holder.logical_id, &holder.row);
+        // Shared parts go first, so that the last part says what the step has done, also if it takes several slices.
+        holdings.sort_by_cached_key(|it| self.other_holders(&it.thing, &holder).is_empty());
         let Some(last) = holdings.pop().filter(|_| holder.row.resource_type() != NESTED) else {
             return Ok(self.change(holder.leaves()).await?.did(if is_deleted {
                 Work::Delete
@@ -117,22 +119,16 @@ impl Engine<'_> {
                 Work::Retain
             }));
         };
-        let mut did = StepEnd::Did(Work::Note);
         for holding in holdings {
             let mut rest = holder.row.clone();
             if schema::is_expanded(rest.resource_type()) {
                 rest.remove_part(&holding.identifier, &holding.type_name);
                 rest.set_incomplete(true);
             }
-            match self.give_up(&holder, &holding, policy, holder.becomes(rest.clone())).await? {
-                StepEnd::Later => return Ok(StepEnd::Later),
-                StepEnd::Did(Work::Note) => {}
-                other => did = other,
-            }
+            finish!(self.give_up(&holder, &holding, policy, holder.becomes(rest.clone())).await?.end());
             holder.row = rest;
         }
-        let end = self.give_up(&holder, &last, policy, holder.leaves()).await?;
-        Ok(if end == StepEnd::Did(Work::Note) { did } else { end })
+        self.give_up(&holder, &last, policy, holder.leaves()).await
     }
 
     /// Ends a row's claim to a thing, and then makes the changes `then`. The thing is deleted only if the policy says so, no other
@@ -159,6 +155,10 @@ impl Engine<'_> {
             return Ok(Box::pin(self.hand_over(holder, holding, request)).await?.did(Work::Note));
         }
         if !plan::is_deleting(policy, row.resource_type()) {
+            if row.view().is_incomplete() {
+                // The physical id of the row may not name this part.
+                self.warn_that_it_stays(holder, holding, "its policy retains it");
+            }
             return Ok(self.change(request.then).await?.did(Work::Retain));
         }
         match self.ownership(holder, holding).await? {
@@ -213,11 +213,7 @@ impl Engine<'_> {
             return Ok(Ownership::Own);
         }
         // Two runs at the same moment may both have written a setting of something that is outside of both stacks.
-        let is_parent = |id: &str| {
-            self.rows_of(id)
-                .iter()
-                .any(|it| holding.thing.name.to_lowercase().contains(&it.row.physical_id().to_lowercase()))
-        };
+        let is_parent = |id: &str| self.rows_of(id).iter().any(|it| holding.thing.belongs_to(&it.row));
         let is_exposed = holding.thing.is_attachment()
             && services::looks(&holding.type_name)
             && !row.view().dependencies().any(is_parent);

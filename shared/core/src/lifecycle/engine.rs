@@ -1,6 +1,6 @@
 //! The state that the steps of one invocation share.
 
-use std::cell::{Cell, Ref, RefCell};
+use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -17,6 +17,7 @@ use crate::plan;
 use crate::protocol::call::{End, Slice};
 use crate::protocol::journal::{Change, Entry, Journal, Open};
 use crate::protocol::rollback::pending;
+use crate::resource_types::facts;
 use crate::state::{Record, Row};
 
 /// What stays the same during an invocation.
@@ -272,16 +273,26 @@ impl<'h> Engine<'h> {
         Ok(())
     }
 
+    fn index(&self) -> RefMut<'_, HashMap<Thing, BTreeSet<String>>> {
+        RefMut::map(self.index.borrow_mut(), |index| {
+            index.get_or_insert_with(|| {
+                let mut index = HashMap::new();
+                for holder in all_holders(&self.record()) {
+                    note(&mut index, &holder.logical_id, &holder.row);
+                }
+                index
+            })
+        })
+    }
+
+    /// Notes that a row may come back on record.
+    pub(super) fn expect(&self, logical_id: &str, row: &Row) {
+        note(&mut self.index(), logical_id, row);
+    }
+
     /// Returns the rows that stand for a thing, except `own`. What is only to be thrown away does not count.
     pub(super) fn other_holders(&self, thing: &Thing, own: &Holder) -> Vec<Holder> {
-        let mut index = self.index.borrow_mut();
-        let index = index.get_or_insert_with(|| {
-            let mut index = HashMap::new();
-            for holder in all_holders(&self.record()) {
-                note(&mut index, &holder.logical_id, &holder.row);
-            }
-            index
-        });
+        let index = self.index();
         let holds = |it: &Holder| {
             !it.is(own) && it.remnant().is_none() && identity::things(&it.logical_id, &it.row).contains(thing)
         };
@@ -319,9 +330,22 @@ impl<'h> Engine<'h> {
         locked
     }
 
-    /// Returns the things of all rows of a logical id.
+    /// Returns the things that a step for a logical id may write. An update of a role writes all of its policies back as it has read
+    /// them, also those of other rows.
     pub(super) fn things_of(&self, logical_id: &str) -> BTreeSet<Thing> {
-        self.rows_of(logical_id).iter().flat_map(|it| concerned(logical_id, &it.row)).collect()
+        let mut things = BTreeSet::new();
+        for Holder { row, .. } in self.rows_of(logical_id) {
+            things.extend(concerned(logical_id, &row));
+            if let Some(embedded) = &facts(row.resource_type()).embedded {
+                things.extend(
+                    self.index()
+                        .keys()
+                        .filter(|it| it.kind == embedded.type_name && it.belongs_to(&row))
+                        .cloned(),
+                );
+            }
+        }
+        things
     }
 }
 

@@ -11,6 +11,7 @@ use crate::plan;
 use crate::resource_types::{facts, is_of_iam};
 use crate::schema;
 use crate::state::Row;
+use crate::value::MASK;
 
 /// A thing in AWS. Equal values are the same thing, within an account and a region.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -23,8 +24,13 @@ impl Thing {
     /// Returns the thing that a resource is. Returns `None` if only its create will tell.
     pub fn of(type_name: &str, identifier: Option<&str>, properties: &Value) -> Option<Self> {
         let facts = facts(type_name);
-        let values: Option<Vec<String>> =
-            facts.identified_by.iter().map(|name| schema::scalar(&properties[name])).collect();
+        // The stored form of a secret does not tell whether two are the same.
+        let is_plain = |value: &String| !value.contains(MASK) && !value.contains("{{resolve:");
+        let values: Option<Vec<String>> = facts
+            .identified_by
+            .iter()
+            .map(|name| schema::scalar(&properties[name]).filter(is_plain))
+            .collect();
         let mut name = values
             .filter(|values| !values.is_empty())
             .map(|values| values.join("|"))
@@ -36,6 +42,11 @@ impl Thing {
         let thing = Self { kind, name };
         // IAM does not tell names apart by their case.
         Some(if thing.is_global() { Self { name: thing.name.to_lowercase(), ..thing } } else { thing })
+    }
+
+    /// Whether the thing is named after the resource of a row, as a policy is after its role.
+    pub fn belongs_to(&self, parent: &Row) -> bool {
+        self.name.split('|').any(|part| part.eq_ignore_ascii_case(parent.physical_id()))
     }
 
     /// Whether the thing is the same in all regions.

@@ -88,7 +88,9 @@ fn echoes(text: &str, properties: &Value) -> bool {
 
 /// Whether cdkd or AWS has generated the identifier of a resource, so that nobody else would take it.
 pub fn has_generated_id(row: &Row) -> bool {
-    let is_random = |schema: TypeSchema| is_generated(&schema, row.physical_id(), &row.properties());
+    let is_random = |schema: TypeSchema| {
+        schema.provisionable() && is_generated(&schema, row.physical_id(), &row.properties())
+    };
     row.generated_name().is_some_and(|name| row.physical_id().contains(&name))
         || schema::lookup(row.resource_type()).is_some_and(is_random)
 }

@@ -78,7 +78,12 @@ impl StepLog {
     }
 
     pub(super) fn warn(&self, logical_id: &str, warning: String) {
-        self.warnings.borrow_mut().insert(logical_id.to_owned(), warning);
+        let mut warnings = self.warnings.borrow_mut();
+        match warnings.get_mut(logical_id) {
+            Some(known) if known.contains(&warning) => {}
+            Some(known) => known.extend(["; ", &warning]),
+            None => drop(warnings.insert(logical_id.to_owned(), warning)),
+        }
     }
 
     pub(super) fn has_warning(&self, id: &str) -> bool {

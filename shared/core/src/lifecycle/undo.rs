@@ -34,7 +34,7 @@ impl Engine<'_> {
             let is_undoing = goes_on && self.is_undoing(plan.step(id)?);
             match self.settle(id, is_undoing).await {
                 Err(error) if is_undoing && !is_raised(&error) => {
-                    drop(failed.borrow_mut().insert(id.to_owned(), error))
+                    failed.borrow_mut().insert(id.to_owned(), error);
                 }
                 end => {
                     finish!(end?);
@@ -97,6 +97,17 @@ impl Engine<'_> {
     async fn sweep(&self, plan: &Plan, id: &str) -> Result<End> {
         let Some(_locked) = self.take(&self.things_of(id)).await? else { return Ok(End::Later) };
         self.confirm_all(id).await?;
+        // An earlier invocation may have retained a replacement, and died before it said so.
+        let before = plan.step(id)?.before.as_ref();
+        for left in self
+            .added_deletes(plan, id)
+            .iter()
+            .filter(|it| it.remnant().is_none() && before.is_some_and(|old| !old.is_same_resource(&it.row)))
+        {
+            for holding in self.holdings(id, &left.row) {
+                self.warn_that_it_stays(left, &holding, "its policy retains it");
+            }
+        }
         let is_tried = self.undeletable.borrow().contains(id);
         for left in self.added_deletes(plan, id).iter().filter(|it| it.remnant().is_some() && !is_tried) {
             finish!(self.discard(left).await?.unwrap_or(End::Done));
@@ -119,6 +130,7 @@ impl Engine<'_> {
                     row = now;
                 }
             }
+            self.expect(&step.id, &row);
             before.put_row(&step.id, row);
         }
         let order: Vec<String> = plan.applies.iter().map(|step| step.id.clone()).collect();
@@ -316,6 +328,8 @@ impl Engine<'_> {
             format!("has left `{}` in AWS", left.row.physical_id())
         } else if self.open.borrow().iter().any(|open| open.intent.logical_id == id) {
             "has a call whose outcome is not known".to_owned()
+        } else if let Some(before) = step.before.as_ref().filter(|_| self.row(id).is_none()) {
+            format!("was `{}`, which is gone", before.physical_id())
         } else {
             let (before, now) = (step.before.as_ref()?, self.row(id)?);
             let is_other = before.generation() == now.generation()

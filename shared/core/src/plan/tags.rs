@@ -72,8 +72,8 @@ pub fn keep_tags_of_others(
     live: &Value,
     patch: &mut Vec<Value>,
 ) -> Result<()> {
-    let Some(path) = schema.tagging.as_ref().map(|tagging| &tagging.property) else { return Ok(()) };
-    let top = path.top();
+    let Some(place) = schema.tagging.as_ref().map(|tagging| &tagging.property) else { return Ok(()) };
+    let top = place.top();
     let Some(position) =
         patch.iter().position(|operation| patched(operation).is_some_and(|name| name == top))
     else {
@@ -83,10 +83,10 @@ pub fn keep_tags_of_others(
     let attempted: Value = row.view().attempted().map(|(name, value)| (name, value.clone())).collect();
     let own: Vec<_> = [&before, &attempted, &wanted]
         .into_iter()
-        .filter_map(|it| path.first(it))
+        .filter_map(|it| place.first(it))
         .flat_map(entries)
         .collect();
-    let found = path.first(live).unwrap_or(&Value::Null);
+    let found = place.first(live).unwrap_or(&Value::Null);
     let mut others = entries(found);
     others.retain(|(key, _)| {
         own.iter().all(|(known, _)| known != key)
@@ -105,7 +105,7 @@ pub fn keep_tags_of_others(
         return Ok(());
     }
     let mut tags = &mut wanted;
-    for segment in path.segments() {
+    for segment in place.segments() {
         if !(tags.is_object() || tags.is_null()) {
             return Ok(());
         }

@@ -8,7 +8,9 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::lifecycle::identity::things;
 use crate::plan::reachable;
+use crate::schema::is_expanded;
 use crate::state::{PendingDelete, Record, Row};
 
 /// A step of a rollback.
@@ -66,6 +68,7 @@ pub fn has_changed(before: &Row, now: &Row) -> bool {
     before.properties() != now.properties()
         || before.rank() != now.rank()
         || has_failed(before, now)
+        || is_expanded(now.resource_type()) && things("", before) != things("", now)
         || now.view().is_incomplete() && before != now
         || now.view().changed_by_hand().any(is_new)
 }

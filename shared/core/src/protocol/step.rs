@@ -88,7 +88,7 @@ pub enum Effect {
     /// memory. The answer is [`Reply::Done`].
     Append(Vec<Entry>),
     /// Sends a call whose intent is stored. The answer is [`Reply::Answer`].
-    Send(Intent),
+    Send(Box<Intent>),
     /// Asks for the status of a request. The answer is [`Reply::Answer`].
     Poll { request_token: String },
     /// Looks for the delete of a resource among the requests since a time in milliseconds since 1970. The

@@ -65,15 +65,12 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         calls.call(Iam, "UpdateRole", Value::Object(input))?;
     }
     if change.of("PermissionsBoundary") {
-        match role.get("PermissionsBoundary") {
-            Some(boundary) => {
-                let input = json!({ "RoleName": name, "PermissionsBoundary": boundary });
-                calls.call(Iam, "PutRolePermissionsBoundary", input)?;
-            }
-            None => {
-                let input = json!({ "RoleName": name });
-                calls.remove((Iam, "DeleteRolePermissionsBoundary"), input, &["NoSuchEntity"])?;
-            }
+        if let Some(boundary) = role.get("PermissionsBoundary") {
+            let input = json!({ "RoleName": name, "PermissionsBoundary": boundary });
+            calls.call(Iam, "PutRolePermissionsBoundary", input)?;
+        } else {
+            let input = json!({ "RoleName": name });
+            calls.remove((Iam, "DeleteRolePermissionsBoundary"), input, &["NoSuchEntity"])?;
         }
     }
     // New rights come before old ones go, because the role may be in use.

@@ -181,8 +181,7 @@ fn a_rollback_keeps_a_replacement_that_is_to_be_retained() {
 
     let run = world.deploy(Stack::with(name, &resources("kept-successor")));
     let retained = steps(&world, &run, "retain");
-    assert!(
-        matches!(&retained[..], [url] if url.ends_with("/kept-original") && world.queue_lives(url)),
-        "{retained:?}"
-    );
+    for queue in ["/kept-original", "/kept-replacement"] {
+        assert!(retained.iter().any(|url| url.ends_with(queue) && world.queue_lives(url)), "{retained:?}");
+    }
 }

@@ -177,11 +177,11 @@ impl Carry {
     }
 
     fn try_to_send(self, tries: u32) -> Next<Self> {
-        let send = Effect::Send(self.intent.clone());
+        let send = Effect::Send(Box::new(self.intent.clone()));
         self.on(Carrying::Sending { tries }, send)
     }
 
-    fn not_answered(mut self, now: i64, refused: Box<Refused>, tries: u32) -> Next<Self> {
+    fn not_answered(mut self, now: i64, refused: Refused, tries: u32) -> Next<Self> {
         self.may_have_arrived |= refused.unknown && !refused.throttled;
         if !(self.may_have_arrived && refused.may_pass()) {
             let may_have_changed = self.may_have_arrived;
@@ -468,7 +468,7 @@ impl Machine for Carry {
         match (doing, reply) {
             (Carrying::Sending { .. }, Reply::Answer(Ok(progress))) => self.accepted(progress),
             (Carrying::Sending { tries }, Reply::Answer(Err(refused))) => {
-                self.not_answered(now, refused, tries)
+                self.not_answered(now, *refused, tries)
             }
             (Carrying::PausingToSend { tries }, Reply::Done) => self.try_to_send(tries),
             (Carrying::Noting(asked), Reply::Done) => self.pause(asked),
