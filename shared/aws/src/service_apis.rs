@@ -302,7 +302,6 @@ mod tests {
 
     use super::*;
     use crate::clients::tests::{Script, scripted};
-    use cdkd_core::protocol::journal::Operation;
     use cdkd_core::protocol::step::Status;
 
     fn apis<'a>(answers: impl IntoIterator<Item = Option<(u16, &'a str)>>) -> (ServiceApis, Script) {

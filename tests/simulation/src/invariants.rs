@@ -97,6 +97,12 @@ fn old_type(step: &Step) -> &str {
     step.before.as_ref().map_or("", cdkd_core::state::Row::resource_type)
 }
 
+/// Whether the row that a plan shows for a step has a thing, also as a part.
+fn is_about(step: &Step, key: &Key) -> bool {
+    names(old_type(step), step.identifier.as_deref(), key)
+        || step.before.as_ref().is_some_and(|row| row.cloud_control_resources().contains(key))
+}
+
 fn note_named(cloud: &mut Cloud, played: &Played<'_>) {
     for (key, object) in cloud.objects.iter_mut().filter(|(_, it)| it.owner == Some(played.run.stack)) {
         let is_told = played.steps.iter().any(|step| {
@@ -109,9 +115,8 @@ fn note_named(cloud: &mut Cloud, played: &Played<'_>) {
                         .any(|it| warning.contains(&format!("{} `{}`", it.0, it.1)))
                 })
         });
-        // An invocation that dies reports nothing.
-        let is_planned =
-            |step: &Step| step.retains() && names(old_type(step), step.identifier.as_deref(), key);
+        // An invocation that dies reports nothing. The result then names what the plan retains.
+        let is_planned = |step: &Step| step.retains() && is_about(step, key);
         object.is_named |= is_told || played.run.death.is_some() && played.plan.steps().any(is_planned);
     }
 }
@@ -153,9 +158,7 @@ fn upper_bound(cloud: &Cloud, played: &Played<'_>) -> Checked {
             let is_revived =
                 played.plan.warnings.iter().any(|it| it.starts_with(&format!("`{}` gets", step.logical_id)));
             let is_updated = is_revived || matches!(step.operation, Operation::Update | Operation::Check);
-            let has_it = names(old_type(step), step.identifier.as_deref(), key)
-                || is_item
-                    && step.before.as_ref().is_some_and(|it| it.to_value().to_string().contains(&key.1));
+            let has_it = is_about(step, key);
             has_it && (goes && !step.retains() || is_item && is_updated)
         };
         ensure(played.plan.steps().any(shows), || {

@@ -141,7 +141,7 @@ impl Engine<'_> {
         then: Vec<Change>,
     ) -> Result<StepEnd> {
         let Holder { logical_id, row, .. } = holder;
-        let is_doubted = self.keeps(Safeguard::DoubtFailedDeletes) && !keeper(row).is_opaque();
+        let is_doubted = self.keeps(Safeguard::DoubtFailedDeletes) && keeper(row) != ProviderKind::Custom;
         let request = Request {
             identifier: Some(holding.identifier.clone()),
             otherwise: if is_doubted {

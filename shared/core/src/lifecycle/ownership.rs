@@ -3,6 +3,7 @@
 
 use serde_json::Value;
 
+use super::choice::keeper;
 use super::identity::Holding;
 use crate::name::StackName;
 use crate::plan;
@@ -125,7 +126,9 @@ pub fn after_failed_delete(row: &Row, holding: &Holding) -> Row {
     if holding.thing.is_attachment() {
         after.set_stale(&holding.identifier);
         after.set_incomplete(true);
-    } else if let Some(schema) = schema::lookup(row.resource_type()).filter(TypeSchema::mutable) {
+    } else if let Some(schema) =
+        schema::lookup(row.resource_type()).filter(|it| it.mutable() && !keeper(row).is_opaque())
+    {
         let can_be_set_again = |name: &&str| {
             let path = PropertyPath::new([*name]);
             let mut delicate =

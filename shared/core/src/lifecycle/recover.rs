@@ -116,7 +116,7 @@ impl Engine<'_> {
             return Ok(Some(row));
         }
         for holding in self.holdings(&holder.logical_id, &holder.row) {
-            let is_readable = keeper(&row) == ProviderKind::Service
+            let is_readable = keeper(&row) != ProviderKind::CloudControl
                 || schema::lookup(&holding.type_name).is_some_and(|it| it.provisionable());
             let exists =
                 !is_readable || self.read(&row, &holding.type_name, &holding.identifier).await?.is_some();

@@ -64,6 +64,15 @@ pub fn changed(before: &Value, desired: &Value) -> Vec<String> {
 pub fn fixed_identity(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
     // A name is unique only within its parent.
     let scope = facts(&schema.type_name).name_scope.iter().map(|name| PropertyPath::new([*name]));
+    // AWS refuses the create if such a property is no parent after all.
+    let is_named_globally = matches!(&schema.primary_identifier[..], [only] if !schema.is_read_only(only));
+    let may_be_parent = |path: &&PropertyPath| {
+        let name = path.to_string();
+        !is_named_globally
+            && schema.required.contains(&name)
+            && ["Arn", "ARN", "Id", "Identifier", "Name"].iter().any(|end| name.ends_with(end))
+    };
+    let scope = scope.chain(schema.create_only.iter().filter(may_be_parent).cloned());
     let identifiers = schema.primary_identifier.iter().chain(schema.additional_identifiers.iter().flatten());
     if schema.goes_first(before)
         || scope.chain(identifiers.cloned()).any(|path| path.differs(before, desired))

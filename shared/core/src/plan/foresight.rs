@@ -19,7 +19,7 @@ pub(super) enum Fate {
     Stays,
     /// The resource is updated, or may be. Attributes that are not part of its identity may change.
     MayChange,
-    /// See [`Step::may_replace`].
+    /// The resource [may be replaced](Step::may_replace) or gets another ARN, so any of its values may change.
     MayBeReplaced,
     /// The resource is created or replaced, so nothing of it is known.
     New,
@@ -57,7 +57,7 @@ impl<'a> PlannedResources<'a> {
     pub(super) fn note(&self, step: &Step) {
         let fate = match step.operation {
             Operation::Create | Operation::Adopt | Operation::Replace => Fate::New,
-            _ if step.may_replace => Fate::MayBeReplaced,
+            _ if step.may_replace || changes_arn(step) => Fate::MayBeReplaced,
             Operation::Update | Operation::Check => Fate::MayChange,
             _ => Fate::Stays,
         };
@@ -133,6 +133,19 @@ fn may_come_with_update(type_name: &str, attribute: &str, lacks: &dyn Fn(&str) -
         schema.read_only.is_empty() || schema.read_only.iter().any(is_listed)
     };
     type_name == APPLICATION || schema::is_custom(type_name) || schema::lookup(type_name).is_some_and(is_told)
+}
+
+/// Whether an update changes a part of the ARN, such as the path of a user or the name of a repository.
+fn changes_arn(step: &Step) -> bool {
+    let Some(row) = step.before.as_ref().filter(|_| step.operation == Operation::Update) else {
+        return false;
+    };
+    let (before, attributes) = (row.properties(), row.attributes());
+    let arns = attributes.values().filter_map(|value| value.as_str()?.strip_prefix("arn:"));
+    let parts: Vec<&str> = arns.flat_map(|arn| arn.split([':', '/']).skip(4)).collect();
+    step.why
+        .iter()
+        .any(|name| name == "Path" || before[name].as_str().is_some_and(|old| parts.contains(&old)))
 }
 
 /// Whether an update in place may change what `Ref` returns: a version, or the name of a policy.

@@ -289,11 +289,17 @@ impl Plan {
                 && step.before.is_some()
                 && !step.is_on_record(record, &waiting)
         });
-        steps
-            .filter_map(|step| {
-                Some(format!("`{}` of `{}` stays in AWS", step.identifier.as_ref()?, step.logical_id))
-            })
-            .collect()
+        let warning = |step: &Step| {
+            let row = step.before.as_ref()?;
+            let ids = if step.provisioner == Provisioner::Expansion {
+                identifiers(row)
+            } else {
+                row.cloud_control_resources()
+            };
+            let ids: Vec<String> = ids.into_iter().map(|(_, id)| format!("`{id}`")).collect();
+            Some(format!("`{}` stays in AWS as {}", step.logical_id, ids.join(" and ")))
+        };
+        steps.filter_map(warning).collect()
     }
 
     fn count(&self, operations: impl Iterator<Item = Option<Operation>>) -> Counts {

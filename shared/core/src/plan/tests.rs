@@ -862,3 +862,35 @@ fn p32_the_plan_says_what_may_be_replaced() {
     assert!(text.contains("may be replaced, data would be lost"), "{text}");
     assert!(plan(table("id", "b")).steps().all(|step| !step.may_replace));
 }
+
+#[test]
+fn p6_an_update_that_changes_an_arn_reaches_what_refers_to_it() {
+    for (type_name, property, before) in [
+        ("AWS::IAM::User", "Path", json!({})),
+        ("AWS::CodeCommit::Repository", "RepositoryName", json!({"RepositoryName": "old"})),
+    ] {
+        let arn = "arn:aws:any:us-east-1:123456789012:old";
+        let case = Case::new(json!({"Resources": {
+            "It": {"Type": type_name, "Properties": {property: "new"}},
+            "User": {"Type": "AWS::SQS::Queue", "Properties": {"KmsMasterKeyId": {"Fn::GetAtt": ["It", "Arn"]}}},
+        }}))
+        .on_record("It", row(type_name, "it", before, &json!({"Arn": arn})))
+        .on_record("User", queue("q", json!({"KmsMasterKeyId": arn})));
+        assert_eq!(case.steps(), [format!("update It ({property})"), "check User".to_owned()]);
+    }
+}
+
+#[test]
+fn p11_a_fixed_name_is_free_under_another_parent() {
+    for (type_name, name, changed, is_free) in [
+        ("AWS::EC2::SecurityGroup", "GroupName", "VpcId", true),
+        ("AWS::EC2::SecurityGroup", "GroupName", "GroupDescription", false),
+        ("AWS::ECS::Service", "ServiceName", "Cluster", true),
+        ("AWS::EKS::Nodegroup", "NodegroupName", "ClusterName", true),
+        ("AWS::EKS::Cluster", "Name", "RoleArn", false),
+    ] {
+        let [before, desired] = ["a", "b"].map(|value| json!({name: "web", changed: value}));
+        let fixed = fixed_identity(&crate::schema::lookup(type_name).unwrap(), &before, &desired);
+        assert_eq!(fixed.is_empty(), is_free, "{type_name} {changed}");
+    }
+}

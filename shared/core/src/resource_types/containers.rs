@@ -44,10 +44,5 @@ pub(super) const TYPES: &[TypeFacts] = &[
         naming: Naming::AnyCase("FargateProfileName", 63),
         ..ORDINARY
     },
-    TypeFacts {
-        name: "AWS::EKS::Nodegroup",
-        name_scope: &["ClusterName"],
-        naming: Naming::AnyCase("NodegroupName", 63),
-        ..ORDINARY
-    },
+    TypeFacts { name: "AWS::EKS::Nodegroup", naming: Naming::AnyCase("NodegroupName", 63), ..ORDINARY },
 ];
