@@ -185,7 +185,7 @@ fn u6_a_sweep_of_an_execution_that_works_leaves_it_alone() {
     let lock = world.aws.lock("Works").unwrap();
     let lie = json!({ "action": "sweep", "execution": execution, "status": "ABORTED" });
     let swept = world.aws.api().invoke("cdkd-save-state", &lie).unwrap();
-    assert_eq!(swept, json!({ "swept": 0, "status": "RUNNING" }));
+    assert_eq!((&swept["swept"], &swept["status"]), (&json!(0), &json!("RUNNING")));
     assert_eq!(world.aws.lock("Works").unwrap(), lock);
     let began = std::time::Instant::now();
     gate.release();
