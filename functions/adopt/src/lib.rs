@@ -10,8 +10,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cdkd_aws::adoption::StackProgress;
 use cdkd_aws::edge::{Invocation, answer};
+use cdkd_aws::providers::adoption::StackProgress;
 use cdkd_core::run::Run;
 use cdkd_core::run::config::StackTreeIds;
 use cdkd_core::{Code, Error, Result};

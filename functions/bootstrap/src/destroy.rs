@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
-use cdkd_aws::asset_storage::MadeStorage;
-use cdkd_aws::buckets::Bucket;
+use cdkd_aws::assets::asset_storage::MadeStorage;
+use cdkd_aws::assets::registry::Repository;
 use cdkd_aws::edge::Invocation;
-use cdkd_aws::registry::Repository;
+use cdkd_aws::store::buckets::Bucket;
 use cdkd_core::assets::marker;
 use cdkd_core::assets::table::Storage;
 use cdkd_core::name::Region;

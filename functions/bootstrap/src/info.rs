@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use cdkd_aws::buckets::Bucket;
+use cdkd_aws::assets::registry::Repository;
 use cdkd_aws::edge::Invocation;
-use cdkd_aws::registry::Repository;
+use cdkd_aws::store::buckets::Bucket;
 use cdkd_core::Result;
 use cdkd_core::assets::marker::{self, Marker};
 use cdkd_core::name::Region;

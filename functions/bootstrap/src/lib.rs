@@ -10,9 +10,9 @@
 mod destroy;
 mod info;
 
-use cdkd_aws::buckets::Bucket;
+use cdkd_aws::assets::registry::Repository;
 use cdkd_aws::edge::Invocation;
-use cdkd_aws::registry::Repository;
+use cdkd_aws::store::buckets::Bucket;
 use cdkd_core::assets::marker::{Marker, check_not_reserved, choose_storage};
 use cdkd_core::assets::table::Storage;
 use cdkd_core::input::{check_fields, forms, with_warnings};
@@ -140,7 +140,7 @@ async fn make(
     let is_new = marker.is_none();
     if is_new {
         invocation
-            .write_marker(region, &Marker::new(storage.clone(), cdkd_aws::settings::timestamp()))
+            .write_marker(region, &Marker::new(storage.clone(), cdkd_aws::edge::settings::timestamp()))
             .await?;
     }
     Ok(json!({

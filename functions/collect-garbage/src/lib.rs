@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cdkd_aws::assets::registry::Repository;
 use cdkd_aws::edge::Invocation;
-use cdkd_aws::registry::Repository;
-use cdkd_aws::settings;
+use cdkd_aws::edge::settings;
 use cdkd_core::assets::garbage::{Count, Protection, Reason, StoredAsset, count, images, parse_age};
 use cdkd_core::assets::published::PublishedAssets;
 use cdkd_core::assets::table::Storage;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cdkd_aws::settings;
-use cdkd_aws::stack::Session;
+use cdkd_aws::edge::settings;
+use cdkd_aws::store::stack::Session;
 use cdkd_core::drift::compare::changed_properties;
 use cdkd_core::drift::observations;
 use cdkd_core::plan::single_resource_stack::{STACK, deleted_by_hand};

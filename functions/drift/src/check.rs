@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use cdkd_aws::batches::{BatchAnswer, BatchRef};
-use cdkd_aws::call_rates::CallRates;
 use cdkd_aws::edge::Invocation;
-use cdkd_aws::live::LiveResources;
-use cdkd_aws::schedules::Schedule;
-use cdkd_aws::settings;
+use cdkd_aws::edge::batches::{BatchAnswer, BatchRef};
+use cdkd_aws::edge::settings;
+use cdkd_aws::providers::call_rates::CallRates;
+use cdkd_aws::providers::live::LiveResources;
+use cdkd_aws::providers::schedules::Schedule;
 use cdkd_core::drift::compare::{Differences, compare, observed};
 use cdkd_core::drift::observations::{self, Observations};
 use cdkd_core::drift::owners::without_other_resources;

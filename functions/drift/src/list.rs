@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use cdkd_aws::batches::{BatchRef, ListPayload, Listed};
 use cdkd_aws::edge::Invocation;
+use cdkd_aws::edge::batches::{BatchRef, ListPayload, Listed};
 use cdkd_core::Result;
 use cdkd_core::assembly::input::DriftInput;
 use cdkd_core::drift::observations;

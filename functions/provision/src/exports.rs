@@ -3,9 +3,9 @@
 
 use std::cell::RefCell;
 
-use cdkd_aws::protocol::{EffectHandler, drive};
 use cdkd_aws::references::EstateEffects;
-use cdkd_aws::stack::{Session, StackRecordStore};
+use cdkd_aws::store::protocol::{EffectHandler, drive};
+use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::Result;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Step;

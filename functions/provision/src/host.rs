@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cdkd_aws::settings;
-use cdkd_aws::stack::{Session, StackRecordStore};
+use cdkd_aws::edge::settings;
+use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::lifecycle::identity::Thing;
 use cdkd_core::lifecycle::provider::{Provider, ProviderKind};
 use cdkd_core::lifecycle::{Host, Pending, Reach};

@@ -19,9 +19,9 @@ mod secrets;
 
 use std::time::Duration;
 
+use cdkd_aws::edge::settings;
 use cdkd_aws::edge::{CaughtError, Invocation, answer};
-use cdkd_aws::settings;
-use cdkd_aws::stack::{Session, StackRecordStore, Then};
+use cdkd_aws::store::stack::{Session, StackRecordStore, Then};
 use cdkd_core::lifecycle::{DeployOptions, Engine, Host as _, Settings, StepLog, Worked};
 use cdkd_core::protocol::call::Slice;
 use cdkd_core::run::apply::Done;

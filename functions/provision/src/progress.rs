@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use cdkd_aws::stack::Session;
+use cdkd_aws::store::stack::Session;
 use cdkd_core::lifecycle::StepLog;
 use cdkd_core::run::StackRef;
 use futures::future::{self, Either};

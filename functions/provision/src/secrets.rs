@@ -2,8 +2,8 @@
 
 use std::cell::Cell;
 
-use cdkd_aws::plaintext::Plaintext;
 use cdkd_aws::secrets::SecretReader;
+use cdkd_aws::secrets::plaintext::Plaintext;
 use cdkd_core::protocol::journal::Intent;
 use cdkd_core::protocol::step::{Answer, Progress, Status};
 use cdkd_core::resource_types::facts;

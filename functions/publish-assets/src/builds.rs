@@ -6,9 +6,9 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+use cdkd_aws::assets::image_builder::{Build, BuildStatus, ImageBuilder, ImageToBuild, reason};
+use cdkd_aws::assets::images::registry_host;
 use cdkd_aws::edge::Invocation;
-use cdkd_aws::image_builder::{Build, BuildStatus, ImageBuilder, ImageToBuild, reason};
-use cdkd_aws::images::registry_host;
 use cdkd_core::assembly::asset_manifest::{ImageBuild, Packaging};
 use cdkd_core::assets::collect::File;
 use cdkd_core::assets::image_build::build_input;

@@ -23,9 +23,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use cdkd_aws::clients::failure::Refusal;
+use cdkd_aws::edge::settings;
 use cdkd_aws::edge::{Invocation, answer};
-use cdkd_aws::failure::Refusal;
-use cdkd_aws::settings;
 use cdkd_core::assets::collect::{Destination, denied};
 use cdkd_core::assets::garbage::marks::PublishAgain;
 use cdkd_core::error::Kind;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use cdkd_aws::failure::Refusal;
+use cdkd_aws::clients::failure::Refusal;
 use futures::stream::{self, StreamExt as _};
 
 use crate::Publishing;

@@ -1,7 +1,7 @@
 //! This module writes an object whose content arrives bit by bit. If it is larger than one part, it is
 //! uploaded in parts.
 
-use cdkd_aws::failure::Refusal;
+use cdkd_aws::clients::failure::Refusal;
 use cdkd_aws::store::Store;
 use cdkd_aws::store::objects::{Parts, UploadPart};
 use cdkd_core::{Code, Error};

@@ -3,7 +3,7 @@
 
 use std::io::Write as _;
 
-use cdkd_aws::failure::Refusal;
+use cdkd_aws::clients::failure::Refusal;
 use cdkd_core::assembly::zip::{Method, content_start, damaged, inflate, raw};
 use cdkd_core::assets::archive::{self, Writer};
 use cdkd_core::assets::spans::{Span, WINDOW, spans};

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use cdkd_aws::edge::Invocation;
-use cdkd_aws::protocol::{EffectHandler, drive};
 use cdkd_aws::references::{EstateEffects, View};
-use cdkd_aws::stack::{Session, StackRecordStore, Then};
+use cdkd_aws::store::protocol::{EffectHandler, drive};
+use cdkd_aws::store::stack::{Session, StackRecordStore, Then};
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::handshake::{Handshake, HandshakeResult, StackIntent};
 use cdkd_core::protocol::step::{Draft, Effect, Reply};

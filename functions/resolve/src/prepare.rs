@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use cdkd_aws::edge::Invocation;
-use cdkd_aws::protocol::drive;
 use cdkd_aws::references::View;
-use cdkd_aws::stack::Session;
+use cdkd_aws::store::protocol::drive;
+use cdkd_aws::store::stack::Session;
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::handshake::Handshake;
 use cdkd_core::references::export_state::{ReleasedExports, lock_of};

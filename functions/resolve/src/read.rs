@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cdkd_aws::edge::Invocation;
-use cdkd_aws::stack::read_journal;
+use cdkd_aws::store::stack::read_journal;
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::journal::Change;
 use cdkd_core::references::imported::Imported;

@@ -7,7 +7,7 @@
 //! missing. So they decide only what people are told.
 
 use cdkd_aws::edge::{CaughtError, Invocation};
-use cdkd_aws::stack::{Session, StackRecordStore, Then, release_lock};
+use cdkd_aws::store::stack::{Session, StackRecordStore, Then, release_lock};
 use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::abort::{self, Keep, StackProgress, UnfinishedState, remove_empty_nested};

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::edge::Invocation;
-use cdkd_aws::estate::Estate;
+use cdkd_aws::edge::settings;
 use cdkd_aws::references::View;
-use cdkd_aws::settings;
-use cdkd_aws::stack::{Session, Taken};
+use cdkd_aws::store::estate::Estate;
+use cdkd_aws::store::stack::{Session, Taken};
 use cdkd_core::assembly::input::DestroyInput;
 use cdkd_core::error::{Cause, nearest};
 use cdkd_core::lifecycle::needs_recovery;
@@ -485,7 +485,7 @@ async fn check_retain(
         }
     }
     // What a dead run has created may be only in its journal.
-    for journal in each(keys, |key| cdkd_aws::stack::read_journal(invocation, key)).await {
+    for journal in each(keys, |key| cdkd_aws::store::stack::read_journal(invocation, key)).await {
         known.extend(logical_ids(&journal?));
     }
     let errors = retain.iter().filter(|id| !known.contains(id.as_str())).map(|id| {

@@ -1,8 +1,8 @@
 //! `publish` and `commit` write down the result of a run in a stack where it has succeeded.
 
 use cdkd_aws::edge::Invocation;
-use cdkd_aws::run::RunDocuments;
-use cdkd_aws::stack::{Session, StackRecordStore, Then, release_lock};
+use cdkd_aws::store::run::RunDocuments;
+use cdkd_aws::store::stack::{Session, StackRecordStore, Then, release_lock};
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::begin::{Begun, stack_id_of};
 use cdkd_core::run::commit::{self, Committed, check_destroyed};

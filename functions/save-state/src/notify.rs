@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
+use cdkd_aws::clients::topics::publish;
 use cdkd_aws::edge::Invocation;
-use cdkd_aws::topics::publish;
 use cdkd_core::run::Run;
 use cdkd_core::run::notice::Notice;
 use cdkd_core::{Code, Error, Result};

@@ -1,6 +1,6 @@
 //! This module reads what `provision` did in a stack, step by step. Each slice has written it down.
 
-use cdkd_aws::run::RunDocuments;
+use cdkd_aws::store::run::RunDocuments;
 use cdkd_core::Result;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::StackRef;

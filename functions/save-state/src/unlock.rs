@@ -1,7 +1,7 @@
 //! `unlock` lets a person break a lock whose holder is surely dead.
 
 use cdkd_aws::edge::Invocation;
-use cdkd_aws::stack::break_lock;
+use cdkd_aws::store::stack::break_lock;
 use cdkd_core::Result;
 use cdkd_core::run::StackRef;
 use serde::Serialize;

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use cdkd_aws::batches::{BatchAnswer, BatchRef};
 use cdkd_aws::edge::Invocation;
-use cdkd_aws::secret_values::{SearchedSecrets, SecretValues};
+use cdkd_aws::edge::batches::{BatchAnswer, BatchRef};
+use cdkd_aws::secrets::secret_values::{SearchedSecrets, SecretValues};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::run::{Document as _, Run};

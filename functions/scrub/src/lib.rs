@@ -14,7 +14,7 @@ mod finish;
 mod list;
 mod remove;
 
-use cdkd_aws::batches::{BatchRef, ListPayload};
+use cdkd_aws::edge::batches::{BatchRef, ListPayload};
 use cdkd_aws::edge::{Invocation, answer};
 use cdkd_core::run::Run;
 use cdkd_core::{Code, Error, Result};

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cdkd_aws::batches::{BatchRef, ListPayload, Listed};
 use cdkd_aws::edge::Invocation;
-use cdkd_aws::secret_values::SecretValues;
-use cdkd_aws::settings;
+use cdkd_aws::edge::batches::{BatchRef, ListPayload, Listed};
+use cdkd_aws::edge::settings;
+use cdkd_aws::secrets::secret_values::SecretValues;
 use cdkd_core::Result;
 use cdkd_core::assembly::input::ScrubInput;
 use cdkd_core::name::Region;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cdkd_aws::edge::Invocation;
-use cdkd_aws::settings;
-use cdkd_aws::stack::Session;
+use cdkd_aws::edge::settings;
+use cdkd_aws::store::stack::Session;
 use cdkd_aws::store::{Condition, Written};
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::Run;

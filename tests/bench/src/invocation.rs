@@ -5,8 +5,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use cdkd_aws::edge::settings;
 use cdkd_aws::edge::{self, Invocation, StartupError};
-use cdkd_aws::settings;
 use serde_json::Value;
 
 /// The longest time that Lambda allows an invocation.

@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::ready;
 
-use cdkd_aws::custom;
-use cdkd_aws::stack::Session;
+use cdkd_aws::providers::custom;
+use cdkd_aws::store::stack::Session;
 use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::lifecycle::provider::{Address, Provider, Sent, refusal};

@@ -4,9 +4,9 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cdkd_aws::settings;
-use cdkd_aws::single_resource_stacks::SingleResourceStacks;
-use cdkd_aws::stack::Session;
+use cdkd_aws::edge::settings;
+use cdkd_aws::providers::single_resource_stacks::SingleResourceStacks;
+use cdkd_aws::store::stack::Session;
 use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::lifecycle::provider::{Address, Provider, ProviderKind, Sent};

@@ -13,8 +13,8 @@ use cdkd_core::assets::published::are_abandoned;
 use cdkd_core::run::assets::upload_changed;
 
 use super::{Listed, NONCE, Store, bucket_error};
-use crate::failure::{Failure, Refusal};
-use crate::settings;
+use crate::clients::failure::{Failure, Refusal};
+use crate::edge::settings;
 
 /// An object that is written in parts. It has to be [completed](Parts::complete) or
 /// [given up](Parts::give_up).

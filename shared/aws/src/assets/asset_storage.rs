@@ -1,0 +1,87 @@
+//! The asset storage of a region: reads and writes its marker, and checks whether the storage exists.
+
+use cdkd_core::assets::marker::{self, Marker};
+use cdkd_core::assets::table::Storage;
+use cdkd_core::name::Region;
+use cdkd_core::{Code, Error, Result};
+
+use crate::assets::registry::Repository;
+use crate::edge::Invocation;
+use crate::store::buckets::Bucket;
+use crate::store::{Condition, Written};
+
+/// The parts of a region's storage that cdkd has made, and may delete or clean.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MadeStorage {
+    pub bucket: bool,
+    pub repository: bool,
+}
+
+impl Invocation {
+    /// Reads the marker of a region. Returns `None` if there is no marker, and so no storage of cdkd's own.
+    ///
+    /// Fails with `InvalidBootstrapMarker`, and with `BucketUnavailable` if there is no state bucket.
+    pub async fn read_marker(&self, region: &Region) -> Result<Option<Marker>> {
+        let found = self.aws.store.get(&self.settings.state_bucket, &marker::key(region)).await?;
+        found.map(|object| Marker::parse(&object.body, region)).transpose()
+    }
+
+    /// Writes the marker of a region that has none.
+    ///
+    /// Fails with `StateConflict` if another run has written one with other names in the meantime.
+    pub async fn write_marker(&self, region: &Region, marker: &Marker) -> Result<()> {
+        let key = marker::key(region);
+        let bytes = marker.to_bytes();
+        let written = self.aws.store.put(&self.settings.state_bucket, &key, bytes, Condition::Absent).await?;
+        if matches!(written, Written::Yes(_))
+            || self.read_marker(region).await?.is_some_and(|other| other.storage == marker.storage)
+        {
+            return Ok(());
+        }
+        Err(Error::new(Code::StateConflict, format!("another run has written the marker of {region}"))
+            .hint("start `cdkd-bootstrap` again without names: it finds what is there"))
+    }
+
+    /// Finds out which parts cdkd has created (rule U2). Storage with a default name was created by cdkd, or by the
+    /// command line tool of that name. Storage with another name has a tag if cdkd has created it.
+    pub async fn made_storage(&self, region: &Region, storage: &Storage) -> Result<MadeStorage> {
+        let default = marker::default_storage(&self.settings.account, region);
+        let bucket = Bucket::of_assets(self, &storage.bucket, region);
+        let repository = Repository::new(self, &storage.repository, region);
+        Ok(MadeStorage {
+            bucket: storage.bucket == default.bucket || bucket.is_tagged().await?,
+            repository: storage.repository == default.repository || repository.is_tagged().await?,
+        })
+    }
+
+    /// Checks that the storage of a marker exists and belongs to this account (rules A14, A24). If not, the
+    /// run fails. Assets never go to other storage silently.
+    ///
+    /// Fails with `AssetStorageMissing`, and with `BucketUnavailable` if the bucket belongs to another
+    /// account.
+    pub async fn check_storage(&self, region: &Region, storage: &Storage) -> Result<()> {
+        let bucket = Bucket::of_assets(self, &storage.bucket, region);
+        let repository = Repository::new(self, &storage.repository, region);
+        let (has_bucket, has_repository) = futures::try_join!(bucket.exists(), repository.exists())?;
+        let gone: Vec<String> = [
+            (!has_bucket).then(|| format!("bucket `{}`", storage.bucket)),
+            (!has_repository).then(|| format!("repository `{}`", storage.repository)),
+        ]
+        .into_iter()
+        .flatten()
+        .collect();
+        if gone.is_empty() {
+            return Ok(());
+        }
+        Err(Error::new(
+            Code::AssetStorageMissing,
+            format!("assets of {region} go to {}, which is gone", gone.join(" and ")),
+        )
+        .hint(format!(
+            "run `cdkdctl bootstrap {region}`: it creates the storage again under its names, and the next deploy publishes \
+             all assets again"
+        ))
+        .detail("region", region.as_str())
+        .detail("missing", gone))
+    }
+}

@@ -1,0 +1,474 @@
+//! Reads and writes container images in the registry of a region.
+//!
+//! Layers are uploaded in parts with the API of Amazon ECR. The registry protocol of OCI is only used for what the API
+//! cannot do: to let a repository share a layer of another one.
+//!
+//! Sources: Amazon ECR API Reference; Amazon ECR User Guide, "Blob mounting"; OCI Distribution Specification.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use aws_config::SdkConfig;
+use aws_sdk_ecr::Client;
+use aws_sdk_ecr::operation::put_image::PutImageError;
+use aws_sdk_ecr::operation::upload_layer_part::UploadLayerPartError;
+use aws_sdk_ecr::primitives::Blob;
+use aws_sdk_ecr::types::{ImageFailureCode, ImageIdentifier, LayerAvailability};
+use aws_smithy_types::error::ErrorMetadata;
+use cdkd_core::assets::image_archive::{Published, digest};
+use cdkd_core::name::Region;
+use cdkd_core::run::Digest;
+use cdkd_core::{Code, Error};
+use cdkd_http::{self as http, Request};
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+use tokio::sync::OnceCell;
+use tokio::task::JoinHandle;
+
+use crate::clients;
+use crate::clients::failure::{Failure, Refusal};
+use crate::edge::Invocation;
+
+/// The size of a part of a layer, in bytes. ECR needs at least 5 MiB, and larger parts need more memory.
+const PART: usize = 5 << 20;
+/// How many parts a layer may have.
+const MAX_PARTS: u64 = 4_200;
+/// How many images or layers one request may name.
+const PAGE: usize = 100;
+/// All forms of manifests. Without them ECR converts manifests, which changes their digests.
+const MANIFESTS: [&str; 4] = [
+    "application/vnd.oci.image.manifest.v1+json",
+    "application/vnd.oci.image.index.v1+json",
+    "application/vnd.docker.distribution.manifest.v2+json",
+    "application/vnd.docker.distribution.manifest.list.v2+json",
+];
+
+type Result<T> = std::result::Result<T, Refusal>;
+
+/// The images of an account in a region.
+pub struct ImageRegistry {
+    ecr: Client,
+    config: SdkConfig,
+    region: Region,
+    account: String,
+    /// The endpoint of the registry protocol, and the value of the header `Authorization`.
+    access: OnceCell<(String, String)>,
+    /// Whether layers can be shared between repositories. This is assumed until the registry does not do it.
+    shares_layers: Cell<bool>,
+}
+
+/// A manifest as the registry has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredManifest {
+    pub digest: String,
+    pub media_type: String,
+    pub text: String,
+}
+
+/// A layer of the registry, which can be read at an address that is valid for some time.
+pub struct StoredLayer<'a> {
+    registry: &'a ImageRegistry,
+    endpoint: String,
+    path: String,
+}
+
+impl ImageRegistry {
+    /// `account` is the one to which the registry belongs.
+    pub fn new(invocation: &Invocation, region: &Region, account: &str) -> Self {
+        Self::of(clients::patient(&invocation.aws.config, region), region, account)
+    }
+
+    fn of(config: SdkConfig, region: &Region, account: &str) -> Self {
+        Self {
+            ecr: Client::new(&config),
+            config,
+            region: region.clone(),
+            account: account.to_owned(),
+            access: OnceCell::new(),
+            shares_layers: Cell::new(true),
+        }
+    }
+
+    /// Returns the manifests that the repository has under these tags or digests. Others are left out.
+    pub async fn manifests(
+        &self,
+        repository: &str,
+        ids: &[&str],
+    ) -> Result<BTreeMap<String, StoredManifest>> {
+        let mut found = BTreeMap::new();
+        for ids in ids.chunks(PAGE) {
+            let wanted = ids.iter().map(|id| {
+                if id.contains(':') {
+                    ImageIdentifier::builder().image_digest(*id).build()
+                } else {
+                    ImageIdentifier::builder().image_tag(*id).build()
+                }
+            });
+            let answer = self
+                .ecr
+                .batch_get_image()
+                .registry_id(&self.account)
+                .repository_name(repository)
+                .set_image_ids(Some(wanted.collect()))
+                .set_accepted_media_types(Some(MANIFESTS.map(str::to_owned).to_vec()))
+                .send()
+                .await
+                .map_err(|error| {
+                    refusal(Failure::of(&error), "ecr:BatchGetImage", "read images of", repository)
+                })?;
+            let unreadable = answer
+                .failures()
+                .iter()
+                .find(|failure| failure.failure_code() != Some(&ImageFailureCode::ImageNotFound));
+            if let Some(failure) = unreadable {
+                let why = failure.failure_reason().unwrap_or("the registry does not say why");
+                return Err(Refusal::Other(Error::new(
+                    Code::ServiceUnavailable,
+                    format!("could not read an image of the repository `{repository}`: {why}"),
+                )));
+            }
+            for image in answer.images.unwrap_or_default() {
+                let (Some(id), Some(text)) = (image.image_id, image.image_manifest) else { continue };
+                let digest = id.image_digest.unwrap_or_default();
+                let media_type = image.image_manifest_media_type.unwrap_or_default();
+                let manifest = StoredManifest { digest: digest.clone(), media_type, text };
+                // The answer names both, and an image may have several tags.
+                found.extend(id.image_tag.map(|tag| (tag, manifest.clone())));
+                found.insert(digest, manifest);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns those of the layers that the repository has.
+    pub async fn layers(&self, repository: &str, digests: &[&str]) -> Result<BTreeSet<String>> {
+        let mut found = BTreeSet::new();
+        for digests in digests.chunks(PAGE) {
+            let answer = self
+                .ecr
+                .batch_check_layer_availability()
+                .registry_id(&self.account)
+                .repository_name(repository)
+                .set_layer_digests(Some(digests.iter().map(|digest| (*digest).to_owned()).collect()))
+                .send()
+                .await
+                .map_err(|error| {
+                    refusal(
+                        Failure::of(&error),
+                        "ecr:BatchCheckLayerAvailability",
+                        "look for layers of",
+                        repository,
+                    )
+                })?;
+            let layers = answer.layers.unwrap_or_default().into_iter();
+            let available =
+                layers.filter(|layer| layer.layer_availability() == Some(&LayerAvailability::Available));
+            found.extend(available.filter_map(|layer| layer.layer_digest));
+        }
+        Ok(found)
+    }
+
+    /// Lets a repository share a layer of another one, so that no bytes are copied. Returns false if the registry does
+    /// not allow this, or if the repositories are encrypted in different ways.
+    pub async fn share_layer(&self, from: &str, to: &str, digest: &str) -> Result<bool> {
+        if !self.shares_layers.get() {
+            return Ok(false);
+        }
+        let (endpoint, authorization) = self.access.get_or_try_init(|| self.access()).await?;
+        let query = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs([("mount", digest), ("from", from)])
+            .finish();
+        let request = Request {
+            method: "POST",
+            endpoint: endpoint.clone(),
+            path: format!("/v2/{to}/blobs/uploads/?{query}"),
+            headers: vec![("authorization", authorization.clone())],
+            body: String::new(),
+        };
+        match http::send(&self.config, None, request, registry_error).await {
+            Ok(answer) if answer.status == 201 => Ok(true),
+            // The registry has begun an upload instead. It forgets an upload that gets no bytes.
+            Ok(_) => {
+                self.shares_layers.set(false);
+                Ok(false)
+            }
+            // Without the permission to read the source, or an upload for it, the bytes may still be copied.
+            Err(failure) if matches!(failure.status, Some(400..=404)) => {
+                self.shares_layers.set(false);
+                Ok(false)
+            }
+            Err(failure) => Err(refusal(failure, "ecr:InitiateLayerUpload", "share a layer with", to)),
+        }
+    }
+
+    async fn access(&self) -> Result<(String, String)> {
+        let answer = self.ecr.get_authorization_token().send().await.map_err(|error| {
+            Refusal::Other(
+                Failure::of(&error).into_error(&format!("log in to the registry of {}", self.region)),
+            )
+        })?;
+        let token = answer.authorization_data().iter().find_map(|data| data.authorization_token());
+        let host = format!("https://{}", registry_host(&self.account, &self.region));
+        let endpoint = self.config.endpoint_url().map_or(host, str::to_owned);
+        Ok((endpoint, format!("Basic {}", token.unwrap_or_default())))
+    }
+
+    /// Returns a layer that an image of the repository has.
+    pub async fn layer(&self, repository: &str, digest: &str) -> Result<StoredLayer<'_>> {
+        let answer = self
+            .ecr
+            .get_download_url_for_layer()
+            .registry_id(&self.account)
+            .repository_name(repository)
+            .layer_digest(digest)
+            .send()
+            .await
+            .map_err(|error| {
+                refusal(Failure::of(&error), "ecr:GetDownloadUrlForLayer", "read a layer of", repository)
+            })?;
+        let url = answer.download_url.unwrap_or_default();
+        let host = url.find("://").map_or(0, |scheme| scheme + 3);
+        let path = url.get(host..).and_then(|rest| rest.find('/')).map_or(url.len(), |slash| host + slash);
+        let (endpoint, path) = url.split_at(path);
+        Ok(StoredLayer { registry: self, endpoint: endpoint.to_owned(), path: path.to_owned() })
+    }
+
+    /// Starts to upload a layer or a configuration. `size` is the largest size that it may have, in bytes.
+    pub async fn upload<'a>(&'a self, repository: &'a str, size: u64) -> Result<LayerUpload<'a>> {
+        let answer = self
+            .ecr
+            .initiate_layer_upload()
+            .registry_id(&self.account)
+            .repository_name(repository)
+            .send()
+            .await
+            .map_err(|error| {
+                refusal(Failure::of(&error), "ecr:InitiateLayerUpload", "upload a layer to", repository)
+            })?;
+        let needed = usize::try_from(size.div_ceil(MAX_PARTS)).unwrap_or(usize::MAX);
+        Ok(LayerUpload {
+            registry: self,
+            repository,
+            id: answer.upload_id.unwrap_or_default(),
+            part: needed.max(PART),
+            buffer: Vec::new(),
+            on_its_way: None,
+            digest: Sha256::new(),
+            size: 0,
+        })
+    }
+
+    /// Publishes a manifest. It gets the tag, if there is one. Returns the digest of the image that has the tag now.
+    ///
+    /// If the tag is immutable and another publisher was faster, its image stays, because the tag of an image asset is a hash
+    /// of its source (rule A20).
+    pub async fn put(
+        &self,
+        repository: &str,
+        tag: Option<&str>,
+        media_type: &str,
+        manifest: &str,
+    ) -> Result<String> {
+        let put = self
+            .ecr
+            .put_image()
+            .registry_id(&self.account)
+            .repository_name(repository)
+            .set_image_tag(tag.map(str::to_owned))
+            .image_manifest_media_type(media_type)
+            .image_manifest(manifest)
+            .send()
+            .await;
+        let own = || digest(manifest.as_bytes());
+        match put {
+            Ok(_) => Ok(own()),
+            Err(error) => match (error.as_service_error(), tag) {
+                (Some(PutImageError::ImageAlreadyExistsException(_)), _) => Ok(own()),
+                (Some(PutImageError::ImageTagAlreadyExistsException(_)), Some(tag)) => {
+                    let found = self.manifests(repository, &[tag]).await?;
+                    Ok(found.get(tag).map_or_else(own, |manifest| manifest.digest.clone()))
+                }
+                _ => Err(refusal(Failure::of(&error), "ecr:PutImage", "write an image to", repository)),
+            },
+        }
+    }
+}
+
+impl StoredLayer<'_> {
+    /// Reads a part of the layer.
+    pub async fn read(&self, range: Range<u64>) -> Result<Vec<u8>> {
+        let request = Request {
+            method: "GET",
+            endpoint: self.endpoint.clone(),
+            path: self.path.clone(),
+            headers: vec![("range", format!("bytes={}-{}", range.start, range.end.saturating_sub(1)))],
+            body: String::new(),
+        };
+        // The address has a signature, which must not be in an error.
+        let answer =
+            http::send(&self.registry.config, None, request, |_| ErrorMetadata::builder().build()).await;
+        answer.map(|answer| answer.body).map_err(|failure| {
+            Refusal::Other(Error::new(
+                Code::ServiceUnavailable,
+                format!(
+                    "could not read a layer from the registry of {}: {}",
+                    self.registry.region, failure.message
+                ),
+            ))
+        })
+    }
+}
+
+/// An upload of a layer, whose content arrives bit by bit. The layer exists once [`finish`](Self::finish) has succeeded.
+/// ECR forgets an upload that is not finished.
+pub struct LayerUpload<'a> {
+    registry: &'a ImageRegistry,
+    repository: &'a str,
+    id: String,
+    /// The size of a part in bytes.
+    part: usize,
+    buffer: Vec<u8>,
+    /// The part that is being uploaded while the next one is filled. ECR takes the parts of a layer only in order.
+    on_its_way: Option<JoinHandle<Result<()>>>,
+    digest: Sha256,
+    /// How many bytes have been written.
+    size: u64,
+}
+
+impl LayerUpload<'_> {
+    pub async fn write(&mut self, mut bytes: &[u8]) -> Result<()> {
+        self.digest.update(bytes);
+        while !bytes.is_empty() {
+            let (now, later) = bytes.split_at(bytes.len().min(self.part - self.buffer.len()));
+            self.buffer.extend_from_slice(now);
+            self.size += now.len() as u64;
+            bytes = later;
+            if self.buffer.len() == self.part {
+                self.send().await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Completes the layer.
+    pub async fn finish(mut self) -> Result<Published> {
+        if !self.buffer.is_empty() {
+            self.send().await?;
+        }
+        self.wait().await?;
+        let digest = format!("sha256:{}", Digest::from(self.digest));
+        let completed = self
+            .registry
+            .ecr
+            .complete_layer_upload()
+            .registry_id(&self.registry.account)
+            .repository_name(self.repository)
+            .upload_id(&self.id)
+            .layer_digests(&digest)
+            .send()
+            .await;
+        match completed.map_err(|error| Failure::of(&error)) {
+            // Another publisher has uploaded it, or the answer to an earlier attempt was lost.
+            Err(failure) if failure.code != "LayerAlreadyExistsException" => {
+                Err(refusal(failure, "ecr:CompleteLayerUpload", "upload a layer to", self.repository))
+            }
+            _ => Ok(Published { digest, size: self.size }),
+        }
+    }
+
+    async fn send(&mut self) -> Result<()> {
+        self.wait().await?;
+        let full = std::mem::take(&mut self.buffer);
+        let last = i64::try_from(self.size).unwrap_or(i64::MAX) - 1;
+        let first = last + 1 - i64::try_from(full.len()).unwrap_or(0);
+        let request = self
+            .registry
+            .ecr
+            .upload_layer_part()
+            .registry_id(&self.registry.account)
+            .repository_name(self.repository)
+            .upload_id(&self.id)
+            .part_first_byte(first)
+            .part_last_byte(last)
+            .layer_part_blob(Blob::new(full));
+        let repository = self.repository.to_owned();
+        self.on_its_way = Some(tokio::spawn(async move {
+            let Err(error) = request.send().await else { return Ok(()) };
+            // The answer to an earlier attempt was lost: ECR has the part, and expects the next one.
+            if let Some(UploadLayerPartError::InvalidLayerPartException(why)) = error.as_service_error()
+                && why.last_valid_byte_received() == Some(last)
+            {
+                return Ok(());
+            }
+            Err(refusal(Failure::of(&error), "ecr:UploadLayerPart", "upload a layer to", &repository))
+        }));
+        Ok(())
+    }
+
+    async fn wait(&mut self) -> Result<()> {
+        match self.on_its_way.take() {
+            None => Ok(()),
+            Some(part) => part.await.unwrap_or_else(|error| {
+                let what = format!("a part of a layer was lost: {error}");
+                Err(Refusal::Other(Error::new(Code::InternalError, what)))
+            }),
+        }
+    }
+}
+
+/// Returns the host of a registry.
+pub fn registry_host(account: &str, region: &Region) -> String {
+    format!("{account}.dkr.ecr.{region}.{}", region.partition().url_suffix)
+}
+
+fn refusal(failure: Failure, permission: &'static str, doing: &str, repository: &str) -> Refusal {
+    match failure.code.as_str() {
+        "RepositoryNotFoundException" => Refusal::NoStorage,
+        "AccessDeniedException" => Refusal::Denied { permission, said: failure.message },
+        _ => Refusal::Other(
+            failure
+                .into_error(&format!("{doing} the repository `{repository}`"))
+                .detail("repository", repository),
+        ),
+    }
+}
+
+/// Reads the code and the message from an error of the registry protocol.
+fn registry_error(body: &[u8]) -> ErrorMetadata {
+    let answer: Value = serde_json::from_slice(body).unwrap_or_default();
+    let error = &answer["errors"][0];
+    let text = |name: &str| error[name].as_str().unwrap_or_default();
+    ErrorMetadata::builder().code(text("code")).message(text("message")).build()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clients::tests::scripted;
+
+    #[tokio::test]
+    async fn a20_two_publishers_of_one_immutable_tag_both_succeed() {
+        let manifest = r#"{"schemaVersion": 2}"#;
+        let there = Some((400, r#"{"__type": "ImageAlreadyExistsException", "message": "it is there"}"#));
+        let taken =
+            Some((400, r#"{"__type": "ImageTagAlreadyExistsException", "message": "the tag is taken"}"#));
+        let theirs = Some((
+            200,
+            r#"{"images": [{"imageId": {"imageDigest": "sha256:theirs", "imageTag": "t"}, "imageManifest": "{}"}]}"#,
+        ));
+        let own = digest(manifest.as_bytes());
+        let table = [
+            (vec![Some((200, "{}"))], own.as_str()),
+            (vec![there], &own),
+            (vec![taken, theirs], "sha256:theirs"),
+        ];
+        for (answers, expected) in table {
+            let (config, script) = scripted(answers.clone());
+            let registry = ImageRegistry::of(config, &"eu-west-1".parse().unwrap(), "123456789012");
+            let found = registry.put("images", Some("t"), MANIFESTS[0], manifest).await;
+            assert_eq!(found.ok().as_deref(), Some(expected));
+            assert_eq!(script.asked.lock().unwrap().len(), answers.len());
+        }
+    }
+}

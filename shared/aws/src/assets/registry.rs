@@ -1,0 +1,314 @@
+//! The repository for the container images of a region.
+//!
+//! Source: Amazon ECR API Reference.
+
+use std::collections::BTreeMap;
+
+use aws_sdk_ecr::Client;
+use aws_sdk_ecr::config::{Builder, Region as AwsRegion};
+use aws_sdk_ecr::types::{
+    EncryptionConfiguration, EncryptionType, ImageFailureCode, ImageIdentifier, ImageTagMutability, Tag,
+};
+use cdkd_core::assets::garbage::images::{INDEX_TYPES, Image, parts};
+use cdkd_core::assets::marker::MADE_BY;
+use cdkd_core::name::Region;
+use cdkd_core::{Code, Error, Result};
+use serde_json::{Value, json};
+
+use crate::clients::failure::Failure;
+use crate::edge::Invocation;
+
+/// How many images one request may name.
+const PAGE: usize = 100;
+
+/// A repository of this account, which may not exist.
+pub struct Repository<'a> {
+    ecr: Client,
+    name: &'a str,
+    account: &'a str,
+    arn: String,
+}
+
+impl<'a> Repository<'a> {
+    pub fn new(invocation: &'a Invocation, name: &'a str, region: &Region) -> Self {
+        let config = Builder::from(&invocation.aws.config).region(AwsRegion::new(region.to_string()));
+        let account = invocation.settings.account.as_str();
+        let partition = region.partition().name;
+        let arn = format!("arn:{partition}:ecr:{region}:{account}:repository/{name}");
+        Self { ecr: Client::from_conf(config.build()), name, account, arn }
+    }
+
+    fn failed(&self, failure: Failure, doing: &str) -> Error {
+        failure.into_error(&format!("{doing} the repository `{}`", self.name)).detail("repository", self.name)
+    }
+
+    /// Returns `{mutability, encryption}`, or `None` if the repository does not exist.
+    pub async fn describe(&self) -> Result<Option<Value>> {
+        let asked = self
+            .ecr
+            .describe_repositories()
+            .registry_id(self.account)
+            .repository_names(self.name)
+            .send()
+            .await;
+        let answer = match asked {
+            Ok(answer) => answer,
+            Err(error) => {
+                let failure = Failure::of(&error);
+                if failure.code == "RepositoryNotFoundException" {
+                    return Ok(None);
+                }
+                return Err(self.failed(failure, "look for"));
+            }
+        };
+        Ok(answer.repositories.unwrap_or_default().into_iter().next().map(|found| {
+            let encryption = found.encryption_configuration.map(|it| it.encryption_type.as_str().to_owned());
+            json!({
+                "mutability": found.image_tag_mutability.map(|it| it.as_str().to_owned()),
+                "encryption": encryption,
+            })
+        }))
+    }
+
+    pub async fn exists(&self) -> Result<bool> {
+        Ok(self.describe().await?.is_some())
+    }
+
+    /// Whether the repository has the tag that says that cdkd has created it.
+    pub async fn is_tagged(&self) -> Result<bool> {
+        match self.ecr.list_tags_for_resource().resource_arn(&self.arn).send().await {
+            Ok(answer) => {
+                let tags = answer.tags.unwrap_or_default();
+                Ok(tags.iter().any(|tag| (tag.key(), tag.value()) == MADE_BY))
+            }
+            Err(error) => match Failure::of(&error) {
+                failure if failure.code == "RepositoryNotFoundException" => Ok(false),
+                failure => Err(self.failed(failure, "ask for the tags of")),
+            },
+        }
+    }
+
+    /// Creates the repository, and returns whether it did not exist before. An existing one stays as it is,
+    /// but `force` makes its tags immutable.
+    ///
+    /// Image tags can be immutable, because each is a hash of what it names.
+    pub async fn ensure(&self, force: bool) -> Result<bool> {
+        let encryption = EncryptionConfiguration::builder().encryption_type(EncryptionType::Aes256).build();
+        let encryption = encryption.map_err(|error| {
+            Error::new(Code::InternalError, format!("an encryption ECR does not take: {error}"))
+        })?;
+        let (key, value) = MADE_BY;
+        let tag = Tag::builder().key(key).value(value).build();
+        let tag = tag.map_err(|error| {
+            Error::new(Code::InternalError, format!("a tag that ECR does not take: {error}"))
+        })?;
+        if !self.exists().await? {
+            let made = self
+                .ecr
+                .create_repository()
+                .registry_id(self.account)
+                .repository_name(self.name)
+                .image_tag_mutability(ImageTagMutability::Immutable)
+                .encryption_configuration(encryption)
+                .tags(tag)
+                .send()
+                .await;
+            return match made {
+                Ok(_) => self.let_services_pull().await.and(Ok(true)),
+                Err(error) => match Failure::of(&error) {
+                    // Another bootstrap has created it at the same time.
+                    failure if failure.code == "RepositoryAlreadyExistsException" => Ok(false),
+                    failure => Err(self.failed(failure, "make")),
+                },
+            };
+        }
+        self.let_services_pull().await?;
+        if force {
+            self.ecr
+                .put_image_tag_mutability()
+                .registry_id(self.account)
+                .repository_name(self.name)
+                .image_tag_mutability(ImageTagMutability::Immutable)
+                .send()
+                .await
+                .map_err(|error| self.failed(Failure::of(&error), "make immutable the tags of"))?;
+        }
+        Ok(false)
+    }
+
+    /// Lets AWS Lambda and Amazon EMR Serverless pull images for this account. Lambda would add such a policy itself, but only for
+    /// a caller with the permission to do so (AWS Lambda Developer Guide, "Amazon ECR permissions").
+    /// A policy that the repository has already stays as it is.
+    async fn let_services_pull(&self) -> Result<()> {
+        let known = self.ecr.get_repository_policy().registry_id(self.account).repository_name(self.name);
+        match known.send().await {
+            Ok(_) => return Ok(()),
+            Err(error) => match Failure::of(&error) {
+                failure if failure.code == "RepositoryPolicyNotFoundException" => {}
+                failure => return Err(self.failed(failure, "read the policy of")),
+            },
+        }
+        let mut parts = self.arn.split(':').skip(1);
+        let (partition, region) = (parts.next().unwrap_or_default(), parts.nth(1).unwrap_or_default());
+        let statement = |service: &str, resources: &str| {
+            let source = format!("arn:{partition}:{service}:{region}:{}:{resources}", self.account);
+            json!({
+                "Effect": "Allow",
+                "Principal": { "Service": format!("{service}.amazonaws.com") },
+                "Action": ["ecr:BatchGetImage", "ecr:DescribeImages", "ecr:GetDownloadUrlForLayer"],
+                "Condition": { "StringLike": { "aws:SourceArn": source } },
+            })
+        };
+        let statements = [statement("lambda", "function:*"), statement("emr-serverless", "/applications/*")];
+        let policy = json!({ "Version": "2012-10-17", "Statement": statements });
+        let set = self.ecr.set_repository_policy().registry_id(self.account).repository_name(self.name);
+        let set = set.policy_text(policy.to_string()).send().await;
+        set.map(drop).map_err(|error| self.failed(Failure::of(&error), "set the policy of"))
+    }
+
+    /// Lets the repositories of the region share layers, so that copies of an image need no transfer. This is a setting of
+    /// the registry of the account.
+    pub async fn enable_blob_mounting(&self) -> Result<()> {
+        let setting = self.ecr.put_account_setting().name("BLOB_MOUNTING").value("ENABLED");
+        let set = setting.send().await;
+        set.map(drop).map_err(|error| self.failed(Failure::of(&error), "enable blob mounting for"))
+    }
+
+    /// Deletes the repository with its images. It is no error if it does not exist.
+    pub async fn delete(&self) -> Result<()> {
+        let gone = self
+            .ecr
+            .delete_repository()
+            .registry_id(self.account)
+            .repository_name(self.name)
+            .force(true)
+            .send()
+            .await;
+        match gone {
+            Ok(_) => Ok(()),
+            Err(error) => match Failure::of(&error) {
+                failure if failure.code == "RepositoryNotFoundException" => Ok(()),
+                failure => Err(self.failed(failure, "delete")),
+            },
+        }
+    }
+
+    /// Lists all images, with the parts of image indexes.
+    pub async fn images(&self) -> Result<Vec<Image>> {
+        let mut images = Vec::new();
+        let mut indexes = Vec::new();
+        let mut token = None;
+        loop {
+            let answer = self
+                .ecr
+                .describe_images()
+                .registry_id(self.account)
+                .repository_name(self.name)
+                .max_results(1000)
+                .set_next_token(token)
+                .send()
+                .await
+                .map_err(|error| self.failed(Failure::of(&error), "list the images of"))?;
+            for image in answer.image_details.unwrap_or_default() {
+                let digest = image.image_digest.unwrap_or_default();
+                if image.image_manifest_media_type.is_some_and(|it| INDEX_TYPES.contains(&it.as_str())) {
+                    indexes.push(digest.clone());
+                }
+                images.push(Image {
+                    digest,
+                    tags: image.image_tags.unwrap_or_default(),
+                    bytes: image.image_size_in_bytes.and_then(|size| u64::try_from(size).ok()).unwrap_or(0),
+                    pushed: image.image_pushed_at.map_or(i64::MAX, |time| time.secs() * 1000),
+                    parts: Vec::new(),
+                    subject: image.subject_manifest_digest,
+                });
+            }
+            token = answer.next_token;
+            if token.is_none() {
+                break;
+            }
+        }
+        let mut contents = BTreeMap::new();
+        for page in indexes.chunks(PAGE) {
+            self.read_indexes(page, &mut contents).await?;
+        }
+        for image in &mut images {
+            image.parts = contents.remove(&image.digest).unwrap_or_default();
+        }
+        Ok(images)
+    }
+
+    /// Reads image indexes, and adds the digests of their parts to `contents`.
+    async fn read_indexes(
+        &self,
+        digests: &[String],
+        contents: &mut BTreeMap<String, Vec<String>>,
+    ) -> Result<()> {
+        let ids = digests.iter().map(|digest| ImageIdentifier::builder().image_digest(digest).build());
+        let answer = self
+            .ecr
+            .batch_get_image()
+            .registry_id(self.account)
+            .repository_name(self.name)
+            .set_image_ids(Some(ids.collect()))
+            .set_accepted_media_types(Some(INDEX_TYPES.map(str::to_owned).into()))
+            .send()
+            .await
+            .map_err(|error| self.failed(Failure::of(&error), "read the image indexes of"))?;
+        for image in answer.images.unwrap_or_default() {
+            let digest = image.image_id.and_then(|id| id.image_digest).unwrap_or_default();
+            contents.insert(digest, parts(&image.image_manifest.unwrap_or_default())?);
+        }
+        match digests.iter().find(|digest| !contents.contains_key(*digest)) {
+            None => Ok(()),
+            Some(digest) => Err(Error::new(
+                Code::ServiceUnavailable,
+                format!("the repository `{}` did not return the image index `{digest}`", self.name),
+            )),
+        }
+    }
+
+    /// Deletes images by their names, `repository:tag` or `repository@digest`. An image with several tags stays until the
+    /// last one is deleted. Returns the names of images that stay because an image index contains them.
+    pub async fn delete_images(&self, names: &[&str]) -> Result<Vec<String>> {
+        let mut refused = Vec::new();
+        // An index mostly has a tag, and its parts have none. So the parts come after it.
+        let (tagged, untagged): (Vec<&str>, Vec<&str>) = names.iter().partition(|name| !name.contains('@'));
+        for page in tagged.chunks(PAGE).chain(untagged.chunks(PAGE)) {
+            let ids = page.iter().map(|name| {
+                let id = ImageIdentifier::builder();
+                match name.split_once('@') {
+                    Some((_, digest)) => id.image_digest(digest).build(),
+                    None => id.set_image_tag(name.rsplit_once(':').map(|(_, tag)| tag.to_owned())).build(),
+                }
+            });
+            let answer = self
+                .ecr
+                .batch_delete_image()
+                .registry_id(self.account)
+                .repository_name(self.name)
+                .set_image_ids(Some(ids.collect()))
+                .send()
+                .await
+                .map_err(|error| self.failed(Failure::of(&error), "delete images of"))?;
+            for failure in answer.failures.unwrap_or_default() {
+                let id = failure.image_id.unwrap_or_else(|| ImageIdentifier::builder().build());
+                match failure.failure_code {
+                    Some(ImageFailureCode::ImageNotFound) => {}
+                    Some(ImageFailureCode::ImageReferencedByManifestList) => {
+                        refused.extend(id.image_digest.map(|digest| format!("{}@{digest}", self.name)));
+                    }
+                    code => {
+                        let failure = Failure {
+                            status: Some(400),
+                            code: code.map(|code| code.as_str().to_owned()).unwrap_or_default(),
+                            message: failure.failure_reason.unwrap_or_default(),
+                        };
+                        return Err(self.failed(failure, "delete an image of"));
+                    }
+                }
+            }
+        }
+        Ok(refused)
+    }
+}

@@ -1,0 +1,159 @@
+//! Sends `Describe` actions to Amazon EC2 without its SDK crate, which takes almost four minutes to build.
+//! This module writes the requests and parses the answers. The SDK signs and sends them.
+//!
+//! Sources: Amazon EC2 API Reference, "Query requests" and the `Describe` actions.
+
+use std::collections::BTreeMap;
+
+use aws_config::SdkConfig;
+use aws_smithy_types::error::ErrorMetadata;
+use cdkd_core::name::Region;
+use cdkd_core::{Code, Error, Result};
+use cdkd_http::xml::{self, Unreadable};
+use cdkd_http::{self as http, Request};
+use serde_json::Value;
+
+use crate::clients;
+use crate::clients::failure::Failure;
+
+/// The texts of an element's children, by the names of the children.
+pub(crate) type Fields = BTreeMap<String, String>;
+
+/// Sends a `Describe` action, and reads all pages of the answer. Returns the elements at `path`. `parameters`
+/// are those of the action, such as filters.
+///
+/// Fails if EC2 refuses the request, and with `ServiceUnavailable` if it does not answer or the answer cannot
+/// be parsed.
+pub(crate) async fn describe(
+    config: &SdkConfig,
+    region: &Region,
+    action: &str,
+    parameters: &[(String, &str)],
+    path: &[&str],
+) -> Result<Vec<Fields>> {
+    let config = clients::patient(config, region);
+    let unreadable = |why: &dyn std::fmt::Display| {
+        let what =
+            format!("the answer of EC2 to {action} in {region} does not have the documented form: {why}");
+        Error::new(Code::ServiceUnavailable, what)
+    };
+    let (mut found, mut token) = (Vec::new(), String::new());
+    loop {
+        let mut form = form_urlencoded::Serializer::new(String::new());
+        form.append_pair("Action", action).append_pair("Version", "2016-11-15").extend_pairs(parameters);
+        if !token.is_empty() {
+            form.append_pair("NextToken", &token);
+        }
+        let answer = ask(&config, region, form.finish()).await;
+        let answer = answer.map_err(|it| it.into_error(&format!("ask EC2 for {action} in {region}")))?;
+        found.extend(elements(&answer, path).map_err(|error| unreadable(&error))?);
+        let root = elements(&answer, &[]).map_err(|error| unreadable(&error))?.pop();
+        match root.and_then(|mut root| root.remove("nextToken")).filter(|next| !next.is_empty()) {
+            None => return Ok(found),
+            Some(next) if next == token => return Err(unreadable(&"the same page again")),
+            Some(next) => token = next,
+        }
+    }
+}
+
+async fn ask(config: &SdkConfig, region: &Region, form: String) -> std::result::Result<Vec<u8>, Failure> {
+    let endpoint = config
+        .endpoint_url()
+        .map_or_else(|| format!("https://ec2.{region}.{}", region.partition().url_suffix), str::to_owned);
+    let request = Request {
+        method: "POST",
+        endpoint,
+        path: "/".to_owned(),
+        headers: vec![("content-type", "application/x-www-form-urlencoded".to_owned())],
+        body: form,
+    };
+    Ok(http::send(config, Some("ec2"), request, refusal).await?.body)
+}
+
+/// Reads the code and the message from an error of EC2.
+fn refusal(body: &[u8]) -> ErrorMetadata {
+    let mut error = elements(body, &["Errors", "Error"]).unwrap_or_default().pop().unwrap_or_default();
+    let mut text = |name: &str| error.remove(name).unwrap_or_default();
+    ErrorMetadata::builder().code(text("Code")).message(text("Message")).build()
+}
+
+/// Returns the fields of all elements at a path below the root.
+fn elements(xml: &[u8], path: &[&str]) -> std::result::Result<Vec<Fields>, Unreadable> {
+    fn collect(value: &Value, path: &[&str], found: &mut Vec<Fields>) {
+        if let Value::Array(items) = value {
+            // The name of the items is the next one in the path.
+            let path = path.get(1..).unwrap_or_default();
+            for item in items {
+                collect(item, path, found);
+            }
+        } else if let Some((first, rest)) = path.split_first() {
+            collect(&value[*first], rest, found);
+        } else if let Value::Object(fields) = value {
+            // A child that has children itself is not a field.
+            let fields =
+                fields.iter().filter_map(|(name, text)| Some((name.clone(), text.as_str()?.to_owned())));
+            found.push(fields.collect());
+        }
+    }
+    let mut found = Vec::new();
+    collect(&xml::read(xml)?, path, &mut found);
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clients::tests::scripted;
+
+    #[tokio::test]
+    async fn pages_are_read_to_the_end_and_throttled_ones_are_asked_for_again() {
+        let page = |ids: &[&str], next: &str| {
+            let items = ids.iter().map(|id| {
+                format!("<item><vpcId>{id}</vpcId><tagSet><item><key>Name</key><value>a&amp;b</value></item></tagSet></item>")
+            });
+            let items = items.collect::<String>();
+            format!("<DescribeVpcsResponse><vpcSet>{items}</vpcSet>{next}</DescribeVpcsResponse>")
+        };
+        let [first, second] =
+            [page(&["vpc-1"], "<nextToken>a+b=</nextToken>"), page(&["vpc-2", "vpc-3"], "<nextToken/>")];
+        let error = "<Response><Errors><Error><Code>RequestLimitExceeded</Code><Message>m</Message></Error></Errors></Response>";
+        let answers = [Some((400, error)), Some((200, &*first)), None, Some((200, &*second))];
+        let (config, script) = scripted(answers);
+        let region = "cn-north-1".parse().unwrap();
+        let filter = [("Filter.1.Name".to_owned(), "is default")];
+        let found = describe(&config, &region, "DescribeVpcs", &filter, &["vpcSet", "item"]).await.unwrap();
+        let ids: Vec<_> = found.iter().map(|vpc| vpc["vpcId"].as_str()).collect();
+        assert_eq!(ids, ["vpc-1", "vpc-2", "vpc-3"]);
+        let asked = script.asked.lock().unwrap();
+        assert_eq!(asked.len(), 4);
+        let form = "Action=DescribeVpcs&Version=2016-11-15&Filter.1.Name=is+default";
+        for ([url, signature, body], next) in
+            asked.iter().zip(["", "", "&NextToken=a%2Bb%3D", "&NextToken=a%2Bb%3D"])
+        {
+            assert_eq!(url, "https://ec2.cn-north-1.amazonaws.com.cn/");
+            assert!(signature.contains("/cn-north-1/ec2/aws4_request"), "{signature}");
+            assert_eq!(body, &format!("{form}{next}"));
+        }
+        let tags = elements(first.as_bytes(), &["vpcSet", "item", "tagSet", "item"]).unwrap();
+        assert_eq!(tags, [Fields::from([("key".into(), "Name".into()), ("value".into(), "a&b".into())])]);
+    }
+
+    #[tokio::test]
+    async fn refusals_and_what_is_no_answer() {
+        let refusal = "<Response><Errors><Error><Code>UnauthorizedOperation</Code><Message>no right</Message></Error></Errors></Response>";
+        let endless = "<R><nextToken>t</nextToken></R>";
+        let table = [
+            (vec![(403, refusal)], Code::AccessDenied, "UnauthorizedOperation: no right"),
+            (vec![(200, "no")], Code::ServiceUnavailable, "documented form"),
+            (vec![(200, endless), (200, endless)], Code::ServiceUnavailable, "the same page again"),
+        ];
+        for (answers, code, said) in table {
+            let (config, _) = scripted(answers.into_iter().map(Some));
+            let region = "eu-west-1".parse().unwrap();
+            let error =
+                describe(&config, &region, "DescribeVpcs", &[], &["vpcSet", "item"]).await.unwrap_err();
+            assert_eq!(error.code(), code);
+            assert!(error.message().contains(said), "{error}");
+        }
+    }
+}

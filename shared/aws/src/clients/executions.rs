@@ -1,0 +1,97 @@
+//! Asks Step Functions whether an execution is still running.
+
+use aws_config::SdkConfig;
+use aws_sdk_sfn::config::Builder;
+use aws_sdk_sfn::{Client, config::Region};
+use cdkd_core::Result;
+use cdkd_core::run::notice::EndedExecution;
+use cdkd_core::state::lock::Liveness;
+
+use crate::clients::failure::Failure;
+
+/// A client of Step Functions that asks in the region of each execution.
+pub struct Executions {
+    config: SdkConfig,
+}
+
+impl Executions {
+    pub fn new(config: &SdkConfig) -> Self {
+        Self { config: config.clone() }
+    }
+
+    /// Returns whether an execution is still running, as far as Step Functions tells.
+    ///
+    /// Fails if the request is throttled or not answered.
+    pub async fn liveness(&self, arn: &str) -> Result<Liveness> {
+        Ok(match self.describe(arn).await? {
+            Some(execution) if is_end(&execution.status) => Liveness::Ended,
+            Some(_) => Liveness::Running,
+            None => Liveness::Unknown,
+        })
+    }
+
+    /// Returns how an execution has ended. It is `None` if the execution is still running or if its status
+    /// cannot be found out.
+    ///
+    /// Fails as [`Self::liveness`].
+    pub async fn ended(&self, arn: &str) -> Result<Option<EndedExecution>> {
+        Ok(self.describe(arn).await?.filter(|execution| is_end(&execution.status)))
+    }
+
+    /// Describes an execution, in the region of its ARN. Returns `None` if Step Functions refuses to tell of
+    /// it.
+    async fn describe(&self, arn: &str) -> Result<Option<EndedExecution>> {
+        let mut config = Builder::from(&self.config);
+        if let Some(region) = region_of(arn) {
+            config = config.region(Region::new(region.to_owned()));
+        }
+        let client = Client::from_conf(config.build());
+        match client.describe_execution().execution_arn(arn).send().await {
+            Ok(answer) => Ok(Some(EndedExecution {
+                status: answer.status.as_str().to_owned(),
+                input: answer.input,
+                output: answer.output,
+                error: answer.error,
+                cause: answer.cause,
+            })),
+            Err(error) => {
+                let failure = Failure::of(&error);
+                if failure.unknown() || failure.throttled() {
+                    return Err(failure.into_error(&format!("ask whether `{arn}` still runs")));
+                }
+                Ok(None)
+            }
+        }
+    }
+}
+
+/// Returns the region of an ARN that begins with `arn:{partition}:states:{region}:`.
+pub(crate) fn region_of(arn: &str) -> Option<&str> {
+    arn.split(':').nth(3).filter(|region| !region.is_empty())
+}
+
+fn is_end(status: &str) -> bool {
+    matches!(status, "SUCCEEDED" | "FAILED" | "TIMED_OUT" | "ABORTED")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn l12_four_words_prove_an_execution_dead_and_its_own_region_is_asked() {
+        for status in ["SUCCEEDED", "FAILED", "TIMED_OUT", "ABORTED"] {
+            assert!(is_end(status), "{status}");
+        }
+        for status in ["RUNNING", "PENDING_REDRIVE", "", "succeeded", "SOMETHING_NEW"] {
+            assert!(!is_end(status), "{status}");
+        }
+        assert_eq!(
+            region_of("arn:aws:states:eu-west-1:123456789012:execution:cdkd-deploy:e"),
+            Some("eu-west-1")
+        );
+        for text in ["", "e", "arn:aws:states::123456789012:execution:cdkd-deploy:e"] {
+            assert_eq!(region_of(text), None, "{text}");
+        }
+    }
+}

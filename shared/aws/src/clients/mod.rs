@@ -1,0 +1,141 @@
+//! Configurations for the clients of services that only few functions call. Each client is created where it
+//! is used, so that no function waits for one that it does not need.
+
+pub(crate) mod ec2;
+pub mod executions;
+pub mod failure;
+pub mod topics;
+
+use std::time::Duration;
+
+use aws_config::SdkConfig;
+use aws_config::retry::RetryConfig;
+use cdkd_core::name::Region;
+
+/// How often a request is sent in total while AWS throttles it or does not answer.
+const TRIES: u32 = 6;
+/// The longest pause before the second try. It doubles with each further try. The SDK waits for a random part
+/// of it.
+const PAUSE: Duration = Duration::from_millis(300);
+
+/// Returns a configuration for requests that do no harm if they take effect twice.
+///
+/// The SDK repeats a request that was throttled or not answered, or if the service had an error of its own.
+/// Any other refusal is final, for example that something does not exist.
+pub(crate) fn patient(config: &SdkConfig, region: &Region) -> SdkConfig {
+    let retry = RetryConfig::standard().with_max_attempts(TRIES).with_initial_backoff(PAUSE);
+    of_region(config, region, retry)
+}
+
+/// Returns a configuration for requests that are sent only once, because the caller decides whether to try
+/// again.
+pub(crate) fn once(config: &SdkConfig, region: &Region) -> SdkConfig {
+    of_region(config, region, RetryConfig::disabled())
+}
+
+fn of_region(config: &SdkConfig, region: &Region, retry: RetryConfig) -> SdkConfig {
+    config.to_builder().region(aws_config::Region::new(region.to_string())).retry_config(retry).build()
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::collections::VecDeque;
+    use std::sync::{Arc, Mutex};
+
+    use aws_config::BehaviorVersion;
+    use aws_config::timeout::TimeoutConfig;
+    use aws_sdk_ssm::config::{AsyncSleep, Credentials, SharedAsyncSleep, SharedCredentialsProvider, Sleep};
+    use aws_smithy_runtime_api::client::http::{
+        HttpConnector, HttpConnectorFuture, SharedHttpConnector, http_client_fn,
+    };
+    use aws_smithy_runtime_api::client::orchestrator::{HttpRequest, HttpResponse};
+    use aws_smithy_runtime_api::client::result::ConnectorError;
+    use aws_smithy_types::body::SdkBody;
+
+    use super::*;
+    use crate::clients::failure::Failure;
+
+    /// The status and the body of an answer, or `None` if there is no answer.
+    type Reply = Option<(u16, String)>;
+
+    /// An HTTP client that returns the prepared answers in order. Further requests get no answer.
+    #[derive(Clone, Debug)]
+    pub(crate) struct Script {
+        replies: Arc<Mutex<VecDeque<Reply>>>,
+        /// The URI, the `Authorization` header and the body of each request.
+        pub(crate) asked: Arc<Mutex<Vec<[String; 3]>>>,
+    }
+
+    impl HttpConnector for Script {
+        fn call(&self, request: HttpRequest) -> HttpConnectorFuture {
+            let body = String::from_utf8_lossy(request.body().bytes().unwrap_or_default()).into_owned();
+            let signature = request.headers().get("authorization").unwrap_or_default().to_owned();
+            self.asked.lock().unwrap().push([request.uri().to_owned(), signature, body]);
+            HttpConnectorFuture::ready(match self.replies.lock().unwrap().pop_front().flatten() {
+                Some((status, body)) => {
+                    Ok(HttpResponse::new(status.try_into().unwrap(), SdkBody::from(body)))
+                }
+                None => Err(ConnectorError::io("the connection was reset".into())),
+            })
+        }
+    }
+
+    /// Makes every pause end at once.
+    #[derive(Debug)]
+    struct Awake;
+
+    impl AsyncSleep for Awake {
+        fn sleep(&self, _: Duration) -> Sleep {
+            Sleep::new(std::future::ready(()))
+        }
+    }
+
+    /// Creates a configuration whose requests get these answers.
+    pub(crate) fn scripted<'a>(
+        answers: impl IntoIterator<Item = Option<(u16, &'a str)>>,
+    ) -> (SdkConfig, Script) {
+        let replies = answers.into_iter().map(|it| it.map(|(status, body)| (status, body.to_owned())));
+        let script = Script { replies: Arc::new(Mutex::new(replies.collect())), asked: Arc::default() };
+        let connector = SharedHttpConnector::new(script.clone());
+        let config = SdkConfig::builder()
+            .behavior_version(BehaviorVersion::v2026_01_12())
+            .region(aws_config::Region::new("eu-west-1"))
+            .credentials_provider(SharedCredentialsProvider::new(Credentials::new(
+                "AKID", "secret", None, None, "test",
+            )))
+            .http_client(http_client_fn(move |_, _| connector.clone()))
+            .sleep_impl(SharedAsyncSleep::new(Awake))
+            .timeout_config(TimeoutConfig::disabled())
+            .build();
+        (config, script)
+    }
+
+    #[tokio::test]
+    async fn throttled_and_unanswered_calls_are_sent_again_and_refused_ones_are_not() {
+        let region = "us-west-2".parse().unwrap();
+        let throttled = Some((400, r#"{"__type": "ThrottlingException", "message": "Rate exceeded"}"#));
+        let trouble = Some((503, ""));
+        let missing = Some((400, r#"{"__type": "ParameterNotFound"}"#));
+        let found = Some((200, r#"{"Parameter": {"Name": "p", "Type": "String", "Value": "v"}}"#));
+        let table = [
+            (vec![throttled, trouble, None, throttled, None, found], 6, ""),
+            (vec![throttled; 7], 6, "ThrottlingException"),
+            (vec![None; 7], 6, "Connection"),
+            (vec![missing, found], 1, "ParameterNotFound"),
+        ];
+        for (answers, calls, code) in table {
+            let (config, script) = scripted(answers);
+            let client = aws_sdk_ssm::Client::new(&patient(&config, &region));
+            let answer = client.get_parameter().name("p").send().await;
+            let failure = answer.err().map(|error| Failure::of(&error));
+            assert_eq!(failure.map(|failure| failure.code).unwrap_or_default(), code);
+            let asked = script.asked.lock().unwrap();
+            assert_eq!(asked.len(), calls, "{code}");
+            assert_eq!(asked[0][0], "https://ssm.us-west-2.amazonaws.com/");
+        }
+        let (config, script) = scripted([throttled, found]);
+        let client = aws_sdk_ssm::Client::new(&once(&config, &region));
+        client.get_parameter().name("p").send().await.unwrap_err();
+        assert_eq!(script.asked.lock().unwrap().len(), 1);
+    }
+}

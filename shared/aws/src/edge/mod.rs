@@ -1,0 +1,245 @@
+//! Connects a function to Lambda. It passes each event to the handler, and returns the result or a typed
+//! error.
+
+pub mod batches;
+pub mod settings;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::panic::AssertUnwindSafe;
+use std::rc::Rc;
+use std::time::Duration;
+
+use aws_config::environment::EnvironmentVariableCredentialsProvider;
+use aws_config::retry::RetryConfig;
+use aws_config::timeout::TimeoutConfig;
+use aws_config::{BehaviorVersion, SdkConfig};
+use aws_sdk_s3::config::SharedCredentialsProvider;
+use aws_smithy_http_client::Builder;
+use aws_smithy_http_client::tls::{Provider, rustls_provider::CryptoMode};
+use aws_smithy_types::retry::ReconnectMode;
+use cdkd_core::run::finish;
+use cdkd_core::{Code, Error, Result};
+use futures::FutureExt as _;
+use lambda_runtime::tracing::{self, Level};
+use lambda_runtime::{Diagnostic, LambdaEvent, service_fn};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tokio::sync::OnceCell;
+
+use crate::clients::executions;
+use crate::edge::settings;
+use crate::edge::settings::Settings;
+use crate::providers::{cloud_control, service_apis};
+use crate::{Aws, store};
+
+/// An error that ends a process before it can receive events.
+pub type StartupError = Box<dyn std::error::Error + Send + Sync>;
+
+/// What a handler gets in addition to its event.
+#[derive(Clone)]
+pub struct Invocation {
+    pub aws: Rc<Aws>,
+    pub settings: Rc<Settings>,
+    /// The time at which Lambda ends this invocation, in milliseconds since 1970.
+    pub deadline: i64,
+    pub request_id: String,
+    /// Documents of the run that were read before they are needed, by key.
+    pub read_ahead: Rc<RefCell<BTreeMap<String, Vec<u8>>>>,
+}
+
+impl Invocation {
+    /// Returns the time until the deadline, less a `margin` that is needed to end properly.
+    pub fn left(&self, margin: Duration) -> Duration {
+        let left = self.deadline - settings::now() - i64::try_from(margin.as_millis()).unwrap_or(0);
+        Duration::from_millis(u64::try_from(left).unwrap_or(0))
+    }
+}
+
+/// An error in the form in which Step Functions catches it and passes it on.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct CaughtError {
+    pub error: String,
+    /// Some errors have no cause, for example `States.Timeout`.
+    #[serde(default)]
+    pub cause: String,
+}
+
+impl From<&Error> for CaughtError {
+    fn from(error: &Error) -> Self {
+        Self { error: error.code().name().to_owned(), cause: error.cause().to_string() }
+    }
+}
+
+impl CaughtError {
+    /// Returns the error with which a function has failed. Lambda may have wrapped it. Any other failure
+    /// becomes an `InternalError`.
+    pub fn explain(&self) -> Error {
+        let cause: Value = serde_json::from_str(&self.cause).unwrap_or_default();
+        if cause["code"].is_string() {
+            return Error::from_cause(&cause);
+        }
+        let message = cause["errorMessage"].as_str().unwrap_or(&self.cause);
+        let inner: Value = serde_json::from_str(message).unwrap_or_default();
+        if inner["code"].is_string() {
+            return Error::from_cause(&inner);
+        }
+        Error::new(Code::InternalError, format!("a step of the run failed with {}", self.error))
+            .hint("what was done is on record: start the execution again. The log of the function says more")
+            .detail("error", self.error.as_str())
+    }
+}
+
+/// Converts the answer of a function to JSON.
+///
+/// Never fails in practice, because every answer can be written as JSON.
+pub fn answer(answer: &impl Serialize) -> Result<Value> {
+    serde_json::to_value(answer)
+        .map_err(|error| Error::new(Code::InternalError, format!("an answer is not JSON: {error}")))
+}
+
+/// Runs a function until Lambda ends the process.
+///
+/// An error is reported with the name of its code and with its cause in JSON. A panic becomes an
+/// `InternalError`.
+pub fn run<H, F>(handler: H) -> Result<(), StartupError>
+where
+    H: Fn(Value, Invocation) -> F,
+    F: Future<Output = Result<Value>>,
+{
+    start_logging();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(async {
+        let clients: OnceCell<(Rc<Aws>, Rc<Settings>)> = OnceCell::new();
+        let clients = &clients;
+        let handler = &handler;
+        lambda_runtime::run(service_fn(move |event: LambdaEvent<Value>| async move {
+            let context = event.context;
+            let work = async {
+                let (aws, settings) = clients.get_or_try_init(async || connect()).await?;
+                let invocation = Invocation {
+                    aws: Rc::clone(aws),
+                    settings: Rc::clone(settings),
+                    deadline: i64::try_from(context.deadline).unwrap_or(i64::MAX),
+                    request_id: context.request_id,
+                    read_ahead: Rc::default(),
+                };
+                // The future of a handler is boxed, because it is too large for the compiler to lay out in
+                // one piece.
+                Box::pin(handler(event.payload, invocation)).await
+            };
+            let outcome =
+                AssertUnwindSafe(work).catch_unwind().await.unwrap_or_else(|panic| Err(panicked(&*panic)));
+            outcome.map_err(|error| {
+                tracing::warn!(code = error.code().name(), message = error.message(), "failed");
+                Failed(error)
+            })
+        }))
+        .await
+    })
+}
+
+#[derive(Debug)]
+struct Failed(Error);
+
+/// The number of characters that a function says of its error. Step Functions keeps 32,768 of them, and this text is escaped
+/// once more in there (Step Functions API Reference, `LambdaFunctionFailedEventDetails`).
+const CAUSE: usize = 16_000;
+
+impl From<Failed> for Diagnostic {
+    fn from(Failed(error): Failed) -> Self {
+        let error_message = finish::cause(&error, &[], CAUSE);
+        Diagnostic { error_type: error.code().name().to_owned(), error_message }
+    }
+}
+
+fn panicked(panic: &(dyn std::any::Any + Send)) -> Error {
+    let what = panic
+        .downcast_ref::<&str>()
+        .map(|text| (*text).to_owned())
+        .or_else(|| panic.downcast_ref::<String>().cloned())
+        .unwrap_or_else(|| "a panic".to_owned());
+    Error::new(Code::InternalError, format!("cdkd stopped in the middle of its work: {what}"))
+        .hint("start the execution again; what was done is on record. Please report this")
+}
+
+/// Makes the function write warnings and errors as JSON lines to its log group. At lower levels the SDK and
+/// the HTTP client print bodies, so these levels are not even compiled (rule S11; see `tracing` in the
+/// workspace's `Cargo.toml`).
+fn start_logging() {
+    use tracing::subscriber::fmt;
+
+    let only_errors =
+        matches!(settings::variable("AWS_LAMBDA_LOG_LEVEL").as_deref(), Some("ERROR" | "FATAL"));
+    let level = if only_errors { Level::ERROR } else { Level::WARN };
+    let lines = fmt().json().with_ansi(false).without_time().with_current_span(false).with_max_level(level);
+    // Only tests call this twice in one process. The first subscriber stays.
+    let _ = lines.try_init();
+}
+
+/// Reads the settings and creates the clients.
+///
+/// Lambda puts the credentials of a function's role into the environment. The SDK would find them by itself,
+/// but it would also search profiles and ask other services. The code for this takes a third of a megabyte in
+/// every function.
+pub fn connect() -> Result<(Rc<Aws>, Rc<Settings>)> {
+    let settings = Settings::load()?;
+    let http = Builder::new().tls_provider(Provider::Rustls(CryptoMode::Ring)).build_https();
+    let credentials = EnvironmentVariableCredentialsProvider::new();
+    let mut config = SdkConfig::builder()
+        .behavior_version(BehaviorVersion::v2026_01_12())
+        .http_client(http)
+        .region(aws_config::Region::new(settings.region.to_string()))
+        .credentials_provider(SharedCredentialsProvider::new(credentials))
+        // The connections of a function that was frozen are dead. So connecting and each attempt have short
+        // time limits, and there are several attempts (rule F6).
+        .timeout_config(
+            TimeoutConfig::builder()
+                .connect_timeout(Duration::from_secs(3))
+                .read_timeout(Duration::from_secs(20))
+                .operation_attempt_timeout(Duration::from_mins(1))
+                .build(),
+        )
+        .retry_config(
+            RetryConfig::standard()
+                .with_max_attempts(4)
+                .with_reconnect_mode(ReconnectMode::ReconnectOnTransientError),
+        );
+    config.set_endpoint_url(settings::variable("AWS_ENDPOINT_URL"));
+    let config = config.build();
+    let aws = Aws {
+        store: store::Store::new(&config, &settings),
+        cloud_control: Rc::new(cloud_control::CloudControl::new(&config, settings.exec_role.clone())),
+        services: settings.exec_role.clone().map(|role| service_apis::ServiceApis::new(&config, role)),
+        executions: executions::Executions::new(&config),
+        roles: RefCell::default(),
+        config,
+    };
+    Ok((Rc::new(aws), Rc::new(settings)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn causes_of_functions_services_and_our_own_steps() {
+        let caught = |error: &str, cause: &str| CaughtError { error: error.into(), cause: cause.into() };
+        let failed = Error::new(Code::StackLocked, "m").hint("h").detail("stack", "A");
+        let own = CaughtError::from(&failed);
+        let lambda = json!({ "errorType": "StackLocked", "errorMessage": own.cause }).to_string();
+        for caught in [own, caught("StackLocked", &lambda)] {
+            assert_eq!(caught.explain(), failed);
+        }
+        for cause in ["", "no JSON", r#"{"errorType":"Runtime.ExitError","errorMessage":"signal: killed"}"#] {
+            let error = caught("Runtime.ExitError", cause).explain();
+            assert_eq!(error.code(), Code::InternalError);
+            assert!(error.message().contains("Runtime.ExitError"), "{error}");
+        }
+        let without: CaughtError = serde_json::from_value(json!({ "Error": "States.Timeout" })).unwrap();
+        assert_eq!(json!(without), json!({ "Error": "States.Timeout", "Cause": "" }));
+    }
+}

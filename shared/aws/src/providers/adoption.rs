@@ -1,0 +1,584 @@
+//! Reads stacks of CloudFormation, and deletes them without their resources, so that cdkd can manage these.
+//!
+//! Source: AWS CloudFormation API Reference. CloudFormation has ignored updates that change only a `DeletionPolicy`
+//! (<https://github.com/aws-cloudformation/cloudformation-coverage-roadmap/issues/1543>). So the metadata of each resource
+//! changes with it, and no stack is deleted before its template says that everything stays.
+//!
+//! The template that CloudFormation returns is not always the one that it has carried out: letters outside ASCII are question
+//! marks (issue 814 of the same project), and a parameter with the name of one in Parameter Store, such as that of the latest image,
+//! gets a new value with each update (User Guide, "Specify existing resources at runtime with CloudFormation-supplied parameter
+//! types"). So a change set has to show that no property changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use aws_sdk_cloudformation::Client;
+use aws_sdk_cloudformation::types::{
+    Capability, ChangeAction, ChangeSetStatus, ChangeSetType, EvaluationType, Parameter, ResourceAttribute,
+    ResourceChange, Stack, StackResource, StackResourceSummary, StackStatus, TemplateStage,
+};
+use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
+use aws_smithy_runtime_api::client::result::SdkError;
+use aws_smithy_types::error::metadata::ProvideErrorMetadata;
+use cdkd_core::assembly::description::StackDescription;
+use cdkd_core::name::Region;
+use cdkd_core::resource_types::facts;
+use cdkd_core::run::Run;
+use cdkd_core::state::tree::NESTED;
+use cdkd_core::template::cloudformation_only::find_resource_with_macro;
+use cdkd_core::template::for_cloudformation::{is_retained, retained};
+use cdkd_core::{Code, Error, Result};
+use futures::future::{LocalBoxFuture, try_join_all};
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use serde_json::{Map, Value, json};
+
+use crate::clients;
+use crate::clients::ec2;
+use crate::clients::failure::Failure;
+use crate::edge::Invocation;
+use crate::edge::settings;
+use crate::references::cloudformation::{TemplateSource, existing, is_missing};
+
+/// How many requests are under way at once.
+const IN_FLIGHT: usize = 8;
+/// What CloudFormation shows in the place of a secret parameter.
+const HIDDEN: &str = "****";
+/// The time between two looks at a change set.
+const PAUSE: Duration = Duration::from_secs(1);
+/// Forbids CloudFormation to update any resource of a stack.
+const STACK_POLICY: &str =
+    r#"{"Statement":[{"Effect":"Deny","Action":"Update:*","Principal":"*","Resource":"*"}]}"#;
+
+impl Invocation {
+    fn cloudformation(&self, region: &Region) -> Client {
+        Client::new(&clients::patient(&self.aws.config, region))
+    }
+
+    /// Describes a stack with its nested stacks, or returns `None` if there is none of this name.
+    ///
+    /// # Errors
+    /// Fails with `CannotAdopt` if an operation on the stack is under way or has failed.
+    pub async fn cloudformation_stack(
+        &self,
+        region: &Region,
+        name: &str,
+    ) -> Result<Option<StackDescription>> {
+        let client = self.cloudformation(region);
+        let Some(stack) = describe(&client, name).await? else { return Ok(None) };
+        let status = status(&stack);
+        if let Some(hint) = unusable(status) {
+            let message = format!("the stack `{name}` of CloudFormation is {status}");
+            return Err(Error::new(Code::CannotAdopt, message).hint(hint));
+        }
+        let mut found = open(client, stack).await?;
+        let mut addresses = Vec::new();
+        elastic_ips(&mut found, &mut |address| addresses.push(address.clone()));
+        if !addresses.is_empty() {
+            // Their physical id is the public address, and Cloud Control also needs the allocation.
+            let known = self.allocations(region).await?;
+            elastic_ips(&mut found, &mut |address| {
+                if let Some(allocation) = known.get(address) {
+                    *address = format!("{address}|{allocation}");
+                }
+            });
+        }
+        Ok(Some(found))
+    }
+
+    /// Returns the ARN of the stack of this name, unless there is none.
+    ///
+    /// # Errors
+    /// Fails if CloudFormation refuses to tell.
+    pub async fn cloudformation_stack_id(&self, region: &Region, name: &str) -> Result<Option<String>> {
+        Ok(describe(&self.cloudformation(region), name).await?.and_then(|stack| stack.stack_id))
+    }
+
+    /// Whether CloudFormation has resources in a stack of this name.
+    ///
+    /// # Errors
+    /// Fails if CloudFormation refuses to tell.
+    pub async fn is_in_cloudformation(&self, region: &Region, name: &str) -> Result<bool> {
+        let found = describe(&self.cloudformation(region), name).await?;
+        let status = found.and_then(|stack| stack.stack_status);
+        let has_none = [StackStatus::ReviewInProgress, StackStatus::RollbackComplete];
+        Ok(status.is_some_and(|status| !has_none.contains(&status)))
+    }
+
+    /// Returns the allocations of all Elastic IP addresses in a region, by address.
+    async fn allocations(&self, region: &Region) -> Result<BTreeMap<String, String>> {
+        let path = ["addressesSet", "item"];
+        let found = ec2::describe(&self.aws.config, region, "DescribeAddresses", &[], &path).await?;
+        let pairs = found
+            .into_iter()
+            .filter_map(|mut address| Some((address.remove("publicIp")?, address.remove("allocationId")?)));
+        Ok(pairs.collect())
+    }
+
+    /// Returns the names of the stacks of CloudFormation that import any of these exports.
+    ///
+    /// # Errors
+    /// Fails if CloudFormation refuses to tell.
+    pub async fn cloudformation_consumers(
+        &self,
+        region: &Region,
+        exports: Vec<String>,
+    ) -> Result<BTreeSet<String>> {
+        let client = &self.cloudformation(region);
+        let lists = exports.into_iter().map(|export| async move {
+            let imports = client.list_imports().export_name(&export).into_paginator().items().send();
+            match imports.try_collect().await {
+                Ok(names) => Ok(names),
+                // CloudFormation answers so if nobody imports it.
+                Err(error) if Failure::of(&error).message.contains("not imported") => Ok(Vec::new()),
+                Err(error) => Err(of_sdk(&error, &format!("list the imports of `{export}`"))),
+            }
+        });
+        let lists: Vec<Vec<String>> = stream::iter(lists).buffered(IN_FLIGHT).try_collect().await?;
+        Ok(lists.into_iter().flatten().collect())
+    }
+
+    /// Returns the name of the stack of CloudFormation to which a resource belongs, if there is one.
+    ///
+    /// # Errors
+    /// Fails if CloudFormation refuses to tell.
+    pub async fn cloudformation_owner(
+        &self,
+        region: &Region,
+        type_name: &str,
+        physical_id: &str,
+    ) -> Result<Option<String>> {
+        let client = self.cloudformation(region);
+        match client.describe_stack_resources().physical_resource_id(physical_id).send().await {
+            Ok(answer) => {
+                let mut resources = answer.stack_resources.unwrap_or_default().into_iter();
+                // Resources of other types may have the same name.
+                let is_it = |it: &StackResource| {
+                    it.physical_resource_id() == Some(physical_id) && it.resource_type() == Some(type_name)
+                };
+                Ok(resources.find(is_it).and_then(|resource| resource.stack_name))
+            }
+            Err(error) if is_missing(&Failure::of(&error)) => Ok(None),
+            Err(error) => Err(of_sdk(&error, &format!("ask CloudFormation who has `{physical_id}`"))),
+        }
+    }
+
+    /// Makes CloudFormation retain the resources of a stack and its nested stacks when it deletes them, and forbids it to update
+    /// them. `updated` has the stacks that this invocation has updated. `last_update` is when somebody has updated the stack before
+    /// it was read. Without it, the stack is on record, and has to be as an earlier adoption left it.
+    ///
+    /// # Errors
+    /// Fails if CloudFormation refuses the update, or cannot finish it.
+    pub async fn retain_resources(
+        &self,
+        run: &Run,
+        (region, root, last_update): (&Region, &str, Option<i64>),
+        updated: &mut BTreeSet<String>,
+    ) -> Result<StackProgress> {
+        let client = self.cloudformation(region);
+        // An update of a parent updates its nested stacks, so the parent comes first.
+        let mut waiting = vec![root.to_owned()];
+        let mut retained_stacks = Vec::new();
+        while let Some(stack_id) = waiting.pop() {
+            let Some(stack) = describe(&client, &stack_id).await? else { continue };
+            let status = status(&stack);
+            if status.ends_with("_IN_PROGRESS") {
+                return Ok(StackProgress::UnderWay);
+            }
+            let template = template(&client, &stack_id).await?;
+            let is_retained = is_retained(&template);
+            if !status.ends_with("_COMPLETE") || (!is_retained && updated.contains(&stack_id)) {
+                let message = format!(
+                    "CloudFormation could not set `DeletionPolicy` in `{stack_id}`, which is {status}"
+                );
+                return Err(Error::new(Code::CannotAdopt, message).hint("the events of the stack say why"));
+            }
+            if !is_retained {
+                match last_update.filter(|_| stack_id == root) {
+                    None if stack_id == root => return Err(managed_again(&stack)),
+                    Some(last_update) if last_update != updated_at(&stack) => {
+                        let message = format!("CloudFormation has updated `{stack_id}` since it was read");
+                        return Err(Error::new(Code::CannotAdopt, message).hint("start the adoption again"));
+                    }
+                    _ => {}
+                }
+                self.update(&client, run, &stack, &retained(&template)).await?;
+                updated.insert(stack_id);
+                return Ok(StackProgress::UnderWay);
+            }
+            waiting.extend(nested(&resources(&client, &stack_id).await?).map(|(_, id)| id.to_owned()));
+            retained_stacks.push(stack_id);
+        }
+        for stack_id in retained_stacks {
+            let policy =
+                client.set_stack_policy().stack_name(&stack_id).stack_policy_body(STACK_POLICY).send();
+            policy.await.map_err(|error| of_sdk(&error, &format!("set the policy of `{stack_id}`")))?;
+        }
+        Ok(StackProgress::Done)
+    }
+
+    /// Gives a stack another template, and keeps everything else.
+    ///
+    /// # Errors
+    /// Fails with `CannotAdopt` if this would change a resource, also in nested stacks.
+    async fn update(&self, client: &Client, run: &Run, stack: &Stack, template: &Value) -> Result<()> {
+        // An update of a parent updates its nested stacks.
+        let mut ids = vec![stack.stack_id().unwrap_or_default().to_owned()];
+        let mut looked_into = 0;
+        while let Some(id) = ids.get(looked_into) {
+            let inside = resources(client, id).await?;
+            ids.extend(nested(&inside).map(|(_, id)| id.to_owned()));
+            looked_into += 1;
+        }
+        let checks = ids.iter().skip(1).map(|nested| async move {
+            let Some(child) = describe(client, nested).await? else { return Ok(()) };
+            let of_child = retained(&self::template(client, nested).await?);
+            let change_set = self.change_set(client, run, &child, &of_child).await?;
+            let deleted = client.delete_change_set().change_set_name(change_set).stack_name(nested);
+            let deleted = deleted.send().await;
+            deleted.map(drop).map_err(|error| of_sdk(&error, &format!("look at `{nested}`")))
+        });
+        stream::iter(checks).buffer_unordered(IN_FLIGHT).try_collect::<()>().await?;
+        let change_set = self.change_set(client, run, stack, template).await?;
+        let (name, id) = (stack.stack_name().unwrap_or_default(), stack.stack_id().unwrap_or_default());
+        let execute = client.execute_change_set().stack_name(id).change_set_name(change_set).send().await;
+        execute
+            .map(drop)
+            .map_err(|error| of_sdk(&error, &format!("update the stack `{name}` of CloudFormation")))
+    }
+
+    /// Creates a change set that gives a stack another template, and returns its ARN.
+    async fn change_set(
+        &self,
+        client: &Client,
+        run: &Run,
+        stack: &Stack,
+        template: &Value,
+    ) -> Result<String> {
+        let (name, id) = (stack.stack_name().unwrap_or_default(), stack.stack_id().unwrap_or_default());
+        let create = client.create_change_set().stack_name(id).change_set_type(ChangeSetType::Update);
+        let create = create.change_set_name(format!("cdkd-adopt-{}", settings::now()));
+        let create = create.set_tags(stack.tags.clone());
+        let key = run.document(&format!("retained/{name}.json"));
+        let create = match self.template_source(&key, template).await? {
+            TemplateSource::Body(body) => create.template_body(body),
+            TemplateSource::Url(url) => create.template_url(url),
+        };
+        let parameters = stack.parameters().iter().filter_map(|parameter| parameter.parameter_key());
+        let parameters = parameters
+            .map(|key| Parameter::builder().parameter_key(key).use_previous_value(true).build())
+            .collect();
+        let create = create.set_parameters(Some(parameters)).set_capabilities(Some(vec![
+            Capability::CapabilityIam,
+            Capability::CapabilityNamedIam,
+            Capability::CapabilityAutoExpand,
+        ]));
+        let created = create.send().await;
+        let created = created
+            .map_err(|error| of_sdk(&error, &format!("update the stack `{name}` of CloudFormation")))?;
+        let change_set = created.id.unwrap_or_default();
+        let changed: Vec<String> =
+            changes(client, id, &change_set).await?.iter().flat_map(changed_properties).collect();
+        if changed.is_empty() {
+            return Ok(change_set);
+        }
+        let message = format!(
+            "CloudFormation would change resources of `{name}` when it is told to retain them: {}",
+            changed.join(", ")
+        );
+        Err(Error::new(Code::CannotAdopt, message).hint(
+            "if a parameter of Parameter Store has a new value, deploy the app with `cdk deploy`, and take the stack over right after; replace non-ASCII characters first",
+        ))
+    }
+
+    /// Deletes a stack, which retains its resources, also its nested stacks.
+    ///
+    /// # Errors
+    /// Fails with `CannotAdopt` if CloudFormation would delete resources, or cannot delete the stack.
+    pub async fn delete_retaining_stack(&self, region: &Region, stack_id: &str) -> Result<StackProgress> {
+        let client = self.cloudformation(region);
+        let Some(stack) = describe(&client, stack_id).await? else { return Ok(StackProgress::Done) };
+        let status = status(&stack);
+        if status.ends_with("_IN_PROGRESS") {
+            return Ok(StackProgress::UnderWay);
+        }
+        if status == "DELETE_FAILED" {
+            let message = format!("CloudFormation could not delete the stack `{stack_id}`");
+            return Err(Error::new(Code::CannotAdopt, message)
+                .hint("cdkd has its resources on record; delete the stack there, and retain what is left"));
+        }
+        if !is_retained(&template(&client, stack_id).await?) {
+            return Err(managed_again(&stack));
+        }
+        if stack.enable_termination_protection().unwrap_or_default() {
+            let off = client.update_termination_protection().stack_name(stack_id);
+            let off = off.enable_termination_protection(false).send().await;
+            off.map_err(|error| of_sdk(&error, &format!("end the protection of `{stack_id}`")))?;
+        }
+        // CloudFormation accepts the request also if others import from the stack, and then leaves the stack as it is
+        // (<https://github.com/aws/aws-cdk/issues/604>).
+        let exports = stack.outputs().iter().filter_map(|output| output.export_name()).map(str::to_owned);
+        let mut consumers = Vec::new();
+        for consumer in self.cloudformation_consumers(region, exports.collect()).await? {
+            // The list may still have a stack that was just deleted.
+            if describe(&client, &consumer).await?.is_some() {
+                consumers.push(consumer);
+            }
+        }
+        if !consumers.is_empty() {
+            let name = stack.stack_name().unwrap_or_default();
+            return Ok(StackProgress::Imported(format!("{} from `{name}`", consumers.join(", "))));
+        }
+        let deleted = client.delete_stack().stack_name(stack_id).send().await;
+        deleted.map_err(|error| of_sdk(&error, &format!("delete the stack `{stack_id}`")))?;
+        Ok(StackProgress::UnderWay)
+    }
+}
+
+/// Returns what to do about a stack whose status does not let cdkd take it over.
+fn unusable(status: &str) -> Option<&'static str> {
+    match status {
+        "ROLLBACK_COMPLETE" => Some("CloudFormation could not create it, and it has no resources: delete it"),
+        _ if status.ends_with("_COMPLETE") => None,
+        _ if status.ends_with("_IN_PROGRESS") => Some("wait until CloudFormation has finished"),
+        "DELETE_FAILED" => {
+            Some("delete it again, and retain the resources that CloudFormation cannot delete")
+        }
+        _ => Some("repeat the update with `cdk deploy`"),
+    }
+}
+
+/// Somebody has updated a stack with CloudFormation after an interrupted adoption.
+fn managed_again(stack: &Stack) -> Error {
+    let name = stack.stack_name().unwrap_or_default();
+    let message =
+        format!("CloudFormation manages the resources of `{name}` again, and cdkd has them on record");
+    Error::new(Code::CannotAdopt, message).hint(format!(
+        "let cdkd forget them with `cdkdctl destroy {name} --retain-all`, and take the stack over again"
+    ))
+}
+
+/// Waits for a change set, and returns what it would change.
+async fn changes(client: &Client, stack_id: &str, change_set: &str) -> Result<Vec<ResourceChange>> {
+    let (mut changes, mut next) = (Vec::new(), None);
+    loop {
+        let page = client.describe_change_set().stack_name(stack_id).change_set_name(change_set);
+        let page = page.set_next_token(next.clone()).send().await;
+        let page =
+            page.map_err(|error| of_sdk(&error, &format!("read what an update of `{stack_id}` changes")))?;
+        let reason = page.status_reason().unwrap_or_default();
+        match page.status() {
+            Some(ChangeSetStatus::CreateComplete) => {}
+            Some(ChangeSetStatus::Failed) if reason.contains("didn't contain changes") => return Ok(changes),
+            Some(ChangeSetStatus::Failed) => {
+                let message = format!("CloudFormation cannot update the stack `{stack_id}`: {reason}");
+                return Err(Error::new(Code::CannotAdopt, message));
+            }
+            _ => {
+                tokio::time::sleep(PAUSE).await;
+                continue;
+            }
+        }
+        changes.extend(page.changes.unwrap_or_default().into_iter().filter_map(|it| it.resource_change));
+        next = page.next_token;
+        if next.is_none() {
+            return Ok(changes);
+        }
+    }
+}
+
+/// Returns the properties that a change set certainly changes, or the logical id of a resource that it adds or removes. Where a
+/// value depends on another resource, it stays the same if that one does.
+fn changed_properties(change: &ResourceChange) -> Vec<String> {
+    let id = change.logical_resource_id().unwrap_or_default();
+    if change.action() != Some(&ChangeAction::Modify) {
+        return vec![id.to_owned()];
+    }
+    let certain = change.details().iter().filter(|it| it.evaluation() == Some(&EvaluationType::Static));
+    let targets = certain.filter_map(|detail| detail.target());
+    let is_value = |attribute: &ResourceAttribute| {
+        [ResourceAttribute::Properties, ResourceAttribute::Tags].contains(attribute)
+    };
+    let properties = targets.filter(|target| target.attribute().is_some_and(is_value));
+    let names: BTreeSet<&str> = properties.map(|target| target.name().unwrap_or_default()).collect();
+    names.into_iter().map(|name| format!("{id}.{name}")).collect()
+}
+
+/// Visits the physical ids of the Elastic IP addresses in a stack and its nested stacks.
+fn elastic_ips(stack: &mut StackDescription, visit: &mut dyn FnMut(&mut String)) {
+    for (logical_id, physical_id) in &mut stack.resources {
+        let type_name = stack.template["Resources"][logical_id.as_str()]["Type"].as_str();
+        if facts(type_name.unwrap_or_default()).needs_allocation_id {
+            visit(physical_id);
+        }
+    }
+    stack.nested.values_mut().for_each(|nested| elastic_ips(nested, visit));
+}
+
+/// How far CloudFormation is with what it has to do to a stack.
+#[derive(Debug)]
+pub enum StackProgress {
+    Done,
+    UnderWay,
+    /// Other stacks have to be deleted first. The text names them.
+    Imported(String),
+}
+
+/// Reads the template and the resources of a stack, and its nested stacks.
+fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDescription>> {
+    Box::pin(async move {
+        let stack_id = stack.stack_id().unwrap_or_default().to_owned();
+        refuse_nested_stacks_of_macros(&client, &stack_id).await?;
+        let template = template(&client, &stack_id).await?;
+        let listed = resources(&client, &stack_id).await?;
+        let nested = nested(&listed).map(|(logical_id, nested)| {
+            let client = client.clone();
+            async move {
+                let stack = describe(&client, nested).await?.ok_or_else(|| {
+                    Error::new(
+                        Code::CannotAdopt,
+                        format!("the nested stack `{nested}` does not exist any more"),
+                    )
+                })?;
+                Ok::<_, Error>((logical_id.to_owned(), open(client, stack).await?))
+            }
+        });
+        let (hidden, given): (Vec<&Parameter>, Vec<&Parameter>) =
+            stack.parameters().iter().partition(|it| it.parameter_value() == Some(HIDDEN));
+        let given = given
+            .into_iter()
+            .filter_map(|it| Some((it.parameter_key()?.to_owned(), json!(it.parameter_value()?))));
+        let tags = stack.tags().iter();
+        let tags = tags.filter_map(|tag| Some((tag.key()?.to_owned(), json!(tag.value()?))));
+        let exports = stack.outputs().iter().filter_map(|output| output.export_name());
+        Ok(StackDescription {
+            template,
+            parameters: given.collect(),
+            hidden_parameters: hidden
+                .into_iter()
+                .filter_map(|it| it.parameter_key().map(str::to_owned))
+                .collect(),
+            tags: tags.collect::<Map<_, _>>(),
+            termination_protection: stack.enable_termination_protection().unwrap_or_default(),
+            notification_arns: stack.notification_arns().to_vec(),
+            exports: exports.map(str::to_owned).collect(),
+            nested: try_join_all(nested).await?.into_iter().collect(),
+            resources: listed
+                .iter()
+                .filter_map(|it| {
+                    Some((it.logical_resource_id()?.to_owned(), it.physical_resource_id()?.to_owned()))
+                })
+                .collect(),
+            last_update: updated_at(&stack),
+            stack_id,
+        })
+    })
+}
+
+/// Returns when a stack was last updated, in milliseconds since 1970, or 0 if it was only created.
+fn updated_at(stack: &Stack) -> i64 {
+    stack.last_updated_time().and_then(|time| time.to_millis().ok()).unwrap_or_default()
+}
+
+fn status(stack: &Stack) -> &str {
+    stack.stack_status().map_or("", StackStatus::as_str)
+}
+
+async fn resources(client: &Client, stack_id: &str) -> Result<Vec<StackResourceSummary>> {
+    let listed = client.list_stack_resources().stack_name(stack_id).into_paginator().items().send();
+    let listed: Result<Vec<StackResourceSummary>, _> = listed.try_collect().await;
+    let mut listed =
+        listed.map_err(|error| of_sdk(&error, &format!("list the resources of `{stack_id}`")))?;
+    // CloudFormation may also list what it has deleted.
+    listed.retain(|it| it.resource_status().is_none_or(|status| !status.as_str().starts_with("DELETE_")));
+    Ok(listed)
+}
+
+/// Returns the logical ids and the ARNs of the nested stacks among resources.
+fn nested(resources: &[StackResourceSummary]) -> impl Iterator<Item = (&str, &str)> {
+    let nested = resources.iter().filter(|resource| resource.resource_type() == Some(NESTED));
+    nested.filter_map(|resource| Some((resource.logical_resource_id()?, resource.physical_resource_id()?)))
+}
+
+/// Returns the description of a stack, unless it does not exist any more.
+async fn describe(client: &Client, name: &str) -> Result<Option<Stack>> {
+    match client.describe_stacks().stack_name(name).send().await {
+        Ok(answer) => Ok(existing(answer.stacks.unwrap_or_default())),
+        Err(error) => match Failure::of(&error) {
+            failure if is_missing(&failure) => Ok(None),
+            failure => Err(failure.into_error(&format!("ask CloudFormation for the stack `{name}`"))),
+        },
+    }
+}
+
+/// Refuses a stack with nested stacks that macros have made. The templates of the app do not have these.
+async fn refuse_nested_stacks_of_macros(client: &Client, stack_id: &str) -> Result<()> {
+    let written = template_text(client, stack_id, TemplateStage::Original).await?;
+    let written: Value = serde_json::from_str(&written).unwrap_or_default();
+    let Some(name) = find_resource_with_macro(&written) else { return Ok(()) };
+    let message = format!("CloudFormation has made a nested stack for `{name}` in `{stack_id}` with a macro");
+    Err(Error::new(Code::CannotAdopt, message).hint(
+        "remove it from the app, such as the rotation of a secret, and deploy it with `cdk deploy`; add it again once cdkd has the stack",
+    ))
+}
+
+async fn template_text(client: &Client, stack_id: &str, stage: TemplateStage) -> Result<String> {
+    let found = client.get_template().stack_name(stack_id).template_stage(stage).send().await;
+    let found = found.map_err(|error| of_sdk(&error, &format!("read the template of `{stack_id}`")))?;
+    Ok(found.template_body.unwrap_or_default())
+}
+
+async fn template(client: &Client, stack_id: &str) -> Result<Value> {
+    serde_json::from_str(&template_text(client, stack_id, TemplateStage::Processed).await?).map_err(|_| {
+        let message = format!("the template of `{stack_id}` is not in JSON");
+        Error::new(Code::CannotAdopt, message).hint("CDK writes JSON: deploy the stack from a CDK app first")
+    })
+}
+
+fn of_sdk<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>, doing: &str) -> Error {
+    Failure::of(error).into_error(doing)
+}
+
+#[cfg(test)]
+mod tests {
+    use aws_sdk_cloudformation::types::{ResourceChangeDetail, ResourceTargetDefinition};
+
+    use super::*;
+
+    #[test]
+    fn elastic_ips_are_found_in_nested_stacks_too() {
+        let template = |kind: &str| json!({ "Resources": { "A": { "Type": kind } } });
+        let stack = |kind: &str| StackDescription {
+            template: template(kind),
+            resources: [("A".to_owned(), kind.to_owned())].into(),
+            ..StackDescription::default()
+        };
+        let mut parent = stack("AWS::EC2::VPC");
+        parent.nested.insert("Child".to_owned(), stack("AWS::EC2::EIP"));
+        elastic_ips(&mut parent, &mut |address| address.push_str("|eipalloc-1"));
+        let ids = parent.adopted().resources.into_iter().collect::<Vec<_>>();
+        let id = |path: &str, physical_id: &str| (path.to_owned(), physical_id.to_owned());
+        assert_eq!(ids, [id("A", "AWS::EC2::VPC"), id("Child~A", "AWS::EC2::EIP|eipalloc-1")]);
+    }
+
+    #[test]
+    fn what_an_update_changes_besides_the_policies() {
+        let detail = |attribute: ResourceAttribute, name: &str, evaluation: EvaluationType| {
+            let target = ResourceTargetDefinition::builder().attribute(attribute).name(name).build();
+            ResourceChangeDetail::builder().target(target).evaluation(evaluation).build()
+        };
+        let change = |action: ChangeAction| {
+            let policy = detail(ResourceAttribute::DeletionPolicy, "", EvaluationType::Static);
+            ResourceChange::builder().action(action).logical_resource_id("A").details(policy)
+        };
+        let property = |evaluation| detail(ResourceAttribute::Properties, "ImageId", evaluation);
+        for (change, expected) in [
+            (change(ChangeAction::Modify), None),
+            // The template URL of a nested stack, or a reference to another resource.
+            (change(ChangeAction::Modify).details(property(EvaluationType::Dynamic)), None),
+            (change(ChangeAction::Modify).details(property(EvaluationType::Static)), Some("A.ImageId")),
+            (change(ChangeAction::Remove), Some("A")),
+        ] {
+            assert_eq!(changed_properties(&change.build()), Vec::from_iter(expected));
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! Sends requests to Cloud Control, which handles the resources of all types that it supports.
+//!
+//! Requests that change something are sent only once. The caller decides whether to repeat them, because a
+//! create without an answer may have succeeded. Source: Cloud Control API Reference, `ProgressEvent`.
+
+use std::rc::Rc;
+
+use aws_config::SdkConfig;
+use aws_config::retry::RetryConfig;
+use aws_sdk_cloudcontrol::Client;
+use aws_sdk_cloudcontrol::config::Builder;
+use aws_sdk_cloudcontrol::types::{Operation, OperationStatus, ProgressEvent, ResourceRequestStatusFilter};
+use cdkd_core::json::{self, Fault};
+use cdkd_core::name::Region;
+use cdkd_core::protocol::step::{Answer, Progress, Refused, Status};
+use cdkd_core::{Code, Error};
+use serde_json::Value;
+
+use crate::clients::failure::Failure;
+use crate::secrets::plaintext::Plaintext;
+
+/// The client of Cloud Control in one region. Cloud Control acts with the role `cdkd-exec`.
+pub struct CloudControl {
+    once: Client,
+    patient: Client,
+    role: Option<String>,
+    pub(crate) config: SdkConfig,
+}
+
+impl CloudControl {
+    pub fn new(config: &SdkConfig, role: Option<String>) -> Self {
+        let once = Builder::from(config).retry_config(RetryConfig::disabled()).build();
+        Self { once: Client::from_conf(once), patient: Client::new(config), role, config: config.clone() }
+    }
+
+    /// Returns the client for the region of a stack, which may not be the region in which cdkd is installed.
+    #[must_use]
+    pub fn of(self: &Rc<Self>, region: &Region) -> Rc<Self> {
+        if self.config.region().is_some_and(|own| own.as_ref() == region.as_str()) {
+            return Rc::clone(self);
+        }
+        let region = aws_config::Region::new(region.to_string());
+        Rc::new(Self::new(&self.config.to_builder().region(region).build(), self.role.clone()))
+    }
+
+    /// Starts to create a resource. `desired` are its properties.
+    pub async fn create(&self, type_name: &str, desired: &Plaintext, client_token: &str) -> Answer<Progress> {
+        let answer = self
+            .once
+            .create_resource()
+            .type_name(type_name)
+            .desired_state(desired.reveal())
+            .client_token(client_token)
+            .set_role_arn(self.role.clone())
+            .send()
+            .await;
+        match answer {
+            Ok(answer) => Ok(progress(answer.progress_event)),
+            Err(error) => {
+                Err(refused(&Failure::of(&error), &format!("create a resource of type {type_name}")))
+            }
+        }
+    }
+
+    /// Starts to update a resource. `patch` is a JSON Patch (RFC 6902).
+    pub async fn update(
+        &self,
+        type_name: &str,
+        identifier: &str,
+        patch: &Plaintext,
+        client_token: &str,
+    ) -> Answer<Progress> {
+        let answer = self
+            .once
+            .update_resource()
+            .type_name(type_name)
+            .identifier(identifier)
+            .patch_document(patch.reveal())
+            .client_token(client_token)
+            .set_role_arn(self.role.clone())
+            .send()
+            .await;
+        match answer {
+            Ok(answer) => Ok(progress(answer.progress_event)),
+            Err(error) => {
+                Err(refused(&Failure::of(&error), &format!("update `{identifier}` of type {type_name}")))
+            }
+        }
+    }
+
+    /// Starts to delete a resource.
+    pub async fn delete(&self, type_name: &str, identifier: &str, client_token: &str) -> Answer<Progress> {
+        let answer = self
+            .once
+            .delete_resource()
+            .type_name(type_name)
+            .identifier(identifier)
+            .client_token(client_token)
+            .set_role_arn(self.role.clone())
+            .send()
+            .await;
+        match answer {
+            Ok(answer) => Ok(progress(answer.progress_event)),
+            Err(error) => {
+                Err(refused(&Failure::of(&error), &format!("delete `{identifier}` of type {type_name}")))
+            }
+        }
+    }
+
+    /// Asks for the progress of a request.
+    pub async fn status(&self, request_token: &str) -> Answer<Progress> {
+        match self.once.get_resource_request_status().request_token(request_token).send().await {
+            Ok(answer) => Ok(progress(answer.progress_event)),
+            Err(error) => Err(refused(&Failure::of(&error), "ask for the progress of a request")),
+        }
+    }
+
+    /// Returns the newest request to delete a resource, if Cloud Control has accepted any since the time
+    /// `since`, in milliseconds since 1970. Cloud Control keeps requests for seven days.
+    pub async fn delete_since(
+        &self,
+        type_name: &str,
+        identifier: &str,
+        since: i64,
+    ) -> Answer<Option<Progress>> {
+        let mut pages = self
+            .patient
+            .list_resource_requests()
+            .resource_request_status_filter(
+                ResourceRequestStatusFilter::builder().operations(Operation::Delete).build(),
+            )
+            .max_results(100)
+            .into_paginator()
+            .send();
+        let mut newest: Option<(i64, ProgressEvent)> = None;
+        while let Some(page) = pages.next().await {
+            let page = page.map_err(|error| refused(&Failure::of(&error), "list the requests to delete"))?;
+            for event in page.resource_request_status_summaries.unwrap_or_default() {
+                let at = event.event_time.and_then(|time| time.to_millis().ok()).unwrap_or(i64::MAX);
+                let fits = event.type_name.as_deref() == Some(type_name)
+                    && event.identifier.as_deref() == Some(identifier)
+                    && at >= since;
+                if fits && newest.as_ref().is_none_or(|(known, _)| at > *known) {
+                    newest = Some((at, event));
+                }
+            }
+        }
+        Ok(newest.map(|(_, event)| progress(Some(event))))
+    }
+
+    /// Reads the model of a resource. Returns `None` if the resource does not exist.
+    pub async fn read(&self, type_name: &str, identifier: &str) -> Answer<Option<Value>> {
+        let answer = self
+            .patient
+            .get_resource()
+            .type_name(type_name)
+            .identifier(identifier)
+            .set_role_arn(self.role.clone())
+            .send()
+            .await;
+        match answer {
+            Ok(answer) => {
+                let properties = answer.resource_description.and_then(|description| description.properties);
+                // A resource whose model cannot be parsed exists all the same.
+                properties.map(|properties| model(&properties)).transpose().map_err(|why| {
+                    Box::new(Refused {
+                        code: "UnreadableModel".into(),
+                        throttled: false,
+                        unknown: false,
+                        error: Error::new(
+                            Code::ProvisioningFailed,
+                            format!("could not read `{identifier}` of type {type_name}: {why}"),
+                        ),
+                        message: why,
+                    })
+                })
+            }
+            Err(error) => {
+                let failure = Failure::of(&error);
+                if failure.code == "ResourceNotFoundException" {
+                    return Ok(None);
+                }
+                Err(refused(&failure, &format!("read `{identifier}` of type {type_name}")))
+            }
+        }
+    }
+}
+
+fn progress(event: Option<ProgressEvent>) -> Progress {
+    let Some(event) = event else {
+        // An answer without an event says only that the request was accepted.
+        return Progress {
+            request_token: String::new(),
+            status: Status::InProgress,
+            identifier: None,
+            model: None,
+            retry_after: None,
+        };
+    };
+    let status = match event.operation_status {
+        Some(OperationStatus::Success) => Status::Success,
+        Some(OperationStatus::Failed | OperationStatus::CancelComplete) => Status::Failed {
+            code: event
+                .error_code
+                .map_or_else(|| "GeneralServiceException".into(), |code| code.as_str().to_owned()),
+            message: event.status_message.unwrap_or_default(),
+        },
+        _ => Status::InProgress,
+    };
+    Progress {
+        request_token: event.request_token.unwrap_or_default(),
+        status,
+        identifier: event.identifier,
+        // A model that cannot be parsed is left out. The resource is then read separately, which reports the
+        // error.
+        model: event.resource_model.and_then(|text| model(&text).ok()),
+        retry_after: event.retry_after.and_then(|time| time.to_millis().ok()),
+    }
+}
+
+/// Parses the model of a resource. The error says in words what is wrong with it.
+fn model(text: &str) -> std::result::Result<Value, String> {
+    json::read(text.as_bytes()).map_err(|fault| match fault {
+        Fault::TooDeep => json::too_deep("its model"),
+        Fault::NotJson { .. } => "its model is not JSON".to_owned(),
+    })
+}
+
+#[expect(clippy::unnecessary_box_returns, reason = "it is the error of a result, which is small without it")]
+pub(crate) fn refused(failure: &Failure, doing: &str) -> Box<Refused> {
+    let copy =
+        Failure { status: failure.status, code: failure.code.clone(), message: failure.message.clone() };
+    Box::new(Refused {
+        code: failure.code.clone(),
+        message: failure.message.clone(),
+        throttled: failure.throttled(),
+        unknown: failure.unknown(),
+        error: copy.into_error(doing),
+    })
+}

@@ -1,0 +1,576 @@
+//! Invokes the handlers of custom resources, which write their answers to the runs bucket.
+//!
+//! An answer stays at `answers/{run}/{client token}` until its outcome is in the journal, and is then deleted
+//! (rule S20). Data that a handler returns with `NoEcho` is kept for the rest of the execution, in an
+//! encrypted SSM parameter that expires and nowhere else.
+//!
+//! Sources: AWS CloudFormation User Guide, "Custom resource request objects", "Custom resource response
+//! objects"; AWS Lambda API Reference, `Invoke`; Amazon SNS API Reference, `Publish`; AWS Systems Manager API
+//! Reference, `PutParameter`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use aws_sdk_s3::presigning::PresigningConfig;
+use aws_sdk_ssm::types::{ParameterTier, ParameterType};
+use cdkd_core::json::{self, Fault};
+use cdkd_core::name::Region;
+use cdkd_core::plan::custom;
+use cdkd_core::protocol::journal::{Intent, Operation};
+use cdkd_core::protocol::step::{Answer, Progress, Refused, Status};
+use cdkd_core::value::{MASK, Node};
+use cdkd_core::{Code, Error, Result};
+use cdkd_http::{self as http, Request};
+use serde_json::{Map, Value, json};
+use zeroize::Zeroizing;
+
+use crate::clients;
+use crate::clients::failure::Failure;
+use crate::edge::Invocation;
+use crate::edge::settings;
+use crate::edge::settings::Settings;
+use crate::providers::cloud_control::refused;
+use crate::secrets::SecretReader;
+use crate::secrets::plaintext::{Plaintext, wipe};
+use crate::store::stack::Run;
+
+/// The prefix of all answers in the runs bucket.
+const ANSWERS: &str = "answers/";
+/// The path of the SSM parameters that keep `NoEcho` data.
+const KEPT: &str = "/cdkd/noecho";
+/// The maximum size of an answer in bytes (AWS CloudFormation User Guide, "Custom resource response
+/// objects").
+const LIMIT: usize = 4096;
+/// The maximum length of a physical id in characters.
+const LONGEST_ID: usize = 1024;
+/// How long `NoEcho` data is kept at most, in milliseconds. No execution needs it longer.
+const EXPIRES: i64 = 24 * 60 * 60 * 1000;
+/// How many parameters one request deletes.
+const AT_ONCE: usize = 10;
+
+/// A request to a handler. In the journal it takes the place of a request token of Cloud Control, in the form
+/// `answer:{operation}:{deadline}:{key}`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Ticket {
+    operation: Operation,
+    /// The time until which the handler has to answer, in milliseconds since 1970.
+    deadline: i64,
+    /// The key of the answer in the runs bucket.
+    key: String,
+}
+
+const TICKET: &str = "answer:";
+
+impl Ticket {
+    fn to_text(&self) -> String {
+        format!("{TICKET}{}:{}:{}", self.operation.name(), self.deadline, self.key)
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let mut parts = text.strip_prefix(TICKET)?.splitn(3, ':');
+        let operation = Operation::parse(parts.next()?)?;
+        Some(Self { operation, deadline: parts.next()?.parse().ok()?, key: parts.next()?.to_owned() })
+    }
+
+    /// Returns the client token of the call.
+    fn call(&self) -> &str {
+        self.key.rsplit('/').next().unwrap_or_default()
+    }
+}
+
+/// Returns the key of the answer in the runs bucket. It is `None` if the request token comes from Cloud
+/// Control and not from a handler.
+pub fn key_of(request_token: &str) -> Option<&str> {
+    request_token.strip_prefix(TICKET)?.splitn(3, ':').nth(2)
+}
+
+/// Returns the key of the answer to a call.
+fn answer_key(run: &Run, client_token: &str) -> String {
+    format!("{ANSWERS}{}/{client_token}", run.name)
+}
+
+/// Returns the name of the SSM parameter that keeps the `NoEcho` data of a call.
+pub(crate) fn kept_name(run: &Run, client_token: &str) -> String {
+    format!("{}{client_token}", kept_path(run))
+}
+
+fn kept_path(run: &Run) -> String {
+    format!("{KEPT}/{}/{}/", run.operation, segment(&run.name))
+}
+
+/// Encodes the name of an execution for the name of an SSM parameter, which may contain fewer characters.
+fn segment(name: &str) -> String {
+    use std::fmt::Write as _;
+    let mut out = String::new();
+    for byte in name.bytes() {
+        if byte.is_ascii_alphanumeric() || b"-.".contains(&byte) {
+            out.push(char::from(byte));
+        } else {
+            let _ = write!(out, "_{byte:02X}");
+        }
+    }
+    out
+}
+
+/// Decodes what [`segment`] has encoded.
+fn name_of(segment: &str) -> Option<String> {
+    let mut pieces = segment.split('_');
+    let mut bytes = pieces.next()?.as_bytes().to_vec();
+    for piece in pieces {
+        bytes.push(u8::from_str_radix(piece.get(..2)?, 16).ok()?);
+        bytes.extend_from_slice(piece.get(2..)?.as_bytes());
+    }
+    String::from_utf8(bytes).ok()
+}
+
+/// The answer of a handler.
+#[derive(Debug, PartialEq)]
+struct Said {
+    fault: Option<String>,
+    physical_id: Option<String>,
+    no_echo: bool,
+    data: Map<String, Value>,
+}
+
+/// Parses the answer of a handler. The error says in words what is wrong with it.
+fn said(body: &[u8], operation: Operation) -> std::result::Result<Said, String> {
+    if body.len() > LIMIT {
+        return Err(format!("the answer has more than {LIMIT} bytes, which is the limit"));
+    }
+    let mut document = json::read(body).map_err(|fault| match fault {
+        Fault::TooDeep => json::too_deep("the answer"),
+        Fault::NotJson { .. } => "the answer is no JSON document".to_owned(),
+    })?;
+    let text = |field: &str| document[field].as_str().map(str::to_owned).filter(|text| !text.is_empty());
+    let fault = match document["Status"].as_str() {
+        Some("SUCCESS") => None,
+        Some("FAILED") => Some(text("Reason").unwrap_or_else(|| "it failed without a reason".to_owned())),
+        _ => return Err("the answer has no `Status` of SUCCESS or FAILED".to_owned()),
+    };
+    let physical_id = text("PhysicalResourceId");
+    let no_echo = document["NoEcho"] == true || document["NoEcho"] == "true";
+    let data = match document["Data"].take() {
+        Value::Null => Map::new(),
+        Value::Object(data) => data,
+        mut other => {
+            wipe(&mut other);
+            return Err("the `Data` of the answer is no object".to_owned());
+        }
+    };
+    if fault.is_none() && operation == Operation::Create && physical_id.is_none() {
+        return Err("the answer has no `PhysicalResourceId`".to_owned());
+    }
+    if physical_id.as_ref().is_some_and(|id| id.chars().count() > LONGEST_ID) {
+        return Err(format!("the `PhysicalResourceId` of the answer has more than {LONGEST_ID} characters"));
+    }
+    Ok(Said { fault, physical_id, no_echo, data })
+}
+
+/// The handlers of custom resources, and what they have answered.
+pub struct Handlers<'a>(&'a Invocation);
+
+impl Invocation {
+    pub fn handlers(&self) -> Handlers<'_> {
+        Handlers(self)
+    }
+}
+
+impl Handlers<'_> {
+    /// Sends a call to the handler of a custom resource, unless the handler has answered it already. The
+    /// intent must be stored before. `stack_id` is the id of the stack that has the resource.
+    ///
+    /// If the handler cannot be invoked, this is returned as an answer and not as an error.
+    pub async fn ask(
+        &self,
+        secrets: &SecretReader,
+        intent: &Intent,
+        run: &Run,
+        stack_id: &str,
+    ) -> Result<Answer<Progress>> {
+        let key = answer_key(run, &intent.client_token);
+        let node = Node::from_document(&intent.body)?;
+        let runs = &self.0.settings.runs_bucket;
+        let url = answer_url(&self.0.aws.store.client(runs).await?, runs, &key).await?;
+        let (_, logical_id) = cdkd_core::state::tree::parts(&intent.logical_id);
+        let mut handler = Err(Error::new(Code::InternalError, "a call of a handler has no properties"));
+        let event = secrets.body(&node, &intent.versions, |body| {
+            let properties = &body["ResourceProperties"];
+            handler = custom::service_token(properties)
+                .and_then(|token| Ok((token.to_owned(), custom::timeout(properties)?)));
+            let event = json!({
+                "RequestType": request_type(intent.operation),
+                "ResponseURL": url,
+                "StackId": stack_id,
+                "RequestId": request_id(&intent.client_token),
+                "ResourceType": intent.type_name,
+                "LogicalResourceId": logical_id,
+            });
+            let (Some(body), Value::Object(event)) = (body.as_object_mut(), event) else { return };
+            body.extend(event);
+            if let Some(Value::Object(properties)) = body.get("ResourceProperties")
+                && let Some(token) = properties.get("ServiceToken").cloned()
+            {
+                body.insert("ServiceToken".to_owned(), token);
+            }
+            if let Some(identifier) = &intent.identifier {
+                body.insert("PhysicalResourceId".to_owned(), json!(identifier));
+            }
+        })?;
+        let (token, seconds) = match handler {
+            Ok(handler) => handler,
+            Err(error) => return Ok(Err(not_asked(error))),
+        };
+        let deadline = intent.at + i64::try_from(seconds * 1000).unwrap_or(i64::MAX);
+        let ticket = Ticket { operation: intent.operation, deadline, key };
+        // The handler may have been asked before and may have answered since. Then it is not invoked a second
+        // time.
+        let known = self.read_handler_response(&ticket, run).await?;
+        if known.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
+            return Ok(known);
+        }
+        let answer = self.invoke(&token, &event).await;
+        Ok(match answer {
+            Ok(()) => known,
+            Err(failure) => Err(refused(&not_there(failure), &format!("ask `{token}`"))),
+        })
+    }
+
+    /// Checks whether a handler has answered.
+    pub async fn handler_answer(&self, request_token: &str, run: &Run) -> Result<Answer<Progress>> {
+        let ticket = Ticket::parse(request_token).ok_or_else(|| {
+            Error::new(Code::InvalidState, format!("`{request_token}` names no answer of a handler"))
+        })?;
+        self.read_handler_response(&ticket, run).await
+    }
+
+    async fn read_handler_response(&self, ticket: &Ticket, run: &Run) -> Result<Answer<Progress>> {
+        let progress = |status: Status, identifier: Option<String>, model: Option<Value>| {
+            Ok(Progress { request_token: ticket.to_text(), status, identifier, model, retry_after: None })
+        };
+        // A failed create may have left something without naming it. It is then deleted under a physical id
+        // that cdkd makes up.
+        let nameless = || {
+            let name = ticket.call().get(..16).unwrap_or_default();
+            (ticket.operation == Operation::Create).then(|| format!("cdkd-{name}"))
+        };
+        let failed = |code: &str, message: String| Status::Failed { code: code.to_owned(), message };
+        // One byte more than allowed is enough to see that an answer is too long.
+        let most = LIMIT as u64 + 1;
+        let Some(body) = self.0.aws.store.range(&self.0.settings.runs_bucket, &ticket.key, 0, most).await?
+        else {
+            return Ok(if settings::now() > ticket.deadline {
+                let message = "the handler did not answer in time (`ServiceTimeout`)".to_owned();
+                progress(failed("HandlerSilent", message), nameless(), None)
+            } else {
+                progress(Status::InProgress, None, None)
+            });
+        };
+        let body = Zeroizing::new(body);
+        let said = match said(&body, ticket.operation) {
+            Ok(said) => said,
+            Err(why) => return Ok(progress(failed("HandlerFailed", why), nameless(), None)),
+        };
+        if let Some(fault) = said.fault {
+            return Ok(progress(failed("HandlerFailed", fault), said.physical_id.or_else(nameless), None));
+        }
+        let mut data = Value::Object(said.data);
+        if said.no_echo && data.as_object().is_some_and(|data| !data.is_empty()) {
+            self.keep(run, ticket.call(), &data).await?;
+            let masked = data.as_object().into_iter().flatten();
+            let masked: Map<String, Value> = masked.map(|(name, _)| (name.clone(), json!(MASK))).collect();
+            wipe(&mut data);
+            data = Value::Object(masked);
+        }
+        Ok(progress(Status::Success, said.physical_id, Some(data)))
+    }
+
+    /// Deletes all versions of an answer whose outcome is in the journal.
+    pub async fn forget_answer(&self, key: &str) -> Result<()> {
+        self.0.aws.store.purge(&self.0.settings.runs_bucket, key, false).await
+    }
+
+    /// Lists the keys of the answers of a run that still exist.
+    pub async fn answers(&self, run: &Run) -> Result<Vec<String>> {
+        let prefix = answer_key(run, "");
+        let listed = self.0.aws.store.list(&self.0.settings.runs_bucket, &prefix).await?;
+        Ok(listed.into_iter().map(|object| object.key).collect())
+    }
+
+    /// Sends an event to a handler, and does not wait for the answer.
+    async fn invoke(&self, handler: &str, event: &Plaintext) -> std::result::Result<(), Failure> {
+        let parts: Vec<&str> = handler.split(':').collect();
+        let region: Region = parts.get(3).unwrap_or(&"").parse().map_err(|_| Failure {
+            status: Some(400),
+            code: "HandlerNotAsked".into(),
+            message: format!("`{handler}` names no region"),
+        })?;
+        let config = clients::once(&self.0.aws.config, &region);
+        if parts.get(2) == Some(&"sns") {
+            let form = form_urlencoded::Serializer::new(String::new())
+                .append_pair("Action", "Publish")
+                .append_pair("Version", "2010-03-31")
+                .append_pair("TopicArn", handler)
+                .append_pair("Subject", "AWS CloudFormation custom resource request")
+                .append_pair("Message", event.reveal())
+                .finish();
+            return cdkd_http::form(&config, &region, "sns", form).await.map(drop);
+        }
+        let host = format!("https://lambda.{region}.{}", region.partition().url_suffix);
+        let function: String = form_urlencoded::byte_serialize(handler.as_bytes()).collect();
+        let request = Request {
+            method: "POST",
+            endpoint: config.endpoint_url().map_or(host, str::to_owned),
+            path: format!("/2015-03-31/functions/{function}/invocations"),
+            headers: vec![("x-amz-invocation-type", "Event".to_owned())],
+            body: event.reveal().to_owned(),
+        };
+        http::send(&config, Some("lambda"), request, http::json_error).await.map(drop)
+    }
+
+    /// Returns a client of Systems Manager in the region of the functions.
+    fn ssm(&self) -> aws_sdk_ssm::Client {
+        aws_sdk_ssm::Client::new(&clients::patient(&self.0.aws.config, &self.0.settings.region))
+    }
+
+    async fn keep(&self, run: &Run, client_token: &str, data: &Value) -> Result<()> {
+        let text = Zeroizing::new(data.to_string());
+        let policies = json!([{
+            "Type": "Expiration",
+            "Version": "1.0",
+            "Attributes": { "Timestamp": settings::at(settings::now() + EXPIRES) },
+        }]);
+        let answer = self
+            .ssm()
+            .put_parameter()
+            .name(kept_name(run, client_token))
+            .description("What a custom resource said in confidence, for the execution under way")
+            .r#type(ParameterType::SecureString)
+            // Only parameters of this tier can expire.
+            .tier(ParameterTier::Advanced)
+            .policies(policies.to_string())
+            .value(text.as_str())
+            .overwrite(true)
+            .send()
+            .await;
+        answer
+            .map(drop)
+            .map_err(|error| Failure::of(&error).into_error("keep what a custom resource said in confidence"))
+    }
+
+    /// Deletes the `NoEcho` data of an execution. Returns the number of deleted parameters.
+    pub async fn delete_no_echo_data(&self, run: &Run) -> Result<usize> {
+        let names = self.kept(&kept_path(run)).await?;
+        let client = self.ssm();
+        for some in names.chunks(AT_ONCE) {
+            let answer = client.delete_parameters().set_names(Some(some.to_vec())).send().await;
+            answer.map_err(|error| {
+                Failure::of(&error).into_error("delete what custom resources said in confidence")
+            })?;
+        }
+        Ok(names.len())
+    }
+
+    /// Returns the runs whose `NoEcho` data still exists.
+    pub async fn runs_with_no_echo_data(&self) -> Result<Vec<Run>> {
+        let names = self.kept(&format!("{KEPT}/")).await?;
+        let Settings { account, region, .. } = &*self.0.settings;
+        let of: BTreeSet<(&str, String)> = names
+            .iter()
+            .filter_map(|name| {
+                let mut parts = name.strip_prefix(KEPT)?.split('/').skip(1);
+                Some((parts.next()?, name_of(parts.next()?)?))
+            })
+            .collect();
+        let run = |(operation, name): (&str, String)| {
+            let partition = region.partition().name;
+            Run::of_execution(&format!(
+                "arn:{partition}:states:{region}:{account}:execution:cdkd-{operation}:{name}"
+            ))
+        };
+        Ok(of.into_iter().filter_map(run).collect())
+    }
+
+    /// Lists the names of the parameters below a path, without decrypting their values.
+    async fn kept(&self, path: &str) -> Result<Vec<String>> {
+        let listing = self.ssm().get_parameters_by_path().path(path).recursive(true).with_decryption(false);
+        let pages = listing.into_paginator().send().try_collect().await.map_err(|error| {
+            Failure::of(&error).into_error("look for what custom resources said in confidence")
+        })?;
+        let parameters = pages.into_iter().flat_map(|page| page.parameters.unwrap_or_default());
+        Ok(parameters.filter_map(|parameter| parameter.name).collect())
+    }
+}
+
+/// Returns a URL to which a handler can send its answer without credentials. It is valid for the longest time
+/// that a handler may take, and a few minutes more.
+async fn answer_url(client: &aws_sdk_s3::Client, bucket: &str, key: &str) -> Result<String> {
+    let expires = PresigningConfig::expires_in(Duration::from_mins(65))
+        .map_err(|error| Error::new(Code::InternalError, error.to_string()))?;
+    let signed = client.put_object().bucket(bucket).key(key).presigned(expires).await;
+    signed
+        .map(|request| request.uri().to_owned())
+        .map_err(|error| Failure::of(&error).into_error("sign the address for a handler's answer"))
+}
+
+/// Returns the id of a request in the form that CloudFormation uses. Some handlers make names of it that may not be longer.
+fn request_id(client_token: &str) -> String {
+    let digits = |from: usize, to: usize| client_token.get(from..to).unwrap_or_default();
+    [digits(0, 8), digits(8, 12), digits(12, 16), digits(16, 20), digits(20, 32)].join("-")
+}
+
+fn request_type(operation: Operation) -> &'static str {
+    match operation {
+        Operation::Create => "Create",
+        Operation::Update => "Update",
+        Operation::Delete => "Delete",
+    }
+}
+
+/// Replaces the error code if a handler does not exist. Otherwise a delete would take the code to mean that
+/// the resource is gone.
+fn not_there(failure: Failure) -> Failure {
+    if failure.status == Some(404) { Failure { code: "HandlerNotAsked".into(), ..failure } } else { failure }
+}
+
+#[expect(clippy::unnecessary_box_returns, reason = "it is the error of an answer, which is small without it")]
+fn not_asked(error: Error) -> Box<Refused> {
+    Box::new(Refused {
+        code: "HandlerNotAsked".into(),
+        message: error.message().to_owned(),
+        throttled: false,
+        unknown: false,
+        error,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clients::tests::scripted;
+
+    fn run(name: &str) -> Run {
+        let arn = format!("arn:aws:states:eu-west-1:123456789012:execution:cdkd-deploy:{name}");
+        Run::of_execution(&arn).unwrap()
+    }
+
+    #[test]
+    fn a_ticket_is_read_back() {
+        let ticket = Ticket {
+            operation: Operation::Update,
+            deadline: 1_796_070_352_000,
+            key: answer_key(&run("a:b"), "t"),
+        };
+        assert_eq!(ticket.key, "answers/a:b/t");
+        assert_eq!(Ticket::parse(&ticket.to_text()), Some(ticket.clone()));
+        assert_eq!(ticket.call(), "t");
+        assert_eq!(key_of(&ticket.to_text()), Some("answers/a:b/t"));
+        assert_eq!(key_of("token"), None);
+        for text in ["", "token", "answer:", "answer:create:soon:k", "answer:make:1:k"] {
+            assert_eq!(Ticket::parse(text), None, "{text}");
+        }
+    }
+
+    #[tokio::test]
+    async fn whoever_has_the_address_of_an_answer_needs_no_header_to_send_it() {
+        let (config, _) = scripted([]);
+        let url = answer_url(&aws_sdk_s3::Client::new(&config), "runs", "answers/a:b (1)/t").await.unwrap();
+        let (address, query) = url.split_once('?').unwrap();
+        assert_eq!(address, "https://runs.s3.eu-west-1.amazonaws.com/answers/a%3Ab%20%281%29/t");
+        let mut names: Vec<_> = query.split('&').filter_map(|pair| Some(pair.split_once('=')?.0)).collect();
+        names.sort_unstable();
+        assert_eq!(
+            names,
+            [
+                "X-Amz-Algorithm",
+                "X-Amz-Credential",
+                "X-Amz-Date",
+                "X-Amz-Expires",
+                "X-Amz-Signature",
+                "X-Amz-SignedHeaders",
+                "x-id"
+            ]
+        );
+        assert!(
+            query.contains("X-Amz-SignedHeaders=host") && query.contains("X-Amz-Expires=3900"),
+            "{query}"
+        );
+    }
+
+    #[test]
+    fn what_is_kept_has_a_name_that_ssm_takes() {
+        let name = "nightly_1~2 (é).a-b";
+        assert_eq!(
+            kept_name(&run(name), "ab01"),
+            "/cdkd/noecho/deploy/nightly_5F1_7E2_20_28_C3_A9_29.a-b/ab01"
+        );
+        assert_eq!(name_of(&segment(name)).as_deref(), Some(name));
+        for segment in ["a_", "a_ZZ", "a_C3"] {
+            assert_eq!(name_of(segment), None, "{segment}");
+        }
+    }
+
+    #[test]
+    fn s20_answers() {
+        let fine = |id: Option<&str>, no_echo: bool, data: Value| {
+            let data = data.as_object().cloned().unwrap_or_default();
+            Ok(Said { fault: None, physical_id: id.map(str::to_owned), no_echo, data })
+        };
+        let fault = |why: &str, id: Option<&str>| {
+            let fault = Some(why.to_owned());
+            Ok(Said { fault, physical_id: id.map(str::to_owned), no_echo: false, data: Map::new() })
+        };
+        let bad = |why: &str| Err(why.to_owned());
+        let long = "x".repeat(1025);
+        let table = [
+            (json!({"Status": "SUCCESS", "PhysicalResourceId": "p"}), fine(Some("p"), false, json!({}))),
+            (
+                json!({"Status": "SUCCESS", "PhysicalResourceId": "p", "NoEcho": true, "Data": {"A": 1}}),
+                fine(Some("p"), true, json!({"A": 1})),
+            ),
+            (json!({"Status": "FAILED", "Reason": "no", "PhysicalResourceId": "p"}), fault("no", Some("p"))),
+            (json!({"Status": "FAILED"}), fault("it failed without a reason", None)),
+            (json!({"Status": "SUCCESS"}), bad("the answer has no `PhysicalResourceId`")),
+            (json!({"Status": "success"}), bad("the answer has no `Status` of SUCCESS or FAILED")),
+            (json!([]), bad("the answer has no `Status` of SUCCESS or FAILED")),
+            (
+                json!({"Status": "SUCCESS", "PhysicalResourceId": "p", "Data": "x"}),
+                bad("the `Data` of the answer is no object"),
+            ),
+            (
+                json!({"Status": "SUCCESS", "PhysicalResourceId": long}),
+                bad("the `PhysicalResourceId` of the answer has more than 1024 characters"),
+            ),
+        ];
+        for (answer, expected) in table {
+            assert_eq!(said(answer.to_string().as_bytes(), Operation::Create), expected, "{answer}");
+        }
+        let bare = json!({"Status": "SUCCESS"}).to_string();
+        assert_eq!(said(bare.as_bytes(), Operation::Delete), fine(None, false, json!({})));
+        assert_eq!(said(b"no", Operation::Delete), bad("the answer is no JSON document"));
+    }
+
+    #[test]
+    fn u3_an_answer_that_is_too_large_or_too_deep_is_a_failure_of_its_handler() {
+        let of = |data: Value| {
+            let answer = json!({"Status": "SUCCESS", "PhysicalResourceId": "p", "Data": data});
+            said(answer.to_string().as_bytes(), Operation::Create)
+        };
+        let lists = |levels: usize| (0..levels).fold(json!(1), |inner, _| json!([inner]));
+        of(json!({ "A": lists(62) })).unwrap();
+        assert_eq!(
+            of(json!({ "A": lists(125) })),
+            Err("the answer is nested deeper than 64 levels, which is the limit".to_owned())
+        );
+        assert_eq!(
+            of(json!({ "A": "x".repeat(4096) })),
+            Err("the answer has more than 4096 bytes, which is the limit".to_owned())
+        );
+    }
+
+    #[test]
+    fn a_handler_that_is_not_there_has_deleted_nothing() {
+        let failure = |status: u16| Failure { status: Some(status), code: "C".into(), message: "m".into() };
+        assert_eq!(not_there(failure(404)).code, "HandlerNotAsked");
+        assert_eq!(not_there(failure(429)).code, "C");
+    }
+}

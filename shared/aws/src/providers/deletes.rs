@@ -1,0 +1,113 @@
+//! Lets services delete resources, where Cloud Control cannot. See [`cdkd_core::services::deletes`].
+
+use cdkd_core::name::Region;
+use cdkd_core::protocol::step::{Answer, Progress, Status};
+use cdkd_core::services::deletes::{State, begin, end, is_missing, look, state};
+use cdkd_core::services::{Refusal, ServiceAnswer, ServiceRequest};
+
+use serde_json::Value;
+
+use crate::clients::failure::Failure;
+use crate::edge::settings;
+use crate::providers::cloud_control::refused;
+use crate::providers::service_apis::ServiceApis;
+
+/// What takes the place of a request token of Cloud Control: `delete|{time}|{type}|{snapshot}|{identifier}`.
+const TOKEN: &str = "delete|";
+
+/// How long to wait before the next look at a resource, in milliseconds. A database takes minutes.
+const NEXT_LOOK: i64 = 2000;
+/// After which time a resource that is not being deleted will not be any more, in milliseconds.
+const PATIENCE: i64 = 300_000;
+
+impl ServiceApis {
+    /// Begins to delete a resource. `snapshot` is the name of a last snapshot that is taken before, and `options` are further
+    /// parameters.
+    pub async fn begin_delete(
+        &self,
+        region: &Region,
+        (type_name, identifier): (&str, &str),
+        (snapshot, options): (Option<&str>, &Value),
+    ) -> Answer<Progress> {
+        match self.ask(&begin(type_name, identifier, snapshot, options), region).await {
+            Ok(answer) => {
+                // EC2 gives a snapshot an id.
+                let id = answer["snapshotId"].as_str().unwrap_or_default();
+                let progress = under_way(type_name, id, identifier);
+                let is_all = look(type_name, identifier, id).is_none();
+                Ok(if is_all { Progress { status: Status::Success, ..progress } } else { progress })
+            }
+            Err(failure) if is_missing(&failure.code) => {
+                Ok(Progress { status: Status::Success, ..under_way(type_name, "", identifier) })
+            }
+            Err(failure) => {
+                let begun = self.find_delete(region, type_name, identifier).await?;
+                begun.ok_or_else(|| refused(&failure, &format!("delete a resource of type {type_name}")))
+            }
+        }
+    }
+
+    /// Finds a delete that an earlier request has begun. Returns `None` if the service is not deleting the resource.
+    pub async fn find_delete(
+        &self,
+        region: &Region,
+        type_name: &str,
+        identifier: &str,
+    ) -> Answer<Option<Progress>> {
+        // The snapshot of a volume cannot be found without its id.
+        let request = look(type_name, identifier, "").filter(|_| end(type_name, identifier).is_none());
+        let Some(request) = request else { return Ok(None) };
+        let found = self.answer(&request, region, &format!("look at a resource of type {type_name}")).await?;
+        let is_begun = state(type_name, &found) == State::UnderWay;
+        Ok(is_begun.then(|| under_way(type_name, "", identifier)))
+    }
+
+    /// Finds out how far a delete is.
+    pub async fn follow_delete(&self, region: &Region, request_token: &str) -> Answer<Progress> {
+        let mut parts = request_token.splitn(5, '|').skip(1);
+        let mut part = || parts.next().unwrap_or_default();
+        let (since, type_name, snapshot, identifier) = (part(), part(), part(), part());
+        let since = since.parse::<i64>().unwrap_or_default();
+        let doing = format!("delete a resource of type {type_name}");
+        let failed = |message: String| Status::Failed { code: "GeneralServiceException".to_owned(), message };
+        let found = match look(type_name, identifier, snapshot) {
+            Some(request) => state(type_name, &self.answer(&request, region, &doing).await?),
+            None => State::Done,
+        };
+        let status = match found {
+            State::Done => match end(type_name, identifier) {
+                Some(request) => match self.answer(&request, region, &doing).await? {
+                    Err(refusal) if !is_missing(&refusal.code) => failed(refusal.message),
+                    _ => Status::Success,
+                },
+                None => Status::Success,
+            },
+            State::Other(state) if settings::now() - since > PATIENCE => {
+                failed(format!("it was not deleted; its status is `{state}`"))
+            }
+            State::UnderWay | State::Other(_) => Status::InProgress,
+        };
+        let progress = under_way(type_name, snapshot, identifier);
+        Ok(Progress { request_token: request_token.to_owned(), status, ..progress })
+    }
+
+    /// Sends a request. Fails only if it may help to send it again.
+    async fn answer(&self, request: &ServiceRequest, region: &Region, doing: &str) -> Answer<ServiceAnswer> {
+        match self.ask(request, region).await {
+            Ok(answer) => Ok(Ok(answer)),
+            Err(failure) if failure.unknown() || failure.throttled() => Err(refused(&failure, doing)),
+            Err(Failure { code, message, .. }) => Ok(Err(Refusal { code, message })),
+        }
+    }
+}
+
+fn under_way(type_name: &str, snapshot: &str, identifier: &str) -> Progress {
+    let now = settings::now();
+    Progress {
+        request_token: format!("{TOKEN}{now}|{type_name}|{snapshot}|{identifier}"),
+        status: Status::InProgress,
+        identifier: Some(identifier.to_owned()),
+        model: None,
+        retry_after: Some(now + NEXT_LOOK),
+    }
+}

@@ -1,0 +1,47 @@
+//! Reads resources as AWS has them, each in the way that its type needs.
+
+use std::rc::Rc;
+
+use cdkd_core::name::{Account, Region};
+use cdkd_core::protocol::step::Answer;
+use cdkd_core::services;
+use serde_json::Value;
+
+use crate::edge::Invocation;
+use crate::providers::cloud_control::CloudControl;
+use crate::providers::schedules::Schedule;
+use crate::providers::service_apis::ServiceApis;
+
+/// The resources of one region.
+pub struct LiveResources<'a> {
+    pub cloud: &'a CloudControl,
+    /// The APIs of services whose resources Cloud Control does not support.
+    pub services: Option<&'a ServiceApis>,
+    pub place: (&'a Account, &'a Region),
+}
+
+impl LiveResources<'_> {
+    /// Returns the model of a resource, or `None` if the resource does not exist. `schedule` names a schedule that Cloud
+    /// Control does not find (rule P23).
+    pub async fn read(
+        &self,
+        type_name: &str,
+        identifier: &str,
+        schedule: Option<&Schedule>,
+    ) -> Answer<Option<Value>> {
+        match (schedule, self.services) {
+            (Some(schedule), _) => self.cloud.read_schedule(schedule).await,
+            (None, Some(services)) if services::is_only_way(type_name) => {
+                services.find(self.place, type_name, identifier).await
+            }
+            _ => self.cloud.read(type_name, identifier).await,
+        }
+    }
+}
+
+impl Invocation {
+    /// Returns the APIs of services, which get the requests of the function's own role.
+    pub fn own_service_apis(&self) -> Rc<ServiceApis> {
+        ServiceApis::with_own_role(&self.aws.config)
+    }
+}

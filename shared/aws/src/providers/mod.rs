@@ -1,0 +1,11 @@
+//! The requests that create, read, update and delete the resources of stacks.
+
+pub mod adoption;
+pub mod call_rates;
+pub mod cloud_control;
+pub mod custom;
+pub mod deletes;
+pub mod live;
+pub mod schedules;
+pub mod service_apis;
+pub mod single_resource_stacks;

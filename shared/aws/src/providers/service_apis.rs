@@ -1,0 +1,463 @@
+//! Calls the APIs of services directly, with the role `cdkd-exec`, for the types that `cdkd_core::services` knows.
+//!
+//! Their SDK crates would take minutes to build, and half a megabyte of the function. The few actions that are needed have
+//! simple parameters. A test checks these against the models of the services.
+
+use std::rc::Rc;
+use std::time::{Duration, SystemTime};
+
+use aws_config::SdkConfig;
+use aws_config::identity::IdentityCache;
+use aws_credential_types::Credentials;
+use aws_credential_types::provider::error::CredentialsError;
+use aws_credential_types::provider::{ProvideCredentials, SharedCredentialsProvider, future};
+use aws_smithy_async::time::{SharedTimeSource, SystemTimeSource};
+use aws_smithy_types::DateTime;
+use aws_smithy_types::date_time::Format;
+use aws_smithy_types::error::ErrorMetadata;
+use base64::Engine as _;
+use cdkd_core::lifecycle::provider::{call_service, reading};
+use cdkd_core::name::{Account, Region};
+use cdkd_core::protocol::step::{Answer, Progress};
+use cdkd_core::services::{
+    Next, Refusal, Service, ServiceAnswer, ServiceRequest, Task, next, next_to_find, next_to_look,
+    region_to_look,
+};
+use cdkd_http::{self as http, Request, xml};
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+
+use crate::clients;
+use crate::clients::failure::Failure;
+use crate::providers::cloud_control::refused;
+
+/// How long to wait until a service knows a resource that it has just created.
+const NOT_KNOWN_YET: Duration = Duration::from_secs(1);
+
+/// The APIs of all services, in every region.
+pub struct ServiceApis {
+    /// The configuration with the credentials of the role.
+    config: SdkConfig,
+}
+
+impl ServiceApis {
+    pub fn new(config: &SdkConfig, role: String) -> Rc<Self> {
+        let provider = SharedCredentialsProvider::new(AssumedRole { config: config.clone(), role });
+        let config = config
+            .to_builder()
+            .credentials_provider(provider)
+            .identity_cache(IdentityCache::lazy().build())
+            .time_source(SharedTimeSource::new(SystemTimeSource::new()));
+        Rc::new(Self { config: config.build() })
+    }
+
+    /// Returns the APIs for a function that only reads, with its own role.
+    pub fn with_own_role(config: &SdkConfig) -> Rc<Self> {
+        Rc::new(Self { config: config.clone() })
+    }
+
+    /// Carries out a task to its end.
+    ///
+    /// If a request is not answered, nobody knows how far the task has come. The same task may then be carried out again.
+    pub async fn carry_out(&self, task: &Task<'_>) -> Answer<Progress> {
+        self.follow(task, next).await
+    }
+
+    /// Looks for a resource that Cloud Control cannot read. Returns `None` if it does not exist.
+    pub async fn find(
+        &self,
+        place: (&Account, &Region),
+        type_name: &str,
+        identifier: &str,
+    ) -> Answer<Option<Value>> {
+        let found = self.follow(&reading(place, (type_name, identifier), &Value::Null), next_to_find).await?;
+        Ok(found.model.filter(|model| !model.is_null()))
+    }
+
+    /// Returns the identifier of what a create with these properties would overwrite.
+    pub async fn look(
+        &self,
+        (account, region): (&Account, &Region),
+        type_name: &str,
+        desired: &Value,
+    ) -> Answer<Option<String>> {
+        let region = region_to_look(type_name, desired).unwrap_or_else(|| region.clone());
+        let found = self.follow(&reading((account, &region), (type_name, ""), desired), next_to_look).await?;
+        Ok(found.identifier.filter(|identifier| !identifier.is_empty()))
+    }
+
+    async fn follow(
+        &self,
+        task: &Task<'_>,
+        next: fn(&Task<'_>, &[ServiceAnswer]) -> Next,
+    ) -> Answer<Progress> {
+        let ask = async |request: &ServiceRequest, is_later: bool| {
+            if is_later {
+                tokio::time::sleep(NOT_KNOWN_YET).await;
+            }
+            match self.ask(request, task.region).await {
+                Ok(output) => Ok(Ok(output)),
+                // Services have different codes for this.
+                Err(failure) if failure.throttled() => {
+                    Ok(Err(Refusal { code: "Throttling".to_owned(), message: failure.message }))
+                }
+                Err(failure) if failure.unknown() => {
+                    Err(refused(&failure, &format!("{} `{}`", task.operation.name(), task.type_name)))
+                }
+                Err(Failure { code, message, .. }) => Ok(Err(Refusal { code, message })),
+            }
+        };
+        call_service(task, next, ask).await
+    }
+
+    pub(crate) async fn ask(&self, request: &ServiceRequest, region: &Region) -> Result<Value, Failure> {
+        let config = &self.config;
+        match request.service {
+            Service::CloudFormation => query(config, region, ("cloudformation", "2010-05-15"), request).await,
+            Service::Ec2 => query(config, region, ("ec2", "2016-11-15"), request).await,
+            Service::ElastiCache => query(config, region, ("elasticache", "2015-02-02"), request).await,
+            Service::Iam => query(config, &http::home_of_iam(region), ("iam", "2010-05-08"), request).await,
+            Service::Rds => query(config, region, ("rds", "2014-10-31"), request).await,
+            Service::Redshift => query(config, region, ("redshift", "2012-12-01"), request).await,
+            Service::S3 => s3(config, region, request).await,
+            Service::Sns => query(config, region, ("sns", "2010-03-31"), request).await,
+            Service::CodeBuild => json(config, region, ("codebuild", "CodeBuild_20161006"), request).await,
+            Service::Ecr => {
+                json(config, region, ("ecr", "AmazonEC2ContainerRegistry_V20150921"), request).await
+            }
+            Service::Emr => json(config, region, ("elasticmapreduce", "ElasticMapReduce"), request).await,
+            Service::Fsx => json(config, region, ("fsx", "AWSSimbaAPIService_v20180301"), request).await,
+            Service::Events => json(config, region, ("events", "AWSEvents"), request).await,
+            Service::Kms => json(config, region, ("kms", "TrentService"), request).await,
+            Service::Logs => json(config, region, ("logs", "Logs_20140328"), request).await,
+            Service::Sqs => json(config, region, ("sqs", "AmazonSQS"), request).await,
+        }
+    }
+}
+
+/// Gives the credentials of a role. The SDK keeps them until they expire. Its own provider would add a fifth of a megabyte to the
+/// function.
+#[derive(Debug)]
+struct AssumedRole {
+    config: SdkConfig,
+    role: String,
+}
+
+impl ProvideCredentials for AssumedRole {
+    fn provide_credentials<'a>(&'a self) -> future::ProvideCredentials<'a>
+    where
+        Self: 'a,
+    {
+        future::ProvideCredentials::new(async {
+            let form = form_urlencoded::Serializer::new(String::new())
+                .append_pair("Action", "AssumeRole")
+                .append_pair("Version", "2011-06-15")
+                .append_pair("RoleArn", &self.role)
+                .append_pair("RoleSessionName", "cdkd")
+                .finish();
+            let region = self.config.region().and_then(|region| region.as_ref().parse::<Region>().ok());
+            let region = region.ok_or_else(|| CredentialsError::not_loaded("there is no region"))?;
+            let answer = http::form(&clients::patient(&self.config, &region), &region, "sts", form).await;
+            let answer = answer.map_err(|failure| {
+                let what = format!("the role {} cannot be assumed: {}", self.role, failure.message);
+                CredentialsError::provider_error(what)
+            })?;
+            let answer = xml::read(&answer.body).map_err(CredentialsError::unhandled)?;
+            let given = &answer["AssumeRoleResult"]["Credentials"];
+            let text = |name: &str| given[name].as_str().unwrap_or_default().to_owned();
+            let expires = DateTime::from_str(&text("Expiration"), Format::DateTime);
+            let expires = expires.ok().and_then(|time| SystemTime::try_from(time).ok());
+            let token = Some(text("SessionToken"));
+            Ok(Credentials::new(text("AccessKeyId"), text("SecretAccessKey"), token, expires, "cdkd-exec"))
+        })
+    }
+}
+
+/// Returns the configuration for a request. If one that may take effect only once is not answered, the caller finds out what has
+/// become of it.
+fn config_for(request: &ServiceRequest, config: &SdkConfig, region: &Region) -> SdkConfig {
+    if request.is_repeatable() { clients::patient(config, region) } else { clients::once(config, region) }
+}
+
+async fn json(
+    config: &SdkConfig,
+    region: &Region,
+    (service, target): (&'static str, &str),
+    request: &ServiceRequest,
+) -> Result<Value, Failure> {
+    let config = config_for(request, config, region);
+    http::json(&config, region, service, &format!("{target}.{}", request.action), &request.input).await
+}
+
+/// Sends a request with the protocol AWS Query.
+async fn query(
+    config: &SdkConfig,
+    region: &Region,
+    (service, version): (&'static str, &str),
+    request: &ServiceRequest,
+) -> Result<Value, Failure> {
+    let mut form = form_urlencoded::Serializer::new(String::new());
+    form.append_pair("Action", request.action).append_pair("Version", version);
+    flatten(&mut form, request.service, "", &request.input);
+    let answer = http::form(&config_for(request, config, region), region, service, form.finish()).await?;
+    let mut output = xml::read(&answer.body).unwrap_or_default();
+    if request.service == Service::Ec2 {
+        return Ok(output);
+    }
+    Ok(output.get_mut(format!("{}Result", request.action)).map(Value::take).unwrap_or_default())
+}
+
+/// The names that parameters of EC2 have in a request, where they differ from those in the model of the
+/// service. A slash stands before the name of a parameter that is renamed only if it is not inside another
+/// one.
+const NAMES_OF_EC2: &[(&str, &str)] = &[
+    ("/Description", "GroupDescription"),
+    ("Filters", "Filter"),
+    ("IcmpTypeCode", "Icmp"),
+    ("NetworkAclIds", "NetworkAclId"),
+    ("Resources", "ResourceId"),
+    ("SnapshotIds", "SnapshotId"),
+    ("TagSpecifications", "TagSpecification"),
+    ("Tags", "Tag"),
+    ("UserIdGroupPairs", "Groups"),
+    ("Values", "Value"),
+];
+
+/// Adds parameters to a form. Names of nested ones are joined by dots. Items of a list have the name `member.N`, and only `N` for
+/// EC2.
+fn flatten(form: &mut form_urlencoded::Serializer<'_, String>, of: Service, name: &str, value: &Value) {
+    let below = |key: &str| if name.is_empty() { key.to_owned() } else { format!("{name}.{key}") };
+    match value {
+        // An object with any names is a list of keys and values.
+        Value::Object(fields)
+            if of == Service::Sns && name == "Attributes" || name.ends_with(".ResourceIdentifier") =>
+        {
+            for (position, (key, value)) in fields.iter().enumerate() {
+                form.append_pair(&below(&format!("entry.{}.key", position + 1)), key);
+                flatten(form, of, &below(&format!("entry.{}.value", position + 1)), value);
+            }
+        }
+        Value::Object(fields) => {
+            for (key, value) in fields {
+                let is_same = |known: &str| match known.strip_prefix('/') {
+                    Some(known) => known == key && name.is_empty(),
+                    None => known == key,
+                };
+                let renamed = NAMES_OF_EC2.iter().find(|(known, _)| of == Service::Ec2 && is_same(known));
+                flatten(form, of, &below(renamed.map_or(key, |(_, name)| name)), value);
+            }
+        }
+        Value::Array(items) => {
+            for (position, item) in items.iter().enumerate() {
+                let member = if of == Service::Ec2 { "" } else { "member." };
+                flatten(form, of, &below(&format!("{member}{}", position + 1)), item);
+            }
+        }
+        Value::String(text) => drop(form.append_pair(name, text)),
+        Value::Null => {}
+        other => drop(form.append_pair(name, &other.to_string())),
+    }
+}
+
+/// Sends a request about a bucket, with the protocol REST-XML.
+async fn s3(config: &SdkConfig, region: &Region, request: &ServiceRequest) -> Result<Value, Failure> {
+    let (method, query) = match request.action {
+        "GetBucketTagging" => ("GET", "?tagging"),
+        "PutBucketEncryption" => ("PUT", "?encryption"),
+        "PutBucketOwnershipControls" => ("PUT", "?ownershipControls"),
+        "PutBucketTagging" => ("PUT", "?tagging"),
+        "PutBucketVersioning" => ("PUT", "?versioning"),
+        "PutPublicAccessBlock" => ("PUT", "?publicAccessBlock"),
+        _ => ("PUT", ""),
+    };
+    let config = config_for(request, config, region);
+    let host = format!("https://s3.{region}.{}", region.partition().url_suffix);
+    let bucket = request.input["Bucket"].as_str().unwrap_or_default();
+    // All other parameters are in the body, under one element.
+    let parameters = request.input.as_object().into_iter().flatten().filter(|(name, _)| *name != "Bucket");
+    let body: String = parameters.map(|(name, value)| xml::write(name, value)).collect();
+    let checksum = base64::engine::general_purpose::STANDARD.encode(Sha256::digest(&body));
+    let wire = Request {
+        method,
+        endpoint: config.endpoint_url().map_or(host, str::to_owned),
+        path: format!("/{bucket}{query}"),
+        headers: if body.is_empty() { Vec::new() } else { vec![("x-amz-checksum-sha256", checksum)] },
+        body,
+    };
+    let answer = http::send(&config, Some("s3"), wire, refusal_of_s3).await?;
+    Ok(xml::read(&answer.body).unwrap_or_default())
+}
+
+/// Reads the code and the message from an error of S3.
+fn refusal_of_s3(body: &[u8]) -> ErrorMetadata {
+    let error = xml::read(body).unwrap_or_default();
+    let text = |name: &str| error[name].as_str().unwrap_or_default();
+    ErrorMetadata::builder().code(text("Code")).message(text("Message")).build()
+}
+
+#[cfg(test)]
+mod tests {
+    use cdkd_core::protocol::journal::Operation;
+    use serde_json::json;
+
+    use super::*;
+    use crate::clients::tests::{Script, scripted};
+    use cdkd_core::protocol::step::Status;
+
+    fn apis<'a>(answers: impl IntoIterator<Item = Option<(u16, &'a str)>>) -> (ServiceApis, Script) {
+        let (config, script) = scripted(answers);
+        (ServiceApis { config }, script)
+    }
+
+    async fn carry_out(
+        apis: &ServiceApis,
+        (operation, type_name): (Operation, &str),
+        desired: &Value,
+        region: &str,
+    ) -> Answer<Progress> {
+        let (account, region) = ("123456789012".parse().unwrap(), region.parse().unwrap());
+        let task = Task {
+            type_name,
+            operation,
+            account: &account,
+            region: &region,
+            identifier: "i",
+            before: &Value::Null,
+            desired,
+            again: false,
+            mark: "m",
+        };
+        apis.carry_out(&task).await
+    }
+
+    #[tokio::test]
+    async fn a_role_is_created_with_the_query_protocol() {
+        let made = "<CreateRoleResponse><CreateRoleResult><Role><Arn>arn:r</Arn><RoleId>A</RoleId></Role>\
+                    </CreateRoleResult></CreateRoleResponse>";
+        let attached = "<AttachRolePolicyResponse/>";
+        let throttled =
+            "<ErrorResponse><Error><Code>Throttling</Code><Message>slow</Message></Error></ErrorResponse>";
+        let answers = [Some((200, made)), Some((400, throttled)), Some((200, attached))];
+        let (apis, script) = apis(answers);
+        let role = json!({
+            "RoleName": "r", "AssumeRolePolicyDocument": {}, "MaxSessionDuration": 3600, "ManagedPolicyArns": ["arn:a"],
+            "Tags": [{"Key": "k", "Value": "a b"}],
+        });
+        let task = (Operation::Create, "AWS::IAM::Role");
+        let progress = carry_out(&apis, task, &role, "eu-west-1").await.unwrap();
+        assert_eq!((progress.status, progress.identifier.as_deref()), (Status::Success, Some("r")));
+        assert_eq!(progress.model.unwrap()["Arn"], "arn:r");
+        let asked = script.asked.lock().unwrap();
+        assert_eq!(asked.len(), 3, "the throttled request is sent again");
+        let [url, signature, body] = &asked[0];
+        assert_eq!(url, "https://iam.amazonaws.com/");
+        assert!(signature.contains("/us-east-1/iam/aws4_request"), "{signature}");
+        let form = "Action=CreateRole&Version=2010-05-08&RoleName=r&MaxSessionDuration=3600&Tags.member.1.Key=k&\
+                    Tags.member.1.Value=a+b&AssumeRolePolicyDocument=%7B%7D";
+        assert_eq!(body, form);
+    }
+
+    #[tokio::test]
+    async fn the_role_is_assumed_once_until_its_credentials_expire() {
+        let credentials = "<AssumeRoleResponse><AssumeRoleResult><Credentials><AccessKeyId>AKROLE</AccessKeyId>\
+                           <SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken>\
+                           <Expiration>2999-01-01T00:00:00Z</Expiration></Credentials></AssumeRoleResult></AssumeRoleResponse>";
+        let (config, script) = scripted([Some((200, credentials)), Some((200, "{}")), Some((200, "{}"))]);
+        let apis = ServiceApis::new(&config, "arn:aws:iam::123456789012:role/cdkd-exec".to_owned());
+        for _ in 0..2 {
+            carry_out(&apis, (Operation::Delete, "AWS::SQS::Queue"), &Value::Null, "eu-west-1")
+                .await
+                .unwrap();
+        }
+        let asked = script.asked.lock().unwrap();
+        let [assume, first, second] = &asked[..] else { panic!("{asked:?}") };
+        assert!(
+            assume[2].starts_with("Action=AssumeRole&Version=2011-06-15&RoleArn=arn%3Aaws"),
+            "{}",
+            assume[2]
+        );
+        assert!([first, second].iter().all(|it| it[1].contains("Credential=AKROLE/")), "{first:?}");
+    }
+
+    #[tokio::test]
+    async fn ec2_has_names_of_its_own() {
+        let made = "<CreateInternetGatewayResponse><internetGateway><internetGatewayId>igw-1</internetGatewayId>\
+                    </internetGateway></CreateInternetGatewayResponse>";
+        let full = "<Response><Errors><Error><Code>InternetGatewayLimitExceeded</Code><Message>no</Message></Error></Errors>\
+                    </Response>";
+        let (apis, script) = apis([Some((200, made)), Some((400, full))]);
+        let gateway = json!({ "Tags": [{ "Key": "k", "Value": "v" }] });
+        let task = (Operation::Create, "AWS::EC2::InternetGateway");
+        let progress = carry_out(&apis, task, &gateway, "eu-west-1").await.unwrap();
+        assert_eq!(progress.identifier.as_deref(), Some("igw-1"));
+        let form = "Action=CreateInternetGateway&Version=2016-11-15&TagSpecification.1.ResourceType=internet-gateway&\
+                    TagSpecification.1.Tag.1.Key=k&TagSpecification.1.Tag.1.Value=v";
+        assert_eq!(script.asked.lock().unwrap()[0][2], form);
+        let refused = carry_out(&apis, task, &gateway, "eu-west-1").await.unwrap_err();
+        assert_eq!([refused.code, refused.message], ["InvalidRequest", "InternetGatewayLimitExceeded: no"]);
+    }
+
+    #[tokio::test]
+    async fn attributes_of_sns_are_lists_of_keys_and_values() {
+        let made = "<SubscribeResponse><SubscribeResult><SubscriptionArn>arn:s</SubscriptionArn></SubscribeResult>\
+                    </SubscribeResponse>";
+        let pending = "<GetSubscriptionAttributesResponse><GetSubscriptionAttributesResult><Attributes>\
+                       <entry><key>Owner</key><value>1</value></entry>\
+                       <entry><key>PendingConfirmation</key><value>true</value></entry>\
+                       </Attributes></GetSubscriptionAttributesResult></GetSubscriptionAttributesResponse>";
+        let (apis, script) = apis([Some((200, made)), Some((200, pending))]);
+        let mail = json!({ "TopicArn": "arn:t", "Protocol": "email", "FilterPolicyScope": "MessageBody" });
+        let progress =
+            carry_out(&apis, (Operation::Create, "AWS::SNS::Subscription"), &mail, "eu-west-1").await;
+        assert_eq!(progress.unwrap().identifier.as_deref(), Some("arn:s"));
+        let form = "Action=Subscribe&Version=2010-03-31&Protocol=email&TopicArn=arn%3At&\
+                    Attributes.entry.1.key=FilterPolicyScope&Attributes.entry.1.value=MessageBody&\
+                    ReturnSubscriptionArn=true";
+        assert_eq!(script.asked.lock().unwrap()[0][2], form);
+        let task = (Operation::Delete, "AWS::SNS::Subscription");
+        let message = carry_out(&apis, task, &Value::Null, "eu-west-1").await.unwrap_err().message;
+        assert!(message.contains("pending confirmation"), "{message}");
+    }
+
+    #[tokio::test]
+    async fn a_bucket_is_created_with_xml() {
+        let missing = "<Error><Code>NoSuchBucket</Code><Message>m</Message></Error>";
+        let answers = [Some((404, missing)), Some((200, "")), Some((204, ""))];
+        let (apis, script) = apis(answers);
+        let bucket = json!({ "BucketName": "b", "Tags": [{ "Key": "k", "Value": "a<b" }] });
+        let task = (Operation::Create, "AWS::S3::Bucket");
+        let progress = carry_out(&apis, task, &bucket, "eu-west-1").await.unwrap();
+        assert_eq!(progress.identifier.as_deref(), Some("b"));
+        let asked = script.asked.lock().unwrap();
+        let sent: Vec<(&str, &str)> =
+            asked.iter().map(|[url, _, body]| (url.as_str(), body.as_str())).collect();
+        let location = "<CreateBucketConfiguration xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">\
+                        <LocationConstraint>eu-west-1</LocationConstraint></CreateBucketConfiguration>";
+        let tags = "<Tagging xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><TagSet><Tag><Key>k</Key>\
+                    <Value>a&lt;b</Value></Tag></TagSet></Tagging>";
+        let host = "https://s3.eu-west-1.amazonaws.com";
+        let [first, second, third] = ["/b?tagging", "/b", "/b?tagging"].map(|path| format!("{host}{path}"));
+        assert_eq!(sent, [(first.as_str(), ""), (&second, location), (&third, tags)]);
+        assert!(asked[1][1].contains("x-amz-content-sha256"), "{}", asked[1][1]);
+    }
+
+    #[tokio::test]
+    async fn a_queue_is_deleted_with_the_json_protocol() {
+        let gone = r#"{"__type": "com.amazonaws.sqs#QueueDoesNotExist", "message": "m"}"#;
+        let denied = r#"{"__type": "AccessDeniedException", "message": "no"}"#;
+        let table = [
+            ("eu-west-1", Some((200, "{}")), Ok(Status::Success)),
+            ("cn-north-1", Some((400, gone)), Ok(Status::Success)),
+            ("eu-west-1", Some((400, denied)), Err(false)),
+            ("eu-west-1", None, Err(true)),
+        ];
+        for (region, answer, expected) in table {
+            let (apis, script) = apis([answer]);
+            let task = (Operation::Delete, "AWS::SQS::Queue");
+            let progress = carry_out(&apis, task, &Value::Null, region).await;
+            assert_eq!(progress.map(|it| it.status).map_err(|refused| refused.unknown), expected);
+            let suffix = if region == "cn-north-1" { "amazonaws.com.cn" } else { "amazonaws.com" };
+            assert_eq!(script.asked.lock().unwrap()[0][0], format!("https://sqs.{region}.{suffix}/"));
+        }
+    }
+}

@@ -1,0 +1,474 @@
+//! Lets CloudFormation make, change and delete resources that Cloud Control does not support, each in a single-resource stack. See
+//! [`cdkd_core::plan::single_resource_stack`].
+
+use std::time::Duration;
+
+use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::plan::single_resource_stack::{self, import_of, outcome, template_of_import};
+use cdkd_core::plan::{RequiredChange, check_identity, compare_property};
+use cdkd_core::protocol::call::mark;
+use cdkd_core::protocol::journal::{Change, Intent, Operation};
+use cdkd_core::protocol::step::{Answer, Progress, Status};
+use cdkd_core::run::{Digest, Run};
+use cdkd_core::schema::{self, TypeSchema};
+use cdkd_core::services::{Service, ServiceRequest};
+use cdkd_core::state::Row;
+use cdkd_core::state::tree::NESTED;
+use cdkd_core::template::cloudformation_only::find_resource_with_macro;
+use cdkd_core::template::for_cloudformation::{in_ascii, is_retained, retained};
+use cdkd_http::{self as http, Request};
+use serde_json::{Map, Value, json};
+
+use crate::clients::failure::Failure;
+use crate::edge::Invocation;
+use crate::edge::settings;
+use crate::providers::cloud_control::{CloudControl, refused};
+use crate::references::cloudformation::TemplateSource;
+
+/// How long to wait before the next look at a stack, in milliseconds. An account may ask for stacks only some times a second.
+const NEXT_LOOK: i64 = 1000;
+
+/// CloudFormation refuses templates with named roles or with macros unless the request acknowledges them.
+const CAPABILITIES: [&str; 2] = ["CAPABILITY_AUTO_EXPAND", "CAPABILITY_NAMED_IAM"];
+
+/// What takes the place of a request token of Cloud Control: `stack|{operation}|{type}|{ARN of the stack}`.
+const TOKEN: &str = "stack|";
+
+/// The single-resource stacks that belong to one stack.
+pub struct SingleResourceStacks<'a> {
+    pub invocation: &'a Invocation,
+    pub key: &'a RecordKey,
+    pub run: &'a Run,
+    /// The time that is kept free at the end of an invocation.
+    pub margin: Duration,
+}
+
+/// Finds the event that says why the last operation on a stack has failed. The newest event comes first.
+fn cause(events: &[Value], operation: Operation) -> Option<&Value> {
+    let text = |event: &Value, name: &str| event[name].as_str().unwrap_or_default().to_owned();
+    let is_of_stack = |event: &Value| event["PhysicalResourceId"] == event["StackId"];
+    // Earlier operations may have failed for other reasons.
+    let is_start = |event: &&Value| {
+        let status = text(event, "ResourceStatus");
+        is_of_stack(event) && ["CREATE_IN_PROGRESS", "UPDATE_IN_PROGRESS"].contains(&status.as_str())
+    };
+    let is_failure = |event: &&Value| {
+        // The failure of one resource cancels the others.
+        let is_cancelled = text(event, "ResourceStatusReason").contains("cancelled");
+        let status = text(event, "ResourceStatus");
+        // What CloudFormation undoes afterwards may fail as well.
+        let is_of_operation = (status == "DELETE_FAILED") == (operation == Operation::Delete);
+        status.ends_with("_FAILED") && is_of_operation && !is_of_stack(event) && !is_cancelled
+    };
+    // If a macro fails, there are no resources yet. `OnFailure: DELETE` deletes the stack instead of rolling it back.
+    let is_rollback = |event: &&Value| {
+        let status = text(event, "ResourceStatus");
+        let has_failed = status.contains("ROLLBACK_IN_PROGRESS") || status == "DELETE_IN_PROGRESS";
+        has_failed && is_of_stack(event) && !text(event, "ResourceStatusReason").is_empty()
+    };
+    let recent = || events.iter().take_while(|event| !is_start(event));
+    recent().filter(is_failure).last().or_else(|| recent().find(is_rollback))
+}
+
+/// Returns the outputs of a stack by their names.
+fn outputs(stack: &Value) -> Map<String, Value> {
+    let outputs = stack["Outputs"].as_array().into_iter().flatten();
+    let named =
+        |output: &Value| Some((output["OutputKey"].as_str()?.to_owned(), output["OutputValue"].clone()));
+    outputs.filter_map(named).collect()
+}
+
+impl Invocation {
+    /// Asks the registry of the account for a type. Returns `None` if it has none of this name, or has not activated it.
+    pub async fn registered_type(&self, region: &Region, type_name: &str) -> Answer<Option<TypeSchema>> {
+        let input = json!({ "Type": "RESOURCE", "TypeName": type_name });
+        let request = ServiceRequest { service: Service::CloudFormation, action: "DescribeType", input };
+        match self.own_service_apis().ask(&request, region).await {
+            Ok(answer) if answer["IsActivated"] == "false" => Ok(None),
+            Ok(answer) => {
+                let schema = serde_json::from_str(answer["Schema"].as_str().unwrap_or_default());
+                Ok(Some(TypeSchema::from_schema(&schema.unwrap_or_default()).unwrap_or_default()))
+            }
+            Err(failure) if failure.code.contains("TypeNotFound") => Ok(None),
+            Err(failure) => Err(refused(&failure, &format!("ask CloudFormation for the type {type_name}"))),
+        }
+    }
+}
+
+impl SingleResourceStacks<'_> {
+    /// Refuses an update, as Cloud Control does, if only a new resource can have the desired properties. CloudFormation would delete
+    /// the old one at once, and a rollback could not bring it back. The plan knows this for the types in the table. `row` has the
+    /// resource as it is.
+    pub async fn check_update(&self, intent: &Intent, row: Option<&Row>, desired: &Value) -> Answer<()> {
+        let type_name = intent.type_name.as_str();
+        let Some(row) =
+            row.filter(|_| intent.operation == Operation::Update && !schema::is_listed(type_name))
+        else {
+            return Ok(());
+        };
+        let schema = self.invocation.registered_type(&self.key.region, type_name).await?.unwrap_or_default();
+        let change = compare_property(&schema, &row.properties(), desired);
+        // Where the old resource has to go first, CloudFormation may delete it at once.
+        let RequiredChange::Replace { because } = change else { return Ok(()) };
+        if schema.delete_then_create {
+            return Ok(());
+        }
+        let (code, message) = match check_identity(&schema, row, desired, &because) {
+            Ok(()) => {
+                ("NotUpdatable", format!("only a new resource can have another {}", because.join(", ")))
+            }
+            Err(error) => (error.code().name(), error.message().to_owned()),
+        };
+        let failure = Failure { status: Some(400), code: code.to_owned(), message };
+        Err(refused(&failure, &format!("update a resource of type {type_name}")))
+    }
+
+    /// Returns the name of the stack in which a call creates or changes a resource.
+    fn name_of(&self, intent: &Intent, desired: &Value) -> String {
+        let Intent { type_name, logical_id, client_token, .. } = intent;
+        let known = single_resource_stack::known_name(type_name, desired);
+        let known = known.or(intent.identifier.as_deref());
+        known.map_or_else(
+            || single_resource_stack::name(&self.key.stack, logical_id, mark(client_token)),
+            str::to_owned,
+        )
+    }
+
+    /// Lets CloudFormation import a resource that exists outside of a single-resource stack, so that an update can change it
+    /// there. `row` has the resource as it is. Does nothing if it is imported already. Returns the name of the stack.
+    pub async fn import(&self, intent: &Intent, desired: &Value, row: &Row) -> Answer<String> {
+        let Intent { type_name, logical_id, .. } = intent;
+        // Another try finds the same stack.
+        let mark: String = Digest::of(row.physical_id().as_bytes()).to_string().chars().take(8).collect();
+        let name = &single_resource_stack::known_name(type_name, desired)
+            .map_or_else(|| single_resource_stack::name(&self.key.stack, logical_id, &mark), str::to_owned);
+        let doing = format!("import a resource of type {type_name}");
+        let fail = |status: u16, message: String| {
+            Err(refused(&Failure { status: Some(status), code: "CannotImport".into(), message }, &doing))
+        };
+        let change_set = json!({ "StackName": name, "ChangeSetName": "import" });
+        while !self.invocation.left(self.margin).is_zero() {
+            let found = self.find(name).await?;
+            match found["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE") {
+                "DELETE_COMPLETE" => {
+                    let Some(resource) = import_of(logical_id, row) else {
+                        return fail(400, format!("the identifier of `{logical_id}` is not known"));
+                    };
+                    let mut input = change_set.clone();
+                    input["ChangeSetType"] = json!("IMPORT");
+                    input["ResourcesToImport"] = json!([resource]);
+                    input["RoleARN"] = json!(self.invocation.settings.exec_role);
+                    input["Capabilities"] = json!(CAPABILITIES);
+                    input["TemplateBody"] = json!(in_ascii(&template_of_import(logical_id, row)));
+                    self.ask("CreateChangeSet", input).await.map_err(|failure| refused(&failure, &doing))?;
+                }
+                "REVIEW_IN_PROGRESS" => {
+                    let seen = self.ask("DescribeChangeSet", change_set.clone()).await;
+                    let seen = seen.map_err(|failure| refused(&failure, &doing))?;
+                    if seen["Status"] == "FAILED" {
+                        let reason = seen["StatusReason"].as_str().unwrap_or_default().to_owned();
+                        self.remove_stack(name).await;
+                        return fail(400, reason);
+                    }
+                    if seen["ExecutionStatus"] == "AVAILABLE" {
+                        let begun = self.ask("ExecuteChangeSet", change_set.clone()).await;
+                        begun.map_err(|failure| refused(&failure, &doing))?;
+                    }
+                }
+                "IMPORT_IN_PROGRESS" | "IMPORT_ROLLBACK_IN_PROGRESS" | "DELETE_IN_PROGRESS" => {}
+                "IMPORT_ROLLBACK_COMPLETE" | "ROLLBACK_COMPLETE" => {
+                    let reason = self.reason(name, Operation::Create).await;
+                    self.remove_stack(name).await;
+                    return fail(400, reason);
+                }
+                _ => return Ok(name.clone()),
+            }
+            tokio::time::sleep(settings::jitter(Duration::from_secs(1))).await;
+        }
+        // The next invocation goes on from here.
+        fail(500, "CloudFormation has not imported the resource yet".to_owned())
+    }
+
+    /// Lets a wait condition fail, by a signal to the URL of its handle.
+    pub async fn stop_waiting(&self, url: &str) {
+        let start = url.find("://").map_or(0, |at| at + 3);
+        let (endpoint, path) = url.split_at(url[start..].find('/').map_or(url.len(), |at| start + at));
+        let reason = "another resource of the deploy has failed";
+        let signal = json!({ "Status": "FAILURE", "UniqueId": "cdkd", "Data": "", "Reason": reason });
+        let request = Request {
+            method: "PUT",
+            endpoint: endpoint.to_owned(),
+            path: path.to_owned(),
+            // The URL is signed for a request without a content type.
+            headers: Vec::new(),
+            body: signal.to_string(),
+        };
+        if let Err(failure) = http::send(&self.invocation.aws.config, None, request, http::json_error).await {
+            tracing::warn!(error = failure.message, "a wait condition could not be ended");
+        }
+    }
+
+    /// Deletes a stack without a resource. If that fails, nothing is lost but the name of the stack.
+    async fn remove_stack(&self, name: &str) {
+        if let Err(failure) = self.ask("DeleteStack", json!({ "StackName": name })).await {
+            tracing::warn!(name, error = failure.message, "an empty stack could not be deleted");
+        }
+    }
+
+    /// Deletes a stack and leaves its resource in AWS. Otherwise whoever deletes the stack later would delete the resource. Returns
+    /// `false` if the next invocation has to go on.
+    pub async fn leave_resource(&self, stack: &str) -> Answer<bool> {
+        let doing = format!("retain the resource of the stack `{stack}`");
+        let mut is_updated = false;
+        // Each step can be repeated.
+        while !self.invocation.left(self.margin).is_zero() {
+            let found = self.find(stack).await?;
+            let status = found["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE");
+            if status == "DELETE_COMPLETE" {
+                return Ok(true);
+            }
+            if !status.ends_with("_IN_PROGRESS") {
+                // What a macro has made of the template could not be deployed again.
+                let written = json!({ "StackName": stack, "TemplateStage": "Original" });
+                let answer = self.ask("GetTemplate", written).await;
+                let answer = answer.map_err(|failure| refused(&failure, &doing))?;
+                let template = answer["TemplateBody"].as_str().unwrap_or_default();
+                let template: Value = serde_json::from_str(template).unwrap_or_default();
+                if find_resource_with_macro(&template).is_some() {
+                    let message = "a function that belongs to it would be deleted with the stack".to_owned();
+                    let failure = Failure { status: Some(400), code: "MadeByMacro".into(), message };
+                    return Err(refused(&failure, &doing));
+                }
+                let sent = if is_retained(&template) && status != "DELETE_FAILED" {
+                    self.ask("DeleteStack", json!({ "StackName": stack })).await
+                } else if is_updated || status == "DELETE_FAILED" {
+                    let operation = if is_updated { Operation::Update } else { Operation::Delete };
+                    let message = self.reason(stack, operation).await;
+                    Err(Failure { status: Some(400), code: status.to_owned(), message })
+                } else {
+                    is_updated = true;
+                    let (parameter, source) = self.source(stack, &retained(&template)).await?;
+                    let input = json!({
+                        "StackName": stack, parameter: source, "Capabilities": CAPABILITIES,
+                        "RoleARN": self.invocation.settings.exec_role,
+                    });
+                    self.ask("UpdateStack", input).await
+                };
+                sent.map_err(|failure| refused(&failure, &doing))?;
+            }
+            tokio::time::sleep(settings::jitter(Duration::from_secs(1))).await;
+        }
+        Ok(false)
+    }
+
+    async fn ask(&self, action: &'static str, input: Value) -> Result<Value, Failure> {
+        let request = ServiceRequest { service: Service::CloudFormation, action, input };
+        self.invocation.own_service_apis().ask(&request, &self.key.region).await
+    }
+
+    /// Begins an operation. `desired` are the properties that the resource shall have. `handle` is the handle of a wait
+    /// condition, with its logical id.
+    pub async fn send(
+        &self,
+        intent: &Intent,
+        desired: &Value,
+        handle: Option<&(String, Row)>,
+    ) -> Answer<Progress> {
+        let Intent { operation, type_name, client_token, .. } = intent;
+        let stack_of_handle = handle.and_then(|(_, row)| row.own(single_resource_stack::STACK)?.as_str());
+        let own = self.name_of(intent, desired);
+        let name = stack_of_handle.unwrap_or(&own);
+        let schema = schema::lookup(type_name).unwrap_or_default();
+        let row = intent.then.iter().find_map(|change| match change {
+            Change::Put { row, .. } => Some(row.clone()),
+            _ => None,
+        });
+        let row = row.unwrap_or_else(|| Row::new(type_name, ""));
+        let mut template =
+            single_resource_stack::template(&schema, &self.key.stack, (&intent.logical_id, &row), desired);
+        let operation = if let Some((logical_id, row)) = handle {
+            let schema = schema::lookup(row.resource_type()).unwrap_or_default();
+            let resource = (logical_id.as_str(), row);
+            let of_handle =
+                single_resource_stack::template(&schema, &self.key.stack, resource, &row.properties());
+            template = single_resource_stack::with_condition(of_handle, &template, mark(client_token));
+            &Operation::Update
+        } else {
+            operation
+        };
+        let action = match operation {
+            Operation::Create => "CreateStack",
+            Operation::Update => "UpdateStack",
+            Operation::Delete => "DeleteStack",
+        };
+        let mut input = json!({
+            "StackName": name,
+            "ClientRequestToken": client_token,
+            "RoleARN": self.invocation.settings.exec_role,
+        });
+        if *operation == Operation::Create {
+            input["OnFailure"] = json!("DELETE");
+        }
+        let answer = loop {
+            if *operation != Operation::Delete {
+                let (parameter, source) = self.source(name, &template).await?;
+                input[parameter] = json!(source);
+                input["Capabilities"] = json!(CAPABILITIES);
+            }
+            match self.ask(action, input.clone()).await {
+                Err(failure) => match single_resource_stack::without_refused(template, &failure.message) {
+                    Some(smaller) => template = smaller,
+                    None => break Err(failure),
+                },
+                answer => break answer,
+            }
+        };
+        let token = |stack: &str| format!("{TOKEN}{}|{type_name}|{stack}", operation.name());
+        match answer {
+            Ok(answer) => {
+                let stack = answer["StackId"].as_str().unwrap_or(name);
+                Ok(Progress {
+                    request_token: token(stack),
+                    status: Status::InProgress,
+                    identifier: None,
+                    model: None,
+                    retry_after: Some(settings::now() + NEXT_LOOK),
+                })
+            }
+            // An earlier try has begun the same update. Only cdkd changes these stacks.
+            Err(failure) if failure.message.contains("_IN_PROGRESS state") => self.follow(&token(name)).await,
+            Err(mut failure) if failure.code == "AlreadyExistsException" => {
+                let found = self.find(name).await?;
+                let description = found["Description"].as_str().unwrap_or_default();
+                if description.ends_with(&single_resource_stack::made_by(mark(client_token))) {
+                    return self.follow(&token(name)).await;
+                }
+                // It has a resource that was retained.
+                "AlreadyExists".clone_into(&mut failure.code);
+                Err(refused(&failure, &format!("create a resource of type {type_name}")))
+            }
+            Err(failure) if failure.message.contains("No updates are to be performed") => Ok(Progress {
+                request_token: token(name),
+                status: Status::Success,
+                identifier: Some(name.to_owned()),
+                model: self.read(type_name, name).await?,
+                retry_after: None,
+            }),
+            Err(failure) => {
+                Err(refused(&failure, &format!("{} a resource of type {type_name}", operation.name())))
+            }
+        }
+    }
+
+    /// Waits for the end of a change that Cloud Control makes to a resource in such a stack.
+    pub async fn wait(&self, cloud: &CloudControl, mut progress: Progress) -> Answer<Status> {
+        while progress.status == Status::InProgress {
+            if self.invocation.left(self.margin).is_zero() {
+                // The next invocation sends the same request again.
+                let message = "the change has not ended yet".to_owned();
+                let failure = Failure { status: Some(503), code: "InProgress".into(), message };
+                return Err(refused(&failure, "undo what somebody has changed"));
+            }
+            tokio::time::sleep(settings::jitter(Duration::from_secs(1))).await;
+            progress = cloud.status(&progress.request_token).await?;
+        }
+        Ok(progress.status)
+    }
+
+    /// Returns the parameter of a request with a template, and its value.
+    async fn source(&self, name: &str, template: &Value) -> Answer<(&'static str, String)> {
+        let key = self.run.stack_document(self.key, &format!("templates/{name}.json"));
+        match self.invocation.template_source(&key, template).await {
+            Ok(TemplateSource::Body(body)) => Ok(("TemplateBody", body)),
+            Ok(TemplateSource::Url(url)) => Ok(("TemplateURL", url)),
+            Err(error) => {
+                let (code, message) = (error.code().name().to_owned(), error.message().to_owned());
+                // The call may be repeated.
+                let failure = Failure { status: Some(503), code, message };
+                Err(refused(&failure, &format!("store the template of `{name}`")))
+            }
+        }
+    }
+
+    /// Finds out how far an operation is.
+    pub async fn follow(&self, request_token: &str) -> Answer<Progress> {
+        let mut parts = request_token.splitn(4, '|').skip(1);
+        let mut part = || parts.next().unwrap_or_default();
+        let (operation, type_name, stack) = (Operation::parse(part()), part(), part());
+        let operation = operation.unwrap_or(Operation::Create);
+        let found = self.find(stack).await?;
+        let id = found["StackId"].as_str().unwrap_or(stack);
+        let state = found["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE");
+        let has_failed = matches!(outcome(operation, state, String::new), Status::Failed { .. });
+        let reason = if has_failed { self.reason(id, operation).await } else { String::new() };
+        let status = outcome(operation, state, || reason);
+        // CloudFormation deletes what a create has left, unless that fails as well. A failed update leaves nothing new.
+        let is_there = state != "DELETE_COMPLETE" && !(has_failed && operation == Operation::Update);
+        let name = id.split('/').nth(1).unwrap_or(id).to_owned();
+        Ok(Progress {
+            request_token: format!("{TOKEN}{}|{type_name}|{id}", operation.name()),
+            identifier: (is_there && status != Status::InProgress).then_some(name),
+            model: Some(self.attributes(type_name, &found).await?),
+            retry_after: Some(settings::now() + NEXT_LOOK),
+            status,
+        })
+    }
+
+    /// Finds a delete that has begun. Returns `None` if the stack is not being deleted.
+    pub async fn find_delete(&self, type_name: &str, stack: &str) -> Answer<Option<Progress>> {
+        let progress =
+            self.follow(&format!("{TOKEN}{}|{type_name}|{stack}", Operation::Delete.name())).await?;
+        let found = self.find(stack).await?;
+        Ok((found["StackStatus"] == "DELETE_IN_PROGRESS").then_some(progress))
+    }
+
+    /// Returns the attributes of a resource, or `None` if its stack does not exist.
+    pub async fn read(&self, type_name: &str, stack: &str) -> Answer<Option<Value>> {
+        let found = self.find(stack).await?;
+        if !found["StackStatus"].is_string() {
+            return Ok(None);
+        }
+        self.attributes(type_name, &found).await.map(Some)
+    }
+
+    /// Returns the attributes of the resource in a stack that [`Self::find`] has described.
+    async fn attributes(&self, type_name: &str, stack: &Value) -> Answer<Value> {
+        let schema = schema::lookup(type_name).unwrap_or_default();
+        let mut told = Value::Object(single_resource_stack::read_outputs(&schema, &outputs(stack)));
+        if let Some(nested) = single_resource_stack::nested_stack(type_name, &told) {
+            for (name, value) in outputs(&self.find(nested).await?) {
+                told[format!("Outputs.{name}")] = value;
+            }
+        }
+        Ok(told)
+    }
+
+    /// Describes a stack. The description is empty if there is no such stack.
+    async fn find(&self, stack: &str) -> Answer<Value> {
+        match self.ask("DescribeStacks", json!({ "StackName": stack })).await {
+            Ok(mut answer) => Ok(answer["Stacks"][0].take()),
+            Err(failure) if failure.message.contains("does not exist") => Ok(Value::Null),
+            Err(failure) => Err(refused(&failure, &format!("look at the stack `{stack}`"))),
+        }
+    }
+
+    /// Returns why the last operation on a stack has failed. Where a nested stack is the reason, its own reason says more.
+    async fn reason(&self, stack: &str, operation: Operation) -> String {
+        let (mut stack, mut reason) = (stack.to_owned(), "CloudFormation gives no reason".to_owned());
+        loop {
+            let events = self.ask("DescribeStackEvents", json!({ "StackName": stack })).await;
+            let events = events.unwrap_or_default();
+            let events = events["StackEvents"].as_array().map(Vec::as_slice).unwrap_or_default();
+            let Some(failure) = cause(events, operation) else { return reason };
+            if let Some(told) = failure["ResourceStatusReason"].as_str() {
+                told.clone_into(&mut reason);
+            }
+            match failure["PhysicalResourceId"].as_str() {
+                Some(nested) if failure["ResourceType"] == NESTED && nested != failure["StackId"] => {
+                    nested.clone_into(&mut stack);
+                }
+                _ => return reason,
+            }
+        }
+    }
+}

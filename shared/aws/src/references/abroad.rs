@@ -1,0 +1,213 @@
+//! Reads records of this or another account with the credentials of a role (rules G3, G4, G8, G10, G11).
+//!
+//! `docs/decisions/assume-a-role-once-per-function-process.md` says why the invocations of a run do not share
+//! the credentials. Source: AWS Security Token Service API Reference, `AssumeRole`.
+
+use std::rc::Rc;
+
+use aws_config::SdkConfig;
+use aws_sdk_sts::config::{Credentials, SharedCredentialsProvider};
+use cdkd_core::name::RoleArn;
+use cdkd_core::secrets::dynamic_reference;
+use cdkd_core::state::Record;
+use cdkd_core::template::OutputRead;
+use cdkd_core::value::MASK;
+use cdkd_core::{Code, Error, Result};
+use serde_json::json;
+
+use crate::clients::executions;
+use crate::clients::failure::Failure;
+use crate::edge::Invocation;
+use crate::edge::settings;
+use crate::edge::settings::Settings;
+use crate::store::Store;
+use crate::{Aws, clients};
+
+/// How long the credentials of a role are valid, in seconds. AWS allows no shorter time.
+const SECONDS: i32 = 900;
+
+/// The credentials of a role, and the time until which they are used, in milliseconds since 1970.
+#[derive(Clone)]
+pub(crate) struct Assumed {
+    credentials: Credentials,
+    until: i64,
+}
+
+impl Invocation {
+    /// Returns an invocation that reads records with the credentials of a role, and does nothing else. In
+    /// another account it reads the bucket `cdkd-state-{account}` and the prefix `cdkd`. The role is assumed
+    /// once per process.
+    ///
+    /// Fails with `AccessDenied`, which says what trust or permission is missing.
+    pub(crate) async fn through(&self, role: &RoleArn) -> Result<Self> {
+        let known = self.aws.roles.borrow().get(role).cloned();
+        let assumed = if let Some(known) = known.filter(|known| known.until > settings::now()) {
+            known
+        } else {
+            let assumed = self.assume(role).await?;
+            self.aws.roles.borrow_mut().insert(role.clone(), assumed.clone());
+            assumed
+        };
+        let account = role.account();
+        let own = account == self.settings.account;
+        let settings = Settings {
+            state_bucket: if own {
+                self.settings.state_bucket.clone()
+            } else {
+                format!("cdkd-state-{account}")
+            },
+            prefix: if own { self.settings.prefix.clone() } else { "cdkd".to_owned() },
+            account,
+            exec_role: None,
+            ..(*self.settings).clone()
+        };
+        let config: SdkConfig = self
+            .aws
+            .config
+            .to_builder()
+            .credentials_provider(SharedCredentialsProvider::new(assumed.credentials))
+            .build();
+        let aws = Aws {
+            store: Store::new(&config, &settings),
+            cloud_control: Rc::clone(&self.aws.cloud_control),
+            services: None,
+            executions: executions::Executions::new(&config),
+            roles: std::cell::RefCell::default(),
+            config,
+        };
+        Ok(Self { aws: Rc::new(aws), settings: Rc::new(settings), ..self.clone() })
+    }
+
+    async fn assume(&self, role: &RoleArn) -> Result<Assumed> {
+        let asked_at = settings::now();
+        let client = aws_sdk_sts::Client::new(&clients::patient(&self.aws.config, &self.settings.region));
+        let answer = client
+            .assume_role()
+            .role_arn(role.as_str())
+            .role_session_name("cdkd")
+            .duration_seconds(SECONDS)
+            .send()
+            .await;
+        let answer = answer.map_err(|error| {
+            let failure = Failure::of(&error);
+            if !matches!(failure.status, Some(400..=499)) || failure.throttled() {
+                return failure.into_error(&format!("assume the role {role}"));
+            }
+            Error::new(
+                Code::AccessDenied,
+                format!("the role {role} cannot be assumed: {}: {}", failure.code, failure.message),
+            )
+            .hint(
+                "let its trust policy admit the role of the function `cdkd-resolve`, and name it in the parameter \
+                 `ReaderRoles` of the installation; `infra/reader-role.yaml` makes such a role",
+            )
+            .detail("role", role.as_str())
+        })?;
+        let credentials = answer.credentials.map(|it| {
+            Credentials::new(it.access_key_id, it.secret_access_key, Some(it.session_token), None, "cdkd")
+        });
+        let credentials = credentials.ok_or_else(|| {
+            Error::new(
+                Code::ServiceUnavailable,
+                format!("the answer to assuming {role} does not have the documented form"),
+            )
+        })?;
+        // The last minute is kept for the reads.
+        Ok(Assumed { credentials, until: asked_at + i64::from(SECONDS - 60) * 1000 })
+    }
+}
+
+/// Explains why a read with a role has failed, and names the missing permission.
+pub(crate) fn refused(error: Error, read: &OutputRead, role: &RoleArn) -> Error {
+    match error.code() {
+        Code::AccessDenied | Code::BucketUnavailable => {
+            let account = role.account();
+            Error::new(
+                Code::AccessDenied,
+                format!("the record of {} cannot be read with the role {role}: {}", read.source, error.message()),
+            )
+            .hint(format!(
+                "the role needs `s3:GetBucketLocation` on the bucket `cdkd-state-{account}` and `s3:GetObject` on \
+                 its objects `cdkd/*`, and `s3:ListBucket` if a stack that is not there is to be told apart; \
+                 `infra/reader-role.yaml` grants them"
+            ))
+            .detail("role", role.as_str())
+            .detail("stack", read.source.stack.as_str())
+            .detail("region", read.source.region.as_str())
+        }
+        _ => error.detail("role", role.as_str()),
+    }
+}
+
+/// Refuses an output of another account that is a secret (rule G4). Its reference names a secret of that
+/// account, but would be looked up in this one.
+pub(crate) fn no_secret(read: &OutputRead, role: &RoleArn, record: &Record) -> Result<()> {
+    let outputs = record.outputs();
+    let Some(value) = outputs.get(&read.output).and_then(serde_json::Value::as_str) else { return Ok(()) };
+    let notes = record.output_texts().shift_remove(&read.output).map(|note| json!({ "": note }));
+    let node = cdkd_core::secrets::placeholders::lift(&json!(value), notes.as_ref());
+    let literal = notes.is_some() && node.secrets().is_empty();
+    let secret = !node.secrets().is_empty()
+        || (!literal && (value.contains(MASK) || !dynamic_reference::find_all(value).is_empty()));
+    if !secret {
+        return Ok(());
+    }
+    Err(Error::new(
+        Code::IntrinsicResolutionRefusalError,
+        format!("the {read} is a secret of account {}, which is not read from here", role.account()),
+    )
+    .hint("let the producer publish the secret's ARN, and refer to that; a policy of the secret has to admit this account")
+    .detail("role", role.as_str())
+    .detail("output", read.output.as_str()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cdkd_core::name::RecordKey;
+
+    fn read() -> (OutputRead, RoleArn) {
+        let role: RoleArn = "arn:aws:iam::111122223333:role/team/reader".parse().unwrap();
+        let source = RecordKey::parse("Net", "eu-west-1").unwrap();
+        (OutputRead { source, output: "Vpc".into(), role: Some(role.clone()) }, role)
+    }
+
+    #[test]
+    fn g3_the_missing_right_is_named() {
+        let (read, role) = read();
+        let error = refused(Error::new(Code::AccessDenied, "no"), &read, &role);
+        let said = format!("{} {}", error.message(), error.hint_text().unwrap());
+        for part in [
+            role.as_str(),
+            "Net (eu-west-1)",
+            "s3:GetObject",
+            "s3:GetBucketLocation",
+            "cdkd-state-111122223333",
+        ] {
+            assert!(said.contains(part), "{said}");
+        }
+        assert_eq!(refused(Error::new(Code::Throttled, "slow"), &read, &role).code(), Code::Throttled);
+    }
+
+    #[test]
+    fn g4_a_secret_of_another_account_is_refused_by_output_and_role() {
+        let (read, role) = read();
+        let of = |value: &str, text: Option<serde_json::Value>| {
+            let mut document = json!({"version": 9, "stackName": "Net", "region": "eu-west-1", "resources": {}, "outputs": {"Vpc": value}});
+            if let Some(text) = text {
+                document["outputTexts"] = json!({ "Vpc": text });
+            }
+            let record = Record::parse(document.to_string().as_bytes(), &read.source).unwrap();
+            no_secret(&read, &role, &record)
+        };
+        assert_eq!(of("vpc-1", None), Ok(()));
+        for value in ["{{resolve:secretsmanager:s}}", "x {{resolve:ssm:/p}}", "***"] {
+            let error = of(value, None).unwrap_err();
+            assert_eq!(error.code(), Code::IntrinsicResolutionRefusalError);
+            assert!(error.message().contains("`Vpc`") && error.message().contains(role.as_str()), "{error}");
+        }
+        // The record notes that this text only looks like a secret.
+        let text = json!({"$text": ["{{resolve:ssm:/p}}"]});
+        assert_eq!(of("{{resolve:ssm:/p}}", Some(text)), Ok(()));
+    }
+}

@@ -1,0 +1,182 @@
+//! Asks CloudFormation for the exports and outputs of the stacks that it manages, but only if no record has
+//! the name (rules E14, E33).
+//!
+//! See `docs/decisions/ask-cloudformation-last.md`.
+//!
+//! Source: AWS CloudFormation API Reference, `ListExports` and `DescribeStacks`.
+
+use std::collections::BTreeMap;
+
+use aws_config::SdkConfig;
+use aws_sdk_cloudformation::Client;
+use aws_sdk_cloudformation::types::{Stack, StackStatus};
+use cdkd_core::Result;
+use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::template::for_cloudformation::{LONGEST_BODY, in_ascii};
+use serde_json::Value;
+
+use crate::clients;
+use crate::clients::failure::Failure;
+use crate::edge::Invocation;
+
+/// The values of exports or outputs by name. A value that looks like a dynamic reference is ordinary text
+/// (rule S15).
+pub(crate) type Published = BTreeMap<String, String>;
+
+/// A template as a request has it.
+pub(crate) enum TemplateSource {
+    Body(String),
+    Url(String),
+}
+
+/// The answer of CloudFormation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Answer<T> {
+    Known(T),
+    /// CloudFormation refused the request. The text says why, in one line.
+    Refused(String),
+}
+
+impl Invocation {
+    /// Returns a template as a request has it. A long one is written to the runs bucket, under `key`.
+    pub(crate) async fn template_source(&self, key: &str, template: &Value) -> Result<TemplateSource> {
+        let template = in_ascii(template);
+        if template.len() <= LONGEST_BODY {
+            return Ok(TemplateSource::Body(template));
+        }
+        self.write_text(key, template).await?;
+        let (region, bucket) = (&self.settings.region, &self.settings.runs_bucket);
+        let suffix = region.partition().url_suffix;
+        Ok(TemplateSource::Url(format!("https://s3.{region}.{suffix}/{bucket}/{key}")))
+    }
+
+    /// Returns all exports of this account in a region.
+    ///
+    /// Fails only if the request may succeed later. A refusal is an answer.
+    pub(crate) async fn cloudformation_exports(&self, region: &Region) -> Result<Answer<Published>> {
+        list_exports(&self.aws.config, region).await
+    }
+
+    /// Returns the outputs of a stack, or `Known(None)` if CloudFormation has no such stack.
+    ///
+    /// Fails only if the request may succeed later. A refusal is an answer.
+    pub(crate) async fn cloudformation_outputs(&self, key: &RecordKey) -> Result<Answer<Option<Published>>> {
+        let client = Client::new(&clients::patient(&self.aws.config, &key.region));
+        let answer = client.describe_stacks().stack_name(key.stack.as_str()).send().await;
+        match answer.map_err(|error| Failure::of(&error)) {
+            Ok(answer) => Ok(Answer::Known(outputs(answer.stacks.unwrap_or_default()))),
+            Err(failure) if is_missing(&failure) => Ok(Answer::Known(None)),
+            Err(failure) => {
+                refused(failure, &format!("ask CloudFormation for the stack {key}")).map(Answer::Refused)
+            }
+        }
+    }
+}
+
+async fn list_exports(config: &SdkConfig, region: &Region) -> Result<Answer<Published>> {
+    let client = Client::new(&clients::patient(config, region));
+    // The paginator goes on while there is a token, because an empty page may not be the last one.
+    match client.list_exports().into_paginator().items().send().try_collect().await {
+        Ok(exports) => {
+            let named = exports.into_iter().filter_map(|export| export.name.zip(export.value));
+            Ok(Answer::Known(named.collect()))
+        }
+        Err(error) => {
+            let what = format!("list the exports that CloudFormation has in {region}");
+            refused(Failure::of(&error), &what).map(Answer::Refused)
+        }
+    }
+}
+
+/// Describes a refusal in one line.
+///
+/// Fails if the request was throttled or not answered, or if CloudFormation had an error of its own. The step
+/// is then tried again.
+fn refused(failure: Failure, what: &str) -> Result<String> {
+    if failure.throttled() || failure.unknown() {
+        return Err(failure.into_error(what));
+    }
+    Ok(format!("cdkd may not {what}: {}: {}", failure.code, failure.message))
+}
+
+/// Whether a request has failed because CloudFormation has no such stack.
+pub(crate) fn is_missing(failure: &Failure) -> bool {
+    failure.code == "ValidationError" && failure.message.contains("does not exist")
+}
+
+/// Returns the only one of these stacks that is not deleted.
+pub(crate) fn existing(stacks: Vec<Stack>) -> Option<Stack> {
+    stacks.into_iter().find(|it| it.stack_status != Some(StackStatus::DeleteComplete))
+}
+
+fn outputs(stacks: Vec<Stack>) -> Option<Published> {
+    let outputs = existing(stacks)?.outputs.unwrap_or_default().into_iter();
+    Some(outputs.filter_map(|output| output.output_key.zip(output.output_value)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use cdkd_core::Code;
+
+    use super::*;
+    use crate::clients::tests::scripted;
+
+    #[tokio::test]
+    async fn e14_empty_and_throttled_pages_do_not_end_the_listing_of_exports() {
+        let page = |body: &str| {
+            format!(
+                "<ListExportsResponse><ListExportsResult>{body}</ListExportsResult></ListExportsResponse>"
+            )
+        };
+        let empty = page("<Exports/><NextToken>a+b==</NextToken>");
+        let first = page(
+            "<Exports><member><Name>A&amp;B</Name><Value>x</Value></member></Exports><NextToken>c</NextToken>",
+        );
+        let last =
+            page("<Exports><member><Name>C</Name><Value>{{resolve:ssm:/p}}</Value></member></Exports>");
+        let throttled = "<ErrorResponse><Error><Code>Throttling</Code></Error></ErrorResponse>";
+        let answers = [(200, &*empty), (200, &*first), (400, throttled), (200, &*last)];
+        let (config, script) = scripted(answers.map(Some));
+        let exports = list_exports(&config, &"eu-west-1".parse().unwrap()).await.unwrap();
+        let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
+        let expected = Published::from([pair("A&B", "x"), pair("C", "{{resolve:ssm:/p}}")]);
+        assert_eq!(exports, Answer::Known(expected));
+        let asked = script.asked.lock().unwrap();
+        let tokens =
+            asked.iter().map(|[.., form]| form.split_once("&NextToken=").map_or("", |(_, token)| token));
+        assert_eq!(tokens.collect::<Vec<_>>(), ["", "a%2Bb%3D%3D", "c", "c"]);
+    }
+
+    #[test]
+    fn outputs_of_a_stack() {
+        use aws_sdk_cloudformation::types::Output;
+        let stack = |status: StackStatus| Stack::builder().stack_name("S").stack_status(status);
+        let output = Output::builder().output_key("K").output_value("v").build();
+        let known = Published::from([("K".to_owned(), "v".to_owned())]);
+        let table = [
+            (None, None),
+            (Some(stack(StackStatus::CreateComplete).build()), Some(Published::new())),
+            (Some(stack(StackStatus::UpdateComplete).outputs(output.clone()).build()), Some(known)),
+            (Some(stack(StackStatus::DeleteComplete).outputs(output).build()), None),
+        ];
+        for (stack, expected) in table {
+            assert_eq!(outputs(stack.into_iter().collect()), expected);
+        }
+    }
+
+    #[test]
+    fn e14_a_refusal_degrades_and_throttling_does_not() {
+        let failure =
+            |status, code: &str| Failure { status: Some(status), code: code.into(), message: "m".into() };
+        let table = [
+            (failure(403, "AccessDenied"), None),
+            (failure(400, "ValidationError"), None),
+            (failure(400, "Throttling"), Some(Code::Throttled)),
+            (failure(503, "ServiceUnavailable"), Some(Code::ServiceUnavailable)),
+        ];
+        for (failure, code) in table {
+            let name = failure.code.clone();
+            assert_eq!(refused(failure, "ask").err().map(|error| error.code()), code, "{name}");
+        }
+    }
+}

@@ -1,0 +1,611 @@
+//! The reads and writes that `cdkd_core::references` needs: imports are looked up, consumers are searched
+//! for, and the index is updated.
+
+pub(crate) mod abroad;
+pub(crate) mod account;
+pub(crate) mod cloudformation;
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use cdkd_core::name::{RecordKey, Region, RoleArn};
+use cdkd_core::protocol::step::{Effect, Reply};
+use cdkd_core::references::export_state::{self, ReleasedExports};
+use cdkd_core::references::extract::{self, RecordReferences};
+use cdkd_core::references::forecast::{Ahead, Forecast};
+use cdkd_core::references::imported::{Foreign, Imported};
+use cdkd_core::references::index::{self, Index};
+use cdkd_core::references::resolve::{self, Resolver};
+use cdkd_core::references::scan::{self, Scan};
+use cdkd_core::run::Run;
+use cdkd_core::run::config::DeployTask;
+use cdkd_core::run::prepare::ForeignExports;
+use cdkd_core::state::Record;
+use cdkd_core::state::lock::Lock;
+use cdkd_core::template::{self, OutputRead};
+use cdkd_core::{Code, Error, Result};
+use indexmap::IndexMap;
+use lambda_runtime::tracing;
+use tokio::sync::OnceCell;
+
+use crate::edge::Invocation;
+use crate::edge::settings;
+use crate::references::abroad;
+use crate::references::cloudformation::{Answer, Published};
+use crate::store::estate::{DeletedRecords, Estate, RegionReferences};
+use crate::store::protocol::{EffectHandler, LockAndJournal, unknown};
+use crate::store::records::Loaded;
+use crate::store::{Condition, Written};
+
+/// Carries out the effects with which a handshake looks at other stacks. Everything is read after the run has
+/// written its intent.
+pub struct EstateEffects<'a> {
+    view: View<'a>,
+    /// Makes scans run one after the other. They need the same records, and so each record is read only once.
+    turn: tokio::sync::Mutex<()>,
+}
+
+impl<'a> EstateEffects<'a> {
+    pub fn new(invocation: &'a Invocation) -> Self {
+        Self { view: View::new(invocation), turn: tokio::sync::Mutex::default() }
+    }
+}
+
+impl EffectHandler for EstateEffects<'_> {
+    async fn carry_out(&self, effect: Effect) -> Result<Reply> {
+        let invocation = self.view.invocation;
+        Ok(match effect {
+            Effect::ReadLock(ref key) => {
+                let place = key.lock(&invocation.settings.prefix);
+                // Most stacks are not locked, which only a listing can say for certain (rule L17).
+                if !invocation.aws.store.is_listed(&invocation.settings.state_bucket, &place).await? {
+                    return Ok(Reply::Lock(None));
+                }
+                let ground = LockAndJournal { invocation, key };
+                return ground.carry_out(effect.clone()).await;
+            }
+            Effect::ReadRecord { key, unless } => {
+                Reply::Record(invocation.records().read_if_changed(&key, unless).await?)
+            }
+            Effect::CheckOwners { own, names, released } => {
+                let _turn = self.turn.lock().await;
+                self.view.check_claims(&own, &names, &released).await?;
+                Reply::Done
+            }
+            Effect::Scan { producer, exports } => {
+                let _turn = self.turn.lock().await;
+                Reply::Scanned(self.view.consumers(&producer, exports.as_deref()).await?)
+            }
+            other => return Err(unknown(&other)),
+        })
+    }
+}
+
+/// Adds to the error for a missing export or output why CloudFormation could not be asked for it (rule E14).
+fn not_asked(error: Error, why: &str) -> Error {
+    tracing::warn!(why, "CloudFormation was not asked");
+    error.detail("cloudFormation", why)
+}
+
+/// The result of reading a record, which may not exist.
+type Read = Rc<Result<Option<Loaded>>>;
+
+/// Everything that one step of a run has read about other stacks, so that it reads each document only once.
+///
+/// A decision that has to see what others wrote after this run's own intent needs a new view.
+pub struct View<'a> {
+    invocation: &'a Invocation,
+    indexes: RefCell<BTreeMap<Region, Option<Index>>>,
+    records: RefCell<BTreeMap<RecordKey, Read>>,
+    extracts: RefCell<BTreeMap<Region, Rc<RegionReferences>>>,
+    estate: OnceCell<Estate>,
+    locks: OnceCell<Vec<(RecordKey, Result<Option<Lock>>)>>,
+    /// The run whose documents keep the exports of CloudFormation. It is `None` if CloudFormation is not
+    /// asked.
+    fallback: Option<&'a Run>,
+    /// The exports of CloudFormation in the regions for which it was asked.
+    foreign: RefCell<BTreeMap<Region, Rc<Answer<Published>>>>,
+}
+
+impl<'a> View<'a> {
+    pub fn new(invocation: &'a Invocation) -> Self {
+        Self {
+            invocation,
+            indexes: RefCell::default(),
+            records: RefCell::default(),
+            extracts: RefCell::default(),
+            estate: OnceCell::new(),
+            locks: OnceCell::new(),
+            fallback: None,
+            foreign: RefCell::default(),
+        }
+    }
+
+    /// Creates a view that uses an existing listing of the records and locks.
+    pub fn over(invocation: &'a Invocation, estate: &Estate) -> Self {
+        Self { estate: OnceCell::new_with(Some(estate.clone())), ..Self::new(invocation) }
+    }
+
+    /// Creates a view that asks CloudFormation for what no record has, unless the options of the run forbid
+    /// it.
+    pub fn of_run(invocation: &'a Invocation, run: &'a Run, task: &DeployTask) -> Self {
+        Self { fallback: task.cfn_fallback.then_some(run), ..Self::new(invocation) }
+    }
+
+    /// Finds the values that a template imports or reads from other stacks.
+    ///
+    /// If a stack of this run will publish the value, it comes from the plan of that stack. Otherwise the
+    /// index names the producer of an export, and the producer's record has the value. If the index does not
+    /// help, all records of the region are searched (rules E19, E32, E33, E37).
+    ///
+    /// `released` are exports that stacks of this run take away (rule E29).
+    pub async fn import(
+        &self,
+        own: &RecordKey,
+        reads: &template::Reads,
+        forecast: &Forecast,
+        released: &ReleasedExports,
+    ) -> Result<Imported> {
+        let mut imported = Imported::default();
+        let mut recorded = IndexMap::new();
+        for (name, places) in &reads.exports {
+            match forecast.export(own, name) {
+                Some(Ahead::Value(found)) => {
+                    imported.exports.insert(name.clone(), found);
+                }
+                Some(Ahead::After(producer)) => {
+                    imported.later_exports.insert(name.clone(), producer);
+                }
+                None => {
+                    recorded.insert(name.as_str(), places);
+                }
+            }
+        }
+        if !recorded.is_empty() {
+            self.import_exports(own, &recorded, released, &mut imported).await?;
+        }
+        let mut outputs = Vec::new();
+        let mut through: BTreeMap<(&RoleArn, &RecordKey), Vec<&OutputRead>> = BTreeMap::new();
+        for read in reads.outputs.keys() {
+            // All stacks that this run deploys are in this account.
+            let abroad = read.abroad(self.invocation.settings.account.as_str()).is_some();
+            let ahead = if abroad { None } else { forecast.output(own, &read.source, &read.output)? };
+            match (ahead, &read.role) {
+                (Some(Ahead::Value(found)), _) => {
+                    imported.outputs.insert(read.clone(), found);
+                }
+                (Some(Ahead::After(producer)), _) => {
+                    imported.later_outputs.insert(read.clone(), producer);
+                }
+                (None, Some(role)) => through.entry((role, &read.source)).or_default().push(read),
+                (None, None) => outputs.push(read),
+            }
+        }
+        for ((role, source), reads) in through {
+            self.read_through(own, role, source, &reads, &mut imported).await?;
+        }
+        self.load(outputs.iter().map(|read| read.source.clone()).collect()).await;
+        for read in outputs {
+            let loaded = self.record(&read.source).await;
+            let record = loaded.as_ref().as_ref().map_err(Clone::clone)?;
+            let record = record.as_ref().map(|loaded| &loaded.record);
+            if let Some(found) = resolve::output(own, &read.source, &read.output, record)? {
+                imported.outputs.insert(read.clone(), found);
+            } else {
+                let value = self.foreign_output(read).await?;
+                imported.foreign_outputs.insert(read.clone(), value);
+            }
+        }
+        Ok(imported)
+    }
+
+    /// Asks CloudFormation for an output of a stack that has no record.
+    async fn foreign_output(&self, read: &OutputRead) -> Result<String> {
+        let (source, name) = (&read.source, read.output.as_str());
+        let missing = || resolve::no_such_stack(source, name);
+        if self.fallback.is_none() {
+            return Err(missing());
+        }
+        match self.invocation.cloudformation_outputs(source).await? {
+            Answer::Known(Some(mut outputs)) => match outputs.remove(name) {
+                Some(value) => Ok(value),
+                None => Err(resolve::no_such_output(source, name, outputs.keys().map(String::as_str))),
+            },
+            Answer::Known(None) => Err(missing()),
+            Answer::Refused(why) => Err(not_asked(missing(), &why)),
+        }
+    }
+
+    /// Asks CloudFormation for the exports that no record of the region has.
+    async fn foreign_exports(
+        &self,
+        own: &RecordKey,
+        names: &IndexMap<&str, &Vec<cdkd_core::error::TemplateLocation>>,
+        resolver: &Resolver,
+        imported: &mut Imported,
+    ) -> Result<()> {
+        let absent = resolver.absent();
+        let answer = match self.fallback {
+            Some(run) if !absent.is_empty() => self.cloudformation_exports(run, &own.region).await?,
+            _ => Rc::new(Answer::Known(BTreeMap::new())),
+        };
+        let (known, refused) = match &*answer {
+            Answer::Known(known) => (Some(known), None),
+            Answer::Refused(why) => (None, Some(why)),
+        };
+        let mut errors = Vec::new();
+        for name in absent {
+            if let Some(value) = known.and_then(|known| known.get(name)) {
+                let foreign = Foreign { region: own.region.clone(), value: value.clone() };
+                imported.foreign_exports.insert(name.to_owned(), foreign);
+                continue;
+            }
+            let mut error = resolver.not_found(name);
+            if let Some(place) = names.get(name).and_then(|places| places.first()) {
+                error = error.place(place);
+            }
+            errors.push(match refused {
+                Some(why) => not_asked(error, why),
+                None => error,
+            });
+        }
+        Error::all(errors)
+    }
+
+    /// Returns all exports that CloudFormation has in a region. If an earlier step of the run has kept them,
+    /// they are not listed again.
+    async fn cloudformation_exports(&self, run: &Run, region: &Region) -> Result<Rc<Answer<Published>>> {
+        if let Some(known) = self.foreign.borrow().get(region) {
+            return Ok(Rc::clone(known));
+        }
+        let answer = match self.invocation.documents(run).foreign_exports(region).await? {
+            Some(kept) => Answer::Known(kept.exports),
+            None => self.invocation.cloudformation_exports(region).await?,
+        };
+        let answer = Rc::new(answer);
+        self.foreign.borrow_mut().insert(region.clone(), Rc::clone(&answer));
+        Ok(answer)
+    }
+
+    /// Writes the exports that CloudFormation has returned to the documents of the run, for later steps.
+    /// Returns the run with the digests of these documents.
+    pub async fn keep_foreign_exports(&self, mut run: Run) -> Result<Run> {
+        let foreign = self.foreign.borrow().clone();
+        for (region, answer) in foreign {
+            if let Answer::Known(exports) = &*answer {
+                let exports = ForeignExports { execution: run.execution.clone(), exports: exports.clone() };
+                run = self.invocation.documents(&run).write_foreign_exports(&region, &exports).await?;
+            }
+        }
+        Ok(run)
+    }
+
+    /// Reads outputs from one record with the credentials of a role. CloudFormation is never asked for them
+    /// (`docs/decisions/ask-cloudformation-last.md`).
+    async fn read_through(
+        &self,
+        own: &RecordKey,
+        role: &RoleArn,
+        source: &RecordKey,
+        reads: &[&OutputRead],
+        imported: &mut Imported,
+    ) -> Result<()> {
+        let Some(first) = reads.first() else { return Ok(()) };
+        let abroad = first.abroad(self.invocation.settings.account.as_str()).is_some();
+        let there = self.invocation.through(role).await?;
+        let loaded =
+            there.records().read(source).await.map_err(|error| abroad::refused(error, first, role))?;
+        let record = loaded.as_ref().map(|loaded| &loaded.record);
+        for read in reads {
+            let found = if abroad {
+                let record = record.ok_or_else(|| resolve::no_such_stack(source, &read.output))?;
+                abroad::no_secret(read, role, record)?;
+                resolve::output_of(source, &read.output, record)
+            } else {
+                resolve::output(own, source, &read.output, record)?
+                    .ok_or_else(|| resolve::no_such_stack(source, &read.output))
+            };
+            imported
+                .outputs
+                .insert((*read).clone(), found.map_err(|error| error.detail("role", role.as_str()))?);
+        }
+        Ok(())
+    }
+
+    async fn import_exports(
+        &self,
+        own: &RecordKey,
+        names: &IndexMap<&str, &Vec<cdkd_core::error::TemplateLocation>>,
+        released: &ReleasedExports,
+        imported: &mut Imported,
+    ) -> Result<()> {
+        let index = self.index(&own.region).await?;
+        let mut resolver = Resolver::new(own, names.keys().copied(), index.as_ref(), released.clone());
+        let producers = resolver.producers();
+        self.load(producers.iter().cloned().collect()).await;
+        for key in &producers {
+            let loaded = self.record(key).await;
+            let loaded = loaded.as_ref().as_ref().map_err(Clone::clone)?;
+            resolver.verify(key, loaded.as_ref().map(|loaded| &loaded.record));
+            if let Some(etag) = loaded.as_ref().and_then(|loaded| loaded.etag.clone()) {
+                imported.etags.insert(key.clone(), etag);
+            }
+        }
+        if !resolver.misses().is_empty() {
+            self.scan_exports(own, index.is_some(), &mut resolver).await?;
+        }
+        self.foreign_exports(own, names, &resolver, imported).await?;
+        for (name, found) in resolver.all_found() {
+            imported.exports.insert(name.to_owned(), found.clone());
+        }
+        Ok(())
+    }
+
+    /// Searches the records of the region for exports that were not found through the index. Corrects the
+    /// index, or creates it.
+    async fn scan_exports(&self, own: &RecordKey, indexed: bool, resolver: &mut Resolver) -> Result<()> {
+        let records = self.extracts_of(&own.region).await?;
+        resolver.scan(records.iter())?;
+        let patches: Vec<(String, index::IndexEntry)> = resolver
+            .all_found()
+            .filter(|(_, found)| found.patch)
+            .map(|(name, found)| {
+                let entry = index::IndexEntry {
+                    value: found.value.clone(),
+                    producer: found.producer.clone(),
+                    etag: None,
+                };
+                (name.to_owned(), entry)
+            })
+            .collect();
+        let readable = || records.iter().filter_map(|(key, record)| Some((key, record.ok()?, None)));
+        // If there is no index, it is created. If another writer creates it first, that one is corrected.
+        if !indexed && self.invocation.make_index(Index::rebuild(&own.region, readable())).await {
+            return Ok(());
+        }
+        let changed = self
+            .invocation
+            .change_index(&own.region, async |index| {
+                if !indexed && index.names().next().is_none() {
+                    *index = Index::rebuild(&own.region, readable());
+                }
+                for (name, entry) in &patches {
+                    index.patch(name, entry);
+                }
+                Ok(())
+            })
+            .await;
+        // The index is only a hint, so an import does not fail because it could not be written. An index with
+        // a newer version is an error all the same (rule E11).
+        if let Err(error) = changed
+            && error.code() == Code::UnsupportedIndexVersion
+        {
+            return Err(error);
+        }
+        Ok(())
+    }
+
+    async fn index(&self, region: &Region) -> Result<Option<Index>> {
+        if let Some(index) = self.indexes.borrow().get(region) {
+            return Ok(index.clone());
+        }
+        let index = self.invocation.read_index(region).await?;
+        self.indexes.borrow_mut().insert(region.clone(), index.clone());
+        Ok(index)
+    }
+
+    /// Reads those of the records that have not been read yet, many at the same time.
+    async fn load(&self, keys: Vec<RecordKey>) {
+        let missing: BTreeSet<RecordKey> =
+            keys.into_iter().filter(|key| !self.records.borrow().contains_key(key)).collect();
+        let read = self.invocation.records().load(missing.into_iter().collect()).await;
+        self.records.borrow_mut().extend(read.into_iter().map(|(key, read)| (key, Rc::new(read))));
+    }
+
+    async fn record(&self, key: &RecordKey) -> Read {
+        if let Some(known) = self.records.borrow().get(key) {
+            return Rc::clone(known);
+        }
+        let read = Rc::new(self.invocation.records().read(key).await);
+        self.records.borrow_mut().insert(key.clone(), Rc::clone(&read));
+        read
+    }
+
+    async fn estate(&self) -> Result<&Estate> {
+        self.estate.get_or_try_init(|| self.invocation.estate()).await
+    }
+
+    /// Returns what the records of a region say about references.
+    async fn extracts_of(&self, region: &Region) -> Result<Rc<RegionReferences>> {
+        if let Some(known) = self.extracts.borrow().get(region) {
+            return Ok(Rc::clone(known));
+        }
+        let (estate, references) = futures::join!(self.estate(), self.invocation.references(region));
+        let listed = estate?.of_region(region);
+        let extracts = Rc::new(self.invocation.extracts(region, listed, references).await);
+        self.extracts.borrow_mut().insert(region.clone(), Rc::clone(&extracts));
+        Ok(extracts)
+    }
+
+    /// Returns what all records say about references, with one element for each region.
+    pub async fn all_extracts(&self) -> Result<Vec<Rc<RegionReferences>>> {
+        let all = self.estate().await?.regions().into_iter().map(|region| async move {
+            let new = !self.extracts.borrow().contains_key(region);
+            let extracts = self.extracts_of(region).await?;
+            if new {
+                self.invocation.remember_extracts(&extracts).await;
+            }
+            Ok(extracts)
+        });
+        futures::future::try_join_all(all).await
+    }
+
+    /// Searches all records for consumers of a stack, or only of some of its exports (rules E21, E35).
+    pub async fn consumers(&self, producer: &RecordKey, exports: Option<&[String]>) -> Result<Scan> {
+        let estate = self.estate().await?;
+        // Locks are read before records. If another tool has released its lock by then, its record is already
+        // written.
+        let locks =
+            self.locks
+                .get_or_init(|| async {
+                    let reads = estate.locks.iter().map(|key| async move {
+                        (key.clone(), self.invocation.records().read_lock(key).await)
+                    });
+                    futures::future::join_all(reads).await
+                })
+                .await;
+        let held: Vec<_> = locks
+            .iter()
+            .filter_map(|(key, lock)| match lock {
+                Ok(None) => None,
+                Ok(Some(lock)) => Some((key, Ok(lock))),
+                Err(error) => Some((key, Err(error))),
+            })
+            .collect();
+        scan::look_at_locks(producer, held, settings::now())?;
+        let records = self.all_extracts().await?;
+        scan::consumers(producer, exports, records.iter().flat_map(|region| region.iter()))
+    }
+
+    /// Refuses names that another stack of the region exports (rule E4).
+    pub async fn check_claims(
+        &self,
+        own: &RecordKey,
+        names: &[String],
+        released: &ReleasedExports,
+    ) -> Result<()> {
+        if names.is_empty() {
+            return Ok(());
+        }
+        let records = self.extracts_of(&own.region).await?;
+        let readable: Vec<(&RecordKey, &RecordReferences)> = records
+            .iter()
+            .map(|(key, record)| Ok((key, record.map_err(Clone::clone)?)))
+            .collect::<Result<_>>()?;
+        export_state::conflicts(own, names, released, readable)
+    }
+}
+
+/// Creates an index. Without a record that cannot be read, the index would lack its exports.
+fn index_of(extracts: &RegionReferences) -> Result<Index> {
+    let records = extracts.iter().map(|(key, record)| Ok((key, record.map_err(Clone::clone)?, None)));
+    Ok(Index::rebuild(&extracts.region, records.collect::<Result<Vec<_>>>()?))
+}
+
+impl Invocation {
+    /// Reads the index of a region. Returns `None` if there is none or if it cannot be parsed.
+    pub async fn read_index(&self, region: &Region) -> Result<Option<Index>> {
+        let place = index::place(&self.settings.prefix, region);
+        let Some(object) = self.aws.store.get(&self.settings.state_bucket, &place).await? else {
+            return Ok(None);
+        };
+        Ok(match Index::parse(&object.body, region)? {
+            index::ParsedIndex::Index(index) => Some(index),
+            index::ParsedIndex::Corrupt => None,
+        })
+    }
+
+    /// Creates the index of a region if there is none. Returns whether it was created.
+    async fn make_index(&self, mut index: Index) -> bool {
+        let place = index::place(&self.settings.prefix, index.region());
+        index.touch(settings::now());
+        let (store, bucket) = (&self.aws.store, &self.settings.state_bucket);
+        matches!(store.put(bucket, &place, index.to_bytes(), Condition::Absent).await, Ok(Written::Yes(_)))
+    }
+
+    /// Changes the index of a region, and tries again if another writer was faster. The index is not written
+    /// if it still says the same (rule E6). Returns whether it was written.
+    ///
+    /// If a change depends on records, `change` should read them itself, after the index. Otherwise it could
+    /// replace the entry of a newer record by that of an older one.
+    pub async fn change_index(
+        &self,
+        region: &Region,
+        mut change: impl AsyncFnMut(&mut Index) -> Result<()>,
+    ) -> Result<bool> {
+        let place = index::place(&self.settings.prefix, region);
+        self.change_derived(&place, async |body| {
+            let (found, mut index) = match body.map(|body| Index::parse(body, region)).transpose()? {
+                Some(index::ParsedIndex::Index(index)) => (Some(index.clone()), index),
+                // The exports of the other stacks are only in their records now (rule E39).
+                Some(index::ParsedIndex::Corrupt) => (None, Box::pin(self.index_from_records(region)).await?),
+                None => (None, Index::new(region)),
+            };
+            change(&mut index).await?;
+            let same = match &found {
+                Some(found) => found.says_the_same(&index),
+                // An index without entries is not created. But it does replace one that cannot be parsed.
+                None => body.is_none() && index.names().next().is_none(),
+            };
+            if same {
+                return Ok(None);
+            }
+            index.touch(settings::now());
+            Ok(Some(index.to_bytes()))
+        })
+        .await
+    }
+
+    /// Creates the index of a region from its records.
+    async fn index_from_records(&self, region: &Region) -> Result<Index> {
+        let (estate, references) = futures::join!(self.estate(), self.references(region));
+        let extracts = self.extracts(region, estate?.of_region(region), references).await;
+        index_of(&extracts)
+    }
+
+    /// Creates the index of a region anew, without reading records that `references.json` knows, and deletes the old versions
+    /// of both documents.
+    pub async fn correct_index(&self, region: &Region) -> Result<()> {
+        let listed = self.estate().await?.of_region(region);
+        let known = self.references(region).await;
+        let extracts = self.extracts(region, listed, known).await;
+        self.change_index(region, async |index| {
+            *index = index_of(&extracts)?;
+            Ok(())
+        })
+        .await?;
+        self.change_references(region, &extracts.extracts, DeletedRecords::AllOthers).await?;
+        for place in
+            [index::place(&self.settings.prefix, region), extract::place(&self.settings.prefix, region)]
+        {
+            self.aws.store.purge(&self.settings.state_bucket, &place, true).await?;
+        }
+        Ok(())
+    }
+
+    /// Updates the entries of a stack and of its nested stacks in the index. The entries of records that are
+    /// gone (`None`) are removed. A failure is returned as a warning, because the index repairs itself.
+    pub async fn index_records(
+        &self,
+        root: &RecordKey,
+        records: &[(RecordKey, Option<&Record>)],
+    ) -> Option<String> {
+        let changed = self
+            .change_index(&root.region, async |index| {
+                // Entries of deleted records are removed first, because another of these stacks may export
+                // the same name now.
+                for (key, record) in records {
+                    match record {
+                        Some(_) => {}
+                        None => index.remove_for_stack(key),
+                    }
+                }
+                for (key, record) in records {
+                    if let Some(record) = record {
+                        index.update_for_stack(key, &RecordReferences::of(record), None);
+                    }
+                }
+                Ok(())
+            })
+            .await;
+        changed
+            .err()
+            .map(|error| format!("the index of exports was not brought up to {root}: {}", error.message()))
+    }
+
+    /// Searches for consumers with a new view, as [`View::consumers`].
+    pub async fn scan_consumers(&self, producer: &RecordKey, exports: Option<&[String]>) -> Result<Scan> {
+        View::new(self).consumers(producer, exports).await
+    }
+}

@@ -1,0 +1,532 @@
+//! Reads secrets, and keeps their plaintexts in the memory of one invocation.
+//!
+//! This crate wipes a plaintext from memory as soon as it is no longer needed. It cannot wipe the copies that
+//! the SDK and the HTTP client make. The bodies of requests and answers, and the inputs from which they are
+//! made, are freed without being overwritten. They stay readable in the memory of the process until something
+//! else is written there.
+//!
+//! Sources: AWS Secrets Manager API Reference, `GetSecretValue`; AWS Systems Manager API Reference,
+//! `GetParameter`.
+
+pub mod plaintext;
+pub mod secret_values;
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use aws_sdk_ssm::types::{Parameter, ParameterType};
+use cdkd_core::name::{Account, Region};
+use cdkd_core::schema;
+use cdkd_core::secrets::dynamic_reference;
+use cdkd_core::secrets::redactor::{KnownSecret, Redactor};
+use cdkd_core::secrets::reference::{self, Reference};
+use cdkd_core::template::{Lookup, LookupResult, Lookups};
+use cdkd_core::value::{GeneratedSecret, Node, Piece, Secret, Text};
+use cdkd_core::{Code, Error, Result};
+use futures::{StreamExt as _, TryStreamExt as _};
+use serde_json::{Map, Value};
+use zeroize::{Zeroize as _, Zeroizing};
+
+use crate::Aws;
+use crate::clients;
+use crate::clients::failure::Failure;
+use crate::edge::Invocation;
+use crate::providers::custom;
+use crate::references::account::AccountResources;
+use crate::secrets::plaintext::{Plaintext, wipe};
+use crate::store::stack::Run;
+
+/// How many look-ups run at the same time.
+const AT_ONCE: usize = 8;
+
+/// The plaintexts of the secrets that an invocation has read.
+pub struct SecretReader {
+    aws: Rc<Aws>,
+    account: Account,
+    /// The region of the stack.
+    region: Region,
+    /// The region of the functions.
+    home: Region,
+    run: Run,
+    known: RefCell<BTreeMap<Asked, Rc<Fetched>>>,
+    /// The secrets of Secrets Manager as a whole, because several keys of one secret may be used.
+    whole: RefCell<BTreeMap<Whole, Rc<Fetched>>>,
+}
+
+/// A secret, and the version that was asked for, if any.
+type Asked = (Secret, Option<String>);
+
+struct Fetched {
+    plain: Plaintext,
+    version: Option<String>,
+}
+
+/// The region, id, stage and version of a secret in Secrets Manager. The region is one of them, because a
+/// secret is never used for another region (rule S4).
+type Whole = (Region, String, Option<String>, Option<String>);
+
+impl SecretReader {
+    pub fn new(invocation: &Invocation, run: &Run, region: &Region) -> Self {
+        Self {
+            aws: Rc::clone(&invocation.aws),
+            account: invocation.settings.account.clone(),
+            region: region.clone(),
+            home: invocation.settings.region.clone(),
+            run: run.clone(),
+            known: RefCell::default(),
+            whole: RefCell::default(),
+        }
+    }
+
+    /// Reads secrets. Returns the versions of those that have one, by the names of the secrets.
+    ///
+    /// Fails with `SecretNotFound`, with `IntrinsicResolutionRefusalError` if a secret belongs to another
+    /// account, with `AccessDenied`, or if a service does not answer.
+    pub async fn read_secrets<'s>(
+        &self,
+        secrets: impl IntoIterator<Item = &'s Secret>,
+    ) -> Result<BTreeMap<String, String>> {
+        self.fetch(secrets, &BTreeMap::new()).await
+    }
+
+    /// Reads secrets in the same versions with which an earlier call was made.
+    pub async fn read_versions<'s>(
+        &self,
+        secrets: impl IntoIterator<Item = &'s Secret>,
+        versions: &BTreeMap<String, String>,
+    ) -> Result<()> {
+        self.fetch(secrets, versions).await.map(drop)
+    }
+
+    async fn fetch<'s>(
+        &self,
+        secrets: impl IntoIterator<Item = &'s Secret>,
+        versions: &BTreeMap<String, String>,
+    ) -> Result<BTreeMap<String, String>> {
+        let wanted: BTreeSet<(Secret, Option<String>)> = secrets
+            .into_iter()
+            .map(|secret| (secret.clone(), versions.get(&secret.name()).cloned()))
+            .collect();
+        let missing = wanted.iter().filter(|one| !self.known.borrow().contains_key(*one)).cloned();
+        let missing: Vec<_> = missing.collect();
+        let fetches = missing.into_iter().map(|(secret, version)| async move {
+            let fetched = self.one(&secret, version.as_deref()).await?;
+            self.known.borrow_mut().insert((secret, version), Rc::new(fetched));
+            Ok::<_, Error>(())
+        });
+        futures::stream::iter(fetches).buffer_unordered(AT_ONCE).try_collect::<Vec<()>>().await?;
+        let known = self.known.borrow();
+        let found = wanted.iter().filter_map(|one| Some((one.0.name(), known.get(one)?.version.clone()?)));
+        Ok(found.collect())
+    }
+
+    async fn one(&self, secret: &Secret, version: Option<&str>) -> Result<Fetched> {
+        if let Some(minted) = secret.minted.as_ref().filter(|minted| schema::is_custom(&minted.type_name)) {
+            return self.said_in_confidence(minted).await;
+        }
+        if let Some(minted) = &secret.minted {
+            return self.minted(minted, &self.region_of(secret)?).await;
+        }
+        let found = dynamic_reference::find_all(&secret.token);
+        let token = found.first().ok_or_else(|| masked(secret))?;
+        let reference = reference::parse(token)?;
+        let home = reference.home();
+        if home.is_none() && secret.account.as_deref().is_some_and(|account| account != self.account.as_str())
+        {
+            return Err(foreign(secret));
+        }
+        let region = match home {
+            Some(home) => home.region.parse()?,
+            None => self.region_of(secret)?,
+        };
+        match reference {
+            Reference::SecretsManager { id, key, stage, version: written } => {
+                let whole = (
+                    region,
+                    id.to_owned(),
+                    stage.filter(|_| version.is_none()).map(str::to_owned),
+                    version.or(written).map(str::to_owned),
+                );
+                let fetched = self.secret(&whole, token.text).await?;
+                let plain = match key {
+                    None => fetched.plain.reveal().to_owned(),
+                    Some(key) => part(fetched.plain.reveal(), key, token.text)?,
+                };
+                Ok(Fetched { plain: Plaintext::new(plain), version: fetched.version.clone() })
+            }
+            Reference::Parameter { name, version: written } => {
+                let name = match version.or(written) {
+                    Some(version) => format!("{name}:{version}"),
+                    None => name.to_owned(),
+                };
+                let found = parameter(&self.aws, &region, &name, true, token.text).await?;
+                let plain = Plaintext::new(found.value.unwrap_or_default());
+                Ok(Fetched { plain, version: Some(found.version.to_string()) })
+            }
+        }
+    }
+
+    fn region_of(&self, secret: &Secret) -> Result<Region> {
+        secret.region.as_ref().map_or_else(|| Ok(self.region.clone()), |region| region.parse())
+    }
+
+    async fn secret(&self, whole: &Whole, token: &str) -> Result<Rc<Fetched>> {
+        if let Some(known) = self.whole.borrow().get(whole) {
+            return Ok(Rc::clone(known));
+        }
+        let (region, id, stage, version) = whole;
+        let client = aws_sdk_secretsmanager::Client::new(&clients::patient(&self.aws.config, region));
+        let answer = client
+            .get_secret_value()
+            .secret_id(id)
+            .set_version_stage(stage.clone())
+            .set_version_id(version.clone())
+            .send()
+            .await;
+        let answer = answer.map_err(|error| not_read(Failure::of(&error), token, region))?;
+        drop(answer.secret_binary.map(|binary| Zeroizing::new(binary.into_inner())));
+        let Some(plain) = answer.secret_string else {
+            return Err(Error::new(
+                Code::SecretNotFound,
+                format!("the secret of `{token}` is binary; only the text of a secret can be used"),
+            )
+            .detail("reference", token));
+        };
+        let fetched = Rc::new(Fetched { plain: Plaintext::new(plain), version: answer.version_id });
+        self.whole.borrow_mut().insert(whole.clone(), Rc::clone(&fetched));
+        Ok(fetched)
+    }
+
+    /// Returns an attribute that a custom resource has returned with `NoEcho` earlier in this execution
+    /// (`docs/decisions/read-generated-secrets-when-needed.md`).
+    async fn said_in_confidence(&self, minted: &GeneratedSecret) -> Result<Fetched> {
+        let GeneratedSecret { type_name, identifier: call, attribute } = minted;
+        let gone = || {
+            Error::new(
+                Code::IntrinsicResolutionRefusalError,
+                format!(
+                    "`{attribute}` of the custom resource of type {type_name} is a secret that is not kept (`NoEcho`): \
+                     only an execution in which its handler runs can use it"
+                ),
+            )
+            .hint(
+                "deploy producer and consumer in one execution with a change that makes the handler run, such as a new \
+                 property of the custom resource; or let the handler keep the value in Secrets Manager and answer the \
+                 secret's ARN; or do not mark the answer `NoEcho`",
+            )
+            .detail("attribute", attribute.as_str())
+        };
+        if call.is_empty() {
+            return Err(gone());
+        }
+        let name = custom::kept_name(&self.run, call);
+        let kept = match parameter(&self.aws, &self.home, &name, true, attribute).await {
+            Err(error) if error.code() == Code::SecretNotFound => return Err(gone()),
+            kept => Plaintext::new(kept?.value.unwrap_or_default()),
+        };
+        let mut data: Value = serde_json::from_str(kept.reveal()).unwrap_or_default();
+        let plain = schema::attribute(type_name, &data, attribute).map(text);
+        wipe(&mut data);
+        plain.map(|plain| Fetched { plain: Plaintext::new(plain), version: None }).ok_or_else(gone)
+    }
+
+    /// Reads a secret that AWS has generated, from the resource that has it (rule S16).
+    async fn minted(&self, minted: &GeneratedSecret, region: &Region) -> Result<Fetched> {
+        let GeneratedSecret { type_name, identifier, attribute } = minted;
+        let model = self.aws.cloud_control.of(region).read(type_name, identifier).await;
+        let mut model = model.map_err(|refused| refused.error)?.unwrap_or_default();
+        let found = model
+            .get(attribute)
+            .or_else(|| {
+                attribute.split('.').try_fold(&model, |value, segment| match value {
+                    Value::Array(items) => items.get(segment.parse::<usize>().ok()?),
+                    value => value.get(segment),
+                })
+            })
+            .filter(|value| !value.is_null());
+        let plain = found.map(text);
+        wipe(&mut model);
+        let plain = plain.ok_or_else(|| {
+            Error::new(
+                Code::SecretNotFound,
+                format!("`{identifier}` ({type_name}) does not tell its `{attribute}`"),
+            )
+            .hint("AWS may give it only once, when the resource is made; replace the resource")
+            .detail("attribute", attribute.as_str())
+        })?;
+        Ok(Fetched { plain: Plaintext::new(plain), version: None })
+    }
+
+    /// Returns the JSON of a node with the plaintexts of its secrets, which must have been read before.
+    /// `finish` can change the JSON before it becomes text.
+    ///
+    /// Fails with `InternalError` if a value is not known.
+    pub fn body(
+        &self,
+        node: &Node,
+        versions: &BTreeMap<String, String>,
+        finish: impl FnOnce(&mut Value),
+    ) -> Result<Plaintext> {
+        let mut value = self.value(node, versions)?;
+        finish(&mut value);
+        let live = Plaintext::new(value.to_string());
+        wipe(&mut value);
+        Ok(live)
+    }
+
+    fn value(&self, node: &Node, versions: &BTreeMap<String, String>) -> Result<Value> {
+        Ok(match node {
+            Node::Text(text) => Value::String(self.text(text, versions)?),
+            Node::List(items) => Value::Array(
+                items
+                    .iter()
+                    .filter(|item| **item != Node::NoValue)
+                    .map(|item| self.value(item, versions))
+                    .collect::<Result<_>>()?,
+            ),
+            Node::Map(map) => {
+                let mut out = Map::new();
+                for (key, item) in map.iter().filter(|(_, item)| **item != Node::NoValue) {
+                    out.insert(key.clone(), self.value(item, versions)?);
+                }
+                Value::Object(out)
+            }
+            other => other.stored().map_err(|reason| {
+                Error::new(Code::InternalError, format!("a value that is sent is not known: {reason}"))
+            })?,
+        })
+    }
+
+    fn text(&self, text: &Text, versions: &BTreeMap<String, String>) -> Result<String> {
+        let known = self.known.borrow();
+        let mut out = String::new();
+        for piece in text.pieces() {
+            match piece {
+                Piece::Plain(plain) => out.push_str(plain),
+                Piece::Secret(secret) => {
+                    let key = (secret.clone(), versions.get(&secret.name()).cloned());
+                    let newest = (secret.clone(), None);
+                    let found = known.get(&key).or_else(|| {
+                        known.get(&newest).filter(|found| key.1.is_none() || found.version == key.1)
+                    });
+                    let found = found.ok_or_else(|| {
+                        out.zeroize();
+                        Error::new(Code::InternalError, format!("`{}` was not looked up", secret.token))
+                    })?;
+                    out.push_str(found.plain.reveal());
+                }
+                Piece::Unknown(reason) => {
+                    return Err(Error::new(
+                        Code::InternalError,
+                        format!("a value that is sent is not known: {reason}"),
+                    ));
+                }
+            }
+        }
+        Ok(out)
+    }
+
+    /// Lends all plaintexts to a [`Redactor`] for the time of `look`.
+    pub fn redact<T>(&self, look: impl FnOnce(&Redactor) -> T) -> T {
+        let known = self.known.borrow();
+        let whole = self.whole.borrow();
+        // AWS may repeat a whole secret even if only one of its keys was sent.
+        let other: Vec<(Secret, &Fetched)> = whole
+            .iter()
+            .map(|((region, id, ..), fetched)| {
+                let token =
+                    format!("{}secretsmanager:{id}{}", dynamic_reference::HEAD, dynamic_reference::TAIL);
+                (Secret::own(token).of(None, region.as_str()), fetched.as_ref())
+            })
+            .filter(|(_, fetched)| !known.values().any(|one| one.plain.reveal() == fetched.plain.reveal()))
+            .collect();
+        let needles = known
+            .iter()
+            .map(|((secret, _), fetched)| KnownSecret { plain: fetched.plain.reveal(), secret })
+            .chain(
+                other.iter().map(|(secret, fetched)| KnownSecret { plain: fetched.plain.reveal(), secret }),
+            );
+        look(&Redactor::new(needles))
+    }
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+/// Returns the value of a key in a secret that is a JSON object.
+pub(crate) fn part(secret: &str, key: &str, token: &str) -> Result<String> {
+    let mut document: Value = serde_json::from_str(secret).unwrap_or_default();
+    let found = document.get(key).filter(|value| !value.is_null()).map(text);
+    let error = found.is_none().then(|| {
+        let message = if document.is_object() {
+            format!("the secret of `{token}` has no key `{key}`")
+        } else {
+            format!("the secret of `{token}` is no JSON object, so it has no key `{key}`")
+        };
+        Error::new(Code::SecretNotFound, message).detail("reference", token)
+    });
+    wipe(&mut document);
+    found.ok_or_else(|| error.unwrap_or_else(|| unreadable(token)))
+}
+
+async fn parameter(aws: &Aws, region: &Region, name: &str, decrypt: bool, token: &str) -> Result<Parameter> {
+    let client = aws_sdk_ssm::Client::new(&clients::patient(&aws.config, region));
+    let answer = client.get_parameter().name(name).with_decryption(decrypt).send().await;
+    let answer = answer.map_err(|error| not_read(Failure::of(&error), token, region))?;
+    answer.parameter.ok_or_else(|| unreadable(token))
+}
+
+pub(crate) fn not_read(failure: Failure, token: &str, region: &Region) -> Error {
+    match failure.code.as_str() {
+        "ResourceNotFoundException" | "ParameterNotFound" | "ParameterVersionNotFound" => {
+            Error::new(Code::SecretNotFound, format!("`{token}` names nothing that is there in {region}"))
+                .hint("make it before the deploy, or correct the name; a reference is looked for in the region of its stack unless an ARN says another")
+                .detail("reference", token)
+                .detail("region", region.as_str())
+        }
+        // The secret is marked for deletion, or the version does not have the stage.
+        "InvalidRequestException" => Error::new(
+            Code::SecretNotFound,
+            format!("`{token}` cannot be read in {region}: {}", failure.message),
+        )
+        .hint("restore the secret, or name another")
+        .detail("reference", token)
+        .detail("region", region.as_str()),
+        _ => failure.into_error(&format!("read `{token}` in {region}")).detail("reference", token),
+    }
+}
+
+fn unreadable(token: &str) -> Error {
+    Error::new(
+        Code::ServiceUnavailable,
+        format!("the answer for `{token}` does not have the documented form"),
+    )
+    .detail("reference", token)
+}
+
+fn masked(secret: &Secret) -> Error {
+    Error::new(
+        Code::IntrinsicResolutionRefusalError,
+        format!("`{}` stands for a secret that is not kept", secret.token),
+    )
+    .hint("keep the value in Secrets Manager and refer to that")
+}
+
+fn foreign(secret: &Secret) -> Error {
+    let account = secret.account.as_deref().unwrap_or_default();
+    Error::new(
+        Code::IntrinsicResolutionRefusalError,
+        format!("`{}` is a secret of account {account}, which is not read from here", secret.token),
+    )
+    .hint("publish the secret's ARN there, and let a policy of it admit this account")
+    .detail("reference", secret.token.as_str())
+    .detail("account", account)
+}
+
+impl Invocation {
+    /// Looks up what the last evaluation has asked for. Returns whether there was anything, because then the
+    /// evaluation has to be repeated. No secret is decrypted (rule S3).
+    ///
+    /// Fails with `SecretNotFound`, which names the reference or the parameter, or if a service does not
+    /// answer.
+    pub async fn look_up(&self, region: &Region, lookups: &Lookups) -> Result<bool> {
+        let asked = lookups.take_asked();
+        let looks = asked.iter().map(|lookup| async move {
+            match self.answer(region, lookup).await {
+                Err(error) if error.code() == Code::SecretNotFound && lookups.note_missing(lookup) => {
+                    Ok(None)
+                }
+                answer => Ok(Some((lookup.clone(), answer?))),
+            }
+        });
+        let found: Vec<_> = futures::stream::iter(looks).buffer_unordered(AT_ONCE).try_collect().await?;
+        lookups.extend(found.into_iter().flatten());
+        Ok(!asked.is_empty())
+    }
+
+    /// Looks up the dynamic references to `ssm` for which the last evaluation has asked. Returns whether there were any.
+    ///
+    /// Fails as [`Invocation::look_up`], and with `InternalError` if the evaluation has asked for anything else.
+    pub async fn look_up_references(&self, region: &Region, lookups: &Lookups) -> Result<bool> {
+        let asked = lookups.take_asked();
+        let any = !asked.is_empty();
+        for lookup in asked {
+            let Lookup::Token(text) = &lookup else {
+                let message = format!("the plan lacks the answer to a question of the template: {lookup:?}");
+                return Err(Error::new(Code::InternalError, message));
+            };
+            let found = self.ssm_reference(region, text).await?;
+            lookups.extend([(lookup, found)]);
+        }
+        Ok(any)
+    }
+
+    async fn answer(&self, region: &Region, lookup: &Lookup) -> Result<LookupResult> {
+        match lookup {
+            Lookup::Token(text) => self.ssm_reference(region, text).await,
+            Lookup::Parameter(name) => self.looked(region, name, name).await,
+            Lookup::Zones(region) => AccountResources::new(&self.aws.config, &region.parse()?).zones().await,
+            Lookup::All(type_name) => {
+                AccountResources::new(&self.aws.config, region).all_of_type(type_name).await
+            }
+            Lookup::Attribute { type_name, value, attribute } => {
+                let resources = AccountResources::new(&self.aws.config, region);
+                resources.attribute_of(type_name, value, attribute).await
+            }
+        }
+    }
+
+    /// Looks up what a dynamic reference to `ssm` stands for.
+    pub(crate) async fn ssm_reference(&self, region: &Region, text: &str) -> Result<LookupResult> {
+        let found = dynamic_reference::find_all(text);
+        let Some(token) = found.first() else { return Err(unreadable(text)) };
+        let home = reference::parse(token)?.home();
+        let region = home.map_or_else(|| Ok(region.clone()), |home| home.region.parse())?;
+        self.looked(&region, token.reference, text).await
+    }
+
+    /// Looks up an SSM parameter. `what` is the text that refers to it in the template.
+    async fn looked(&self, region: &Region, name: &str, what: &str) -> Result<LookupResult> {
+        let found = parameter(&self.aws, region, name, false, what).await?;
+        match found.r#type {
+            Some(ParameterType::SecureString) => Ok(LookupResult::Secret),
+            Some(_) => Ok(LookupResult::Text(found.value.unwrap_or_default())),
+            None => Err(unreadable(what)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_of_a_secret() {
+        let secret = r#"{"user":"u","port":5432,"on":true,"list":[1]}"#;
+        for (key, expected) in [("user", "u"), ("port", "5432"), ("on", "true"), ("list", "[1]")] {
+            assert_eq!(part(secret, key, "t").unwrap(), expected);
+        }
+        for (secret, key) in [(secret, "pw"), ("text", "pw"), ("[1]", "0"), (r#"{"pw":null}"#, "pw")] {
+            let error = part(secret, key, "{{resolve:secretsmanager:s}}").unwrap_err();
+            assert_eq!(error.code(), Code::SecretNotFound);
+            assert!(!error.cause().to_string().contains("5432"), "values are not told");
+        }
+    }
+
+    #[test]
+    fn s4_throttling_is_retried_and_missing_is_not() {
+        let failure =
+            |status, code: &str| Failure { status: Some(status), code: code.into(), message: "m".into() };
+        let region: Region = "eu-west-1".parse().unwrap();
+        let code = |failure: Failure| not_read(failure, "t", &region).code();
+        assert!(failure(400, "ThrottlingException").throttled());
+        let missing = failure(400, "ParameterNotFound");
+        assert!(!missing.throttled() && !missing.unknown());
+        assert_eq!(code(missing), Code::SecretNotFound);
+        assert_eq!(code(failure(400, "ResourceNotFoundException")), Code::SecretNotFound);
+        assert_eq!(code(failure(400, "ThrottlingException")), Code::Throttled);
+        assert_eq!(code(failure(403, "AccessDeniedException")), Code::AccessDenied);
+    }
+}

@@ -1,0 +1,287 @@
+//! Reads all values that secrets have had, to find them where they stand in plain text.
+//!
+//! An old record may have an old value of a secret. Secrets Manager keeps the values of earlier versions, and Systems Manager
+//! the history of a parameter. As everywhere in this crate, the plaintexts stay in memory, and only the
+//! [`Redactor`] sees them.
+//!
+//! Sources: AWS Secrets Manager API Reference, `ListSecretVersionIds`; AWS Systems Manager API Reference,
+//! `GetParameterHistory`.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use aws_sdk_ssm::types::ParameterType;
+use cdkd_core::name::Region;
+use cdkd_core::scrub::clean::SecretVersions;
+use cdkd_core::secrets::dynamic_reference;
+use cdkd_core::secrets::redactor::{KnownSecret, Redactor};
+use cdkd_core::secrets::reference::{self, Reference};
+use cdkd_core::template::{Lookup, LookupResult};
+use cdkd_core::value::Secret;
+use cdkd_core::{Error, Result};
+use futures::{StreamExt as _, TryStreamExt as _};
+use tokio::sync::OnceCell;
+use zeroize::Zeroizing;
+
+use crate::Aws;
+use crate::clients;
+use crate::clients::failure::Failure;
+use crate::edge::Invocation;
+use crate::secrets::plaintext::Plaintext;
+use crate::secrets::{not_read, part};
+
+/// How many secrets, and how many values of one secret, are read at the same time.
+const AT_ONCE: usize = 8;
+
+/// Where a secret is: its region, its service, and its name or ARN.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Place {
+    region: Region,
+    parameter: bool,
+    id: String,
+}
+
+/// The values of one secret or parameter.
+struct History {
+    values: Vec<Value>,
+    /// Whether the values are secrets. Those of a parameter that is no `SecureString` are not (rule S3).
+    secret: bool,
+}
+
+struct Value {
+    version: String,
+    plain: Plaintext,
+    newest: bool,
+}
+
+/// Reads the values of secrets, each secret once.
+pub struct SecretValues {
+    aws: Rc<Aws>,
+    known: RefCell<BTreeMap<Place, Rc<OnceCell<History>>>>,
+}
+
+/// Secrets with all of their values, ready to be searched for.
+pub struct SearchedSecrets {
+    pub redactor: Redactor,
+    /// The secrets of which no value can be read any more.
+    pub lost: BTreeSet<Secret>,
+    /// The versions whose values are searched for.
+    pub versions: Vec<SecretVersions>,
+    /// For each value, in the order in which the redactor knows them, whether the secret still has it.
+    newest: Vec<Option<bool>>,
+}
+
+impl SearchedSecrets {
+    /// Returns whether a value is the one that its secret has now, by its position. Nobody can tell this of a secret that
+    /// AWS has generated.
+    pub fn is_newest(&self, number: usize) -> Option<bool> {
+        self.newest.get(number).copied().flatten()
+    }
+}
+
+impl SecretValues {
+    pub fn new(invocation: &Invocation) -> Self {
+        Self { aws: Rc::clone(&invocation.aws), known: RefCell::default() }
+    }
+
+    /// Returns secrets with all values that can be read. `region` is that of the stack, and `generated` are secrets whose
+    /// plaintexts were found in its record.
+    ///
+    /// Fails if a service does not answer or denies access, because then nobody can tell where the secret stands.
+    pub async fn of(
+        &self,
+        secrets: &BTreeSet<Secret>,
+        region: &Region,
+        generated: &[(Secret, Zeroizing<String>)],
+    ) -> Result<SearchedSecrets> {
+        let reads = secrets.iter().map(|secret| async move {
+            let Some((place, key)) = place(secret, region)? else { return Ok(None) };
+            let cell = Rc::clone(self.known.borrow_mut().entry(place.clone()).or_default());
+            cell.get_or_try_init(|| self.read(&place, &secret.token)).await?;
+            Ok::<_, Error>(Some((secret, cell, key)))
+        });
+        let read: Vec<_> = futures::stream::iter(reads).buffered(AT_ONCE).try_collect().await?;
+        let mut plaintexts: Vec<(Secret, Zeroizing<String>, Option<bool>)> = Vec::new();
+        let (mut lost, mut versions) = (BTreeSet::new(), BTreeSet::new());
+        for (secret, cell, key) in read.into_iter().flatten() {
+            let Some(history) = cell.get() else { continue };
+            let ids = history.values.iter().map(|value| value.version.clone()).collect();
+            versions.insert(SecretVersions::new(secret, region, history.secret.then_some(ids)));
+            if !history.secret {
+                continue;
+            }
+            let before = plaintexts.len();
+            for value in &history.values {
+                let plain = match &key {
+                    None => value.plain.reveal().to_owned(),
+                    // An old version may lack the key.
+                    Some(key) => part(value.plain.reveal(), key, &secret.token).unwrap_or_default(),
+                };
+                if !plain.is_empty() {
+                    plaintexts.push((secret.clone(), Zeroizing::new(plain), Some(value.newest)));
+                }
+            }
+            if plaintexts.len() == before {
+                lost.insert(secret.clone());
+            }
+        }
+        plaintexts.extend(generated.iter().map(|(secret, plain)| (secret.clone(), plain.clone(), None)));
+        let redactor =
+            Redactor::new(plaintexts.iter().map(|(secret, plain, _)| KnownSecret { plain, secret }));
+        let newest = plaintexts.iter().map(|(_, _, newest)| *newest).collect();
+        Ok(SearchedSecrets { redactor, lost, versions: versions.into_iter().collect(), newest })
+    }
+
+    /// Answers what an evaluation has asked about references to `ssm`. The secret must have been read before.
+    pub fn looked_up(&self, asked: &BTreeSet<Lookup>, region: &Region) -> Vec<(Lookup, LookupResult)> {
+        let known = self.known.borrow();
+        let answer = |lookup: &Lookup| {
+            let Lookup::Token(token) = lookup else { return None };
+            let (place, _) = place(&Secret::own(token), region).ok()??;
+            let history = known.get(&place)?.get()?;
+            let newest = history.values.iter().find(|value| value.newest)?;
+            let answer = if history.secret {
+                LookupResult::Secret
+            } else {
+                LookupResult::Text(newest.plain.reveal().to_owned())
+            };
+            Some((lookup.clone(), answer))
+        };
+        asked.iter().filter_map(answer).collect()
+    }
+
+    /// Whether a secret has a version whose value was not searched for. If this cannot be found out, it counts as true, and
+    /// the examination of its stacks says why.
+    pub async fn has_new_version(&self, known: &SecretVersions) -> bool {
+        let Some(versions) = &known.versions else { return false };
+        let secret = known.secret();
+        let Ok(region) = known.region.parse::<Region>() else { return true };
+        let Ok(Some((place, _))) = place(&secret, &region) else { return true };
+        let now = if place.parameter {
+            let client = aws_sdk_ssm::Client::new(&clients::patient(&self.aws.config, &place.region));
+            let answer = client.get_parameter().name(&place.id).with_decryption(false).send().await;
+            answer
+                .map(|answer| {
+                    answer.parameter.map(|it| it.version.to_string()).into_iter().collect::<Vec<_>>()
+                })
+                .map_err(|error| Failure::of(&error))
+        } else {
+            let client =
+                aws_sdk_secretsmanager::Client::new(&clients::patient(&self.aws.config, &place.region));
+            let answer = client.describe_secret().secret_id(&place.id).send().await;
+            answer
+                .map(|answer| answer.version_ids_to_stages.unwrap_or_default().into_keys().collect())
+                .map_err(|error| Failure::of(&error))
+        };
+        match now {
+            Ok(now) => now.iter().any(|version| !versions.contains(version)),
+            Err(failure) => !is_missing(&failure),
+        }
+    }
+
+    async fn read(&self, place: &Place, token: &str) -> Result<History> {
+        let read = if place.parameter { self.parameter(place).await } else { self.secret(place).await };
+        match read {
+            Ok(history) => Ok(history),
+            // Nobody knows its values any more. The template still says where they stand.
+            Err(failure) if is_missing(&failure) => Ok(History { values: Vec::new(), secret: true }),
+            Err(failure) => Err(not_read(failure, token, &place.region)),
+        }
+    }
+
+    async fn secret(&self, place: &Place) -> Result<History, Failure> {
+        let client = aws_sdk_secretsmanager::Client::new(&clients::patient(&self.aws.config, &place.region));
+        let mut ids = Vec::new();
+        let mut next = None;
+        loop {
+            let page = client
+                .list_secret_version_ids()
+                .secret_id(&place.id)
+                // Versions without a stage still have their values until AWS deletes them.
+                .include_deprecated(true)
+                .set_next_token(next)
+                .send()
+                .await
+                .map_err(|error| Failure::of(&error))?;
+            for version in page.versions.unwrap_or_default() {
+                let newest =
+                    version.version_stages.unwrap_or_default().iter().any(|stage| stage == "AWSCURRENT");
+                ids.extend(version.version_id.map(|id| (id, newest)));
+            }
+            next = page.next_token;
+            if next.is_none() {
+                break;
+            }
+        }
+        let reads = ids.into_iter().map(|(id, newest)| {
+            let client = &client;
+            async move {
+                let answer = client.get_secret_value().secret_id(&place.id).version_id(&id).send().await;
+                match answer.map_err(|error| Failure::of(&error)) {
+                    Ok(answer) => {
+                        let plain = Plaintext::new(answer.secret_string.unwrap_or_default());
+                        Ok(Some(Value { version: id, plain, newest }))
+                    }
+                    // AWS has deleted the version in the meantime.
+                    Err(failure) if is_missing(&failure) => Ok(None),
+                    Err(failure) => Err(failure),
+                }
+            }
+        });
+        let values: Vec<Option<Value>> = futures::stream::iter(reads).buffered(AT_ONCE).try_collect().await?;
+        Ok(History { values: values.into_iter().flatten().collect(), secret: true })
+    }
+
+    async fn parameter(&self, place: &Place) -> Result<History, Failure> {
+        let client = aws_sdk_ssm::Client::new(&clients::patient(&self.aws.config, &place.region));
+        let mut history = History { values: Vec::new(), secret: false };
+        let mut next = None;
+        loop {
+            let page = client
+                .get_parameter_history()
+                .name(&place.id)
+                .with_decryption(true)
+                .set_next_token(next)
+                .send()
+                .await
+                .map_err(|error| Failure::of(&error))?;
+            for value in page.parameters.unwrap_or_default() {
+                history.secret |= value.r#type == Some(ParameterType::SecureString);
+                let plain = Plaintext::new(value.value.unwrap_or_default());
+                history.values.push(Value { version: value.version.to_string(), plain, newest: false });
+            }
+            next = page.next_token;
+            if next.is_none() {
+                break;
+            }
+        }
+        let number = |value: &Value| value.version.parse::<i64>().unwrap_or_default();
+        if let Some(last) = history.values.iter_mut().max_by_key(|value| number(value)) {
+            last.newest = true;
+        }
+        Ok(history)
+    }
+}
+
+/// Whether a failure says that a secret, a parameter or a version does not exist, or that it is marked for deletion.
+fn is_missing(failure: &Failure) -> bool {
+    ["ResourceNotFoundException", "ParameterNotFound", "InvalidRequestException"]
+        .contains(&failure.code.as_str())
+}
+
+/// Returns where a secret is, and the key that the reference names. Returns `None` for a secret without a reference.
+fn place(secret: &Secret, region: &Region) -> Result<Option<(Place, Option<String>)>> {
+    let tokens = dynamic_reference::find_all(&secret.token);
+    let Some(token) = tokens.first().filter(|_| secret.minted.is_none()) else { return Ok(None) };
+    // Text that does not have the form of a reference was never resolved.
+    let Ok(reference) = reference::parse(token) else { return Ok(None) };
+    let own = secret.region.as_deref().map_or_else(|| Ok(region.clone()), str::parse)?;
+    let region = reference.home().map_or(Ok(own), |home| home.region.parse())?;
+    Ok(Some(match reference {
+        Reference::SecretsManager { id, key, .. } => {
+            (Place { region, parameter: false, id: id.to_owned() }, key.map(str::to_owned))
+        }
+        Reference::Parameter { name, .. } => (Place { region, parameter: true, id: name.to_owned() }, None),
+    }))
+}

@@ -1,0 +1,274 @@
+//! Lists all stacks that have a record under the prefix, and maintains the documents that are derived from
+//! these records.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use cdkd_core::error::Kind;
+use cdkd_core::name::{RecordKey, Region, StackName};
+use cdkd_core::references::extract::{self, RecordReferences, References};
+use cdkd_core::{Error, Result};
+use futures::StreamExt as _;
+
+use crate::edge::Invocation;
+use crate::edge::settings;
+use crate::store::{Condition, Object, Written};
+
+/// How many records are read at the same time. S3 allows 5,500 reads per second for each prefix, so only the
+/// memory of the function limits this number.
+pub(crate) const IN_FLIGHT: usize = 256;
+/// How often records are read again because S3 was too busy, in addition to the retries of the SDK. Each
+/// time, a quarter as many are read at once.
+const ROUNDS: u32 = 4;
+/// The pause before the first of these repetitions. Each further pause is twice as long.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// The records and locks that a listing of the prefix shows.
+#[derive(Clone, Debug, Default)]
+pub struct Estate {
+    /// The keys of the records with their `ETag`s, in order.
+    pub records: Vec<(RecordKey, String)>,
+    /// The stacks that are locked.
+    pub locks: Vec<RecordKey>,
+}
+
+/// The key of a record, its `ETag`, and what it says about references. There is no `ETag` if the record is
+/// where version 1 stored it, or if it could not be read.
+pub type Read = (RecordKey, Option<String>, Result<RecordReferences>);
+
+/// The records that no longer exist.
+#[derive(Clone, Copy, Debug)]
+pub enum DeletedRecords<'g> {
+    These(&'g BTreeSet<RecordKey>),
+    /// All records of the region except those that were read.
+    AllOthers,
+}
+
+/// What the records of a region say about references.
+#[derive(Debug)]
+pub struct RegionReferences {
+    pub region: Region,
+    /// The `ETag` of the `references.json` that was used, if there was one.
+    document: Option<String>,
+    /// The number of records that had to be read, because `references.json` did not have them.
+    read: usize,
+    /// One element for each record, in the order of their keys.
+    pub extracts: Vec<Read>,
+}
+
+impl RegionReferences {
+    pub fn iter(&self) -> impl Iterator<Item = (&RecordKey, std::result::Result<&RecordReferences, &Error>)> {
+        self.extracts.iter().map(|(key, _, extract)| (key, extract.as_ref()))
+    }
+}
+
+impl Estate {
+    /// Returns the regions that have records.
+    pub fn regions(&self) -> BTreeSet<&Region> {
+        self.records.iter().map(|(key, _)| &key.region).collect()
+    }
+
+    /// Returns the records of a region in the order of the listing.
+    pub fn of_region(&self, region: &Region) -> Vec<(RecordKey, String)> {
+        self.records.iter().filter(|(key, _)| key.region == *region).cloned().collect()
+    }
+}
+
+impl Invocation {
+    /// Lists the records and locks under the prefix. Other objects are ignored.
+    pub async fn estate(&self) -> Result<Estate> {
+        let prefix = format!("{}/", self.settings.prefix);
+        let mut estate = Estate::default();
+        let mut first_version = Vec::new();
+        for object in self.aws.store.list(&self.settings.state_bucket, &prefix).await? {
+            let Some(rest) = object.key.strip_prefix(&prefix) else { continue };
+            if let Some(stack) = rest.strip_suffix("/state.json").filter(|stack| !stack.contains('/')) {
+                first_version.extend(stack.parse::<StackName>().map(|stack| (stack, object.etag)));
+                continue;
+            }
+            let mut parts = rest.split('/');
+            let (Some(stack), Some(region), Some(document), None) =
+                (parts.next(), parts.next(), parts.next(), parts.next())
+            else {
+                continue;
+            };
+            let Ok(key) = RecordKey::parse(stack, region) else { continue };
+            match document {
+                "state.json" => estate.records.push((key, object.etag)),
+                "lock.json" => estate.locks.push(key),
+                _ => {}
+            }
+        }
+        for (stack, etag) in first_version {
+            // Only the record itself says in which region its stack is.
+            let Some(region) = self.records().region_of_first_version(&stack).await? else { continue };
+            let key = RecordKey::new(stack, region);
+            if !estate.records.iter().any(|(other, _)| *other == key) {
+                estate.records.push((key, etag));
+            }
+        }
+        Ok(estate)
+    }
+
+    /// Reads the `references.json` of a region. A failure counts as a missing document, because the records
+    /// themselves can be read instead.
+    pub async fn references(&self, region: &Region) -> Option<Object> {
+        let (bucket, place) = (&self.settings.state_bucket, extract::place(&self.settings.prefix, region));
+        self.aws.store.get(bucket, &place).await.ok().flatten()
+    }
+
+    /// Returns what the records of a region say about references.
+    ///
+    /// Records whose `ETag` is in `references.json` are not read, because it has what they say. All others
+    /// are read. Those that no longer exist are left out.
+    ///
+    /// `listed` are the records of the region in the order of the listing.
+    pub async fn extracts(
+        &self,
+        region: &Region,
+        listed: Vec<(RecordKey, String)>,
+        references: Option<Object>,
+    ) -> RegionReferences {
+        let etag = references.as_ref().map(|object| object.etag.clone());
+        let known = references.and_then(|object| References::parse(&object.body, region));
+        let mut known = known.unwrap_or_default();
+        let mut extracts = Vec::with_capacity(listed.len());
+        let mut missing = Vec::new();
+        for (key, etag) in listed {
+            match known.take(&key.stack, &etag) {
+                Some(extract) => extracts.push((key, Some(etag), Ok(extract))),
+                None => missing.push(key),
+            }
+        }
+        let read = missing.len();
+        extracts.extend(self.read_extracts(missing).await);
+        extracts.sort_by(|(a, ..), (b, ..)| a.cmp(b));
+        RegionReferences { region: region.clone(), document: etag, read, extracts }
+    }
+
+    /// Reads records, and keeps only what they say about references, so that a whole region fits into memory.
+    pub async fn read_extracts(&self, mut keys: Vec<RecordKey>) -> Vec<Read> {
+        let mut found = Vec::with_capacity(keys.len());
+        let mut in_flight = IN_FLIGHT;
+        for round in 0..=ROUNDS {
+            let reads = keys.drain(..).map(|key| async move {
+                let read = self.records().read(&key).await;
+                (
+                    key,
+                    read.map(|loaded| {
+                        loaded.map(|loaded| (loaded.etag, RecordReferences::of(&loaded.record)))
+                    }),
+                )
+            });
+            let mut reads = futures::stream::iter(reads).buffer_unordered(in_flight);
+            let mut busy = Vec::new();
+            while let Some((key, read)) = reads.next().await {
+                match read {
+                    Ok(None) => {}
+                    Ok(Some((etag, extract))) => found.push((key, etag, Ok(extract))),
+                    Err(error) if error.kind() == Kind::Retryable && round < ROUNDS => busy.push(key),
+                    Err(error) => found.push((key, None, Err(error))),
+                }
+            }
+            drop(reads);
+            if busy.is_empty() {
+                break;
+            }
+            keys = busy;
+            in_flight = (in_flight / 4).max(1);
+            tokio::time::sleep(settings::jitter(PAUSE * 2_u32.pow(round))).await;
+        }
+        found
+    }
+
+    /// Updates `references.json` with records that were read, and removes those that are gone. Returns the
+    /// number of records that it now has.
+    ///
+    /// Each entry has the `ETag` of the record from which it was made. So an entry that is older than the
+    /// record misleads nobody.
+    pub async fn change_references(
+        &self,
+        region: &Region,
+        read: &[Read],
+        gone: DeletedRecords<'_>,
+    ) -> Result<usize> {
+        let place = extract::place(&self.settings.prefix, region);
+        let mut known = 0;
+        self.change_derived(&place, async |body| {
+            let found = body.and_then(|body| References::parse(body, region));
+            let mut changed = body.is_some() && found.is_none();
+            let mut references = found.unwrap_or_default();
+            for (key, etag, extract) in read {
+                changed |= match (etag, extract) {
+                    (Some(etag), Ok(extract)) => references.set(key, etag, extract),
+                    // Nothing is known about a record that could not be read.
+                    _ => references.remove(&key.stack),
+                };
+            }
+            match gone {
+                DeletedRecords::These(keys) => {
+                    for key in keys {
+                        changed |= references.remove(&key.stack);
+                    }
+                }
+                DeletedRecords::AllOthers => {
+                    changed |= references.retain(read.iter().map(|(key, ..)| &key.stack));
+                }
+            }
+            known = references.len();
+            Ok(changed.then(|| references.to_bytes(region, settings::now())))
+        })
+        .await?;
+        Ok(known)
+    }
+
+    /// Writes `references.json` if more than a tenth of the records had to be read, so that the next scan
+    /// reads fewer. A failure is ignored. If another writer was faster, its document is as good.
+    pub async fn remember_extracts(&self, extracts: &RegionReferences) {
+        if extracts.read * 10 <= extracts.extracts.len() {
+            return;
+        }
+        let region = &extracts.region;
+        let place = extract::place(&self.settings.prefix, region);
+        let known = extracts
+            .extracts
+            .iter()
+            .filter_map(|(key, etag, extract)| Some((key, etag.as_deref()?, extract.as_ref().ok()?)));
+        let body = extract::document(region, settings::now(), known);
+        let _ = self.replace_derived(&place, body, extracts.document.as_deref()).await;
+    }
+
+    /// Writes a derived document if it still has the `ETag` in `earlier`, or does not exist if that is `None`. Returns `false` if
+    /// another writer was faster.
+    pub async fn replace_derived(&self, key: &str, body: Vec<u8>, earlier: Option<&str>) -> Result<bool> {
+        let (store, bucket) = (&self.aws.store, &self.settings.state_bucket);
+        let condition = earlier.map_or(Condition::Absent, Condition::Matches);
+        let is_written = matches!(store.put(bucket, key, body, condition).await?, Written::Yes(_));
+        if is_written && earlier.is_some() {
+            // Old versions are removed, so that they do not pile up (rule L10).
+            store.purge(bucket, key, true).await?;
+        }
+        Ok(is_written)
+    }
+
+    /// Changes a derived document, as [`Store::change`](crate::store::Store::change) does.
+    pub async fn change_derived(
+        &self,
+        key: &str,
+        mut change: impl AsyncFnMut(Option<&[u8]>) -> Result<Option<Vec<u8>>>,
+    ) -> Result<bool> {
+        let (store, bucket) = (&self.aws.store, &self.settings.state_bucket);
+        let mut is_there = false;
+        let is_written = store
+            .change(bucket, key, async |body| {
+                is_there = body.is_some();
+                change(body).await
+            })
+            .await?;
+        if is_written && is_there {
+            // Old versions are removed, so that they do not pile up (rule L10).
+            store.purge(bucket, key, true).await?;
+        }
+        Ok(is_written)
+    }
+}

@@ -1,0 +1,217 @@
+//! Reads the records and locks of stacks from the state bucket.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cdkd_core::Result;
+use cdkd_core::name::{RecordKey, Region, StackName};
+use cdkd_core::protocol::journal::{self, Change};
+use cdkd_core::protocol::step::Seen;
+use cdkd_core::state::Record;
+use cdkd_core::state::lock::Lock;
+use cdkd_core::state::tree::{key_of, merge, path_of};
+use futures::StreamExt as _;
+use serde::Deserialize;
+
+use crate::edge::Invocation;
+use crate::store::estate::IN_FLIGHT;
+use crate::store::{Changed, Object};
+
+/// A record that was read.
+#[derive(Clone, Debug)]
+pub struct Loaded {
+    pub record: Record,
+    /// The `ETag` of the record, or `None` if the record is where version 1 stored it.
+    pub etag: Option<String>,
+    /// The `ETag` of the record where version 1 stored it. The next write moves the record from there.
+    pub legacy: Option<String>,
+}
+
+/// The records of a stack and of its nested stacks by path, as they were read. The root has the empty path.
+#[derive(Clone, Debug, Default)]
+pub struct RecordTree(pub(crate) BTreeMap<String, Loaded>);
+
+impl RecordTree {
+    /// Returns the record of the root with the rows of all nested stacks, or `None` if the stack is not on
+    /// record.
+    pub fn merged(&self) -> Option<Record> {
+        let nested = self.nested().map(|(path, record)| (path.to_owned(), record.clone())).collect();
+        self.0.get("").map(|root| merge(root.record.clone(), &nested))
+    }
+
+    /// Returns the records of the nested stacks with their paths.
+    pub fn nested(&self) -> impl Iterator<Item = (&str, &Record)> {
+        self.0
+            .iter()
+            .filter(|(path, _)| !path.is_empty())
+            .map(|(path, loaded)| (path.as_str(), &loaded.record))
+    }
+}
+
+/// Reads records and locks. Records are written in a [`Session`](crate::store::stack::Session), under the lock of
+/// the stack.
+#[derive(Clone, Copy)]
+pub struct Records<'a> {
+    invocation: &'a Invocation,
+}
+
+impl Invocation {
+    pub fn records(&self) -> Records<'_> {
+        Records { invocation: self }
+    }
+}
+
+impl Records<'_> {
+    /// Reads an object of the state bucket.
+    async fn get(self, place: &str) -> Result<Option<Object>> {
+        self.invocation.aws.store.get(&self.invocation.settings.state_bucket, place).await
+    }
+
+    /// Reads the record of a stack. If there is none, looks where version 1 stored it.
+    pub async fn read(self, key: &RecordKey) -> Result<Option<Loaded>> {
+        let settings = &self.invocation.settings;
+        let (store, bucket) = (&self.invocation.aws.store, &settings.state_bucket);
+        let place = key.state(&settings.prefix);
+        let mut found = store.get_version(bucket, &place, None).await?;
+        let mut listed = Vec::new();
+        if found.is_none() {
+            // The listing shows both a record that S3 does not find yet (rule L17) and one of version 1.
+            listed = Box::pin(store.list(bucket, &format!("{}/{}/", settings.prefix, key.stack))).await?;
+            if listed.iter().any(|object| object.key == place) {
+                found = self.get(&place).await?;
+            }
+        }
+        if let Some(object) = found {
+            let record = Record::parse(&object.body, key)?;
+            return Ok(Some(Loaded { record, etag: Some(object.etag), legacy: None }));
+        }
+        let place = key.legacy_state(&settings.prefix);
+        if listed.iter().any(|object| object.key == place)
+            && let Some(object) = self.get(&place).await?
+        {
+            let record = Record::parse(&object.body, key)?;
+            // The key of such a record does not contain the region. So the record counts only if it names the
+            // region itself.
+            if record.region().is_some_and(|region| region == key.region) {
+                return Ok(Some(Loaded { record, etag: None, legacy: Some(object.etag) }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the region that the record names which version 1 stored for a stack. A record that names none
+    /// counts nowhere.
+    pub async fn region_of_first_version(self, stack: &StackName) -> Result<Option<Region>> {
+        #[derive(Deserialize)]
+        struct Body {
+            region: Option<Region>,
+        }
+        let place = format!("{}/{stack}/state.json", self.invocation.settings.prefix);
+        let object = self.get(&place).await?;
+        Ok(object.and_then(|object| serde_json::from_slice::<Body>(&object.body).ok()?.region))
+    }
+
+    /// Reads a record, unless it still has the `ETag` in `unless`.
+    pub async fn read_if_changed(self, key: &RecordKey, unless: Option<String>) -> Result<Seen> {
+        let Some(etag) = unless else {
+            let loaded = self.read(key).await?;
+            return Ok(loaded.map_or(Seen::Gone, |loaded| Seen::Now(Box::new(loaded.record))));
+        };
+        let (bucket, place) =
+            (&self.invocation.settings.state_bucket, key.state(&self.invocation.settings.prefix));
+        Ok(match self.invocation.aws.store.get_if_changed(bucket, &place, &etag).await? {
+            Changed::No => Seen::NotModified,
+            Changed::Gone => Seen::Gone,
+            Changed::Now(body) => Seen::Now(Box::new(Record::parse(&body, key)?)),
+        })
+    }
+
+    /// Reads many records at the same time, and returns them in the order of the keys. Those that no longer
+    /// exist are left out. If a record cannot be read, the caller gets the error and decides what it means.
+    pub async fn read_all(self, keys: Vec<RecordKey>) -> Vec<(RecordKey, Result<Record>)> {
+        self.load(keys)
+            .await
+            .into_iter()
+            .filter_map(|(key, read)| match read {
+                Ok(None) => None,
+                Ok(Some(loaded)) => Some((key, Ok(loaded.record))),
+                Err(error) => Some((key, Err(error))),
+            })
+            .collect()
+    }
+
+    /// Reads records as [`Self::read_all`], but returns them with their `ETag`s, and also the keys of those
+    /// that no longer exist.
+    pub async fn load(self, keys: Vec<RecordKey>) -> Vec<(RecordKey, Result<Option<Loaded>>)> {
+        let reads = keys.into_iter().map(|key| async move {
+            let read = self.read(&key).await;
+            (key, read)
+        });
+        futures::stream::iter(reads).buffered(IN_FLIGHT).collect().await
+    }
+
+    /// Reads the record of a stack and those of its nested stacks. Nested stacks are found through their
+    /// rows, both as the records have them and with the changes of the journal. A record whose row the
+    /// journal has removed may still exist, and is then read too.
+    pub async fn tree(self, root: &RecordKey, changes: &[Change]) -> Result<RecordTree> {
+        let mut documents = RecordTree::default();
+        let mut known: BTreeSet<String> = BTreeSet::from([String::new()]);
+        let mut next = vec![String::new()];
+        while !next.is_empty() {
+            let keys = next.iter().map(|path| key_of(root, path)).collect();
+            for (path, (_, loaded)) in next.into_iter().zip(self.load(keys).await) {
+                if let Some(loaded) = loaded? {
+                    documents.0.insert(path, loaded);
+                }
+            }
+            let before = documents.merged().unwrap_or_else(|| Record::new(root));
+            let found = journal::nested_paths(&before, changes);
+            next = found.into_iter().filter(|path| known.insert(path.clone())).collect();
+            if next.is_empty() {
+                next = self.left_behind(root, changes, &before).await?;
+                next.retain(|path| known.insert(path.clone()));
+            }
+        }
+        Ok(documents)
+    }
+
+    /// Returns the paths of records that still exist although the journal has removed their rows, and their
+    /// parents no longer name them. This happens if a run dies after it has written the parent and before it
+    /// deletes the nested record.
+    async fn left_behind(self, root: &RecordKey, changes: &[Change], record: &Record) -> Result<Vec<String>> {
+        let removed = journal::removed_ids(record, changes);
+        if removed.is_empty() {
+            return Ok(Vec::new());
+        }
+        let nested = self.nested(root).await?;
+        let paths = nested.iter().filter_map(|key| path_of(root, key));
+        Ok(paths.filter(|path| removed.contains(path)).map(str::to_owned).collect())
+    }
+
+    /// Lists the records of all stacks nested in a stack, at any depth, whether or not a row leads to them.
+    pub async fn nested(self, root: &RecordKey) -> Result<Vec<RecordKey>> {
+        let settings = &self.invocation.settings;
+        let folder = format!("{}/{}~", settings.prefix, root.stack);
+        let listed = self.invocation.aws.store.list(&settings.state_bucket, &folder).await?;
+        let keys = listed.iter().filter_map(|object| {
+            let place = object.key.strip_prefix(&settings.prefix)?.strip_prefix('/')?;
+            let (stack, region) = place.strip_suffix("/state.json")?.split_once('/')?;
+            RecordKey::parse(stack, region).ok()
+        });
+        Ok(keys.filter(|nested| nested.region == root.region).collect())
+    }
+
+    /// Whether a stack has a record, or the journal of a run that died before it saved one.
+    pub async fn knows(self, key: &RecordKey) -> Result<bool> {
+        let settings = &self.invocation.settings;
+        let journal = key.journal(&settings.prefix);
+        Ok(self.read(key).await?.is_some()
+            || !self.invocation.aws.store.list(&settings.state_bucket, &journal).await?.is_empty())
+    }
+
+    /// Reads the lock of a stack. Returns `None` if nobody holds it.
+    pub async fn read_lock(self, key: &RecordKey) -> Result<Option<Lock>> {
+        let place = key.lock(&self.invocation.settings.prefix);
+        let object = self.get(&place).await?;
+        object.map(|object| Lock::parse(&object.body, key)).transpose()
+    }
+}

@@ -1,0 +1,168 @@
+//! Reads and writes the records of a stack and of the stacks nested in it. Each record is written only if it
+//! still has the `ETag` of the last read or write. [`cdkd_core::state::stack_records`] decides the order.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Deref, DerefMut};
+
+use cdkd_core::name::RecordKey;
+use cdkd_core::protocol::journal::Change;
+use cdkd_core::state::Record;
+use cdkd_core::state::stack_records::{self, Write};
+use cdkd_core::{Code, Error, Result};
+
+use crate::edge::Invocation;
+use crate::edge::settings;
+use crate::store::records::Loaded;
+use crate::store::{Condition, Written};
+
+/// The `ETag`s under which a record is stored in S3.
+#[derive(Clone, Debug, Default)]
+struct Place {
+    etag: Option<String>,
+    /// The `ETag` of the record where version 1 stored it. The next write moves the record from there.
+    legacy: Option<String>,
+}
+
+/// The records of a stack and its nested stacks while a run works on them.
+pub struct StackRecordStore {
+    invocation: Invocation,
+    records: stack_records::StackRecords,
+    places: BTreeMap<String, Place>,
+    /// The paths of the records that were deleted here.
+    gone: BTreeSet<String>,
+}
+
+impl Deref for StackRecordStore {
+    type Target = stack_records::StackRecords;
+
+    fn deref(&self) -> &stack_records::StackRecords {
+        &self.records
+    }
+}
+
+impl DerefMut for StackRecordStore {
+    fn deref_mut(&mut self) -> &mut stack_records::StackRecords {
+        &mut self.records
+    }
+}
+
+impl StackRecordStore {
+    /// Reads the records and applies the changes of the journal to them.
+    pub async fn open(invocation: &Invocation, key: &RecordKey, changes: &[Change]) -> Result<Self> {
+        let documents = invocation.records().tree(key, changes).await?;
+        let (mut stored, mut places) = (BTreeMap::new(), BTreeMap::new());
+        for (path, Loaded { record, etag, legacy }) in documents.0 {
+            places.insert(path.clone(), Place { etag, legacy });
+            stored.insert(path, record);
+        }
+        let mut records = stack_records::StackRecords::new(key, stored);
+        for change in changes {
+            change.apply(&mut records.record);
+        }
+        records.sync();
+        Ok(Self { invocation: invocation.clone(), records, places, gone: BTreeSet::new() })
+    }
+
+    /// Returns the record of the root, which also has the rows of all nested stacks.
+    pub fn into_record(self) -> Record {
+        self.records.record
+    }
+
+    /// Writes the records that differ from what is stored. Returns whether there were any.
+    ///
+    /// Fails with `StateConflict` if another writer was faster.
+    pub async fn save(&mut self) -> Result<bool> {
+        let writes = self.records.writes(false);
+        self.carry_out(writes).await
+    }
+
+    /// Writes all stored records, even if they say the same. They get new `ETag`s, so a write that an earlier
+    /// holder of the lock still has on its way fails.
+    pub async fn rewrite(&mut self) -> Result<()> {
+        let writes = self.records.writes(true);
+        self.carry_out(writes).await.map(drop)
+    }
+
+    /// Deletes the records, if there are any. They have to be empty.
+    pub async fn delete(&mut self) -> Result<()> {
+        let writes = self.records.deletes();
+        self.carry_out(writes).await.map(drop)
+    }
+
+    async fn carry_out(&mut self, writes: Vec<Write>) -> Result<bool> {
+        let changed = !writes.is_empty();
+        for Write { path, record } in writes {
+            let written = if let Some(record) = record {
+                Some(self.put(&path, record).await?)
+            } else {
+                self.remove(&path).await?;
+                None
+            };
+            self.records.wrote(&path, written);
+        }
+        self.records.prune();
+        let stored = self.records.all_stored();
+        self.places.retain(|path, _| stored.contains_key(path));
+        Ok(changed)
+    }
+
+    /// Updates the index of exports with the records. A failure is returned as a warning.
+    pub async fn index(&self) -> Option<String> {
+        let mut records: Vec<(RecordKey, Option<&Record>)> =
+            self.gone.iter().filter(|path| !path.is_empty()).map(|path| (self.key_of(path), None)).collect();
+        let root_is_there = self.stored("").is_some();
+        for (path, own) in self.own() {
+            let there = !path.is_empty() || root_is_there;
+            records.push((self.key_of(path), there.then_some(own)));
+        }
+        self.invocation.index_records(&self.key_of(""), &records).await
+    }
+
+    /// Replaces a record by one conditional write. A record is never deleted and written again (rule L8).
+    async fn put(&mut self, path: &str, mut record: Record) -> Result<Record> {
+        // This does not raise the version of the record. Only a step that publishes outputs does so, because
+        // a record below version 9 cannot say which of its outputs are exports.
+        let key = self.key_of(path);
+        record.locate(&key);
+        record.touch(settings::now());
+        let settings = &self.invocation.settings;
+        let store = &self.invocation.aws.store;
+        let at = key.state(&settings.prefix);
+        let place = self.places.entry(path.to_owned()).or_default();
+        let condition = place.etag.as_deref().map_or(Condition::Absent, Condition::Matches);
+        match store.put(&settings.state_bucket, &at, record.to_bytes(), condition).await? {
+            Written::Yes(etag) => place.etag = Some(etag),
+            Written::Lost | Written::Gone => return Err(conflict(&key)),
+        }
+        if let Some(etag) = place.legacy.take() {
+            // The record has moved. Since the write above, only its new place counts.
+            store.delete_matching(&settings.state_bucket, &key.legacy_state(&settings.prefix), &etag).await?;
+        }
+        Ok(record)
+    }
+
+    /// Deletes the record of the stack at a path.
+    async fn remove(&mut self, path: &str) -> Result<()> {
+        self.gone.insert(path.to_owned());
+        let Some(place) = self.places.remove(path) else { return Ok(()) };
+        let key = self.key_of(path);
+        let settings = &self.invocation.settings;
+        let store = &self.invocation.aws.store;
+        if let Some(etag) = place.etag
+            && !store.delete_matching(&settings.state_bucket, &key.state(&settings.prefix), &etag).await?
+        {
+            return Err(conflict(&key));
+        }
+        if let Some(etag) = place.legacy {
+            store.delete_matching(&settings.state_bucket, &key.legacy_state(&settings.prefix), &etag).await?;
+        }
+        Ok(())
+    }
+}
+
+fn conflict(key: &RecordKey) -> Error {
+    Error::new(Code::StateConflict, format!("the record of {key} changed while this run worked on it"))
+        .hint("another writer does not keep to the lock; start the execution again")
+        .detail("stack", key.stack.as_str())
+        .detail("region", key.region.as_str())
+}
