@@ -1,17 +1,16 @@
 //! `cdkd-collect-garbage` deletes assets that nobody uses any more from the storage that `cdkd-bootstrap` has created.
 //!
-//! [`cdkd_core::assets::garbage`] decides what is in use, what is marked, and what is deleted a day later. This function lists
+//! [`cdkd_core::garbage`] decides what is in use, what is marked, and what is deleted a day later. This function lists
 //! the storage, carries the decisions out, and writes a report.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cdkd_aws::assets::registry::Repository;
-use cdkd_aws::edge::Invocation;
-use cdkd_aws::edge::settings;
-use cdkd_core::assets::garbage::{Count, Protection, Reason, StoredAsset, count, images, parse_age};
+use cdkd_aws::edge::{Invocation, settings};
 use cdkd_core::assets::published::PublishedAssets;
 use cdkd_core::assets::table::Storage;
+use cdkd_core::garbage::{Count, Protection, Reason, StoredAsset, count, images, parse_age};
 use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::name::Region;
 use cdkd_core::{Code, Error, Result};

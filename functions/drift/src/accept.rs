@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use cdkd_aws::edge::settings;
 use cdkd_aws::store::stack::Session;
-use cdkd_core::drift::compare::changed_properties;
 use cdkd_core::drift::observations;
-use cdkd_core::plan::single_resource_stack::{STACK, deleted_by_hand};
+use cdkd_core::plan::live::compare::changed_properties;
+use cdkd_core::plan::single_resource_stack::deleted_by_hand;
 use cdkd_core::protocol::journal::Change;
 use cdkd_core::run::Run;
-use cdkd_core::state::{Deploy, Row};
+use cdkd_core::state::{Deploy, Row, STACK};
 use cdkd_core::{Code, Result, schema};
 
 use crate::check::{Checker, PATIENCE, Seen, observed_of, resources};

@@ -2,19 +2,18 @@
 
 use std::time::{Duration, Instant};
 
-use cdkd_aws::edge::Invocation;
 use cdkd_aws::edge::batches::{BatchAnswer, BatchRef};
-use cdkd_aws::edge::settings;
+use cdkd_aws::edge::{Invocation, settings};
 use cdkd_aws::providers::call_rates::CallRates;
 use cdkd_aws::providers::live::LiveResources;
 use cdkd_aws::providers::schedules::Schedule;
-use cdkd_core::drift::compare::{Differences, compare, observed};
 use cdkd_core::drift::observations::{self, Observations};
-use cdkd_core::drift::owners::without_other_resources;
 use cdkd_core::drift::report::{ChangedResource, CheckedStack, NotCompared};
-use cdkd_core::drift::resource::{Resource, of_row};
 use cdkd_core::drift::steps::{Batch, BatchResult};
 use cdkd_core::name::{Account, RecordKey, Region};
+use cdkd_core::plan::live::compare::{Differences, compare, observed};
+use cdkd_core::plan::live::owners::without_other_resources;
+use cdkd_core::plan::live::resource::{Resource, of_row};
 use cdkd_core::state::{Record, Row};
 use cdkd_core::{Code, Error, Result, plan, schedule, schema, services};
 use futures::StreamExt as _;

@@ -9,7 +9,7 @@ use cdkd_core::protocol::step::{Answer, Progress, Status};
 use cdkd_core::resource_types::facts;
 use cdkd_core::secrets::placeholders;
 use cdkd_core::value::{MASK, Node};
-use cdkd_core::{Kind, Result, plan, schema};
+use cdkd_core::{Kind, Result, schema};
 use indexmap::IndexMap;
 use serde_json::{Value, json};
 
@@ -144,7 +144,7 @@ impl Secrets {
             match body {
                 Value::Array(operations) => {
                     for operation in operations {
-                        let Some(name) = plan::patched(operation) else { continue };
+                        let Some(name) = schema::patched(operation) else { continue };
                         let mut property = json!({ name.as_str(): operation["value"].take() });
                         schema::coerce(&schema, &mut property);
                         operation["value"] = property[name.as_str()].take();

@@ -14,9 +14,8 @@ use cdkd_aws::assets::images::{ImageRegistry, LayerUpload, StoredManifest, regis
 use cdkd_aws::clients::failure::Refusal;
 use cdkd_aws::edge::Invocation;
 use cdkd_core::assembly::asset_manifest::ImageSource;
-use cdkd_core::assets::garbage::images::name;
 use cdkd_core::assets::image_archive::{Blob, Manifest, Parts, Published, Scan};
-use cdkd_core::assets::images::Image;
+use cdkd_core::assets::images::{Image, tagged_name};
 use cdkd_core::assets::published::AssetToPublish;
 use cdkd_core::assets::tree::FileTreeEntry;
 use cdkd_core::name::Region;
@@ -138,7 +137,7 @@ impl<'a> Images<'a> {
         let (tag, asset) = (&image.name.tag, AssetToPublish::default());
         let Address { storage, .. } = self.address(image);
         let index = &self.publishing.index;
-        if self.publishing.again.assets.contains(&name(&image.name.repository, tag)) {
+        if self.publishing.again.assets.contains(&tagged_name(&image.name.repository, tag)) {
             return false;
         }
         if let Some(published) = index.of(&storage).filter(|published| published.knows(tag)) {

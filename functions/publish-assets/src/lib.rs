@@ -24,11 +24,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cdkd_aws::clients::failure::Refusal;
-use cdkd_aws::edge::settings;
-use cdkd_aws::edge::{Invocation, answer};
+use cdkd_aws::edge::{Invocation, answer, settings};
 use cdkd_core::assets::collect::{Destination, denied};
-use cdkd_core::assets::garbage::marks::PublishAgain;
 use cdkd_core::error::Kind;
+use cdkd_core::garbage::marks::PublishAgain;
 use cdkd_core::name::Region;
 use cdkd_core::run::assets::{Assets, StackAssets, UnpublishedAssets, together};
 use cdkd_core::run::{Run, StackRef};

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use cdkd_aws::edge::Invocation;
-use cdkd_core::assembly::description::{StackDescription, assembly};
+use cdkd_core::assembly::description::{AdoptedStack, StackDescription, assembly};
 use cdkd_core::assembly::input::{DeployInput, Location};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::run::Run;
-use cdkd_core::run::config::{AdoptedStack, StackTreeIds};
+use cdkd_core::run::config::StackTreeIds;
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::NESTED;
 use cdkd_core::{Code, Error, Result};

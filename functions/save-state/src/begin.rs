@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cdkd_aws::edge::Invocation;
-use cdkd_aws::edge::settings;
+use cdkd_aws::edge::{Invocation, settings};
 use cdkd_aws::references::View;
 use cdkd_aws::store::estate::Estate;
 use cdkd_aws::store::stack::{Session, Taken};
 use cdkd_core::assembly::input::DestroyInput;
 use cdkd_core::error::{Cause, nearest};
+use cdkd_core::input::options::Patience;
 use cdkd_core::lifecycle::needs_recovery;
 use cdkd_core::name::{LogicalId, RecordKey, Region, StackName};
 use cdkd_core::protocol::journal::{Change, Journal};
@@ -18,7 +18,7 @@ use cdkd_core::references::extract::RecordReferences;
 use cdkd_core::references::scan;
 use cdkd_core::run::begin::Begun;
 use cdkd_core::run::config::{DestroyTask, RunConfig, StackOfLevel, Task};
-use cdkd_core::run::line::{Patience, Place};
+use cdkd_core::run::line::Place;
 use cdkd_core::run::order::{self, Needs, Reads, Uses};
 use cdkd_core::run::stack::new_stack_id;
 use cdkd_core::run::{Run, RunOperation, StackRef};
@@ -461,7 +461,7 @@ async fn refuse(
         found.consumers.retain(|consumer| !inside(&consumer.key));
         scans.insert(key.clone(), found);
     }
-    order::refuse_destroy(&scans)
+    scan::refuse_destroy(&scans)
 }
 
 /// Checks that the resources to retain exist. Otherwise a mistyped name would lose the resource that it

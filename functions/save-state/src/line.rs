@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cdkd_aws::edge::Invocation;
-use cdkd_aws::edge::settings;
+use cdkd_aws::edge::{Invocation, settings};
 use cdkd_aws::store::Condition;
 use cdkd_aws::store::stack::{Taken, release_lock, take_lock};
+use cdkd_core::input::options::Patience;
 use cdkd_core::name::RecordKey;
-use cdkd_core::run::line::{Patience, Place, Turn, WaitingRun, decide};
+use cdkd_core::run::line::{Place, Turn, WaitingRun, decide};
 use cdkd_core::run::{Run, RunOperation};
 use cdkd_core::state::lock::{self, Decision, Holder, Liveness};
 use cdkd_core::{Code, Error, Result};

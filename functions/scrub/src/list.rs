@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cdkd_aws::edge::Invocation;
 use cdkd_aws::edge::batches::{BatchRef, ListPayload, Listed};
-use cdkd_aws::edge::settings;
+use cdkd_aws::edge::{Invocation, settings};
 use cdkd_aws::secrets::secret_values::SecretValues;
 use cdkd_core::Result;
 use cdkd_core::assembly::input::ScrubInput;
+use cdkd_core::input::selection::Selection;
 use cdkd_core::name::Region;
 use cdkd_core::run::{Run, RunOperation};
 use cdkd_core::scrub::clean::{self, CleanStacks, SecretVersions};
@@ -41,7 +41,7 @@ pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Resul
         execution: run.execution.clone(),
         dry_run: input.dry_run,
         fail: input.fail,
-        all: input.selection == inventory::Selection::default(),
+        all: input.selection == Selection::default(),
         began,
         batches: batches.len(),
         unchanged,

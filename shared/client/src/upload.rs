@@ -13,7 +13,7 @@ use aws_sdk_s3::types::{CompletedMultipartUpload, CompletedPart};
 use cdkd_archive::{Archive, mode_of, paths_under};
 use cdkd_core::Code;
 use cdkd_core::assembly::zip::{self, Method, ZipEntry, ZipIndex};
-use cdkd_core::run::Digest;
+use cdkd_core::digest::Digest;
 use cdkd_http::Failure;
 use flate2::Crc;
 use serde_json::Value;

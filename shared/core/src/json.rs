@@ -75,6 +75,16 @@ fn depth_of_text(bytes: &[u8]) -> usize {
     deepest
 }
 
+/// Returns a string, number or boolean as text.
+pub fn scalar(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Number(number) => Some(number.to_string()),
+        Value::Bool(flag) => Some(flag.to_string()),
+        _ => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

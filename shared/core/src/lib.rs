@@ -7,8 +7,10 @@
 
 pub mod assembly;
 pub mod assets;
+pub mod digest;
 pub mod drift;
 pub mod error;
+pub mod garbage;
 mod html;
 pub mod input;
 pub mod json;

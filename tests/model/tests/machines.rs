@@ -3,12 +3,13 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_core::protocol::fence::{Append, Close, Enter, FenceOff, JournalRemainder, Lease, TakeOver};
-use cdkd_core::protocol::handshake::{ExportLoss, Handshake, Source, StackIntent};
+use cdkd_core::protocol::handshake::{ExportLoss, Handshake, StackIntent};
 use cdkd_core::protocol::journal::Entry;
 use cdkd_core::protocol::lock::{Acquire, Hold, Release, Unlock};
 use cdkd_core::protocol::step::Machine;
 use cdkd_core::references::export_state::{ReleasedExports, claim, publish, withdraw, withdraw_all};
 use cdkd_core::references::exports::{Published, Why, Withdrawal};
+use cdkd_core::references::imported::Source;
 use cdkd_core::references::imports::{Reads, Save, record_imports};
 use cdkd_core::state::lock::Lock;
 use cdkd_core::state::{Import, Record};

@@ -3,13 +3,14 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 
-use cdkd_core::assembly::input::Wait;
 use cdkd_core::assets::table::AssetRedirections;
-use cdkd_core::lifecycle::{DeployOptions, Engine, Routing, Safeguard, Settings, Worked, needs_recovery};
+use cdkd_core::input::options::Wait;
+use cdkd_core::lifecycle::{DeployOptions, Engine, Safeguard, Settings, Worked, needs_recovery};
 use cdkd_core::name::{Account, RecordKey, Region};
 use cdkd_core::plan::{self, Plan, Recorded, Retained};
 use cdkd_core::protocol::call::Slice;
 use cdkd_core::protocol::journal::{self, Journal};
+use cdkd_core::protocol::routing::Routing;
 use cdkd_core::protocol::step::Progress;
 use cdkd_core::references::imported::Imported;
 use cdkd_core::references::{export_state, exports};

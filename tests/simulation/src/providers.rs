@@ -1,11 +1,12 @@
 //! The four providers on the cloud in memory, with their faults. Service calls run the code of [`cdkd_core::services`].
 
 use cdkd_core::lifecycle::Pending;
-use cdkd_core::lifecycle::provider::{Address, Provider, ProviderKind, Sent, call_service, reading, refusal};
-use cdkd_core::plan::{self, single_resource_stack::REFERENCE};
-use cdkd_core::protocol::journal::Operation;
+use cdkd_core::lifecycle::provider::{Address, Provider, Sent, call_service, refusal};
+use cdkd_core::plan::provider::ProviderKind;
+use cdkd_core::plan::single_resource_stack::REFERENCE;
+use cdkd_core::protocol::routing::reading;
 use cdkd_core::protocol::step::{Answer, Progress, Refused, Status};
-use cdkd_core::services::{self, ServiceAnswer, ServiceRequest};
+use cdkd_core::services::{self, Operation, ServiceAnswer, ServiceRequest};
 use cdkd_core::value::Node;
 use cdkd_core::{Result, schema};
 use serde_json::{Value, json};
@@ -152,7 +153,7 @@ fn patch(
     let operations = patch.as_array().ok_or("ValidationException")?;
     if operations
         .iter()
-        .any(|it| it["op"] == "remove" && plan::patched(it).is_some_and(|name| model.get(&name).is_none()))
+        .any(|it| it["op"] == "remove" && schema::patched(it).is_some_and(|name| model.get(&name).is_none()))
     {
         return Err("ValidationException");
     }
@@ -161,7 +162,7 @@ fn patch(
         return Err("NotUpdatable");
     }
     for operation in operations.iter().take(if is_partial { 1 } else { usize::MAX }) {
-        match plan::patched(operation).unwrap_or_default().as_str() {
+        match schema::patched(operation).unwrap_or_default().as_str() {
             "Policies" => set_policies(cloud, own, &operation["value"]),
             name => drop(cloud.change(own, |known| known[name] = operation["value"].clone())),
         }

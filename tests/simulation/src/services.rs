@@ -1,6 +1,7 @@
 //! The APIs of IAM, KMS, SNS and CloudWatch Logs, as far as the types of the app need them.
 
-use cdkd_core::services::{Refusal, Service, ServiceAnswer, ServiceRequest};
+use cdkd_core::resource_types::Service;
+use cdkd_core::services::{Refusal, ServiceAnswer, ServiceRequest};
 use serde_json::{Value, json};
 
 use crate::app::{ALIAS, GROUP, ROLE, ROLE_POLICY, SUBSCRIPTION};

@@ -2,9 +2,11 @@
 
 use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
-use cdkd_core::lifecycle::provider::{Address, Provider, ProviderKind, Sent};
-use cdkd_core::protocol::journal::{Intent, Operation};
+use cdkd_core::lifecycle::provider::{Address, Provider, Sent};
+use cdkd_core::plan::provider::ProviderKind;
+use cdkd_core::protocol::journal::Intent;
 use cdkd_core::protocol::step::{Answer, Progress};
+use cdkd_core::services::Operation;
 use serde_json::Value;
 
 use crate::context::{Context, READS, rate};

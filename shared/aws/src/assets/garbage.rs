@@ -1,12 +1,12 @@
-//! Finds out which assets are in use, and changes the marks of those that are not. See [`cdkd_core::assets::garbage`].
+//! Finds out which assets are in use, and changes the marks of those that are not. See [`cdkd_core::garbage`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cdkd_core::Result;
-use cdkd_core::assets::garbage::documents::{self, ReadDocuments, Source, hashes_in_document, run_at_work};
-use cdkd_core::assets::garbage::hashes::ShortHash;
-use cdkd_core::assets::garbage::marks::{self, Marks, PublishAgain};
+use cdkd_core::garbage::documents::{self, ReadDocuments, Source, hashes_in_document, run_at_work};
+use cdkd_core::garbage::hashes::ShortHash;
+use cdkd_core::garbage::marks::{self, Marks, PublishAgain};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::run::Run;
 use cdkd_core::state::lock::Lock;
@@ -14,8 +14,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::sync::Semaphore;
 
 use crate::clients::executions::region_of;
-use crate::edge::Invocation;
-use crate::edge::settings;
+use crate::edge::{Invocation, settings};
 use crate::store::Listed;
 
 /// How many documents are read at the same time.
@@ -28,7 +27,7 @@ impl Invocation {
     /// marked.
     ///
     /// A run calls this before it publishes, with all assets that it needs, whether or not they are there already. The
-    /// name of an asset is the key of the object, or [`images::name`](cdkd_core::assets::garbage::images::name). Returns
+    /// name of an asset is the key of the object, or [`tagged_name`](cdkd_core::assets::images::tagged_name). Returns
     /// the assets that are being deleted at this moment. They have to be published after the returned time, even if they
     /// seem to be there.
     pub async fn keep_published(&self, region: &Region, assets: &[String]) -> Result<PublishAgain> {

@@ -9,8 +9,8 @@ use aws_sdk_ecr::config::{Builder, Region as AwsRegion};
 use aws_sdk_ecr::types::{
     EncryptionConfiguration, EncryptionType, ImageFailureCode, ImageIdentifier, ImageTagMutability, Tag,
 };
-use cdkd_core::assets::garbage::images::{INDEX_TYPES, Image, parts};
 use cdkd_core::assets::marker::MADE_BY;
+use cdkd_core::garbage::images::{INDEX_TYPES, Image, parts};
 use cdkd_core::name::Region;
 use cdkd_core::{Code, Error, Result};
 use serde_json::{Value, json};

@@ -1,7 +1,8 @@
 //! The payloads and answers that `cdkd-drift` and `cdkd-scrub` share. Both list the stacks, examine them in batches, and write a
 //! report.
 
-use cdkd_core::run::{Digest, Run};
+use cdkd_core::digest::Digest;
+use cdkd_core::run::Run;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

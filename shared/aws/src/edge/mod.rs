@@ -29,7 +29,6 @@ use serde_json::Value;
 use tokio::sync::OnceCell;
 
 use crate::clients::executions;
-use crate::edge::settings;
 use crate::edge::settings::Settings;
 use crate::providers::{cloud_control, service_apis};
 use crate::{Aws, store};

@@ -16,12 +16,13 @@ use aws_smithy_types::DateTime;
 use aws_smithy_types::date_time::Format;
 use aws_smithy_types::error::ErrorMetadata;
 use base64::Engine as _;
-use cdkd_core::lifecycle::provider::{call_service, reading};
+use cdkd_core::lifecycle::provider::call_service;
 use cdkd_core::name::{Account, Region};
+use cdkd_core::protocol::routing::reading;
 use cdkd_core::protocol::step::{Answer, Progress};
+use cdkd_core::resource_types::Service;
 use cdkd_core::services::{
-    Next, Refusal, Service, ServiceAnswer, ServiceRequest, Task, next, next_to_find, next_to_look,
-    region_to_look,
+    Next, Refusal, ServiceAnswer, ServiceRequest, Task, next, next_to_find, next_to_look, region_to_look,
 };
 use cdkd_http::{self as http, Request, xml};
 use serde_json::Value;
@@ -297,7 +298,7 @@ fn refusal_of_s3(body: &[u8]) -> ErrorMetadata {
 
 #[cfg(test)]
 mod tests {
-    use cdkd_core::protocol::journal::Operation;
+    use cdkd_core::services::Operation;
     use serde_json::json;
 
     use super::*;

@@ -3,25 +3,28 @@
 
 use std::time::Duration;
 
+use ::cdkd_http as http;
+use cdkd_core::digest::Digest;
 use cdkd_core::name::{RecordKey, Region};
-use cdkd_core::plan::single_resource_stack::{self, import_of, outcome, template_of_import};
+use cdkd_core::plan::single_resource_stack::{self, import_of, template_of_import};
 use cdkd_core::plan::{RequiredChange, check_identity, compare_property};
 use cdkd_core::protocol::call::mark;
-use cdkd_core::protocol::journal::{Change, Intent, Operation};
+use cdkd_core::protocol::journal::{Change, Intent};
+use cdkd_core::protocol::stack_status::outcome;
 use cdkd_core::protocol::step::{Answer, Progress, Status};
-use cdkd_core::run::{Digest, Run};
+use cdkd_core::resource_types::Service;
+use cdkd_core::run::Run;
 use cdkd_core::schema::{self, TypeSchema};
-use cdkd_core::services::{Service, ServiceRequest};
-use cdkd_core::state::Row;
+use cdkd_core::services::{Operation, ServiceRequest};
 use cdkd_core::state::tree::NESTED;
+use cdkd_core::state::{Row, STACK};
 use cdkd_core::template::cloudformation_only::find_resource_with_macro;
 use cdkd_core::template::for_cloudformation::{in_ascii, is_retained, retained};
-use cdkd_http::{self as http, Request};
+use cdkd_http::Request;
 use serde_json::{Map, Value, json};
 
 use crate::clients::failure::Failure;
-use crate::edge::Invocation;
-use crate::edge::settings;
+use crate::edge::{Invocation, settings};
 use crate::providers::cloud_control::{CloudControl, refused};
 use crate::references::cloudformation::TemplateSource;
 
@@ -275,7 +278,7 @@ impl SingleResourceStacks<'_> {
         handle: Option<&(String, Row)>,
     ) -> Answer<Progress> {
         let Intent { operation, type_name, client_token, .. } = intent;
-        let stack_of_handle = handle.and_then(|(_, row)| row.own(single_resource_stack::STACK)?.as_str());
+        let stack_of_handle = handle.and_then(|(_, row)| row.own(STACK)?.as_str());
         let own = self.name_of(intent, desired);
         let name = stack_of_handle.unwrap_or(&own);
         let schema = schema::lookup(type_name).unwrap_or_default();

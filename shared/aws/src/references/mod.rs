@@ -29,9 +29,7 @@ use indexmap::IndexMap;
 use lambda_runtime::tracing;
 use tokio::sync::OnceCell;
 
-use crate::edge::Invocation;
-use crate::edge::settings;
-use crate::references::abroad;
+use crate::edge::{Invocation, settings};
 use crate::references::cloudformation::{Answer, Published};
 use crate::store::estate::{DeletedRecords, Estate, RegionReferences};
 use crate::store::protocol::{EffectHandler, LockAndJournal, unknown};

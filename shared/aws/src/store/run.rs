@@ -2,14 +2,16 @@
 
 use std::pin::pin;
 
-use cdkd_core::lifecycle::Routing;
-use cdkd_core::lifecycle::identity::Thing;
+use cdkd_core::digest::Digest;
 use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::plan::identity::Thing;
+use cdkd_core::protocol::routing::Routing;
+use cdkd_core::run;
 use cdkd_core::run::config::{RunConfig, StackConfig};
 use cdkd_core::run::prepare::ForeignExports;
 use cdkd_core::run::resolve::PlanDocument;
 use cdkd_core::run::stack::{BoundStack, PlannedStack, StackInputs};
-use cdkd_core::run::{self, Digest, Document, Run, StackRef};
+use cdkd_core::run::{Document, Run, StackRef};
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::key_of;
 use cdkd_core::template::Lookups;

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use indexmap::IndexMap;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::manifest::MAX_SCHEMA;
 use crate::name::{Account, RecordKey};
-use crate::run::config::AdoptedStack;
 use crate::state::tree::id;
 use crate::template::cloudformation_only::BY_CLOUDFORMATION;
 use crate::template::for_cloudformation::original;
@@ -119,6 +119,16 @@ pub fn assembly(
     let manifest = json!({ "version": format!("{MAX_SCHEMA}.0.0"), "artifacts": artifacts });
     files.insert("manifest.json".to_owned(), manifest.to_string().into_bytes());
     files
+}
+
+/// A stack of CloudFormation that a run takes over.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct AdoptedStack {
+    /// The ARN of the stack. It stays what `AWS::StackId` returns.
+    pub stack_id: String,
+    /// The physical ids by the ids of the resources. `Ref` returns them.
+    pub resources: IndexMap<String, String>,
 }
 
 #[cfg(test)]

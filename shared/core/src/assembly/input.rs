@@ -6,16 +6,14 @@
 use std::fmt;
 
 use indexmap::IndexMap;
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::fields::{Fields, scalar_text};
 use super::selection::Selection;
 use crate::error::{Code, Error, Result, nearest};
-use crate::input::{check_fields, forms};
+use crate::input::options::{LONGEST_WAIT, OnExportChange, Options, Patience, Wait};
+use crate::input::{check_fields, forms, selection};
 use crate::name::{LogicalId, Region, StackName};
-use crate::run::line::{LONGEST_WAIT, Patience};
-use crate::scrub::inventory;
 
 /// The input of `cdkd-deploy`.
 #[derive(Clone, Debug, PartialEq)]
@@ -56,71 +54,6 @@ pub enum Location {
     Prefix { bucket: String, prefix: String },
 }
 
-/// The options of a deploy.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent switches of the input")]
-pub struct Options {
-    /// Only plan the deploy.
-    pub dry_run: bool,
-    /// Fail if the plan contains changes. This needs `dry_run`.
-    pub fail: bool,
-    /// Only publish the assets.
-    pub publish_only: bool,
-    /// Roll back a stack whose deploy fails. This is the default.
-    pub rollback: bool,
-    /// Ask CloudFormation for exports and outputs that no record has. This is the default.
-    pub cfn_fallback: bool,
-    /// Leave the assets in the storage of `cdk bootstrap`. With `None` the app decides (see
-    /// [`crate::assets::mode`]).
-    pub use_cdk_bootstrap_assets: Option<bool>,
-    /// Do not add the stacks on which the requested ones depend.
-    pub exclusively: bool,
-    pub on_export_change: OnExportChange,
-    pub wait: Wait,
-    /// Whether resources are created through the APIs of their services, if the installation allows it.
-    pub service_calls: bool,
-    pub patience: Patience,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            dry_run: false,
-            fail: false,
-            publish_only: false,
-            rollback: true,
-            cfn_fallback: true,
-            use_cdk_bootstrap_assets: None,
-            exclusively: false,
-            on_export_change: OnExportChange::Warn,
-            wait: Wait::Usable,
-            service_calls: true,
-            patience: Patience::default(),
-        }
-    }
-}
-
-/// What a deploy does when it changes the value of an export that others import, while the resource behind
-/// the old value stays.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum OnExportChange {
-    #[default]
-    Warn,
-    Refuse,
-}
-
-/// What a deploy waits for before it ends (rule P31).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Wait {
-    /// Every resource does its work. AWS may still spread some that work earlier.
-    #[default]
-    Usable,
-    /// AWS has finished every resource.
-    Settled,
-}
-
 /// Values for stacks in the input of a run: stack → name → value. `Debug` prints only the names, because the value of a
 /// parameter may be a secret.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -148,7 +81,7 @@ pub struct DestroyInput {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScrubInput {
     /// The stacks to examine. An empty list stands for all.
-    pub selection: inventory::Selection,
+    pub selection: selection::Selection,
     /// Whether nothing is changed.
     pub dry_run: bool,
     /// Whether the run fails if it finds a secret in plain text.
@@ -161,7 +94,7 @@ pub struct ScrubInput {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DriftInput {
     /// The stacks to check. An empty list stands for all.
-    pub selection: inventory::Selection,
+    pub selection: selection::Selection,
     /// Whether the records take what AWS has.
     pub accept: bool,
     /// Whether the run fails if anything has changed.
@@ -371,7 +304,7 @@ impl ScrubInput {
         let warnings = check_fields(input, &forms::SCRUB)?;
         let stacks = read_stack_names(&fields, "a list of stack names")?;
         Ok(Self {
-            selection: inventory::Selection { region: read_region(&fields)?, stacks },
+            selection: selection::Selection { region: read_region(&fields)?, stacks },
             dry_run: fields.flag("dryRun")?.unwrap_or(false),
             fail: fields.flag("fail")?.unwrap_or(false),
             warnings,
@@ -386,7 +319,7 @@ impl DriftInput {
         let warnings = check_fields(input, &forms::DRIFT)?;
         let stacks = read_stack_names(&fields, "a list of stack names")?;
         Ok(Self {
-            selection: inventory::Selection { region: read_region(&fields)?, stacks },
+            selection: selection::Selection { region: read_region(&fields)?, stacks },
             accept: fields.flag("accept")?.unwrap_or(false),
             fail: fields.flag("fail")?.unwrap_or(false),
             warnings,

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::plan::reachable;
+use crate::schedule::reachable;
 
 /// The dependencies of each node. A dependency that is not a node of the graph itself counts as one without
 /// dependencies.

@@ -16,8 +16,8 @@ use std::ops::Range;
 use serde_json::{Value, json};
 use tar::{EntryType, Header, PaxExtensions};
 
+use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
-use crate::run::Digest;
 
 /// The size of a header in a tar, and the unit to which the size of a file is rounded up.
 const BLOCK: u64 = 512;

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use super::images::Image;
 use crate::assembly::asset_manifest::{ImageBuild, ImageCache};
+use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
-use crate::run::Digest;
 use crate::secrets::dynamic_reference::{Service, find_all};
 use crate::secrets::reference::Reference;
 

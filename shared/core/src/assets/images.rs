@@ -137,6 +137,11 @@ fn images_of(
     Ok(images)
 }
 
+/// Returns the name of an asset that is a tag of an image.
+pub fn tagged_name(repository: &str, tag: &str) -> String {
+    format!("{repository}:{tag}")
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};

@@ -17,7 +17,6 @@
 
 pub mod archive;
 pub mod collect;
-pub mod garbage;
 pub mod image_archive;
 pub mod image_build;
 pub mod images;

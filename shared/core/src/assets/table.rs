@@ -21,6 +21,8 @@ use super::matching::{Action, KnownAssets, Neighbour, decide};
 use crate::assembly::asset_manifest::AssetManifest;
 use crate::error::{Code, Error, TemplateLocation};
 use crate::name::{Account, Region};
+use crate::template::MovedAssets;
+use crate::value::Node;
 
 /// The asset storage of a region, as its marker names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -430,6 +432,20 @@ pub(crate) fn bootstrap_environment(kind: StorageKind, name: &str) -> Option<(&s
         && qualifier.bytes().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'_' || c == b'-');
     let is_account = account.len() == 12 && account.bytes().all(|c| c.is_ascii_digit());
     (is_qualifier && is_account && region.parse::<Region>().is_ok()).then_some((account, region))
+}
+
+impl MovedAssets for AssetRedirections {
+    fn check_references(&self, value: &Node, place: &dyn Fn() -> TemplateLocation) -> crate::Result<()> {
+        if self.is_empty() {
+            return Ok(());
+        }
+        let found = self.audit(&value.with_underscores_for_unknowns());
+        Error::all(found.iter().map(|finding| finding.error(place())).collect())
+    }
+
+    fn repointed(&self, value: &Value) -> Option<Value> {
+        self.repoint(value)
+    }
 }
 
 #[cfg(test)]

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::resource::Resource;
+use crate::digest::Digest;
 use crate::name::RecordKey;
-use crate::run::Digest;
+use crate::plan::live::resource::Resource;
 
 /// Returns the key of the document in the state bucket: `cdkd-drift/{prefix}/{stack}/{region}/observed.json`.
 pub fn place(prefix: &str, key: &RecordKey) -> String {

@@ -3,11 +3,11 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::compare::{Difference, Differences};
-use super::shown::HIDDEN;
 use crate::error::{Cause, Code, Error, Result};
 use crate::input::with_warnings;
 use crate::name::RecordKey;
+use crate::plan::live::compare::{Difference, Differences};
+use crate::plan::live::shown::HIDDEN;
 use crate::references::abridged;
 use crate::run::finish::first_items;
 use crate::text::{several, wrap};

@@ -4,6 +4,8 @@
 //! its own data along. So a field that resembles a known one is refused, and any other gets a warning.
 
 pub mod forms;
+pub mod options;
+pub mod selection;
 mod spelling;
 
 use serde_json::Value;

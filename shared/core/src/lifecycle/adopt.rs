@@ -3,8 +3,8 @@
 use super::engine::{Engine, put};
 use super::steps::StepEnd;
 use super::target::Target;
-use crate::drift::compare::{changed_properties, compare, deployed};
 use crate::error::{Code, Error, Result};
+use crate::plan::live::compare::{changed_properties, compare, deployed};
 use crate::plan::{self, Provisioner, Step};
 use crate::protocol::call::attributes;
 use crate::run::apply::Work;

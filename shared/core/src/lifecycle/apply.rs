@@ -6,18 +6,17 @@ use std::collections::BTreeSet;
 use indexmap::IndexMap;
 use serde_json::{Value, json};
 
-use super::choice::keeper;
 use super::engine::{Engine, Holder, Safeguard, finish, put};
-use super::identity;
-use super::ownership::has_generated_id;
-use super::provider::Fault;
 use super::steps::StepEnd;
 use super::target::{Target, not_known};
-use crate::assembly::input::Wait;
-use crate::drift::compare::{changed_properties, compare, deployed};
 use crate::error::{Code, Error, Result, TemplateLocation};
-use crate::plan::{self, Operation, Plan, Recorded, RequiredChange, Step};
+use crate::input::options::Wait;
+use crate::plan::live::compare::{changed_properties, compare, deployed};
+use crate::plan::ownership::has_generated_id;
+use crate::plan::provider::keeper;
+use crate::plan::{self, Operation, Plan, Recorded, RequiredChange, Step, identity};
 use crate::protocol::call::{End, attributes};
+use crate::protocol::step::Fault;
 use crate::run::apply::Work;
 use crate::schema;
 use crate::secrets::placeholders::SecretPlaceholders;
@@ -331,7 +330,7 @@ fn is_only_undo(row: &Row, target: &Target<'_>) -> bool {
         && row.view().changed_by_hand().next().is_none()
         && !row.view().is_incomplete()
         && row.resource_type() == target.type_name()
-        && plan::changed(&target.before(&known), &target.desired).is_empty()
+        && schema::changed(&target.before(&known), &target.desired).is_empty()
 }
 
 /// Whether AWS shows anything of what a failed update should have changed.

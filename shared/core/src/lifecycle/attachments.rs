@@ -6,14 +6,17 @@
 use serde_json::{Value, json};
 
 use super::engine::{Engine, Holder, Safeguard, finish, put};
-use super::identity::{self, Described, Holding, Thing};
-use super::provider::{Fault, ProviderKind};
 use super::target::{Target, with_placeholders};
 use crate::error::Result;
+use crate::plan::identity;
+use crate::plan::identity::{Described, Holding, Thing};
+use crate::plan::provider::ProviderKind;
 use crate::protocol::call::{End, Request, attributes_of_identifier};
-use crate::protocol::journal::{Change, Operation};
+use crate::protocol::journal::Change;
+use crate::protocol::step::Fault;
 use crate::resource_types::facts;
 use crate::schema::{self, PropertyPath};
+use crate::services::Operation;
 use crate::state::Row;
 use crate::value::Node;
 

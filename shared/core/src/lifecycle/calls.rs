@@ -4,19 +4,20 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::choice::{Question, keeper};
 use super::engine::{Engine, Holder, Locked, Safeguard, concerned, finish};
 use super::host::Pending;
-use super::identity::Thing;
-use super::provider::{Address, Fault, ProviderKind, Sent};
+use super::provider::{Address, Sent};
 use crate::error::Result;
 use crate::plan;
+use crate::plan::identity::Thing;
+use crate::plan::provider::{ProviderKind, keeper};
 use crate::protocol::call::{Call, End, Recover, Request, Slice, mark};
-use crate::protocol::journal::{Change, Entry, Intent, Journal, Operation};
-use crate::protocol::step::{Answer, Effect, Machine, Next, Progress, Reply, Status, out_of_step};
+use crate::protocol::journal::{Change, Entry, Intent, Journal};
+use crate::protocol::routing::Question;
+use crate::protocol::step::{Answer, Effect, Fault, Machine, Next, Progress, Reply, Status, out_of_step};
 use crate::run::settling::{Settled, settled};
 use crate::schedule::backoff;
-use crate::services;
+use crate::services::{self, Operation};
 use crate::state::Row;
 
 /// How often a read is repeated if it is throttled or not answered.

@@ -3,19 +3,19 @@
 use serde_json::{Value, json};
 
 use super::apply::Deploy;
-use super::choice::keeper;
 use super::engine::{Engine, Holder, Safeguard, finish, put};
-use super::identity::{self, Described, Thing};
-use super::ownership::can_be_marked;
-use super::provider::ProviderKind;
 use super::target::Target;
 use crate::error::{Error, Result};
+use crate::json;
+use crate::plan::identity::{self, Described, Thing};
+use crate::plan::ownership::can_be_marked;
+use crate::plan::provider::{ProviderKind, keeper};
 use crate::plan::{self, Provisioner, RequiredChange, Step};
 use crate::protocol::call::{End, Request, failed_call};
-use crate::protocol::journal::{Change, Operation};
+use crate::protocol::journal::Change;
 use crate::protocol::rollback::pending;
 use crate::schema::{self, NameSeed};
-use crate::services;
+use crate::services::{self, Operation};
 use crate::state::Row;
 use crate::state::tree::parts;
 
@@ -71,7 +71,7 @@ impl Deploy<'_> {
             step.before.as_ref().filter(|row| old.is_none() && row.resource_type() == target.type_name());
         let former = deleted.and_then(Row::generated_name).or_else(|| {
             let deploy = engine.record().deploy().filter(|_| generation == 0)?;
-            deploy.former_names.get(target.logical_id)?.get(target.type_name()).and_then(schema::scalar)
+            deploy.former_names.get(target.logical_id)?.get(target.type_name()).and_then(json::scalar)
         });
         let name = schema::physical_name(&target.schema, &seed, &target.desired)
             .map(|(_, new)| former.map_or(Name::New(new), Name::Former));

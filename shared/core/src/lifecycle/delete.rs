@@ -3,21 +3,22 @@
 
 use serde_json::Value;
 
-use super::choice::{delete_options, keeper};
 use super::engine::{Engine, Holder, Safeguard, concerned, finish};
 use super::host::Reach;
-use super::identity::Holding;
-use super::ownership::{self, Ownership, Remnant, can_be_marked, has_generated_id};
-use super::provider::{Fault, ProviderKind};
 use super::steps::StepEnd;
 use super::target::with_placeholders;
 use crate::error::Result;
+use crate::plan::identity::Holding;
+use crate::plan::ownership::{self, Ownership, Remnant, can_be_marked, has_generated_id};
+use crate::plan::provider::{ProviderKind, keeper};
 use crate::plan::{self, Step, custom};
 use crate::protocol::call::{End, Request};
-use crate::protocol::journal::{Change, Operation};
+use crate::protocol::journal::Change;
+use crate::protocol::routing::delete_options;
+use crate::protocol::step::Fault;
 use crate::run::apply::{Work, is_raised};
 use crate::schema;
-use crate::services::{self, deletes};
+use crate::services::{self, Operation, deletes};
 use crate::state::Row;
 use crate::state::tree::{NESTED, is_inside};
 

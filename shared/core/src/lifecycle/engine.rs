@@ -7,16 +7,17 @@ use std::sync::Arc;
 use futures::channel::mpsc::UnboundedSender;
 use futures::lock::{Mutex, OwnedMutexGuard};
 
-use super::choice::Routing;
 use super::host::{Host, Reach};
-use super::identity::{self, Holding, Thing};
 use super::step_log::StepLog;
 use crate::error::Result;
 use crate::name::RecordKey;
 use crate::plan;
+use crate::plan::identity;
+use crate::plan::identity::{Holding, Thing};
 use crate::protocol::call::{End, Slice};
 use crate::protocol::journal::{Change, Entry, Journal, Open};
 use crate::protocol::rollback::pending;
+use crate::protocol::routing::Routing;
 use crate::resource_types::facts;
 use crate::state::{Record, Row};
 

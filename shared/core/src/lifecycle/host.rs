@@ -3,11 +3,12 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use super::identity::Thing;
-use super::provider::{Provider, ProviderKind};
+use super::provider::Provider;
 use crate::error::{Error, Result};
 use crate::name::RecordKey;
 use crate::plan::Step;
+use crate::plan::identity::Thing;
+use crate::plan::provider::ProviderKind;
 use crate::protocol::call::Request;
 use crate::protocol::journal::{Entry, Intent};
 use crate::state::{Record, Row};

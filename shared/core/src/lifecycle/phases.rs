@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::apply::Deploy;
 use super::engine::Engine;
-use crate::assembly::input::Wait;
 use crate::error::{Error, Result};
+use crate::input::options::Wait;
 use crate::plan::{self, Plan, Step};
 use crate::protocol::call::End;
 use crate::protocol::journal::Entry;

@@ -11,46 +11,18 @@
 
 use std::future::ready;
 
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::host::Pending;
 use crate::error::{Code, Error, Result};
 use crate::name::{Account, Region};
 use crate::protocol::call::mark;
-use crate::protocol::journal::{Intent, Open, Operation};
+use crate::protocol::journal::{Intent, Open};
+use crate::protocol::routing::States;
 use crate::protocol::step::{Answer, Progress, Refused, Status};
-use crate::services::{self, Next, ServiceAnswer, ServiceRequest, Task};
+use crate::services::{Next, Operation, ServiceAnswer, ServiceRequest, Task};
 use crate::state::Row;
 use crate::value::Node;
-
-/// The field in the body of a delete that asks for a final snapshot.
-pub const WITH_SNAPSHOT: &str = "Snapshot";
-/// The field in the body of a delete that [`services::deletes`] carries out. It has further parameters.
-pub const WITH_OPTIONS: &str = "Options";
-
-/// Who carries out a call. [`super::Routing`] chooses, and plan and journal name the choice.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum ProviderKind {
-    /// The API of the resource's own service.
-    Service,
-    CloudControl,
-    /// CloudFormation, in a stack that has nothing else.
-    SingleResourceStack,
-    /// The handler of a custom resource.
-    Custom,
-}
-
-impl ProviderKind {
-    pub const ALL: [Self; 4] = [Self::Service, Self::CloudControl, Self::SingleResourceStack, Self::Custom];
-
-    /// Whether the provider stands between cdkd and the resource. It then names the resource, tells its attributes, and answers
-    /// only with identifiers of what it has made for this stack.
-    pub fn is_opaque(self) -> bool {
-        matches!(self, Self::SingleResourceStack | Self::Custom)
-    }
-}
 
 /// A call whose intent is in the journal.
 #[derive(Clone, Copy)]
@@ -122,54 +94,6 @@ pub trait Provider {
     }
 }
 
-/// Why a call has failed, as far as that decides what comes next.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
-    NotFound,
-    /// Only a new resource can have the desired properties (rule P22).
-    NotUpdatable,
-    AlreadyExists,
-    /// The request is wrong, or the model to which AWS has applied it.
-    Invalid,
-    Other,
-}
-
-impl Fault {
-    /// Reads the code of a refusal or of a failed request.
-    pub fn of_code(code: &str) -> Self {
-        match code {
-            "NotFound" | "ResourceNotFoundException" => Self::NotFound,
-            "NotUpdatable" | "NotUpdatableException" => Self::NotUpdatable,
-            "AlreadyExists" | "AlreadyExistsException" => Self::AlreadyExists,
-            "InvalidRequest" | "ValidationException" => Self::Invalid,
-            _ => Self::Other,
-        }
-    }
-
-    pub fn of(error: &Error) -> Self {
-        Self::of_code(error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default())
-    }
-}
-
-/// The properties of a resource before and after a call.
-pub struct States {
-    /// The properties and attributes on record.
-    pub before: Value,
-    pub desired: Value,
-}
-
-impl States {
-    pub(super) fn new(operation: Operation, body: Value, row: Option<&Row>) -> Self {
-        let before = row.filter(|_| operation != Operation::Create).map(Row::model).unwrap_or_default();
-        let desired = match operation {
-            Operation::Create => body,
-            Operation::Update => services::patched(&row.map(Row::properties).unwrap_or_default(), &body),
-            Operation::Delete => Value::Null,
-        };
-        Self { before, desired }
-    }
-}
-
 impl<'a> Sent<'a> {
     /// Returns the properties in stored form.
     pub fn states(self) -> Result<States> {
@@ -195,26 +119,6 @@ impl<'a> Sent<'a> {
             again: self.again,
             mark: mark(&self.intent.client_token),
         }
-    }
-}
-
-/// Returns a task that only reads.
-pub fn reading<'a>(
-    (account, region): (&'a Account, &'a Region),
-    (type_name, identifier): (&'a str, &'a str),
-    desired: &'a Value,
-) -> Task<'a> {
-    let operation = Operation::Create;
-    Task {
-        type_name,
-        operation,
-        account,
-        region,
-        identifier,
-        before: &Value::Null,
-        desired,
-        again: false,
-        mark: "",
     }
 }
 

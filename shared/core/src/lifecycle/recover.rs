@@ -2,25 +2,25 @@
 
 use std::collections::BTreeSet;
 
-use super::choice::keeper;
 use super::engine::{Engine, Holder, all_holders, finish, put};
 use super::host::Reach;
-use super::identity::Described;
-use super::ownership::{Ownership, Remnant};
 use super::phases::Worked;
-use super::provider::ProviderKind;
 use super::steps::StepEnd;
-use crate::drift::compare::compare;
 use crate::error::Result;
+use crate::plan::identity::Described;
+use crate::plan::live::compare::compare;
+use crate::plan::ownership::{Ownership, Remnant};
+use crate::plan::provider::{ProviderKind, keeper};
 use crate::protocol::call::End;
-use crate::protocol::journal::{Change, Entry, Intent, Operation, Outcome};
+use crate::protocol::journal::{Change, Entry, Intent, Outcome};
 use crate::protocol::rollback::pending;
 use crate::run::apply::{OtherSteps, PlannedStep, Work, is_raised};
 use crate::run::settling::Settled;
+use crate::schema;
+use crate::services::{self, Operation};
 use crate::state::tree::NESTED;
 use crate::state::{Record, Row};
 use crate::value::Node;
-use crate::{schema, services};
 
 /// Whether a record has rows that may not be true, so that [`Engine::recover`] has to come before the plan.
 pub fn needs_recovery(record: &Record) -> bool {

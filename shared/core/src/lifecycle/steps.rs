@@ -6,8 +6,8 @@ use futures::future::{self, Either};
 use futures::stream::FuturesUnordered;
 
 use super::engine::Engine;
-use super::provider::ProviderKind;
 use crate::error::{Error, Result};
+use crate::plan::provider::ProviderKind;
 use crate::protocol::call::End;
 use crate::run::apply::{OtherSteps, Work, error_of_steps, is_raised};
 use crate::schedule::{Needs, Schedule};

@@ -2,14 +2,15 @@
 
 use serde_json::{Value, json};
 
-use crate::assembly::input::Wait;
 use crate::error::{Code, Error, Result};
+use crate::input::options::Wait;
 use crate::plan::{self, Provisioner, RequiredChange, single_resource_stack};
 use crate::protocol::call::Request;
-use crate::protocol::journal::{Change, Operation};
+use crate::protocol::journal::Change;
 use crate::schema::TypeSchema;
 use crate::secrets::placeholders::SecretPlaceholders;
-use crate::state::Row;
+use crate::services::Operation;
+use crate::state::{Row, STACK};
 use crate::template::DeletionPolicy;
 use crate::value::{Node, Reason};
 
@@ -138,7 +139,7 @@ impl<'a> Target<'a> {
         if let Some(restored) = self.restores {
             row.set_rank(restored.rank());
             let kept = plan::kept_by_aws(&self.schema, &before.properties(), &self.desired);
-            if !kept.is_empty() && before.own(single_resource_stack::STACK).is_none() {
+            if !kept.is_empty() && before.own(STACK).is_none() {
                 row.set_own(RESIDUE, json!(kept));
             }
         }

@@ -3,23 +3,21 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use super::choice::keeper;
 use super::create::Name;
 use super::engine::{Engine, Holder, Safeguard, concerned, finish, put};
-use super::identity;
-use super::ownership::Remnant;
 use super::steps::StepEnd;
 use super::target::{RESIDUE, Target};
 use crate::error::{Code, Error, Result};
-use crate::plan::single_resource_stack::STACK;
+use crate::plan::ownership::Remnant;
+use crate::plan::provider::keeper;
 use crate::plan::{self, Operation, Plan, Step, dependents_to_undo};
 use crate::protocol::call::End;
-use crate::protocol::journal::{self, Change};
+use crate::protocol::journal::Change;
 use crate::protocol::rollback::{self, Undo, pending};
 use crate::run::apply::{OtherSteps, PlannedStep, Work, is_raised};
 use crate::schema;
 use crate::state::tree::NESTED;
-use crate::state::{Record, Row};
+use crate::state::{self, Record, Row, STACK};
 
 impl Engine<'_> {
     /// Brings the stack back to the rows that it had before this run. `goes_on` says whether an earlier slice has begun with it.
@@ -81,8 +79,9 @@ impl Engine<'_> {
         let open = self.open.borrow();
         let mut intents =
             open.iter().map(|open| &open.intent).filter(|intent| intent.logical_id == step.logical_id);
-        intents
-            .any(|intent| intent.operation == journal::Operation::Delete || intent.then.iter().any(is_before))
+        intents.any(|intent| {
+            intent.operation == crate::services::Operation::Delete || intent.then.iter().any(is_before)
+        })
     }
 
     /// Returns the pending deletes that this run has added for a logical id.
@@ -213,7 +212,7 @@ impl Engine<'_> {
         let is_gone = waiting.is_none()
             && (before.view().is_doubtful()
                 || plan::is_deleted_first(replace_policy, before, replacement.resource_type()));
-        if waiting.is_none() && !is_gone && identity::is_same(before, replacement) {
+        if waiting.is_none() && !is_gone && state::is_same(before, replacement) {
             // The create has changed the resource that was there (rule P8).
             return self.restore(id, before).await;
         }

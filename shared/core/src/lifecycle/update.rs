@@ -4,13 +4,15 @@ use serde_json::Value;
 
 use super::create::superseded;
 use super::engine::{Engine, Safeguard, put};
-use super::provider::{Fault, ProviderKind};
 use super::target::{Target, with_placeholders};
 use crate::error::Result;
+use crate::plan::provider::ProviderKind;
 use crate::plan::{self, Provisioner, custom};
 use crate::protocol::call::{End, Request};
-use crate::protocol::journal::{Change, Operation};
+use crate::protocol::journal::Change;
+use crate::protocol::step::Fault;
 use crate::schema;
+use crate::services::Operation;
 use crate::state::Row;
 use crate::value::GeneratedSecret;
 
@@ -21,7 +23,7 @@ impl Target<'_> {
         schema::coerce(&self.schema, &mut before);
         let mut patch = plan::patch(&self.schema, &before, &self.desired);
         for operation in patch.iter_mut().filter(|operation| operation["op"] == "add") {
-            let name = plan::patched(operation).unwrap_or_default();
+            let name = schema::patched(operation).unwrap_or_default();
             if let Some(value) = self.body.get(&name) {
                 operation["value"] = plan::updatable(&self.schema, &name, value);
             }
@@ -33,10 +35,10 @@ impl Target<'_> {
     /// Drops operations that only repeat an unchanged property with a secret that nobody but the handler of a custom resource
     /// knows. The resource has it already (rule S18).
     fn drop_unknown_secrets(&self, row: &Row, patch: &mut Vec<Value>) {
-        let changed = plan::changed(&self.before(row), &self.desired);
+        let changed = schema::changed(&self.before(row), &self.desired);
         let is_of_handler = |minted: &GeneratedSecret| schema::is_custom(&minted.type_name);
         patch.retain(|operation| {
-            changed.contains(&plan::patched(operation).unwrap_or_default())
+            changed.contains(&schema::patched(operation).unwrap_or_default())
                 || !self
                     .placeholders
                     .node(&operation["value"])
@@ -139,7 +141,7 @@ impl Engine<'_> {
         // Another handler or a longer time limit is no change of the resource. Some handlers would answer with another physical id,
         // and then delete the resource that is still in use.
         let is_of_request = |name: &String| ["ServiceTimeout", "ServiceToken"].contains(&name.as_str());
-        if plan::changed(&target.before(row), &target.desired).iter().all(is_of_request) {
+        if schema::changed(&target.before(row), &target.desired).iter().all(is_of_request) {
             return self.change(vec![put(target.logical_id, after)]).await;
         }
         // If the handler returns another physical id, the clean-up deletes the old resource.

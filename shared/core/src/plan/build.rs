@@ -10,18 +10,20 @@ use serde_json::{Map, Value};
 
 use super::foresight::{Fate, PlannedResources};
 use super::recorded::can_be_read;
-use super::single_resource_stack;
 use super::{
-    Operation, Phase, Plan, Provisioner, RequiredChange, Step, changed, comparable, compare_property,
-    dependencies_first, fixed_identity, nested, patch, reachable, typical_seconds, weights, with_stack_tags,
+    Operation, Phase, Plan, Provisioner, RequiredChange, Step, comparable, compare_property,
+    dependencies_first, fixed_identity, nested, patch, single_resource_stack, typical_seconds, weights,
+    with_stack_tags,
 };
 use crate::assembly::forget::forgotten;
 use crate::assets::table::AssetRedirections;
 use crate::error::{Code, Error, Result, TemplateLocation, nearest};
 use crate::name::{LogicalId, RecordKey};
 use crate::resource_types::facts;
-use crate::schema::{self, TypeSchema};
-use crate::services::{self, deletes::takes_snapshot};
+use crate::schedule::reachable;
+use crate::schema::{self, TypeSchema, changed};
+use crate::services;
+use crate::services::deletes::takes_snapshot;
 use crate::state::tree::{NESTED, is_inside, key_of, parts};
 use crate::state::{Record, Row, RowView};
 use crate::template::cloudformation_only::{self, ATTRIBUTES, TRANSFORM, WAIT_CONDITION};
@@ -178,9 +180,10 @@ fn warning_of_type(step: &Step) -> Option<String> {
 
 /// Says that a resource which an earlier deploy has left may be taken into use again, instead of a new one.
 fn warning_about_revival(left: &Step, applies: &[Step]) -> Option<String> {
-    let row = left.before.as_ref().filter(|row| {
-        left.id != left.logical_id && crate::lifecycle::ownership::Remnant::of(row).is_none()
-    })?;
+    let row = left
+        .before
+        .as_ref()
+        .filter(|row| left.id != left.logical_id && crate::plan::ownership::Remnant::of(row).is_none())?;
     let step = applies.iter().find(|step| step.id == left.logical_id && step.type_name == left.type_name)?;
     let is_new = step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace);
     (is_new && matches!(step.provisioner, Provisioner::CloudControl | Provisioner::Service)).then(|| {
@@ -243,7 +246,7 @@ impl Planner<'_> {
         }
 
         let repoints = row.is_some_and(|_| {
-            let moved = self.tree.assets().repoint(&before);
+            let moved = self.tree.assets().repointed(&before);
             moved.is_some_and(|moved| verdict(provisioner, schema, &moved, &desired) == RequiredChange::Same)
         });
         let (operation, why) = match row {

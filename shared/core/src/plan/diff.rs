@@ -4,11 +4,11 @@ use std::borrow::Cow;
 
 use serde_json::{Map, Value, json};
 
-use crate::drift::compare::is_nothing;
-use crate::drift::owners::without_recorded;
+use super::live::compare::is_nothing;
+use super::live::owners::without_recorded;
 use crate::error::{Code, Error, Result};
 use crate::resource_types::facts;
-use crate::schema::{PropertyPath, TypeSchema, same};
+use crate::schema::{PropertyPath, TypeSchema, changed, does_harm_again, patched, same};
 use crate::services;
 use crate::state::{Record, Row, RowView};
 use crate::value::{MASK, Node};
@@ -45,17 +45,6 @@ pub fn compare_property(schema: &TypeSchema, before: &Value, desired: &Value) ->
     } else {
         RequiredChange::Replace { because: changed }
     }
-}
-
-/// Returns the top-level properties that differ: first those in `desired`, in their order, then those that
-/// are removed.
-pub fn changed(before: &Value, desired: &Value) -> Vec<String> {
-    let nothing = Map::new();
-    let (before, desired) = (before.as_object().unwrap_or(&nothing), desired.as_object().unwrap_or(&nothing));
-    let differs =
-        desired.iter().filter(|(key, value)| !before.get(*key).is_some_and(|known| same(known, value)));
-    let goes = before.keys().filter(|key| !desired.contains_key(*key));
-    differs.map(|(key, _)| key).chain(goes).cloned().collect()
 }
 
 /// Returns the properties with a fixed name or identifier that a replacement would share with the old
@@ -152,16 +141,6 @@ fn minted_anew(before: &Node, desired: &Node) -> Vec<String> {
     let (Node::Map(before), Node::Map(desired)) = (before, desired) else { return Vec::new() };
     let changed = desired.iter().filter(|(key, item)| anew(before.get(*key), item));
     changed.map(|(key, _)| key.clone()).collect()
-}
-
-/// Whether a write-only property does harm if it is sent again, because AWS cannot tell that it is the same. A database would be
-/// replaced by one from its old snapshot.
-pub fn does_harm_again(schema: &TypeSchema, name: &str) -> bool {
-    let path = PropertyPath::new([name]);
-    let facts = facts(&schema.type_name);
-    let may_replace = !facts.needs_write_only_again
-        && schema.conditional_create_only.iter().any(|fixed| fixed.covers(&path));
-    facts.carried_out_again.contains(&name) || may_replace && schema.is_write_only(&path)
 }
 
 /// Creates the patch (RFC 6902) that leads from the last stored properties to the desired ones.
@@ -360,12 +339,6 @@ fn keep(path: &PropertyPath, from: &Value, to: &mut Value) {
     if let Some(parent) = parent.and_then(Value::as_object_mut) {
         parent.entry(last).or_insert_with(|| value.clone());
     }
-}
-
-/// Returns the property that an operation of a [`patch`] changes.
-pub fn patched(operation: &Value) -> Option<String> {
-    let name = operation["path"].as_str()?.strip_prefix('/')?;
-    Some(name.replace("~1", "/").replace("~0", "~"))
 }
 
 fn pointer(key: &str) -> String {

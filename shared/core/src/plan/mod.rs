@@ -7,11 +7,16 @@ pub mod custom;
 mod diff;
 mod early;
 mod foresight;
+pub mod identity;
+pub mod live;
 mod nested;
 mod order;
+pub mod ownership;
 mod permissions;
+pub mod provider;
 mod recorded;
 mod release;
+mod removed;
 mod rights;
 pub mod show;
 pub mod single_resource_stack;
@@ -26,14 +31,13 @@ pub use build::{
     is_wanted_in, policy_of, provisioner, replacement_policy, unknown_type, verdict,
 };
 pub use diff::{
-    RequiredChange, changed, changes_shared_list, comparable, compare_property, complete_patch,
-    does_harm_again, fixed_identity, keep_items_of_others, kept_by_aws, patch, patched, shared_lists,
-    updatable,
+    RequiredChange, changes_shared_list, comparable, compare_property, complete_patch, fixed_identity,
+    keep_items_of_others, kept_by_aws, patch, shared_lists, updatable,
 };
 pub use early::{early_needs, is_usable_early, settle_later};
 pub use foresight::{PlannedResources, has_to_be_read};
 pub use nested::{dependents_to_undo, new_stack_id};
-pub use order::{dependencies_first, reachable, typical_seconds, weights};
+pub use order::{dependencies_first, typical_seconds, weights};
 pub use permissions::{gives_permissions, with_new_dependencies, with_new_permissions};
 pub use recorded::{Recorded, identifiers, located, unread_attributes};
 pub use release::{
@@ -46,10 +50,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::error::{Code, Error, Result};
-use crate::lifecycle::provider::ProviderKind;
 use crate::name::RecordKey;
+use crate::plan::provider::ProviderKind;
 use crate::references::imported::Imported;
-use crate::run::apply::{DoneStep, Work};
 use crate::state::{PendingDelete, Record, Row};
 use crate::template::{Answers, BoundParameters};
 
@@ -247,62 +250,7 @@ impl Plan {
         self.count(self.steps().map(|step| Some(step.operation)))
     }
 
-    /// Counts what the steps have done, by the record after a deploy and by the steps that have ended. A delete that is still
-    /// pending does not count.
-    pub fn counts_after(&self, record: &Record, ended: &[DoneStep]) -> Counts {
-        let applied = self.applies.iter().map(|step| match (&step.before, record.row(&step.id)) {
-            (Some(before), Some(now)) if !matches!(step.operation, Operation::Adopt | Operation::Note) => {
-                if before.is_replaced_by(&now) {
-                    Some(Operation::Replace)
-                } else if step.operation == Operation::Update || before.model() != now.model() {
-                    Some(Operation::Update)
-                } else {
-                    (*before != now).then_some(Operation::Note)
-                }
-            }
-            _ => Some(step.operation),
-        });
-        let waiting = record.pending_deletes();
-        let deleted = self.deletes.iter().filter(|step| !step.is_on_record(record, &waiting)).map(|step| {
-            // A thing stays if another row stands for it, or if it is somebody else's.
-            Some(match ended.iter().rfind(|it| it.logical_id == step.id).map(|it| it.operation) {
-                Some(Work::Retain) => Operation::Retain,
-                Some(Work::Note) => Operation::Note,
-                _ => step.operation,
-            })
-        });
-        self.count(applied.chain(deleted))
-    }
-
-    /// Returns a warning for each resource that has left the record and stays in AWS, unless a step that has `ended` names it. An
-    /// invocation that dies reports no steps.
-    pub fn retained_unreported(&self, record: &Record, ended: &[DoneStep]) -> Vec<String> {
-        let waiting = record.pending_deletes();
-        let is_reported = |step: &Step| {
-            ended.iter().any(|it| {
-                it.logical_id == step.logical_id && matches!(it.operation, Work::Retain | Work::Note)
-            })
-        };
-        let steps = self.steps().filter(|step| {
-            step.retains()
-                && !is_reported(step)
-                && step.before.is_some()
-                && !step.is_on_record(record, &waiting)
-        });
-        let warning = |step: &Step| {
-            let row = step.before.as_ref()?;
-            let ids = if step.provisioner == Provisioner::Expansion {
-                identifiers(row)
-            } else {
-                row.cloud_control_resources()
-            };
-            let ids: Vec<String> = ids.into_iter().map(|(_, id)| format!("`{id}`")).collect();
-            Some(format!("`{}` stays in AWS as {}", step.logical_id, ids.join(" and ")))
-        };
-        steps.filter_map(warning).collect()
-    }
-
-    fn count(&self, operations: impl Iterator<Item = Option<Operation>>) -> Counts {
+    pub(crate) fn count(&self, operations: impl Iterator<Item = Option<Operation>>) -> Counts {
         let mut counts = Counts { unchanged: self.unchanged, ..Counts::default() };
         for operation in operations {
             *match operation {
@@ -354,7 +302,7 @@ impl Plan {
 
 impl Step {
     /// Whether the resource from before the step is among the rows of a record, or among its pending deletes `waiting`.
-    fn is_on_record(&self, record: &Record, waiting: &[PendingDelete]) -> bool {
+    pub(crate) fn is_on_record(&self, record: &Record, waiting: &[PendingDelete]) -> bool {
         self.pending().is_some_and(|it| {
             waiting.iter().any(|known| known.is_same_resource(&it))
                 || record.row(&it.logical_id).is_some_and(|row| row.is_same_resource(&it.row))

@@ -12,9 +12,10 @@ use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 
 use super::build::{Planner, differs_on_record};
-use super::{Operation, Provisioner, Step, changed};
+use super::{Operation, Provisioner, Step};
 use crate::error::{Code, Error, Result};
 use crate::name::{Account, RecordKey};
+use crate::schema::changed;
 use crate::state::tree::{NESTED, ancestors, is_inside, parts};
 use crate::state::{Record, Row};
 use crate::template::{Resource, StackTree};

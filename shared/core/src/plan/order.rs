@@ -1,9 +1,8 @@
 //! Sorts resources by their dependencies, and finds the critical path.
 
 use std::collections::HashMap;
-use std::hash::Hash;
 
-use indexmap::{IndexMap, IndexSet};
+use indexmap::IndexMap;
 
 use crate::error::{Code, Error, Result};
 use crate::resource_types::facts;
@@ -53,22 +52,6 @@ pub fn dependencies_first(needs: &IndexMap<String, Vec<String>>) -> Result<Vec<S
         format!("these depend on each other in a circle: {}", circle.join(" → ")),
     )
     .hint("take one of the references out of the circle"))
-}
-
-/// Returns the items at the start, and all to which `next` leads from them, directly or through others.
-pub fn reachable<T: Clone + Eq + Hash>(
-    start: impl IntoIterator<Item = T>,
-    next: impl Fn(&T) -> Vec<T>,
-) -> IndexSet<T> {
-    let (mut found, mut waiting) = (IndexSet::new(), Vec::from_iter(start));
-    waiting.reverse();
-    while let Some(item) = waiting.pop() {
-        if !found.contains(&item) {
-            waiting.extend(next(&item).into_iter().rev());
-            found.insert(item);
-        }
-    }
-    found
 }
 
 /// Finds a circle among the ids that could not be sorted. The first id comes again at the end.

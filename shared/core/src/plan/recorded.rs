@@ -6,12 +6,11 @@ use super::custom::ANSWERED;
 use super::single_resource_stack;
 use crate::error::{Code, Error, Result, nearest};
 use crate::name::{Account, Region};
-use crate::protocol::call::{ADDED_LATER, names_of_attributes};
 use crate::resource_types::{ToolId, UNLOCATED_APPSYNC, facts};
-use crate::schema;
+use crate::schema::{self, ADDED_LATER, names_of_attributes};
 use crate::secrets::placeholders::{self, SecretNotes, SecretPlaceholders};
 use crate::services::deletes;
-use crate::state::{Record, Row, RowView};
+use crate::state::{Record, Row, RowView, STACK};
 use crate::template::Resources;
 use crate::value::{GeneratedSecret, MASK, Node, Piece, Reason, Secret, Text};
 
@@ -108,7 +107,7 @@ pub(super) fn can_be_read(row: RowView<'_>, name: &str) -> bool {
         schema.provisionable() && names_of_attributes(&schema).any(|known| known == top)
     };
     (row.text("provisionedBy") != Some("cc-api") || name == ADDED_LATER)
-        && row.own(single_resource_stack::STACK).is_none()
+        && row.own(STACK).is_none()
         && !row.is_unfinished()
         && schema::lookup(type_name).is_some_and(is_listed)
 }
@@ -250,7 +249,7 @@ pub fn identifiers(row: &Row) -> Vec<(String, String)> {
     if schema::is_expanded(row.resource_type()) {
         return row.cloud_control_resources();
     }
-    let stack = row.own(single_resource_stack::STACK).and_then(Value::as_str);
+    let stack = row.own(STACK).and_then(Value::as_str);
     if stack.is_some() || single_resource_stack::is_made_by_cloudformation(row.resource_type()) {
         let known = match stack {
             Some(_) if single_resource_stack::handle(row.resource_type(), &row.properties()).is_some() => {

@@ -17,16 +17,16 @@ use serde_json::{Map, Value, json};
 use super::order::dependencies_first;
 use super::recorded::{identifiers, located};
 use super::single_resource_stack::{
-    STACK, identifier_by_name, imported_resource, is_made_by_cloudformation, is_only_a_note,
+    identifier_by_name, imported_resource, is_made_by_cloudformation, is_only_a_note,
 };
 use crate::error::{Code, Error, Result};
 use crate::name::{Account, RecordKey};
 use crate::resource_types::facts;
 use crate::services::deletes::is_rule;
 use crate::state::tree::{NESTED, key_of};
-use crate::state::{Deploy, Import, OutputRead, Record, Row};
+use crate::state::{Deploy, Import, OutputRead, Record, Row, STACK};
 use crate::template::cloudformation_only::{TRANSFORM, WAIT_CONDITION};
-use crate::{schema, services};
+use crate::{json, schema, services};
 
 /// The metadata of the template for the import that has the [`Deployed`] stack.
 const DEPLOYED: &str = "cdkd:deployed";
@@ -399,8 +399,8 @@ impl Deployed {
     /// Returns the values of the parameters as texts, without those that the template does not declare.
     pub fn parameter_texts(&self) -> IndexMap<String, String> {
         let text = |value: &Value| match value {
-            Value::Array(items) => items.iter().filter_map(schema::scalar).collect::<Vec<_>>().join(","),
-            other => schema::scalar(other).unwrap_or_default(),
+            Value::Array(items) => items.iter().filter_map(json::scalar).collect::<Vec<_>>().join(","),
+            other => json::scalar(other).unwrap_or_default(),
         };
         let is_declared = |name: &String| self.template["Parameters"].get(name).is_some();
         let declared = self.parameters.iter().filter(|(name, _)| is_declared(name));

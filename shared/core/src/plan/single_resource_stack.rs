@@ -5,23 +5,18 @@
 use indexmap::IndexMap;
 use serde_json::{Map, Value, json};
 
-use super::{Provisioner, RequiredChange, identifiers, patched};
+use super::{Provisioner, RequiredChange, identifiers};
 use crate::error::{Code, Error, Result};
 use crate::name::StackName;
-use crate::protocol::journal::{Change, Operation};
-use crate::protocol::step::Status;
 use crate::resource_types::facts;
-use crate::schema::{self, TypeSchema};
+use crate::schema::{self, TypeSchema, patched};
 use crate::services::{self, deletes};
 use crate::state::tree::{NESTED, parts};
-use crate::state::{Row, RowView};
+use crate::state::{Row, RowView, STACK};
 use crate::template::cloudformation_only::{
     self, APPLICATION, ATTRIBUTES, STACK_NAME, TRANSFORM, WAIT_CONDITION,
 };
 use crate::value::Secret;
-
-/// The field in which a row has the name of the stack.
-pub const STACK: &str = "stack";
 
 /// How the names of these stacks begin. The role of the function may only change stacks with such names.
 const PREFIX: &str = "cdkd-resource-";
@@ -61,14 +56,6 @@ pub fn check_limits(type_name: &str, desired: &Value) -> Result<()> {
     };
     let hint = "shorten the properties, for example with a file in S3, or the logical id";
     Err(Error::new(Code::UnsupportedResourceType, message).hint(hint).detail("type", type_name))
-}
-
-/// Whether the resource that a call creates or changes is in a single-resource stack.
-pub fn is_used(type_name: &str, then: &[Change]) -> bool {
-    then.iter().any(|change| match change {
-        Change::Put { row, .. } => row.own(STACK).is_some() || is_needed(type_name, &row.properties()),
-        _ => false,
-    })
 }
 
 /// What `Ref` returns, among the attributes that a stack tells. It is also the name of its output, which cannot be `Ref`: CloudFormation
@@ -386,27 +373,6 @@ pub fn read_outputs(schema: &TypeSchema, outputs: &Map<String, Value>) -> Map<St
     attributes.filter_map(read).collect()
 }
 
-/// Says what the status of the stack means for an operation. `reason` is why it failed.
-pub fn outcome(operation: Operation, status: &str, reason: impl FnOnce() -> String) -> Status {
-    let wanted = match operation {
-        Operation::Create => "CREATE_COMPLETE",
-        Operation::Update => "UPDATE_COMPLETE",
-        Operation::Delete => "DELETE_COMPLETE",
-    };
-    if status == wanted {
-        return Status::Success;
-    }
-    if status.ends_with("_IN_PROGRESS") {
-        return Status::InProgress;
-    }
-    let message = reason();
-    // CloudFormation repeats what the handler of the type has said.
-    let code = message.split_once("HandlerErrorCode: ").map_or("GeneralServiceException", |(_, rest)| {
-        rest.split(|letter: char| !letter.is_ascii_alphanumeric()).next().unwrap_or_default()
-    });
-    Status::Failed { code: code.to_owned(), message: message.clone() }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -596,25 +562,6 @@ mod tests {
             }
             let change = change_of_row(change(), row.view());
             assert_eq!(matches!(change, RequiredChange::Replace { .. }), is_replaced, "{type_name}");
-        }
-    }
-
-    #[test]
-    fn what_became_of_an_operation() {
-        let failed =
-            |code: &str, message: &str| Status::Failed { code: code.into(), message: message.into() };
-        let exists =
-            "Resource handler returned message: \"x\" (RequestToken: t, HandlerErrorCode: AlreadyExists)";
-        for (operation, status, reason, expected) in [
-            (Operation::Create, "CREATE_IN_PROGRESS", "", Status::InProgress),
-            (Operation::Create, "CREATE_COMPLETE", "", Status::Success),
-            (Operation::Create, "DELETE_COMPLETE", exists, failed("AlreadyExists", exists)),
-            (Operation::Update, "UPDATE_COMPLETE_CLEANUP_IN_PROGRESS", "", Status::InProgress),
-            (Operation::Update, "UPDATE_ROLLBACK_COMPLETE", "no", failed("GeneralServiceException", "no")),
-            (Operation::Delete, "DELETE_COMPLETE", "", Status::Success),
-            (Operation::Delete, "DELETE_FAILED", "in use", failed("GeneralServiceException", "in use")),
-        ] {
-            assert_eq!(outcome(operation, status, || reason.to_owned()), expected, "{status}");
         }
     }
 }

@@ -3,9 +3,9 @@
 
 use serde_json::{Map, Value, json};
 
-use super::diff::{is_reverted, patched};
+use super::diff::is_reverted;
 use crate::error::{Code, Error, Result};
-use crate::schema::{TagShape, TypeSchema};
+use crate::schema::{TagShape, TypeSchema, patched};
 use crate::services::MARK;
 use crate::state::{Record, Row};
 use crate::value::MASK;

@@ -9,6 +9,7 @@ use crate::assets::testing;
 use crate::error::{Code, Result};
 use crate::run::resolve::PlanDocument;
 use crate::secrets::placeholders;
+use crate::state::STACK;
 use crate::state::{PendingDelete, Record};
 use crate::template::{self, ParameterSources, PseudoParameters, Template};
 
@@ -557,7 +558,7 @@ fn cloudformation_may_replace_what_has_a_stack_of_its_own() {
         Case::new(template(days)).on_record("Db", db.clone()).on_record("Topic", topic.clone()).plan()
     };
     assert!(of(&db, 7).unwrap_err().message().contains("another tool"));
-    db.set_own(single_resource_stack::STACK, json!("cdkd-resource-Web-Db-1"));
+    db.set_own(STACK, json!("cdkd-resource-Web-Db-1"));
     let plan = of(&db, 7).unwrap();
     let operations: Vec<Operation> = plan.applies.iter().map(|step| step.operation).collect();
     assert_eq!(operations, [Operation::Update, Operation::Check]);

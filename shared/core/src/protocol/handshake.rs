@@ -4,15 +4,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-
 use super::step::{Draft, Effect, Machine, Next, Reply, Seen, all, out_of_step};
 use crate::error::{Error, Kind, Result};
 use crate::name::RecordKey;
 use crate::references::export_state::{Producer, ReleasedExports, check_producer_lock, lock_of, look};
 use crate::references::exports::{Why, Withdrawal};
-use crate::references::scan::{self, Consumer, Scan};
-use crate::run::order::refuse_destroy;
+use crate::references::imported::Source;
+use crate::references::scan::{self, Consumer, Scan, refuse_destroy};
 
 /// What a stack of the run is about to do that concerns other stacks.
 #[derive(Clone, Debug, PartialEq)]
@@ -23,17 +21,6 @@ pub struct StackIntent {
     /// The names that the stack and those nested in it are about to export for the first time, by record.
     pub claims: Vec<(RecordKey, Vec<String>)>,
     pub takes: ExportLoss,
-}
-
-/// A producer and the exports that are imported from it.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Source {
-    pub key: RecordKey,
-    /// The `ETag` of the record that the values came from. If it is `None`, the record is read again in any
-    /// case.
-    pub etag: Option<String>,
-    /// The names of the exports, with the values that were read.
-    pub exports: Vec<(String, Value)>,
 }
 
 /// What a stack takes away from its consumers.

@@ -11,32 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value, json};
 
 use crate::error::{Code, Error, Result};
-use crate::lifecycle::provider::ProviderKind;
+use crate::plan::provider::ProviderKind;
 use crate::schema;
+use crate::services::Operation;
 use crate::state::{PendingDelete, Record, Row, tree};
-
-/// What a call does with a resource.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Operation {
-    Create,
-    Update,
-    Delete,
-}
-
-impl Operation {
-    pub fn name(self) -> &'static str {
-        match self {
-            Operation::Create => "create",
-            Operation::Update => "update",
-            Operation::Delete => "delete",
-        }
-    }
-
-    /// Parses a name that [`Self::name`] has returned.
-    pub fn parse(name: &str) -> Option<Self> {
-        [Operation::Create, Operation::Update, Operation::Delete].into_iter().find(|op| op.name() == name)
-    }
-}
 
 /// A call that is about to be sent.
 #[derive(Clone, Debug, PartialEq)]

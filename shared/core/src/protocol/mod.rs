@@ -12,4 +12,6 @@ pub mod handshake;
 pub mod journal;
 pub mod lock;
 pub mod rollback;
+pub mod routing;
+pub mod stack_status;
 pub mod step;

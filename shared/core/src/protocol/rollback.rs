@@ -8,8 +8,8 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::lifecycle::identity::things;
-use crate::plan::reachable;
+use crate::plan::identity::things;
+use crate::schedule::reachable;
 use crate::schema::is_expanded;
 use crate::state::{PendingDelete, Record, Row};
 

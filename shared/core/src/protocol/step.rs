@@ -5,9 +5,9 @@
 //! after any effect, may report that one failed, and may let others act between two of them. The functions
 //! carry the effects out on AWS, and a model checker does so on a model of AWS, in every order.
 
+use super::journal::{Entry, Intent, Journal};
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
-use crate::protocol::journal::{Entry, Intent, Journal};
 use crate::references::export_state::ReleasedExports;
 use crate::references::scan::Scan;
 use crate::state::lock::{Liveness, Lock};
@@ -264,5 +264,34 @@ pub(crate) fn inside<I: Machine, O: Machine>(
     match next {
         Next::Go(inner, effects) => Next::Go(wrap(inner), effects),
         Next::End(output) => then(output),
+    }
+}
+
+/// Why a call has failed, as far as that decides what comes next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    NotFound,
+    /// Only a new resource can have the desired properties (rule P22).
+    NotUpdatable,
+    AlreadyExists,
+    /// The request is wrong, or the model to which AWS has applied it.
+    Invalid,
+    Other,
+}
+
+impl Fault {
+    /// Reads the code of a refusal or of a failed request.
+    pub fn of_code(code: &str) -> Self {
+        match code {
+            "NotFound" | "ResourceNotFoundException" => Self::NotFound,
+            "NotUpdatable" | "NotUpdatableException" => Self::NotUpdatable,
+            "AlreadyExists" | "AlreadyExistsException" => Self::AlreadyExists,
+            "InvalidRequest" | "ValidationException" => Self::Invalid,
+            _ => Self::Other,
+        }
+    }
+
+    pub fn of(error: &Error) -> Self {
+        Self::of_code(error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default())
     }
 }

@@ -11,7 +11,6 @@ use indexmap::{IndexMap, IndexSet};
 use serde_json::{Map, Value};
 
 use crate::error::{Code, Error, Result};
-use crate::plan::{Operation, Step};
 use crate::secrets::placeholders;
 use crate::state::{Record, Row, tree};
 use crate::template::OutputValue;
@@ -160,7 +159,7 @@ impl References {
         Self(self.0.into_iter().map(|(key, ids)| (key, inside(ids))).collect())
     }
 
-    fn of(&self, key: &str) -> impl Iterator<Item = &String> {
+    pub(crate) fn of(&self, key: &str) -> impl Iterator<Item = &String> {
         self.0.get(key).into_iter().flatten()
     }
 }
@@ -169,45 +168,12 @@ impl References {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RemovedResources {
     /// The logical ids of rows whose resource is replaced or deleted.
-    ids: BTreeSet<String>,
+    pub(crate) ids: BTreeSet<String>,
     /// The resources of those rows, and earlier ones that still have to be deleted, with their logical ids.
-    things: Vec<(String, Row)>,
+    pub(crate) things: Vec<(String, Row)>,
 }
 
 impl RemovedResources {
-    /// Collects the resources from the steps of a plan for this record. Retained ones are left out, because
-    /// values that name them stay valid.
-    pub fn of<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
-        let mut doomed = Self::default();
-        let gone = steps.into_iter().filter(|step| {
-            step.operation == Operation::Delete || step.operation == Operation::Replace && !step.retains()
-        });
-        for step in gone {
-            let Some(row) = &step.before else { continue };
-            // If an earlier resource still has to be deleted, its row may belong to a newer one by now.
-            if record.row(&step.logical_id).is_some_and(|current| current.is_same_resource(row)) {
-                doomed.ids.insert(step.logical_id.clone());
-            }
-            doomed.things.push((step.logical_id.clone(), row.clone()));
-        }
-        doomed
-    }
-
-    /// Returns the exports on record that would be lost if the step of a resource replaced it.
-    pub fn exports_at_risk(step: &Step, before: &Record, references: &References) -> Vec<String> {
-        let Some(row) = step.before.as_ref().filter(|_| step.may_replace && !step.retains()) else {
-            return Vec::new();
-        };
-        let id = step.logical_id.clone();
-        let doomed = Self { ids: [id.clone()].into(), things: vec![(id, row.clone())] };
-        let named = before
-            .importable()
-            .into_iter()
-            .filter(|(name, value)| doomed.named(value, references.of(name)).is_some());
-        // The expression of an earlier value is not known any more, so any of them may name the resource.
-        named.chain(before.superseded()).map(|(name, _)| name).collect()
-    }
-
     /// Returns the logical id of any one of the resources.
     fn any(&self) -> Option<&str> {
         self.things.first().map(|(id, _)| id.as_str())
@@ -224,7 +190,7 @@ impl RemovedResources {
     /// Returns the logical id of one of these resources that a stored value names. First the references of the
     /// value's expression are compared. If another tool has deployed the stack, they may not be known, so the
     /// value is also searched for the physical ids and attributes on record.
-    fn named<'d>(
+    pub(crate) fn named<'d>(
         &'d self,
         value: &Value,
         mut references: impl Iterator<Item = &'d String>,
@@ -412,7 +378,7 @@ pub fn difference(
 mod tests {
     use super::super::testing::{producer, record, record_of};
     use super::*;
-    use crate::plan::{Phase, Provisioner, Recorded};
+    use crate::plan::{Operation, Phase, Provisioner, Recorded, Step};
     use crate::state::PendingDelete;
     use crate::template::{self, NoImports, ParameterSources, PseudoParameters, Scope, Template};
     use serde_json::json;

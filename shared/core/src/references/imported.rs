@@ -11,7 +11,6 @@ use super::imports::Reads;
 use super::resolve::FoundValue;
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, Region, RoleArn, StackName};
-use crate::protocol::handshake::Source;
 use crate::state::{CfnImport, Import, Record};
 use crate::template::{self, Imports, OutputRead};
 use crate::value::{Node, Piece, Reason, Text};
@@ -235,6 +234,17 @@ impl From<Document> for Imported {
         }
         imported
     }
+}
+
+/// A producer and the exports that are imported from it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Source {
+    pub key: RecordKey,
+    /// The `ETag` of the record that the values came from. If it is `None`, the record is read again in any
+    /// case.
+    pub etag: Option<String>,
+    /// The names of the exports, with the values that were read.
+    pub exports: Vec<(String, Value)>,
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! The scan trusts records alone. It fails if a record cannot be read, or if another tool holds a lock,
 //! because either may hide a consumer.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::IndexMap;
 use serde_json::json;
@@ -293,6 +293,45 @@ fn incomplete(producer: &RecordKey, key: &RecordKey, why: &str) -> Error {
     .detail("stack", key.stack.as_str())
     .detail("region", key.region.as_str())
     .detail("producer", producer.stack.as_str())
+}
+
+/// Refuses to destroy stacks while others import from them. One error names all of these consumers. `scans`
+/// must not contain consumers that are destroyed too.
+///
+/// # Errors
+/// Returns `StackHasActiveImportsError` if a scan found consumers (rule E34).
+pub fn refuse_destroy(scans: &BTreeMap<RecordKey, Scan>) -> Result<()> {
+    let in_use: Vec<(&RecordKey, &Scan)> =
+        scans.iter().filter(|(_, scan)| !scan.consumers.is_empty()).collect();
+    let Some((first, _)) = in_use.first() else { return Ok(()) };
+    let mut all = Scan::default();
+    all.consumers.extend(in_use.iter().flat_map(|(_, scan)| scan.consumers.iter().cloned()));
+    all.consumers.sort();
+    let Err(error) = refuse(first, &all, Intent::Destroy) else { return Ok(()) };
+    if in_use.len() == 1 {
+        return Err(error);
+    }
+    let producers: Vec<String> = in_use.iter().map(|(key, _)| key.to_string()).collect();
+    let consumers: BTreeSet<String> = in_use
+        .iter()
+        .flat_map(|(producer, scan)| {
+            scan.consumers.iter().map(move |it| format!("{} imports `{}` of {producer}", it.key, it.export))
+        })
+        .collect();
+    let consumers: Vec<String> = consumers.into_iter().collect();
+    let message = format!(
+        "{} cannot be destroyed while others import from them: {}",
+        abridged(&producers, 20, ", "),
+        abridged(&consumers, 50, "; ")
+    );
+    let mut whole = Error::new(Code::StackHasActiveImportsError, message);
+    if let Some(hint) = error.hint_text() {
+        whole = whole.hint(hint);
+    }
+    for (name, value) in error.details() {
+        whole = whole.detail(name, value.clone());
+    }
+    Err(whole)
 }
 
 #[cfg(test)]

@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use super::{DeleteAction, Naming, ORDINARY, ServiceDelete, ToolId, TypeFacts};
-use crate::schema::scalar;
-use crate::services::Service;
+use crate::json::scalar;
+use crate::resource_types::Service;
 
 pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts { name: "AWS::DataPipeline::Pipeline", attribute_aliases: &[("Id", "PipelineId")], ..ORDINARY },

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{DeleteAction, Naming, ORDINARY, ServiceDelete, TypeFacts};
-use crate::services::Service;
+use crate::resource_types::Service;
 
 pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {

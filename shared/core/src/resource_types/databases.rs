@@ -1,7 +1,7 @@
 //! What is special about the types of DynamoDB, of caches and of ledgers.
 
 use super::{DeleteAction, Naming, ORDINARY, ServiceDelete, TypeFacts};
-use crate::services::Service;
+use crate::resource_types::Service;
 
 pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {

@@ -6,7 +6,7 @@ use super::{
     DeleteAction, Embedded, Expansion, ListedResources, Naming, ORDINARY, Properties, ServiceDelete,
     TypeFacts,
 };
-use crate::services::Service;
+use crate::resource_types::Service;
 
 pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {

@@ -2,7 +2,7 @@
 
 use super::{Embedded, Expansion, Naming, ORDINARY, Properties, Stay, ToolId, TypeFacts};
 use crate::name::{Account, Region};
-use crate::schema::Suffix;
+use crate::resource_types::Suffix;
 
 pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts { name: "AWS::AmazonMQ::Broker", changed_by_aws: &["EngineVersion"], ..ORDINARY },

@@ -9,7 +9,6 @@ use std::sync::LazyLock;
 use serde_json::Value;
 
 use crate::name::{Account, Region};
-use crate::schema::Suffix;
 
 mod analytics;
 mod api_gateway;
@@ -43,7 +42,8 @@ pub use iam::is_of_iam;
 pub use load_balancing::is_list_of_settings;
 pub use values::{
     Conditional, DeleteAction, DeleteOptions, Embedded, Expansion, Grant, IdentifierPart, Identifiers,
-    ListedResources, Naming, Properties, ServiceDelete, Stay, ToolId, UnrecordedArn, Warning,
+    ListedResources, Naming, Properties, Service, ServiceDelete, Stay, Suffix, ToolId, UnrecordedArn,
+    Warning,
 };
 
 static SERVICES: &[&[TypeFacts]] = &[

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{Naming, ORDINARY, ToolId, TypeFacts};
-use crate::schema::scalar;
+use crate::json::scalar;
 
 pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {

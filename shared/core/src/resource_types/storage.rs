@@ -1,7 +1,7 @@
 //! What is special about the types of S3, of file systems and of backups.
 
 use super::{DeleteAction, Naming, ORDINARY, Properties, ServiceDelete, ToolId, TypeFacts};
-use crate::services::Service;
+use crate::resource_types::Service;
 
 pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts { name: "AWS::Backup::BackupPlan", versions: &["VersionId"], ..ORDINARY },

@@ -2,8 +2,6 @@
 
 use serde_json::Value;
 
-use crate::services::Service;
-
 /// Where the rule for a generated name comes from.
 ///
 /// The limits of a name may be missing in the schema or too wide there, for example because the pattern also
@@ -149,3 +147,31 @@ pub type UnrecordedArn = fn(&[&str]) -> Option<(&'static str, String)>;
 
 /// Takes the id of a step and its desired properties, and returns a warning.
 pub type Warning = fn(&str, &Value) -> Option<String>;
+
+/// A service whose API is called.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Service {
+    CloudFormation,
+    CodeBuild,
+    Ec2,
+    Ecr,
+    ElastiCache,
+    Emr,
+    Events,
+    Fsx,
+    Iam,
+    Kms,
+    Logs,
+    Rds,
+    Redshift,
+    S3,
+    Sns,
+    Sqs,
+}
+
+/// An ending such as `.fifo`, which a name needs if `FifoQueue` is true.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Suffix {
+    pub when: &'static str,
+    pub text: &'static str,
+}

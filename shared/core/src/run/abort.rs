@@ -144,8 +144,9 @@ pub fn close_unfinished(
 mod tests {
     use super::super::publish::testing::records;
     use super::*;
-    use crate::protocol::journal::{Intent, Operation};
+    use crate::protocol::journal::Intent;
     use crate::references::testing::{key, record};
+    use crate::services::Operation;
     use crate::state::Row;
     use serde_json::json;
     use std::collections::BTreeMap;

@@ -192,8 +192,8 @@ pub fn error_of_steps(errors: Vec<Error>, others: OtherSteps, is_interrupted: bo
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::digest::Digest;
     use crate::references::testing::key;
-    use crate::run::Digest;
     use serde_json::json;
 
     #[test]

@@ -10,11 +10,11 @@ use std::fmt::Write as _;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Digest, Document};
+use super::Document;
 use crate::assembly::path::canonical;
 use crate::assets::collect::{File, merge};
-use crate::assets::garbage::images::name;
-use crate::assets::images::{Image, merge_images};
+use crate::assets::images::{Image, merge_images, tagged_name};
+use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
 
 /// The assets to publish for a stack.
@@ -45,7 +45,7 @@ impl Assets {
 
     /// Returns the names of the assets in their storage, as `collect-garbage` marks them.
     pub fn names(&self) -> Vec<String> {
-        let images = self.images.iter().map(|image| name(&image.name.repository, &image.name.tag));
+        let images = self.images.iter().map(|image| tagged_name(&image.name.repository, &image.name.tag));
         self.files.iter().map(|file| file.key.clone()).chain(images).collect()
     }
 

@@ -5,11 +5,12 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::line::Patience;
-use super::{Digest, Document, Run, order};
-use crate::assembly::input::{OnExportChange, Wait};
+use super::{Document, Run, order};
+use crate::assembly::description::AdoptedStack;
 use crate::assets::table::AssetRedirections;
+use crate::digest::Digest;
 use crate::error::{Cause, Code, Error, Result};
+use crate::input::options::{OnExportChange, Patience, Wait};
 use crate::name::{LogicalId, RecordKey, Region, StackName};
 use crate::plan::Retained;
 use crate::template::Lookups;
@@ -119,16 +120,6 @@ pub struct StackTreeIds {
     /// When CloudFormation had updated the stack when it was read, unless it is on record already.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_update: Option<i64>,
-}
-
-/// A stack of CloudFormation that a run takes over.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct AdoptedStack {
-    /// The ARN of the stack. It stays what `AWS::StackId` returns.
-    pub stack_id: String,
-    /// The physical ids by the ids of the resources. `Ref` returns them.
-    pub resources: IndexMap<String, String>,
 }
 
 /// The values of parameters, by their names.

@@ -11,11 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use super::RunOperation;
 use crate::error::{Code, Error};
+use crate::input::options::Patience;
 use crate::name::RecordKey;
 use crate::state::lock::{Liveness, instant};
-
-/// The longest time that a run may wait, in seconds.
-pub const LONGEST_WAIT: u32 = 24 * 60 * 60;
 
 /// The shortest and the longest pause between two looks, in seconds.
 const PAUSES: (i64, i64) = (2, 60);
@@ -50,16 +48,6 @@ impl Place {
         let execution = document.strip_suffix(".json").filter(|execution| !execution.contains('/'))?;
         Some(Self { started: started.parse().ok()?, execution: execution.to_owned() })
     }
-}
-
-/// How long a run waits in line, and whether it replaces others there.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Patience {
-    /// How many seconds the run waits for stacks that other runs work on or wait for.
-    pub lock_wait_seconds: u32,
-    /// Whether the run replaces older deploys that wait, if it has all of their stacks.
-    pub supersede: bool,
 }
 
 /// The document of a run that waits.
@@ -217,6 +205,7 @@ pub fn decide(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::input::options::LONGEST_WAIT;
 
     const SECOND: i64 = 1000;
     const NOW: i64 = 1_796_070_352_000;

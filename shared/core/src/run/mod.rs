@@ -33,6 +33,7 @@ pub mod begin;
 pub mod clean_up;
 pub mod commit;
 pub mod config;
+mod counts;
 pub mod destroy;
 pub mod finish;
 pub mod intent;
@@ -49,12 +50,12 @@ pub mod stack;
 pub mod timeline;
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 
+use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, Region, StackName};
 
@@ -185,34 +186,6 @@ impl Run {
     /// Returns the key of a document about one of the run's stacks.
     pub fn stack_document(&self, key: &RecordKey, name: &str) -> String {
         format!("runs/{}/{}/{}/{name}", self.name, key.stack, key.region)
-    }
-}
-
-/// The SHA-256 of the bytes of a document, in hexadecimal digits.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct Digest(String);
-
-impl Digest {
-    pub fn of(bytes: &[u8]) -> Self {
-        Sha256::new_with_prefix(bytes).into()
-    }
-}
-
-impl From<Sha256> for Digest {
-    fn from(hash: Sha256) -> Self {
-        let mut text = String::with_capacity(64);
-        for byte in hash.finalize() {
-            // Writing to a string cannot fail.
-            let _ = write!(text, "{byte:02x}");
-        }
-        Self(text)
-    }
-}
-
-impl fmt::Display for Digest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

@@ -4,13 +4,10 @@
 //! The references in templates may differ. They decide the order in which a deploy creates and updates, which
 //! is the order of the assembly.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
-use crate::references::abridged;
 use crate::references::export_state::lock_of;
-use crate::references::scan::{self, Intent, Scan};
 use crate::state::{Import, OutputRead, Record};
 
 /// Returns the id of a stack within a run: `name/region`.
@@ -174,51 +171,17 @@ fn insert(sets: &mut [BTreeSet<usize>], at: usize, value: usize) {
     }
 }
 
-/// Refuses to destroy stacks while others import from them. One error names all of these consumers. `scans`
-/// must not contain consumers that are destroyed too.
-///
-/// # Errors
-/// Returns `StackHasActiveImportsError` if a scan found consumers (rule E34).
-pub fn refuse_destroy(scans: &BTreeMap<RecordKey, Scan>) -> Result<()> {
-    let in_use: Vec<(&RecordKey, &Scan)> =
-        scans.iter().filter(|(_, scan)| !scan.consumers.is_empty()).collect();
-    let Some((first, _)) = in_use.first() else { return Ok(()) };
-    let mut all = Scan::default();
-    all.consumers.extend(in_use.iter().flat_map(|(_, scan)| scan.consumers.iter().cloned()));
-    all.consumers.sort();
-    let Err(error) = scan::refuse(first, &all, Intent::Destroy) else { return Ok(()) };
-    if in_use.len() == 1 {
-        return Err(error);
-    }
-    let producers: Vec<String> = in_use.iter().map(|(key, _)| key.to_string()).collect();
-    let consumers: BTreeSet<String> = in_use
-        .iter()
-        .flat_map(|(producer, scan)| {
-            scan.consumers.iter().map(move |it| format!("{} imports `{}` of {producer}", it.key, it.export))
-        })
-        .collect();
-    let consumers: Vec<String> = consumers.into_iter().collect();
-    let message = format!(
-        "{} cannot be destroyed while others import from them: {}",
-        abridged(&producers, 20, ", "),
-        abridged(&consumers, 50, "; ")
-    );
-    let mut whole = Error::new(Code::StackHasActiveImportsError, message);
-    if let Some(hint) = error.hint_text() {
-        whole = whole.hint(hint);
-    }
-    for (name, value) in error.details() {
-        whole = whole.detail(name, value.clone());
-    }
-    Err(whole)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::references::extract::RecordReferences;
+    use crate::references::scan;
+    use crate::references::scan::Intent;
+    use crate::references::scan::Scan;
+    use crate::references::scan::refuse_destroy;
     use crate::references::testing::{consumer, key, producer, record, record_of};
     use serde_json::json;
+    use std::collections::BTreeMap;
 
     /// `A>B` means that the record of A imports from B, and `A~>B` that it reads an output of B.
     fn uses(stacks: &str, records: &str, reads: Reads) -> Uses {

@@ -6,15 +6,15 @@ use indexmap::{IndexMap, IndexSet};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::config::AdoptedStack;
 use super::prepare::PreparedStack;
 use super::stack::BoundStack;
 use super::{Document, StackRef};
-use crate::assembly::input::OnExportChange;
+use crate::assembly::description::AdoptedStack;
 use crate::error::Result;
-use crate::lifecycle::Routing;
+use crate::input::options::OnExportChange;
 use crate::name::{Account, RecordKey, Region, StackName};
 use crate::plan::{self, Counts, Plan, Step, show};
+use crate::protocol::routing::Routing;
 use crate::references::export_state::{self, ReleasedExports};
 use crate::references::exports::{self, Difference, OutputRows, References, RemovedResources, Why};
 use crate::references::imported::Imported;

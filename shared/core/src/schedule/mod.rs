@@ -7,7 +7,10 @@ mod rate;
 pub use rate::{CallRate, backoff, is_throttled};
 
 use std::collections::{HashMap, HashSet};
+use std::hash::Hash;
 use std::iter;
+
+use indexmap::IndexSet;
 
 /// The steps of a plan with their state.
 #[derive(Clone, Debug, Default)]
@@ -170,6 +173,22 @@ impl Schedule {
     pub fn is_done(&self) -> bool {
         self.steps.iter().all(|step| self.done.contains_key(&step.id))
     }
+}
+
+/// Returns the items at the start, and all to which `next` leads from them, directly or through others.
+pub fn reachable<T: Clone + Eq + Hash>(
+    start: impl IntoIterator<Item = T>,
+    next: impl Fn(&T) -> Vec<T>,
+) -> IndexSet<T> {
+    let (mut found, mut waiting) = (IndexSet::new(), Vec::from_iter(start));
+    waiting.reverse();
+    while let Some(item) = waiting.pop() {
+        if !found.contains(&item) {
+            waiting.extend(next(&item).into_iter().rev());
+            found.insert(item);
+        }
+    }
+    found
 }
 
 #[cfg(test)]

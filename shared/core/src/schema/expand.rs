@@ -5,8 +5,8 @@ use serde_json::{Map, Value};
 
 use super::lookup;
 use super::name::{NameSeed, plain_name};
-use super::path::scalar;
 use super::reference::identifier;
+use crate::json::scalar;
 use crate::resource_types::{Expansion, facts};
 
 /// A resource of Cloud Control that is a part of a resource in the template.

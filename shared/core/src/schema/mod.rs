@@ -20,6 +20,7 @@ use serde_json::Value;
 use crate::resource_types::facts;
 use crate::value::MASK;
 
+mod changes;
 mod coerce;
 mod expand;
 mod name;
@@ -28,14 +29,15 @@ mod reference;
 mod shape;
 mod tags;
 
+pub use changes::{changed, does_harm_again, patched};
 pub use coerce::coerce;
 pub use expand::{ExpandedPart, expand, expanded_reference, is_custom, is_expanded, may_replace_on_update};
-pub use name::{NameRule, NameSeed, Suffix, physical_name};
-pub use path::{PropertyPath, same, scalar};
+pub use name::{NameRule, NameSeed, physical_name};
+pub use path::{PropertyPath, same};
 pub use reference::{
-    DefaultDeletion, attribute, default_deletion_policy, identifier, identifier_of_reference,
-    identifier_with, is_compound_identifier, minted_secrets, names_minted_secrets, reference,
-    refers_by_property,
+    ADDED_LATER, DefaultDeletion, attribute, default_deletion_policy, identifier, identifier_of_reference,
+    identifier_with, is_compound_identifier, minted_secrets, names_minted_secrets, names_of_attributes,
+    reference, refers_by_property,
 };
 pub use shape::Shapes;
 pub use tags::{TagShape, Tagging};

@@ -5,10 +5,10 @@ use std::fmt;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::path::scalar;
 use super::{TypeSchema, read_strings, resolve};
+use crate::json::scalar;
 use crate::name::{Account, LogicalId, Region, StackName};
-use crate::resource_types::{Naming, facts};
+use crate::resource_types::{Naming, Suffix, facts};
 
 /// The number of base32 digits in the hash of a name. They contain 50 bits.
 const HASH_LENGTH: usize = 10;
@@ -33,13 +33,6 @@ pub struct NameRule {
     pub reserved: &'static [&'static str],
     /// Properties that choose another way of naming. If one of them is set, cdkd sets no name.
     pub unless: &'static [&'static str],
-}
-
-/// An ending such as `.fifo`, which a name needs if `FifoQueue` is true.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Suffix {
-    pub when: &'static str,
-    pub text: &'static str,
 }
 
 /// The facts from which a physical name is created.

@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde_json::{Number, Value};
 
+use crate::json::scalar;
+
 /// The path of a property from the properties of the resource, such as `Code/ZipFile` or `Rules/*/Id`.
 ///
 /// `*` stands for every item of a list and every value of a map. Some schemas omit it. Therefore a path also
@@ -94,16 +96,6 @@ pub fn same(a: &Value, b: &Value) -> bool {
 /// would lose their last digits.
 fn equal_as_floats(a: &Number, b: &Number) -> bool {
     a.as_f64().is_some_and(|a| b.as_f64() == Some(a))
-}
-
-/// Returns a string, number or boolean as text.
-pub fn scalar(value: &Value) -> Option<String> {
-    match value {
-        Value::String(text) => Some(text.clone()),
-        Value::Number(number) => Some(number.to_string()),
-        Value::Bool(flag) => Some(flag.to_string()),
-        _ => None,
-    }
 }
 
 fn first<'v>(path: &[String], value: &'v Value) -> Option<&'v Value> {

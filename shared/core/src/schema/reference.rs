@@ -3,8 +3,9 @@
 
 use serde_json::Value;
 
-use super::path::{PropertyPath, scalar};
+use super::path::PropertyPath;
 use super::{TypeSchema, lookup};
+use crate::json::scalar;
 use crate::name::{Account, Region};
 use crate::resource_types::{self, facts};
 
@@ -143,6 +144,20 @@ pub fn default_deletion_policy(type_name: &str, properties: &Value) -> DefaultDe
     } else {
         DefaultDeletion::Delete
     }
+}
+
+/// The attribute of a VPC that another resource adds, `AWS::EC2::VPCCidrBlock`.
+pub const ADDED_LATER: &str = "Ipv6CidrBlocks";
+
+/// Returns the names of the properties that are kept as attributes.
+pub fn names_of_attributes(schema: &TypeSchema) -> impl Iterator<Item = &str> {
+    let names = schema
+        .read_only
+        .iter()
+        .chain(&schema.primary_identifier)
+        .chain(schema.additional_identifiers.iter().flatten())
+        .map(PropertyPath::top);
+    names.chain(schema.name.iter().map(|rule| rule.property.as_str()))
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::clean::{CleanStacks, SecretVersions};
-use crate::error::{Code, Error, Result, nearest};
+use crate::input::selection::Selection;
 use crate::name::{RecordKey, Region, StackName};
 use crate::references::export_state::lock_of;
 use crate::run::progress::Progress;
@@ -140,48 +140,6 @@ pub struct Unit {
     pub secrets: Vec<SecretVersions>,
 }
 
-/// Which stacks a run examines. An empty list stands for all.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Selection {
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub region: Option<Region>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub stacks: Vec<StackName>,
-}
-
-impl Selection {
-    pub fn has_stack(&self, key: &RecordKey) -> bool {
-        self.region.as_ref().is_none_or(|region| *region == key.region)
-            && (self.stacks.is_empty() || self.stacks.contains(&key.stack))
-    }
-
-    /// Refuses a name that none of the stacks has. A misspelt name would otherwise count as examined.
-    ///
-    /// # Errors
-    /// Returns `StackNotFound` for each such name.
-    pub fn check_names<'s>(&self, stacks: impl Iterator<Item = &'s RecordKey>) -> Result<()> {
-        let known: BTreeSet<&str> = stacks.map(|key| key.stack.as_str()).collect();
-        let missing = self.stacks.iter().filter(|stack| !known.contains(stack.as_str()));
-        let errors = missing.map(|stack| {
-            let error = Error::new(Code::StackNotFound, format!("nothing is stored for a stack `{stack}`"));
-            match nearest(stack.as_str(), known.iter().copied()) {
-                Some(near) => error.hint(format!("did you mean `{near}`?")),
-                None => error.hint(
-                    "`stacks` takes the names of deployed stacks; nested stacks belong to their parents",
-                ),
-            }
-        });
-        Error::all(errors.collect())
-    }
-
-    fn has(&self, owner: &Owner) -> bool {
-        match owner {
-            Owner::Stack(key) => self.has_stack(key),
-            Owner::Run { stacks, .. } => stacks.iter().any(|key| self.has_stack(key)),
-        }
-    }
-}
-
 /// The objects of a listing, by what they belong to.
 #[derive(Clone, Debug, Default)]
 pub struct Inventory {
@@ -312,6 +270,15 @@ pub fn batches(units: Vec<Unit>) -> Vec<Vec<Unit>> {
         bytes += own_bytes;
     }
     batches
+}
+
+impl Selection {
+    fn has(&self, owner: &Owner) -> bool {
+        match owner {
+            Owner::Stack(key) => self.has_stack(key),
+            Owner::Run { stacks, .. } => stacks.iter().any(|key| self.has_stack(key)),
+        }
+    }
 }
 
 #[cfg(test)]

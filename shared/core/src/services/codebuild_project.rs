@@ -4,8 +4,8 @@
 
 use serde_json::{Map, Value, json};
 
-use super::Service::CodeBuild;
 use super::{Calls, Change, ServiceOnly, ServiceType, Step, Stop, items, pick, small_initials, text};
+use crate::resource_types::Service::CodeBuild;
 
 pub(super) const TYPE: ServiceType = ServiceType {
     name: "AWS::CodeBuild::Project",

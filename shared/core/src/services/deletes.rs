@@ -11,8 +11,8 @@
 use serde_json::{Map, Value, json};
 
 use super::ec2_security_group::permission;
-use super::{Service, ServiceAnswer, ServiceRequest};
-use crate::resource_types::{DeleteAction, ServiceDelete, facts};
+use super::{ServiceAnswer, ServiceRequest};
+use crate::resource_types::{DeleteAction, Service, ServiceDelete, facts};
 
 /// Returns parameters of a delete that Cloud Control does not know, because they are write-only.
 /// Returns `null` if there are none.

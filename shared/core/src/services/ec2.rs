@@ -8,8 +8,8 @@
 
 use serde_json::{Map, Value, json};
 
-use super::Service::Ec2;
 use super::{Calls, MARK, Step, items};
+use crate::resource_types::Service::Ec2;
 
 /// The names that the API uses for one kind of resource.
 pub(super) struct Kind {

@@ -5,12 +5,13 @@
 
 use serde_json::{Map, Value, json};
 
-use super::Service::Ec2;
 use super::{
     Calls, Look, Refusal, ServiceOnly, ServiceType, Step, Stop, is_on, items, made_by_others, pick,
     small_initials, text,
 };
-use crate::schema::{same, scalar};
+use crate::json::scalar;
+use crate::resource_types::Service::Ec2;
+use crate::schema::same;
 
 pub(super) const TYPE: ServiceType = ServiceType {
     name: "AWS::EC2::NetworkAclEntry",

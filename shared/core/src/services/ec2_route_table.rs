@@ -4,9 +4,9 @@
 
 use serde_json::json;
 
-use super::Service::Ec2;
 use super::ec2::{self, Kind};
 use super::{ServiceType, pick};
+use crate::resource_types::Service::Ec2;
 
 pub(super) const TYPE: ServiceType = ServiceType {
     name: "AWS::EC2::RouteTable",

@@ -4,8 +4,8 @@
 
 use serde_json::{Value, json};
 
-use super::Service::Events;
 use super::{Calls, Change, ServiceType, Step, Stop, document, items, pick, text};
+use crate::resource_types::Service::Events;
 
 pub(super) const TYPE: ServiceType = ServiceType {
     name: "AWS::Events::Rule",

@@ -5,8 +5,8 @@
 
 use serde_json::{Value, json};
 
-use super::Service::Iam;
 use super::{Calls, Change, Look, ServiceType, Step, Stop, document, text};
+use crate::resource_types::Service::Iam;
 
 pub(super) const OF_ROLE: ServiceType = ServiceType {
     name: "AWS::IAM::RolePolicy",

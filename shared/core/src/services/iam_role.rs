@@ -5,8 +5,8 @@
 
 use serde_json::{Value, json};
 
-use super::Service::Iam;
 use super::{Calls, Change, ServiceType, Step, Stop, document, items, pick, text};
+use crate::resource_types::Service::Iam;
 
 pub(super) const TYPE: ServiceType = ServiceType {
     name: "AWS::IAM::Role",

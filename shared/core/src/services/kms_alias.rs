@@ -4,8 +4,8 @@
 
 use serde_json::{Value, json};
 
-use super::Service::Kms;
 use super::{Calls, Look, ServiceType, Step, Stop, items, made_by_others, text};
+use crate::resource_types::Service::Kms;
 
 pub(super) const TYPE: ServiceType = ServiceType {
     name: "AWS::KMS::Alias",

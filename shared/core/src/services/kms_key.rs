@@ -5,8 +5,8 @@
 
 use serde_json::{Value, json};
 
-use super::Service::Kms;
 use super::{Calls, Change, MARK, ServiceType, Step, Stop, Task, document, items, pick, text};
+use crate::resource_types::Service::Kms;
 
 pub(super) const TYPE: ServiceType = ServiceType {
     name: "AWS::KMS::Key",

@@ -4,8 +4,8 @@
 
 use serde_json::{Value, json};
 
-use super::Service::Logs;
 use super::{Calls, Change, ServiceType, Step, Stop, items, tag_map, text};
+use crate::resource_types::Service::Logs;
 
 pub(super) const TYPE: ServiceType = ServiceType {
     name: "AWS::Logs::LogGroup",

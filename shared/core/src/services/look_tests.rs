@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
+use super::Operation;
 use super::tests::shown;
 use super::{LOOKS, Next, Refusal, ServiceAnswer, Task, looks, next, next_to_look, region_to_look};
-use crate::protocol::journal::Operation;
 
 const TOPIC: &str = "arn:aws:sns:eu-west-1:123456789012:t";
 const SUBSCRIPTION: &str = "AWS::SNS::Subscription";

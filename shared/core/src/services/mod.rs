@@ -15,8 +15,7 @@
 use serde_json::{Map, Value, json};
 
 use crate::name::{Account, Region};
-use crate::plan;
-use crate::protocol::journal::Operation;
+use crate::resource_types::Service;
 use crate::schema;
 
 pub use ec2_security_group::{is_same_rule, knows_rules, rules_of_new_group};
@@ -45,27 +44,6 @@ mod sns_topic;
 mod sqs_queue;
 #[cfg(test)]
 mod tests;
-
-/// A service whose API is called.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Service {
-    CloudFormation,
-    CodeBuild,
-    Ec2,
-    Ecr,
-    ElastiCache,
-    Emr,
-    Events,
-    Fsx,
-    Iam,
-    Kms,
-    Logs,
-    Rds,
-    Redshift,
-    S3,
-    Sns,
-    Sqs,
-}
 
 /// A request to the API of a service. The parameters are those of the service's model.
 #[derive(Clone, Debug, PartialEq)]
@@ -365,7 +343,7 @@ pub fn next(task: &Task<'_>, answers: &[ServiceAnswer]) -> Next {
 pub fn patched(before: &Value, patch: &Value) -> Value {
     let mut after = before.as_object().cloned().unwrap_or_default();
     for operation in patch.as_array().into_iter().flatten() {
-        let Some(property) = plan::patched(operation) else { continue };
+        let Some(property) = schema::patched(operation) else { continue };
         match operation.get("value").filter(|_| operation["op"] != "remove") {
             Some(value) => drop(after.insert(property, value.clone())),
             None => drop(after.shift_remove(&property)),
@@ -616,4 +594,27 @@ fn small_initials(properties: &Map<String, Value>) -> Map<String, Value> {
         }
     };
     properties.iter().map(|(name, value)| (small(name), convert(value))).collect()
+}
+
+/// What a call does with a resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    Create,
+    Update,
+    Delete,
+}
+
+impl Operation {
+    pub fn name(self) -> &'static str {
+        match self {
+            Operation::Create => "create",
+            Operation::Update => "update",
+            Operation::Delete => "delete",
+        }
+    }
+
+    /// Parses a name that [`Self::name`] has returned.
+    pub fn parse(name: &str) -> Option<Self> {
+        [Operation::Create, Operation::Update, Operation::Delete].into_iter().find(|op| op.name() == name)
+    }
 }

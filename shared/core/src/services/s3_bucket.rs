@@ -4,8 +4,8 @@
 
 use serde_json::{Value, json};
 
-use super::Service::S3;
 use super::{ALREADY_EXISTS, Calls, Look, Refusal, ServiceType, Step, Stop, items, made_by_others, text};
+use crate::resource_types::Service::S3;
 
 pub(super) const TYPE: ServiceType = ServiceType {
     name: "AWS::S3::Bucket",

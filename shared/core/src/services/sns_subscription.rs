@@ -4,11 +4,11 @@
 
 use serde_json::{Value, json};
 
-use super::Service::Sns;
 use super::{
     Calls, Change, Look, Refusal, ServiceType, Step, Stop, document, items, made_by_others, pick, text,
 };
 use crate::name::Region;
+use crate::resource_types::Service::Sns;
 
 pub(super) const TYPE: ServiceType = ServiceType {
     name: "AWS::SNS::Subscription",

@@ -4,8 +4,8 @@
 
 use serde_json::{Map, Value, json};
 
-use super::Service::Sns;
 use super::{Calls, Change, ServiceType, Step, Stop, document, is_on, made_by_others, pick};
+use crate::resource_types::Service::Sns;
 
 pub(super) const TYPE: ServiceType = ServiceType {
     name: "AWS::SNS::Topic",

@@ -4,8 +4,8 @@
 
 use serde_json::{Map, Value, json};
 
-use super::Service::Sqs;
 use super::{Calls, Change, ServiceType, Step, Stop, document, is_on, items, tag_map, text};
+use crate::resource_types::Service::Sqs;
 
 pub(super) const TYPE: ServiceType = ServiceType {
     name: "AWS::SQS::Queue",

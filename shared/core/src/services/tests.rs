@@ -3,10 +3,10 @@
 
 use serde_json::{Value, json};
 
+use super::Operation;
 use super::{
     Next, ONLY, Refusal, ServiceAnswer, ServiceRequest, Task, creates, next, next_to_find, unknown_property,
 };
-use crate::protocol::journal::Operation;
 use crate::schema;
 
 const CREATE: Operation = Operation::Create;

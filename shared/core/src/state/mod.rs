@@ -9,4 +9,4 @@ pub mod tree;
 
 pub use record::{CURRENT_VERSION, Deploy, PendingDelete, Record};
 pub use references::{CfnImport, Entry, Import, OutputRead};
-pub use row::{Row, RowView};
+pub use row::{Row, RowView, STACK, is_same};

@@ -413,7 +413,7 @@ impl PendingDelete {
     /// of them. An attachment still has to be handed over to that row.
     pub fn is_held_by(&self, logical_id: &str, row: &Row) -> bool {
         let type_name = row.resource_type();
-        crate::lifecycle::identity::is_same(&self.row, row)
+        crate::state::is_same(&self.row, row)
             && !crate::resource_types::facts(type_name).is_attachment
             && (!schema::is_custom(type_name) || self.logical_id == logical_id)
     }

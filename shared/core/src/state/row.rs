@@ -5,9 +5,13 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::plan::single_resource_stack::STACK;
-use crate::plan::{changed, does_harm_again};
+use crate::json;
+use crate::resource_types::facts;
 use crate::schema;
+use crate::schema::{changed, does_harm_again};
+
+/// The field in which a row has the name of the stack.
+pub const STACK: &str = "stack";
 
 /// The field of a row whose resource or nested stack is not complete yet.
 const UNFINISHED: &str = "unfinished";
@@ -337,7 +341,7 @@ impl Row {
     pub fn generated_name(&self) -> Option<String> {
         let property = schema::lookup(self.resource_type())?.name?.property;
         let is_given = self.view().properties().is_some_and(|properties| !properties[&property].is_null());
-        self.view().attributes()?.get(&property).filter(|_| !is_given).and_then(schema::scalar)
+        self.view().attributes()?.get(&property).filter(|_| !is_given).and_then(json::scalar)
     }
 
     pub fn set_or_unset(&mut self, field: &str, value: Option<Value>) {
@@ -459,6 +463,12 @@ impl Row {
         };
         has_same_id && self.resource_type() == other.resource_type()
     }
+}
+
+/// Whether two rows of a logical id stand for the very same resource, so that neither replaces the other (rule P8).
+pub fn is_same(one: &Row, other: &Row) -> bool {
+    let scope = |row: &Row| facts(row.resource_type()).hidden_scope(&row.properties());
+    !schema::is_expanded(one.resource_type()) && one.has_same_id(other) && scope(one) == scope(other)
 }
 
 #[cfg(test)]

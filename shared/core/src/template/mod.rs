@@ -56,7 +56,7 @@ pub use outputs::{OutputValue, exported_resources, outputs};
 pub use parameters::{Parameter, ParameterType};
 pub use reads::{Imports, NoImports, OutputRead, Reads, reads};
 pub use rules::TAGS;
-pub use tree::{NestedStack, OpenedStack, RootStack, StackTree, ValueSources, nest};
+pub use tree::{MovedAssets, NestedStack, OpenedStack, RootStack, StackTree, ValueSources, nest};
 
 use indexmap::IndexMap;
 use serde_json::{Map, Value};

@@ -24,7 +24,6 @@ use super::{
     BoundParameters, Imports, Lookups, OutputValue, ParameterSources, PseudoParameters, Resource, Resources,
     Scope, Template, bind, check, conditions, dependencies, evaluate, holds, outputs, properties,
 };
-use crate::assets::table::AssetRedirections;
 use crate::error::{Code, Error, Result, TemplateLocation, nearest};
 use crate::json;
 use crate::name::RecordKey;
@@ -76,6 +75,16 @@ impl ValueSources<'static> {
     }
 }
 
+/// What an evaluation has to know of assets that were redirected to another storage.
+pub trait MovedAssets {
+    /// Refuses a value that still refers to the old location of a redirected asset, where the asset may not
+    /// exist. An unknown part of a value is checked when it is known (rule A28).
+    fn check_references(&self, value: &Node, place: &dyn Fn() -> TemplateLocation) -> Result<()>;
+
+    /// Returns a stored value with the new locations, or `None` if it has no old ones.
+    fn repointed(&self, value: &Value) -> Option<Value>;
+}
+
 /// The stack that is not nested in another one, with everything that its evaluation needs.
 #[derive(Clone, Copy)]
 pub struct RootStack<'t> {
@@ -88,7 +97,7 @@ pub struct RootStack<'t> {
     pub tags: &'t Map<String, Value>,
     /// The new locations of redirected assets. No property or output of the tree may refer to an old
     /// location.
-    pub assets: &'t AssetRedirections,
+    pub assets: &'t dyn MovedAssets,
     /// The facts about the account that were looked up for the whole tree.
     pub lookups: &'t Lookups,
 }
@@ -163,7 +172,7 @@ impl<'t> StackTree<'t> {
     }
 
     /// Returns the new locations of redirected assets.
-    pub fn assets(&self) -> &'t AssetRedirections {
+    pub fn assets(&self) -> &'t dyn MovedAssets {
         self.root.assets
     }
 
@@ -324,7 +333,7 @@ impl<'t> StackTree<'t> {
             let message = json::too_deep("the value of `Properties`");
             return Err(Error::new(Code::InvalidTemplate, message).place(&place()));
         }
-        self.check_asset_references(&properties, place)?;
+        self.root.assets.check_references(&properties, &place)?;
         Ok(properties)
     }
 
@@ -337,22 +346,12 @@ impl<'t> StackTree<'t> {
         let outputs = self.scope(path, known, outputs)?;
         let stack = self.stack(path)?.key.stack.as_str();
         let check = |(name, output): (&String, &OutputValue)| {
-            self.check_asset_references(&output.value, || {
+            self.root.assets.check_references(&output.value, &|| {
                 TemplateLocation::stack(stack).down("Outputs").down(name.as_str()).down("Value")
             })
         };
         Error::all(outputs.iter().map(check).filter_map(Result::err).collect())?;
         Ok(outputs)
-    }
-
-    /// Refuses a value that still refers to the old location of a redirected asset, where the asset may not
-    /// exist. An unknown part of a value is checked when it is known (rule A28).
-    fn check_asset_references(&self, value: &Node, place: impl Fn() -> TemplateLocation) -> Result<()> {
-        if self.root.assets.is_empty() {
-            return Ok(());
-        }
-        let found = self.root.assets.audit(&value.with_underscores_for_unknowns());
-        Error::all(found.iter().map(|finding| finding.error(place())).collect())
     }
 
     /// Returns the outputs of a nested stack as the attributes of its resource: `Outputs.X`.
@@ -537,6 +536,7 @@ fn pending(id: &str, attribute: Option<&str>) -> Node {
 mod tests {
     use super::super::testing::{Published, Recorded, pseudo, template};
     use super::*;
+    use crate::assets::table::AssetRedirections;
     use serde_json::json;
 
     /// Owns everything that a tree borrows.

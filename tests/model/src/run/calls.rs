@@ -1,8 +1,9 @@
 //! The calls that bring the resources of a stack to its template.
 
-use cdkd_core::plan;
 use cdkd_core::protocol::call::{Request, Slice};
-use cdkd_core::protocol::journal::{Change, Operation};
+use cdkd_core::protocol::journal::Change;
+use cdkd_core::schema;
+use cdkd_core::services::Operation;
 use cdkd_core::state::tree::{self, NESTED};
 use cdkd_core::state::{PendingDelete, Row};
 use serde_json::{Value, json};
@@ -51,7 +52,7 @@ impl Run {
         row.set_properties(properties.clone());
         match before {
             None => Some(Self::call(&id, Operation::Create, properties, vec![put(&id, row)])),
-            Some(before) if plan::changed(&before.properties(), &properties).is_empty() => None,
+            Some(before) if schema::changed(&before.properties(), &properties).is_empty() => None,
             Some(before) => {
                 let patch = json!([{ "op": "add", "path": "/Value", "value": value }]);
                 let mut request = Self::call(&id, Operation::Update, patch, vec![put(&id, row)]);

@@ -2,23 +2,22 @@
 
 use serde_json::{Map, Value};
 
-use super::mark;
 use super::outcome::{completed, failed_update, remnant};
 use super::verdict::{
     attributes, attributes_of_identifier, failed_call, model_of_identifier, stays_by_design, unknown,
 };
-use super::{Slice, TRIES};
-use crate::assembly::input::Wait;
+use super::{Slice, TRIES, mark};
 use crate::error::Error;
-use crate::lifecycle::provider::{Fault, ProviderKind};
-use crate::plan;
-use crate::protocol::journal::{Change, Entry, Intent, Operation, Outcome};
+use crate::input::options::Wait;
+use crate::plan::provider::ProviderKind;
+use crate::protocol::journal::{Change, Entry, Intent, Outcome};
 use crate::protocol::step::{
-    Answer, Effect, Machine, Next, Progress, Refused, Reply, Status, all, out_of_step,
+    Answer, Effect, Fault, Machine, Next, Progress, Refused, Reply, Status, all, out_of_step,
 };
 use crate::schedule::backoff;
-use crate::schema;
+use crate::services::Operation;
 use crate::state::PendingDelete;
+use crate::{plan, schema};
 
 /// How often a read from AWS is repeated if it is throttled or not answered.
 const QUESTIONS: u32 = 5;

@@ -10,19 +10,20 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use self::carry::{Carried, Carry};
-pub(crate) use self::verdict::{ADDED_LATER, attributes_of_identifier, failed_call};
 use self::verdict::{Again, FailedCall, again, note_answer, note_mark, unknown};
-pub use self::verdict::{attributes, is_refused_as_too_many, names_of_attributes};
-use super::journal::{self, Change, Entry, Intent, Open, Operation, client_token};
+pub use self::verdict::{attributes, is_refused_as_too_many};
+pub(crate) use self::verdict::{attributes_of_identifier, failed_call};
+use super::journal::{self, Change, Entry, Intent, Open, client_token};
 use super::step::{Effect, Machine, Next, Reply, all, inside, only, out_of_step};
-use crate::assembly::input::Wait;
 use crate::error::Error;
-use crate::lifecycle::provider::ProviderKind;
+use crate::input::options::Wait;
 use crate::name::RecordKey;
 use crate::plan;
+use crate::plan::provider::ProviderKind;
 use crate::schedule::backoff;
 use crate::schema;
 use crate::secrets::placeholders::SecretPlaceholders;
+use crate::services::Operation;
 
 mod carry;
 mod outcome;

@@ -2,13 +2,14 @@
 
 use serde_json::{Map, Value};
 
-use crate::lifecycle::identity;
-use crate::lifecycle::ownership::{Remnant, is_generated};
-use crate::lifecycle::provider::{Fault, ProviderKind};
+use crate::plan::ownership::{Remnant, is_generated};
+use crate::plan::provider::ProviderKind;
 use crate::plan::single_resource_stack;
-use crate::protocol::journal::{Change, Intent, Operation};
+use crate::protocol::journal::{Change, Intent};
+use crate::protocol::step::Fault;
 use crate::schema;
-use crate::state::{PendingDelete, Row};
+use crate::services::Operation;
+use crate::state::{self, PendingDelete, Row, STACK};
 
 /// Returns the changes of the record after a call has succeeded. They contain what only AWS knows: the
 /// identifier of the resource or part, and the attributes. If a replacement got the same physical id again,
@@ -24,7 +25,7 @@ pub fn completed(intent: &Intent, identifier: &str, attributes: Option<&Map<Stri
             let reference = attributes.shift_remove(single_resource_stack::REFERENCE);
             row.set_physical_id(reference.as_ref().and_then(Value::as_str).unwrap_or(identifier));
             row.set_attributes(attributes);
-            row.set_own(single_resource_stack::STACK, identifier.into());
+            row.set_own(STACK, identifier.into());
         } else if intent.part.is_empty() {
             if let Some(attributes) = attributes {
                 row.set_attributes(attributes.clone());
@@ -38,9 +39,7 @@ pub fn completed(intent: &Intent, identifier: &str, attributes: Option<&Map<Stri
         now = Some(row.clone());
     }
     changes.retain(|change| match (change, &now) {
-        (Change::Later(pending), Some(now)) => {
-            !intent.part.is_empty() || !identity::is_same(&pending.row, now)
-        }
+        (Change::Later(pending), Some(now)) => !intent.part.is_empty() || !state::is_same(&pending.row, now),
         _ => true,
     });
     changes
@@ -83,7 +82,7 @@ pub fn remnant(intent: &Intent, named: Option<&str>, code: &str) -> Option<Pendi
             .is_some_and(|schema| is_generated(&schema, identifier, &row.properties()));
     if is_proven { Remnant::Proven } else { Remnant::Unproven }.note(&mut row);
     if intent.provider == Some(ProviderKind::SingleResourceStack) {
-        row.set_own(single_resource_stack::STACK, identifier.into());
+        row.set_own(STACK, identifier.into());
     }
     Some(PendingDelete { logical_id: intent.logical_id.clone(), row })
 }

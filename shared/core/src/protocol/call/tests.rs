@@ -6,6 +6,7 @@ use super::*;
 use crate::error::{Code, Result};
 use crate::protocol::journal::Outcome;
 use crate::protocol::step::{Answer, Progress, Refused, Status};
+use crate::services::Operation;
 use crate::state::Row;
 
 const NOW: i64 = 1_796_070_352_000;

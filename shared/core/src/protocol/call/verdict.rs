@@ -5,10 +5,11 @@ use serde_json::{Map, Value, json};
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
 use crate::plan::custom::ANSWERED;
-use crate::protocol::journal::{Change, Intent, Operation};
+use crate::protocol::journal::{Change, Intent};
 use crate::resource_types::facts;
 use crate::schedule::is_throttled;
-use crate::schema::{self, TypeSchema};
+use crate::schema::{self, ADDED_LATER, TypeSchema, names_of_attributes};
+use crate::services::Operation;
 use crate::state::tree::{key_of, parts};
 
 /// Stores the mark of a create in the row, because an update of the tags sends it again.
@@ -29,9 +30,6 @@ pub(super) fn note_answer(then: &mut [Change], token: &str) {
     }
 }
 
-/// The attribute of a VPC that another resource adds, `AWS::EC2::VPCCidrBlock`.
-pub(crate) const ADDED_LATER: &str = "Ipv6CidrBlocks";
-
 /// Returns the attributes of a resource that are kept: those that AWS set and those that name the resource.
 /// Secrets that AWS generated are masked.
 pub fn attributes(schema: &TypeSchema, model: &Value) -> Map<String, Value> {
@@ -50,17 +48,6 @@ pub fn attributes(schema: &TypeSchema, model: &Value) -> Map<String, Value> {
         }
     }
     kept
-}
-
-/// Returns the names of the properties that are kept as attributes.
-pub fn names_of_attributes(schema: &TypeSchema) -> impl Iterator<Item = &str> {
-    let names = schema
-        .read_only
-        .iter()
-        .chain(&schema.primary_identifier)
-        .chain(schema.additional_identifiers.iter().flatten())
-        .map(schema::PropertyPath::top);
-    names.chain(schema.name.iter().map(|rule| rule.property.as_str()))
 }
 
 /// Returns the [`attributes`] of a resource if its identifier contains all of them.

@@ -7,6 +7,7 @@ use std::fmt;
 
 use serde_json::{Value, json};
 
+use crate::json;
 use crate::plan;
 use crate::resource_types::{facts, is_of_iam};
 use crate::schema;
@@ -26,11 +27,8 @@ impl Thing {
         let facts = facts(type_name);
         // The stored form of a secret does not tell whether two are the same.
         let is_plain = |value: &String| !value.contains(MASK) && !value.contains("{{resolve:");
-        let values: Option<Vec<String>> = facts
-            .identified_by
-            .iter()
-            .map(|name| schema::scalar(&properties[name]).filter(is_plain))
-            .collect();
+        let values: Option<Vec<String>> =
+            facts.identified_by.iter().map(|name| json::scalar(&properties[name]).filter(is_plain)).collect();
         let mut name = values
             .filter(|values| !values.is_empty())
             .map(|values| values.join("|"))
@@ -99,7 +97,7 @@ pub struct Described {
 }
 
 impl Described {
-    pub(super) fn of(type_name: &str, properties: Value) -> Option<Self> {
+    pub(crate) fn of(type_name: &str, properties: Value) -> Option<Self> {
         let identifier = schema::identifier(&schema::lookup(type_name)?, &properties);
         let thing = Thing::of(type_name, identifier.as_deref(), &properties)?;
         Some(Self { thing, type_name: type_name.to_owned(), identifier, properties })
@@ -138,12 +136,6 @@ pub fn things(logical_id: &str, row: &Row) -> BTreeSet<Thing> {
         .chain([&attempted])
         .flat_map(|properties| embedded(row, properties));
     holdings(logical_id, row).into_iter().map(|it| it.thing).chain(lists.map(|it| it.thing)).collect()
-}
-
-/// Whether two rows of a logical id stand for the very same resource, so that neither replaces the other (rule P8).
-pub fn is_same(one: &Row, other: &Row) -> bool {
-    let scope = |row: &Row| facts(row.resource_type()).hidden_scope(&row.properties());
-    !schema::is_expanded(one.resource_type()) && one.has_same_id(other) && scope(one) == scope(other)
 }
 
 #[cfg(test)]

@@ -5,9 +5,10 @@ use serde_json::{Map, Value};
 
 use super::same::{is_same_scalar, parse_embedded_json};
 use super::shown::{HIDDEN, is_user_defined, shown};
+use crate::json::scalar;
 use crate::plan::shared_lists;
 use crate::resource_types::facts;
-use crate::schema::{TypeSchema, scalar};
+use crate::schema::TypeSchema;
 use crate::state::RowView;
 use crate::value::{MASK, Node};
 

@@ -3,8 +3,8 @@
 
 use serde_json::Value;
 
-use super::choice::keeper;
 use super::identity::Holding;
+use super::provider::keeper;
 use crate::name::StackName;
 use crate::plan;
 use crate::resource_types::facts;

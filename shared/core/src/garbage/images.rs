@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Deserialize;
 
 use super::StoredAsset;
+use crate::assets::images::tagged_name;
 use crate::error::{Code, Error, Result};
 
 /// The media types of image indexes (OCI Image Format Specification; Docker documentation, "Image Manifest V 2, Schema 2").
@@ -27,11 +28,6 @@ pub struct Image {
     pub parts: Vec<String>,
     /// The digest of the image to which this one belongs, such as that of a signature.
     pub subject: Option<String>,
-}
-
-/// Returns the name of an asset that is a tag of an image.
-pub fn name(repository: &str, tag: &str) -> String {
-    format!("{repository}:{tag}")
 }
 
 /// Returns the digests of the images in an index.
@@ -81,7 +77,7 @@ pub fn assets(repository: &str, images: &[Image]) -> Vec<StoredAsset> {
         let published = group().map(|image| image.pushed).max().unwrap_or(image.pushed);
         let own = match image.tags.as_slice() {
             [] => vec![format!("{repository}@{}", image.digest)],
-            tags => tags.iter().map(|tag| name(repository, tag)).collect(),
+            tags => tags.iter().map(|tag| tagged_name(repository, tag)).collect(),
         };
         for (number, own) in own.into_iter().enumerate() {
             let related = names.iter().filter(|name| **name != own).cloned().collect();
@@ -95,7 +91,7 @@ pub fn assets(repository: &str, images: &[Image]) -> Vec<StoredAsset> {
 
 /// Returns everything that a document may call an image.
 fn names_of(repository: &str, image: &Image) -> impl Iterator<Item = String> {
-    let tags = image.tags.iter().map(|tag| name(repository, tag));
+    let tags = image.tags.iter().map(|tag| tagged_name(repository, tag));
     tags.chain([format!("{repository}@{}", image.digest)])
 }
 

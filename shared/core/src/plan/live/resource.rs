@@ -5,12 +5,12 @@ use std::borrow::Cow;
 use serde_json::Value;
 
 use super::compare::deployed;
-use crate::plan::single_resource_stack;
+use crate::plan::{self, single_resource_stack};
 use crate::schema::{self, Handler};
+use crate::services;
 use crate::services::deletes::is_rule;
-use crate::state::Row;
 use crate::state::tree::NESTED;
-use crate::{plan, services};
+use crate::state::{Row, STACK};
 
 /// A resource of AWS that is to be compared with what was deployed.
 #[derive(Clone, Debug, PartialEq)]
@@ -88,7 +88,7 @@ pub fn of_row(logical_id: &str, row: &Row) -> Result<Vec<Resource>, &'static str
     if !is_read && !services::is_only_way(type_name) {
         return Err("AWS does not let others read resources of this type");
     }
-    let identifier = match row.own(single_resource_stack::STACK) {
+    let identifier = match row.own(STACK) {
         // `Ref` returns the identifier of all types that may be in such a stack although Cloud Control supports them.
         Some(_) => Some(row.physical_id().to_owned()),
         None => plan::identifiers(row).into_iter().next().map(|(_, identifier)| identifier),
@@ -124,7 +124,7 @@ mod tests {
         );
         let mut group = Row::new("AWS::AutoScaling::AutoScalingGroup", "group");
         group.set_properties(json!({"MinSize": 1, "UpdatePolicy": {}}));
-        group.set_own(single_resource_stack::STACK, json!("cdkd-resource-Web-Group"));
+        group.set_own(STACK, json!("cdkd-resource-Web-Group"));
         let [group] = of_row("R", &group).unwrap().try_into().unwrap();
         assert_eq!((group.identifier.as_str(), group.deployed), ("group", json!({"MinSize": 1})));
         let mut queue = Row::new("AWS::SQS::Queue", "q");

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
+use crate::json;
 use crate::schema;
 
 /// Returns the document that a text contains as JSON, or the value itself. Policies and definitions of state machines may be
@@ -25,7 +26,7 @@ pub fn is_same_scalar(name: &str, given: &Value, found: &Value, is_free: bool) -
     if schema::same(given, found) {
         return true;
     }
-    let (Some(given), Some(found)) = (schema::scalar(given), schema::scalar(found)) else { return false };
+    let (Some(given), Some(found)) = (json::scalar(given), json::scalar(found)) else { return false };
     let (given, found) = (given.trim(), found.trim());
     if is_free || given == found {
         return given == found;

@@ -2,17 +2,18 @@
 
 use serde_json::{Value, json};
 
-use super::provider::{ProviderKind, States, WITH_OPTIONS, WITH_SNAPSHOT, reading};
+use super::journal::Open;
 use crate::name::{Account, Region};
-use crate::plan::single_resource_stack::{self, STACK, is_made_by_cloudformation};
+use crate::plan::provider::ProviderKind;
+use crate::plan::single_resource_stack::{self, is_made_by_cloudformation, is_needed};
 use crate::plan::{self, Plan, Step};
-use crate::protocol::journal::{Open, Operation};
+use crate::protocol::journal::Change;
 use crate::resource_types::facts;
 use crate::schema;
 use crate::secrets::placeholders;
-use crate::services::{self, Next, Task, deletes};
-use crate::state::Row;
+use crate::services::{self, Next, Operation, Task, deletes};
 use crate::state::tree::NESTED;
+use crate::state::{Row, STACK};
 use crate::value::Node;
 
 /// What decides about providers beside the resource itself.
@@ -26,7 +27,7 @@ pub struct Routing {
 
 /// A call for which a provider is needed.
 #[derive(Clone, Copy)]
-pub(super) struct Question<'a> {
+pub(crate) struct Question<'a> {
     pub operation: Operation,
     pub type_name: &'a str,
     pub identifier: &'a str,
@@ -37,7 +38,7 @@ pub(super) struct Question<'a> {
 }
 
 impl Routing {
-    pub(super) fn choose(&self, question: Question<'_>) -> ProviderKind {
+    pub(crate) fn choose(&self, question: Question<'_>) -> ProviderKind {
         let Question { operation, type_name, identifier, body, row } = question;
         if schema::is_custom(type_name) {
             return ProviderKind::Custom;
@@ -71,7 +72,7 @@ impl Routing {
         if is_direct { ProviderKind::Service } else { ProviderKind::CloudControl }
     }
 
-    pub(super) fn place(&self) -> (&Account, &Region) {
+    pub(crate) fn place(&self) -> (&Account, &Region) {
         (&self.account, &self.region)
     }
 
@@ -121,7 +122,7 @@ impl Routing {
     }
 
     /// Returns the provider of an open call. A journal of a release that names none gets the one that this release has used.
-    pub(super) fn migrate(&self, open: &mut Open, row: Option<&Row>) -> ProviderKind {
+    pub(crate) fn migrate(&self, open: &mut Open, row: Option<&Row>) -> ProviderKind {
         let intent = &mut open.intent;
         if let Some(provider) = intent.provider {
             return provider;
@@ -140,7 +141,7 @@ impl Routing {
                 intent.body[WITH_OPTIONS] = json!({});
             }
             ProviderKind::Service
-        } else if is_stack || single_resource_stack::is_used(type_name, &intent.then) {
+        } else if is_stack || is_in_single_resource_stack(type_name, &intent.then) {
             ProviderKind::SingleResourceStack
         } else if let (None, Ok(body)) = (&open.request_token, &Node::from_document(&intent.body)) {
             self.choose(Question { operation: intent.operation, type_name, identifier, body, row })
@@ -151,22 +152,8 @@ impl Routing {
     }
 }
 
-/// Returns the provider that knows the resource of a row.
-pub(super) fn keeper(row: &Row) -> ProviderKind {
-    let type_name = row.resource_type();
-    if schema::is_custom(type_name) {
-        ProviderKind::Custom
-    } else if row.own(STACK).is_some() {
-        ProviderKind::SingleResourceStack
-    } else if services::is_only_way(type_name) {
-        ProviderKind::Service
-    } else {
-        ProviderKind::CloudControl
-    }
-}
-
 /// Returns the body of a delete. It is null unless only the service can delete the resource as it has to be.
-pub(super) fn delete_options(row: &Row, takes_snapshot: bool) -> Value {
+pub(crate) fn delete_options(row: &Row, takes_snapshot: bool) -> Value {
     let (type_name, properties) = (row.resource_type(), row.properties());
     let options = deletes::options(type_name, &properties, takes_snapshot);
     let lacks_id =
@@ -177,6 +164,59 @@ pub(super) fn delete_options(row: &Row, takes_snapshot: bool) -> Value {
     } else {
         Value::Null
     }
+}
+
+/// The field in the body of a delete that asks for a final snapshot.
+pub const WITH_SNAPSHOT: &str = "Snapshot";
+
+/// The field in the body of a delete that [`services::deletes`] carries out. It has further parameters.
+pub const WITH_OPTIONS: &str = "Options";
+
+/// The properties of a resource before and after a call.
+pub struct States {
+    /// The properties and attributes on record.
+    pub before: Value,
+    pub desired: Value,
+}
+
+impl States {
+    pub(crate) fn new(operation: Operation, body: Value, row: Option<&Row>) -> Self {
+        let before = row.filter(|_| operation != Operation::Create).map(Row::model).unwrap_or_default();
+        let desired = match operation {
+            Operation::Create => body,
+            Operation::Update => services::patched(&row.map(Row::properties).unwrap_or_default(), &body),
+            Operation::Delete => Value::Null,
+        };
+        Self { before, desired }
+    }
+}
+
+/// Returns a task that only reads.
+pub fn reading<'a>(
+    (account, region): (&'a Account, &'a Region),
+    (type_name, identifier): (&'a str, &'a str),
+    desired: &'a Value,
+) -> Task<'a> {
+    let operation = Operation::Create;
+    Task {
+        type_name,
+        operation,
+        account,
+        region,
+        identifier,
+        before: &Value::Null,
+        desired,
+        again: false,
+        mark: "",
+    }
+}
+
+/// Whether the resource that a call creates or changes is in a single-resource stack.
+fn is_in_single_resource_stack(type_name: &str, then: &[Change]) -> bool {
+    then.iter().any(|change| match change {
+        Change::Put { row, .. } => row.own(STACK).is_some() || is_needed(type_name, &row.properties()),
+        _ => false,
+    })
 }
 
 #[cfg(test)]

@@ -1,0 +1,81 @@
+//! The options of a deploy.
+
+use serde::{Deserialize, Serialize};
+
+/// The options of a deploy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent switches of the input")]
+pub struct Options {
+    /// Only plan the deploy.
+    pub dry_run: bool,
+    /// Fail if the plan contains changes. This needs `dry_run`.
+    pub fail: bool,
+    /// Only publish the assets.
+    pub publish_only: bool,
+    /// Roll back a stack whose deploy fails. This is the default.
+    pub rollback: bool,
+    /// Ask CloudFormation for exports and outputs that no record has. This is the default.
+    pub cfn_fallback: bool,
+    /// Leave the assets in the storage of `cdk bootstrap`. With `None` the app decides (see
+    /// [`crate::assets::mode`]).
+    pub use_cdk_bootstrap_assets: Option<bool>,
+    /// Do not add the stacks on which the requested ones depend.
+    pub exclusively: bool,
+    pub on_export_change: OnExportChange,
+    pub wait: Wait,
+    /// Whether resources are created through the APIs of their services, if the installation allows it.
+    pub service_calls: bool,
+    pub patience: Patience,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            dry_run: false,
+            fail: false,
+            publish_only: false,
+            rollback: true,
+            cfn_fallback: true,
+            use_cdk_bootstrap_assets: None,
+            exclusively: false,
+            on_export_change: OnExportChange::Warn,
+            wait: Wait::Usable,
+            service_calls: true,
+            patience: Patience::default(),
+        }
+    }
+}
+
+/// What a deploy does when it changes the value of an export that others import, while the resource behind
+/// the old value stays.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum OnExportChange {
+    #[default]
+    Warn,
+    Refuse,
+}
+
+/// What a deploy waits for before it ends (rule P31).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Wait {
+    /// Every resource does its work. AWS may still spread some that work earlier.
+    #[default]
+    Usable,
+    /// AWS has finished every resource.
+    Settled,
+}
+
+/// The longest time that a run may wait, in seconds.
+pub const LONGEST_WAIT: u32 = 24 * 60 * 60;
+
+/// How long a run waits in line, and whether it replaces others there.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Patience {
+    /// How many seconds the run waits for stacks that other runs work on or wait for.
+    pub lock_wait_seconds: u32,
+    /// Whether the run replaces older deploys that wait, if it has all of their stacks.
+    pub supersede: bool,
+}

@@ -1,0 +1,43 @@
+//! The stacks that a search for secrets or for drift examines.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::error::{Code, Error, Result, nearest};
+use crate::name::{RecordKey, Region, StackName};
+
+/// Which stacks a run examines. An empty list stands for all.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Selection {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub region: Option<Region>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stacks: Vec<StackName>,
+}
+
+impl Selection {
+    pub fn has_stack(&self, key: &RecordKey) -> bool {
+        self.region.as_ref().is_none_or(|region| *region == key.region)
+            && (self.stacks.is_empty() || self.stacks.contains(&key.stack))
+    }
+
+    /// Refuses a name that none of the stacks has. A misspelt name would otherwise count as examined.
+    ///
+    /// # Errors
+    /// Returns `StackNotFound` for each such name.
+    pub fn check_names<'s>(&self, stacks: impl Iterator<Item = &'s RecordKey>) -> Result<()> {
+        let known: BTreeSet<&str> = stacks.map(|key| key.stack.as_str()).collect();
+        let missing = self.stacks.iter().filter(|stack| !known.contains(stack.as_str()));
+        let errors = missing.map(|stack| {
+            let error = Error::new(Code::StackNotFound, format!("nothing is stored for a stack `{stack}`"));
+            match nearest(stack.as_str(), known.iter().copied()) {
+                Some(near) => error.hint(format!("did you mean `{near}`?")),
+                None => error.hint(
+                    "`stacks` takes the names of deployed stacks; nested stacks belong to their parents",
+                ),
+            }
+        });
+        Error::all(errors.collect())
+    }
+}

@@ -1,0 +1,49 @@
+//! Reads the status of a single-resource stack as that of a call.
+
+use super::step::Status;
+use crate::services::Operation;
+
+/// Says what the status of the stack means for an operation. `reason` is why it failed.
+pub fn outcome(operation: Operation, status: &str, reason: impl FnOnce() -> String) -> Status {
+    let wanted = match operation {
+        Operation::Create => "CREATE_COMPLETE",
+        Operation::Update => "UPDATE_COMPLETE",
+        Operation::Delete => "DELETE_COMPLETE",
+    };
+    if status == wanted {
+        return Status::Success;
+    }
+    if status.ends_with("_IN_PROGRESS") {
+        return Status::InProgress;
+    }
+    let message = reason();
+    // CloudFormation repeats what the handler of the type has said.
+    let code = message.split_once("HandlerErrorCode: ").map_or("GeneralServiceException", |(_, rest)| {
+        rest.split(|letter: char| !letter.is_ascii_alphanumeric()).next().unwrap_or_default()
+    });
+    Status::Failed { code: code.to_owned(), message: message.clone() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_became_of_an_operation() {
+        let failed =
+            |code: &str, message: &str| Status::Failed { code: code.into(), message: message.into() };
+        let exists =
+            "Resource handler returned message: \"x\" (RequestToken: t, HandlerErrorCode: AlreadyExists)";
+        for (operation, status, reason, expected) in [
+            (Operation::Create, "CREATE_IN_PROGRESS", "", Status::InProgress),
+            (Operation::Create, "CREATE_COMPLETE", "", Status::Success),
+            (Operation::Create, "DELETE_COMPLETE", exists, failed("AlreadyExists", exists)),
+            (Operation::Update, "UPDATE_COMPLETE_CLEANUP_IN_PROGRESS", "", Status::InProgress),
+            (Operation::Update, "UPDATE_ROLLBACK_COMPLETE", "no", failed("GeneralServiceException", "no")),
+            (Operation::Delete, "DELETE_COMPLETE", "", Status::Success),
+            (Operation::Delete, "DELETE_FAILED", "in use", failed("GeneralServiceException", "in use")),
+        ] {
+            assert_eq!(outcome(operation, status, || reason.to_owned()), expected, "{status}");
+        }
+    }
+}

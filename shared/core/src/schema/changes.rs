@@ -1,0 +1,33 @@
+//! Tells which properties an update changes, and which it must not repeat.
+
+use serde_json::{Map, Value};
+
+use super::{PropertyPath, TypeSchema, same};
+use crate::resource_types::facts;
+
+/// Returns the top-level properties that differ: first those in `desired`, in their order, then those that
+/// are removed.
+pub fn changed(before: &Value, desired: &Value) -> Vec<String> {
+    let nothing = Map::new();
+    let (before, desired) = (before.as_object().unwrap_or(&nothing), desired.as_object().unwrap_or(&nothing));
+    let differs =
+        desired.iter().filter(|(key, value)| !before.get(*key).is_some_and(|known| same(known, value)));
+    let goes = before.keys().filter(|key| !desired.contains_key(*key));
+    differs.map(|(key, _)| key).chain(goes).cloned().collect()
+}
+
+/// Whether a write-only property does harm if it is sent again, because AWS cannot tell that it is the same. A database would be
+/// replaced by one from its old snapshot.
+pub fn does_harm_again(schema: &TypeSchema, name: &str) -> bool {
+    let path = PropertyPath::new([name]);
+    let facts = facts(&schema.type_name);
+    let may_replace = !facts.needs_write_only_again
+        && schema.conditional_create_only.iter().any(|fixed| fixed.covers(&path));
+    facts.carried_out_again.contains(&name) || may_replace && schema.is_write_only(&path)
+}
+
+/// Returns the property that an operation of a patch changes.
+pub fn patched(operation: &Value) -> Option<String> {
+    let name = operation["path"].as_str()?.strip_prefix('/')?;
+    Some(name.replace("~1", "/").replace("~0", "~"))
+}
