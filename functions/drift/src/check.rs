@@ -240,7 +240,8 @@ impl Checker<'_> {
         let place = observations::place(&settings.prefix, self.key);
         // Most stacks have no such document at their first check, so it is not looked for in a listing, as `get` would do.
         let found = self.invocation.aws.store.get_version(&settings.state_bucket, &place, None).await?;
-        Ok(found.map(|object| (Observations::parse(&object.body), Some(object.etag))).unwrap_or_default())
+        let Some(object) = found else { return Ok(Default::default()) };
+        Ok((Observations::parse(&object.body)?, Some(object.etag)))
     }
 }
 

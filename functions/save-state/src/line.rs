@@ -9,6 +9,7 @@ use std::time::Duration;
 use cdkd_aws::edge::{Invocation, settings};
 use cdkd_aws::store::Condition;
 use cdkd_aws::store::stack::{Taken, release_lock, take_lock};
+use cdkd_core::format;
 use cdkd_core::input::options::Patience;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::line::{Place, Turn, WaitingRun, decide};
@@ -53,7 +54,7 @@ impl Line {
         for object in read.await {
             let Some(object) = object? else { continue };
             // A document that cannot be read may be one of a newer version. It only costs that run its place.
-            let Ok(run) = serde_json::from_slice::<WaitingRun>(&object.body) else { continue };
+            let Ok(run) = format::read::<WaitingRun>(&object.body) else { continue };
             if run.place == line.place {
                 line.own = Some(run);
             } else {
@@ -171,7 +172,7 @@ async fn remove(invocation: &Invocation, place: &Place) -> Result<()> {
 
 async fn write(invocation: &Invocation, run: &WaitingRun, condition: Condition<'_>) -> Result<()> {
     let settings = &invocation.settings;
-    let body = serde_json::to_vec_pretty(run).unwrap_or_default();
+    let body = format::write(run);
     let key = run.place.key(&settings.prefix);
     invocation.aws.store.put(&settings.state_bucket, &key, body, condition).await.map(drop)
 }

@@ -7,6 +7,7 @@
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::store::Condition;
 use cdkd_core::Result;
+use cdkd_core::format;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::settling::{Settled, SettlingStack, folder, settled};
 use cdkd_core::state::Record;
@@ -31,7 +32,7 @@ pub(crate) async fn follow(invocation: &Invocation) -> Result<()> {
 async fn follow_stack(invocation: &Invocation, document: &str) -> Result<()> {
     let (store, settings) = (&invocation.aws.store, &invocation.settings);
     let Some(object) = store.get(&settings.state_bucket, document).await? else { return Ok(()) };
-    let noted = serde_json::from_slice::<SettlingStack>(&object.body).ok();
+    let noted = format::read::<SettlingStack>(&object.body).ok();
     let key = noted.as_ref().and_then(|noted| RecordKey::parse(&noted.stack, &noted.region).ok());
     let (Some(mut noted), Some(key)) = (noted, key) else {
         // It may be one of a newer version, and the next run looks at the record in any case.
@@ -63,7 +64,7 @@ async fn follow_stack(invocation: &Invocation, document: &str) -> Result<()> {
 
 async fn write(invocation: &Invocation, stack: &SettlingStack) -> Result<()> {
     let settings = &invocation.settings;
-    let body = serde_json::to_vec_pretty(stack).unwrap_or_default();
+    let body = format::write(stack);
     let document = stack.key(&settings.prefix);
     invocation.aws.store.put(&settings.state_bucket, &document, body, Condition::Always).await.map(drop)
 }

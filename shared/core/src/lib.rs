@@ -10,6 +10,7 @@ pub mod assets;
 pub mod digest;
 pub mod drift;
 pub mod error;
+pub mod format;
 pub mod garbage;
 mod html;
 pub mod input;

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::digest::Digest;
+use crate::error::Result;
+use crate::format::{self, Format, Unreadable};
 use crate::name::RecordKey;
 use crate::plan::live::resource::Resource;
 
@@ -34,14 +36,23 @@ struct Observed {
     model: Value,
 }
 
+impl Format for Observations {
+    const VERSION: u64 = 1;
+}
+
 impl Observations {
-    /// Parses the document. One that cannot be read counts as missing, because the next check makes it anew.
-    pub fn parse(body: &[u8]) -> Self {
-        serde_json::from_slice(body).unwrap_or_default()
+    /// Parses the document. A malformed one counts as missing, because the next check makes it anew. One of a later release is
+    /// refused, so that it is not overwritten.
+    pub fn parse(body: &[u8]) -> Result<Self> {
+        match format::read(body) {
+            Err(Unreadable::Malformed(_)) => Ok(Self::default()),
+            read => read
+                .map_err(|why| why.into_error("the drift baseline of the stack", "delete `observed.json`")),
+        }
     }
 
     pub fn to_bytes(&self) -> Vec<u8> {
-        serde_json::to_vec(self).unwrap_or_default()
+        format::write(self)
     }
 
     /// Returns what AWS had, unless the resource was deployed again since.
@@ -86,12 +97,12 @@ mod tests {
         };
         let mut observations = Observations::default();
         observations.set(&resource(30), json!({"DelaySeconds": 0}));
-        let mut observations = Observations::parse(&observations.to_bytes());
+        let mut observations = Observations::parse(&observations.to_bytes()).unwrap();
         assert_eq!(observations.of(&resource(30)), Some(&json!({"DelaySeconds": 0})));
         assert_eq!(observations.of(&resource(60)), None);
         observations.retain([]);
         assert_eq!(
-            (observations, Observations::parse(b"no JSON")),
+            (observations, Observations::parse(b"no JSON").unwrap()),
             (Observations::default(), Observations::default())
         );
     }

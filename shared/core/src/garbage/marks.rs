@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Reason;
-use crate::error::{Code, Error, Result};
+use crate::error::Result;
+use crate::format::{self, Format};
 use crate::name::Region;
 
 const HOUR: i64 = 60 * 60 * 1000;
@@ -53,25 +54,28 @@ pub struct PublishAgain {
     pub after: i64,
 }
 
+impl Format for Marks {
+    const VERSION: u64 = 1;
+}
+
 impl Marks {
     /// Reads the marks of a region, which has none without a document.
     ///
     /// Fails with `InvalidState` if the document cannot be parsed, because something in it may be about to be deleted.
     pub fn parse(body: Option<&[u8]>, region: &Region) -> Result<Self> {
         let Some(body) = body else { return Ok(Self::default()) };
-        serde_json::from_slice(body).map_err(|error| {
+        format::read(body).map_err(|why| {
             let key = place(region);
-            Error::new(
-                Code::InvalidState,
-                format!("the marks of unused assets in `{key}` cannot be parsed: {error}"),
+            why.into_error(
+                &format!("the list of unused assets in `{key}`"),
+                "delete this object of the state bucket; unused assets are then marked again",
             )
-            .hint("delete this object of the state bucket; unused assets are then marked again")
             .detail("key", key)
         })
     }
 
     pub fn to_bytes(&self) -> Vec<u8> {
-        serde_json::to_vec(self).unwrap_or_default()
+        format::write(self)
     }
 
     /// Marks the assets that nobody uses, and takes the marks off all others. Returns for each unused asset whether it is
@@ -126,6 +130,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+    use crate::error::Code;
 
     const MINUTE: i64 = 60 * 1000;
     const DAY: i64 = 24 * HOUR;
@@ -158,7 +163,7 @@ mod tests {
         let stored = marks.to_bytes();
         assert_eq!(
             String::from_utf8_lossy(&stored),
-            r#"{"marks":{"b":{"deleting":60000},"c":{"marked":0}}}"#
+            r#"{"formatVersion":1,"marks":{"b":{"deleting":60000},"c":{"marked":0}}}"#
         );
         assert_eq!(Marks::parse(Some(&stored), &region).unwrap(), marks);
         assert_eq!(Marks::parse(None, &region).unwrap(), Marks::default());

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use indexmap::IndexMap;
-use serde_json::Value;
 
 use super::apply::Deploy;
 use super::engine::Engine;
@@ -11,7 +10,7 @@ use crate::error::{Error, Result};
 use crate::input::options::Wait;
 use crate::plan::{self, Plan, Step};
 use crate::protocol::call::End;
-use crate::protocol::journal::Entry;
+use crate::protocol::journal::{Entry, UndoneRun};
 use crate::resource_types::facts;
 use crate::run::abort::UnfinishedState;
 use crate::run::apply::{AfterFailure, OtherSteps, after_failure, is_raised};
@@ -50,7 +49,7 @@ pub struct DeployOptions<'a> {
     /// The adopted resources that do not come from CloudFormation.
     pub existing: &'a IndexMap<String, String>,
     /// See [`crate::protocol::journal::Journal::undo`].
-    pub undo: Option<&'a (String, Value)>,
+    pub undo: Option<&'a UndoneRun>,
 }
 
 impl Engine<'_> {
@@ -61,8 +60,8 @@ impl Engine<'_> {
         plan: &Plan,
         options: &DeployOptions<'_>,
     ) -> Result<Worked> {
-        let undone = options.undo.filter(|(execution, _)| execution == options.execution);
-        let error = if let Some((_, cause)) = undone {
+        let undone = options.undo.filter(|undone| undone.execution == options.execution);
+        let error = if let Some(UndoneRun { cause, .. }) = undone {
             Error::from_cause(cause)
         } else {
             // Nested stacks are put on record before anything is created in them.

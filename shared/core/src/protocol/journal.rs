@@ -6,25 +6,31 @@
 //! [`Entry::Intent`] is stored. Its request token is stored at once, and its outcome last. A commit removes
 //! the journal, and so does an abort if no call is open.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Map, Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::error::{Code, Error, Result};
+use crate::format::{self, Format};
 use crate::plan::provider::ProviderKind;
 use crate::schema;
 use crate::services::Operation;
 use crate::state::{PendingDelete, Record, Row, tree};
 
 /// A call that is about to be sent.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Intent {
     /// The id is unique within the journal.
+    #[serde(rename = "intent")]
     pub id: String,
     pub logical_id: String,
     pub operation: Operation,
     /// The type that Cloud Control is asked for. For a part of an expanded type, this is the type of the
     /// part.
+    #[serde(rename = "type")]
     pub type_name: String,
     /// The key of the part that the call is about. It is empty for a type that is not expanded.
     pub part: String,
@@ -34,10 +40,12 @@ pub struct Intent {
     /// [`crate::value`]) has references instead of secrets.
     pub body: Value,
     /// The version of each secret that is sent, by the name of the secret.
+    #[serde(default)]
     pub versions: BTreeMap<String, String>,
     /// The changes of the record once the call is done.
     pub then: Vec<Change>,
     /// The changes of the record if the call fails after it may have changed something.
+    #[serde(default)]
     pub otherwise: Vec<Change>,
     /// Who carries out the call. Journals of earlier releases do not say.
     pub provider: Option<ProviderKind>,
@@ -52,28 +60,46 @@ pub struct Intent {
 }
 
 /// How a call ended.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub enum Outcome {
-    /// The call succeeded, and the resource has this identifier now.
-    Done { identifier: String },
     /// The call failed or was never sent.
     Failed { code: String, message: String },
+    /// The call succeeded, and the resource has this identifier now.
+    #[serde(untagged)]
+    Done { identifier: String },
 }
 
 /// A change of a record. All changes, replayed in order, bring any older version of the record to the same
 /// state.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum Change {
-    /// Adds or replaces a row.
-    Put { logical_id: String, row: Row },
-    /// Removes a row.
-    Remove { logical_id: String },
-    /// Notes that an update has failed, after which the resource was to have this row. It may have changed some properties.
-    FailedUpdate { logical_id: String, row: Row, call: String },
     /// Notes a physical resource that has to be deleted later.
     Later(PendingDelete),
     /// Removes that note, because the resource is deleted or in use again.
     Forget(PendingDelete),
+    /// Adds or replaces a row.
+    #[serde(untagged)]
+    Put {
+        #[serde(rename = "put")]
+        logical_id: String,
+        row: Row,
+    },
+    /// Removes a row.
+    #[serde(untagged)]
+    Remove {
+        #[serde(rename = "remove")]
+        logical_id: String,
+    },
+    /// Notes that an update has failed, after which the resource was to have this row. It may have changed some properties.
+    #[serde(untagged)]
+    FailedUpdate {
+        #[serde(rename = "failedUpdate")]
+        logical_id: String,
+        row: Row,
+        call: String,
+    },
 }
 
 /// Returns the paths of the nested stacks that have rows in the record of a tree, before or after the changes
@@ -97,52 +123,87 @@ pub fn removed_ids<'c>(record: &Record, changes: &'c [Change]) -> BTreeSet<&'c s
     removed.collect()
 }
 
-/// An entry of the journal.
-#[derive(Clone, Debug, PartialEq)]
+/// An entry of the journal. Its first field names its kind, as in `{"end": "…"}`, and that of a [`Change`] does too.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum Entry {
+    Change(Change),
     /// An invocation works on the stack until its `End`, or until `deadline` at the latest.
+    #[serde(untagged)]
     Fence {
+        #[serde(rename = "fence")]
         invocation: String,
         execution: String,
         deadline: i64,
         stack_id: String,
     },
     /// The invocation is still at work, so its fence lasts until this `deadline`.
+    #[serde(untagged)]
     Renewal {
+        #[serde(rename = "renewal")]
         invocation: String,
         deadline: i64,
     },
+    #[serde(untagged)]
     End {
+        #[serde(rename = "end")]
         invocation: String,
     },
     /// The record in S3 has every change before this entry, so earlier entries need not be read again.
+    #[serde(untagged)]
     Checkpoint(Checkpoint),
+    #[serde(untagged)]
     Intent(Intent),
     /// Cloud Control has accepted the call. `identifier` is stored if it is known by then.
+    #[serde(untagged)]
     Accepted {
+        #[serde(rename = "accepted")]
         id: String,
         request_token: String,
         identifier: Option<String>,
     },
+    #[serde(untagged)]
     Outcome {
+        #[serde(rename = "outcome")]
         id: String,
+        #[serde(flatten)]
         outcome: Outcome,
     },
-    Change(Change),
     /// The run failed with this cause and is being undone.
+    #[serde(untagged)]
     Undo {
+        #[serde(rename = "undo")]
         execution: String,
         cause: Value,
     },
 }
 
 /// The part of a journal that still counts once its changes are on record.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Checkpoint {
-    pub open: Vec<Open>,
-    pub stack_id: Option<String>,
-    pub undo: Option<(String, Value)>,
+    #[serde(rename = "checkpoint")]
     pub intents: u64,
+    pub stack_id: Option<String>,
+    pub undo: Option<UndoneRun>,
+    pub open: Vec<Open>,
+}
+
+/// A run that has failed and is being undone.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct UndoneRun {
+    pub execution: String,
+    pub cause: Value,
+}
+
+/// One object of the journal.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Segment<'e> {
+    entries: Cow<'e, [Entry]>,
+}
+
+impl Format for Segment<'_> {
+    const VERSION: u64 = 1;
 }
 
 /// What a journal says when its entries are read in order.
@@ -158,36 +219,24 @@ pub struct Journal {
     pub fences: Vec<(String, i64)>,
     /// The `AWS::StackId` in the first fence that has one. The record may not have it yet.
     pub stack_id: Option<String>,
-    /// The execution that is being undone, with the cause of its failure.
-    pub undo: Option<(String, Value)>,
+    pub undo: Option<UndoneRun>,
     /// How many calls were intended so far. The next client token is made from this number.
     pub intents: u64,
 }
 
 /// A call that was intended and has no outcome.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Open {
     pub intent: Intent,
     pub request_token: Option<String>,
     pub identifier: Option<String>,
 }
 
-impl Open {
-    fn from_value(value: &Value) -> Option<Self> {
-        let Entry::Intent(intent) = Entry::from_value(&value["intent"])? else { return None };
-        Some(Self {
-            intent,
-            request_token: value["requestToken"].as_str().map(str::to_owned),
-            identifier: value["identifier"].as_str().map(str::to_owned),
-        })
-    }
-}
-
 /// Whether an object of the journal has a checkpoint. If so, the objects before it need not be read.
 pub fn has_checkpoint(body: &[u8]) -> bool {
-    serde_json::from_slice::<Value>(body).is_ok_and(|document| {
-        document["entries"].as_array().is_some_and(|all| all.iter().any(|e| e.get("checkpoint").is_some()))
-    })
+    format::read::<Segment<'_>>(body)
+        .is_ok_and(|segment| segment.entries.iter().any(|entry| matches!(entry, Entry::Checkpoint(_))))
 }
 
 /// Returns the key of an object in the folder of a journal.
@@ -202,8 +251,7 @@ pub fn number(folder: &str, key: &str) -> Option<u64> {
 
 /// Returns the content of an object with these entries.
 pub fn to_bytes(entries: &[Entry]) -> Vec<u8> {
-    serde_json::to_vec(&json!({ "entries": entries.iter().map(Entry::to_value).collect::<Vec<_>>() }))
-        .unwrap_or_default()
+    format::write(&Segment { entries: entries.into() })
 }
 
 /// Reads the objects of a journal, in the order of their numbers.
@@ -213,22 +261,18 @@ pub fn to_bytes(entries: &[Entry]) -> Vec<u8> {
 /// open calls were never sent.
 ///
 /// # Errors
-/// Returns `InvalidState` if an entry cannot be read. Such a journal is never ignored.
+/// Returns `InvalidState` or `UnsupportedStateVersion` if an entry cannot be read. Such a journal is never ignored.
 pub fn read(bodies: &[(u64, Vec<u8>)]) -> Result<Journal> {
     let mut journal = Journal::default();
     let mut begun = false;
     for (number, body) in bodies {
-        let invalid = || {
-            Error::new(
-                Code::InvalidState,
-                format!("object {number} of the stack's journal does not have the documented form"),
+        let segment: Segment<'_> = format::read(body).map_err(|why| {
+            why.into_error(
+                &format!("object {number} of the stack's journal"),
+                "restore an earlier version of the object from the state bucket, which is versioned",
             )
-            .hint("restore an earlier version of the object from the state bucket, which is versioned")
-        };
-        let document: Value = serde_json::from_slice(body).map_err(|_| invalid())?;
-        let entries = document["entries"].as_array().ok_or_else(invalid)?;
-        for entry in entries {
-            let entry = Entry::from_value(entry).ok_or_else(invalid)?;
+        })?;
+        for entry in segment.entries.into_owned() {
             begun |= matches!(entry, Entry::Fence { .. } | Entry::Checkpoint(_));
             if begun {
                 journal.take(entry);
@@ -291,7 +335,7 @@ impl Journal {
             }
             Entry::Outcome { id, .. } => self.open.retain(|open| open.intent.id != id),
             Entry::Change(change) => self.changes.push(change),
-            Entry::Undo { execution, cause } => self.undo = Some((execution, cause)),
+            Entry::Undo { execution, cause } => self.undo = Some(UndoneRun { execution, cause }),
         }
     }
 
@@ -328,164 +372,6 @@ impl Change {
             Change::Later(pending) => record.add_pending_delete(pending),
             Change::Forget(pending) => record.remove_pending_delete(pending),
         }
-    }
-
-    fn to_value(&self) -> Value {
-        let pending = |p: &PendingDelete| json!({ "logicalId": p.logical_id, "row": p.row.to_value() });
-        match self {
-            Change::Put { logical_id, row } => json!({ "put": logical_id, "row": row.to_value() }),
-            Change::Remove { logical_id } => json!({ "remove": logical_id }),
-            Change::FailedUpdate { logical_id, row, call } => {
-                json!({ "failedUpdate": logical_id, "row": row.to_value(), "call": call })
-            }
-            Change::Later(later) => json!({ "later": pending(later) }),
-            Change::Forget(done) => json!({ "forget": pending(done) }),
-        }
-    }
-
-    fn from_value(value: &Value) -> Option<Self> {
-        let pending = |value: &Value| {
-            Some(PendingDelete {
-                logical_id: value["logicalId"].as_str()?.to_owned(),
-                row: Row::from_value(&value["row"])?,
-            })
-        };
-        if let Some(logical_id) = value["put"].as_str() {
-            let row = Row::from_value(&value["row"])?;
-            return Some(Change::Put { logical_id: logical_id.to_owned(), row });
-        }
-        if let Some(logical_id) = value["failedUpdate"].as_str() {
-            let row = Row::from_value(&value["row"])?;
-            let call = value["call"].as_str()?.to_owned();
-            return Some(Change::FailedUpdate { logical_id: logical_id.to_owned(), row, call });
-        }
-        if let Some(logical_id) = value["remove"].as_str() {
-            return Some(Change::Remove { logical_id: logical_id.to_owned() });
-        }
-        if value["later"].is_object() {
-            return pending(&value["later"]).map(Change::Later);
-        }
-        pending(&value["forget"]).map(Change::Forget)
-    }
-}
-
-impl Entry {
-    fn to_value(&self) -> Value {
-        match self {
-            Entry::Fence { invocation, execution, deadline, stack_id } => json!({
-                "fence": invocation, "execution": execution, "deadline": deadline, "stackId": stack_id,
-            }),
-            Entry::Renewal { invocation, deadline } => json!({ "renewal": invocation, "deadline": deadline }),
-            Entry::End { invocation } => json!({ "end": invocation }),
-            Entry::Checkpoint(checkpoint) => json!({
-                "checkpoint": checkpoint.intents,
-                "stackId": checkpoint.stack_id,
-                "undo": checkpoint.undo.as_ref().map(|(execution, cause)| json!({ "execution": execution, "cause": cause })),
-                "open": checkpoint.open.iter().map(|open| json!({
-                    "intent": Entry::Intent(open.intent.clone()).to_value(),
-                    "requestToken": open.request_token,
-                    "identifier": open.identifier,
-                })).collect::<Vec<_>>(),
-            }),
-            Entry::Intent(intent) => json!({
-                "intent": intent.id,
-                "logicalId": intent.logical_id,
-                "operation": intent.operation.name(),
-                "type": intent.type_name,
-                "part": intent.part,
-                "identifier": intent.identifier,
-                "body": intent.body,
-                "versions": intent.versions,
-                "then": intent.then.iter().map(Change::to_value).collect::<Vec<_>>(),
-                "otherwise": intent.otherwise.iter().map(Change::to_value).collect::<Vec<_>>(),
-                "provider": intent.provider,
-                "unusedName": intent.unused_name,
-                "clientToken": intent.client_token,
-                "at": intent.at,
-            }),
-            Entry::Accepted { id, request_token, identifier } => {
-                json!({ "accepted": id, "requestToken": request_token, "identifier": identifier })
-            }
-            Entry::Outcome { id, outcome: Outcome::Done { identifier } } => {
-                json!({ "outcome": id, "identifier": identifier })
-            }
-            Entry::Outcome { id, outcome: Outcome::Failed { code, message } } => {
-                json!({ "outcome": id, "failed": { "code": code, "message": message } })
-            }
-            Entry::Change(change) => json!({ "change": change.to_value() }),
-            Entry::Undo { execution, cause } => json!({ "undo": execution, "cause": cause }),
-        }
-    }
-
-    fn from_value(value: &Value) -> Option<Self> {
-        let map: &Map<String, Value> = value.as_object()?;
-        let text = |field: &str| map.get(field).and_then(Value::as_str).map(str::to_owned);
-        Some(match map.keys().next()?.as_str() {
-            "fence" => Entry::Fence {
-                invocation: text("fence")?,
-                execution: text("execution")?,
-                deadline: map.get("deadline")?.as_i64()?,
-                stack_id: text("stackId")?,
-            },
-            "renewal" => {
-                Entry::Renewal { invocation: text("renewal")?, deadline: map.get("deadline")?.as_i64()? }
-            }
-            "end" => Entry::End { invocation: text("end")? },
-            "checkpoint" => Entry::Checkpoint(Checkpoint {
-                intents: map.get("checkpoint")?.as_u64()?,
-                stack_id: text("stackId"),
-                undo: match map.get("undo")? {
-                    Value::Null => None,
-                    undo => Some((undo["execution"].as_str()?.to_owned(), undo["cause"].clone())),
-                },
-                open: map.get("open")?.as_array()?.iter().map(Open::from_value).collect::<Option<_>>()?,
-            }),
-            "intent" => Entry::Intent(Intent {
-                id: text("intent")?,
-                logical_id: text("logicalId")?,
-                operation: Operation::parse(&text("operation")?)?,
-                type_name: text("type")?,
-                part: text("part")?,
-                identifier: text("identifier"),
-                body: map.get("body")?.clone(),
-                versions: map
-                    .get("versions")
-                    .and_then(Value::as_object)
-                    .into_iter()
-                    .flatten()
-                    .filter_map(|(name, version)| Some((name.clone(), version.as_str()?.to_owned())))
-                    .collect(),
-                then: map.get("then")?.as_array()?.iter().map(Change::from_value).collect::<Option<_>>()?,
-                otherwise: value["otherwise"]
-                    .as_array()
-                    .into_iter()
-                    .flatten()
-                    .map(Change::from_value)
-                    .collect::<Option<_>>()?,
-                provider: serde_json::from_value(value["provider"].clone()).ok()?,
-                unused_name: text("unusedName"),
-                client_token: text("clientToken")?,
-                at: map.get("at")?.as_i64()?,
-            }),
-            "accepted" => Entry::Accepted {
-                id: text("accepted")?,
-                request_token: text("requestToken")?,
-                identifier: text("identifier"),
-            },
-            "outcome" => {
-                let outcome = match map.get("failed") {
-                    Some(failed) => Outcome::Failed {
-                        code: failed["code"].as_str()?.to_owned(),
-                        message: failed["message"].as_str()?.to_owned(),
-                    },
-                    None => Outcome::Done { identifier: text("identifier")? },
-                };
-                Entry::Outcome { id: text("outcome")?, outcome }
-            }
-            "change" => Entry::Change(Change::from_value(map.get("change")?)?),
-            "undo" => Entry::Undo { execution: text("undo")?, cause: map.get("cause")?.clone() },
-            _ => return None,
-        })
     }
 }
 
@@ -548,7 +434,10 @@ pub fn client_token(
 
 #[cfg(test)]
 pub(crate) mod tests {
+    use serde_json::json;
+
     use super::*;
+    use crate::error::Code;
     use crate::name::RecordKey;
 
     pub(crate) fn intent(id: &str, operation: Operation) -> Intent {
@@ -609,7 +498,7 @@ pub(crate) mod tests {
     #[test]
     fn every_entry_survives_the_journal() {
         for entry in entries() {
-            assert_eq!(Entry::from_value(&entry.to_value()), Some(entry));
+            assert_eq!(serde_json::from_str::<Entry>(&json!(entry).to_string()).ok(), Some(entry));
         }
     }
 
@@ -644,7 +533,10 @@ pub(crate) mod tests {
         journal.take(Entry::Undo { execution: "e".into(), cause: json!({"code": "X"}) });
         assert_eq!((journal.open.len(), journal.changes.len(), journal.fences.len()), (1, 4, 1));
         let checkpoint = journal.checkpoint();
-        assert_eq!(Entry::from_value(&checkpoint.to_value()), Some(checkpoint.clone()));
+        assert_eq!(
+            serde_json::from_str::<Entry>(&json!(checkpoint).to_string()).ok(),
+            Some(checkpoint.clone())
+        );
         let body = to_bytes(&[Entry::End { invocation: "i1".into() }, checkpoint]);
         assert!(has_checkpoint(&body) && !has_checkpoint(&to_bytes(&entries())) && !has_checkpoint(b"no"));
         let short = read(&[(7, body)]).unwrap();

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::RunOperation;
 use crate::error::{Code, Error};
+use crate::format::Format;
 use crate::input::options::Patience;
 use crate::name::RecordKey;
 use crate::state::lock::{Liveness, instant};
@@ -79,6 +80,10 @@ pub enum Turn {
     Wait { seconds: u32 },
     /// The run ends with `StackLocked` or `Superseded`.
     End(Error),
+}
+
+impl Format for WaitingRun {
+    const VERSION: u64 = 1;
 }
 
 impl WaitingRun {

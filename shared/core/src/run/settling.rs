@@ -4,6 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::format::Format;
 use crate::name::RecordKey;
 use crate::protocol::step::{Answer, Progress, Status};
 use crate::state::Record;
@@ -28,6 +29,10 @@ pub struct SettlingResource {
 /// Returns the prefix of the keys of these documents in the state bucket.
 pub fn folder(prefix: &str) -> String {
     format!("cdkd-settling/{prefix}/")
+}
+
+impl Format for SettlingStack {
+    const VERSION: u64 = 1;
 }
 
 impl SettlingStack {

@@ -12,6 +12,7 @@
 //! known already. Otherwise the code ends with the request, and runs again from its beginning with one more answer. So it is
 //! a pure function, and a run that died in the middle carries out the same calls again.
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::name::{Account, Region};
@@ -597,7 +598,8 @@ fn small_initials(properties: &Map<String, Value>) -> Map<String, Value> {
 }
 
 /// What a call does with a resource.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub enum Operation {
     Create,
     Update,

@@ -4,9 +4,11 @@
 //! [`decide`] says what a `begin` does about a lock. The caller carries this out with requests that are
 //! conditional on the `ETag`. It never deletes a lock in order to create a new one (rule L3).
 
-use serde_json::{Map, Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
 use crate::error::{Code, Error, Result};
+use crate::format::{self, Format};
 use crate::name::RecordKey;
 
 /// How long a lock holds without renewal, in milliseconds. The command line tool has the same value.
@@ -26,9 +28,26 @@ pub enum Liveness {
 }
 
 /// A lock as it was read. A renewal keeps unknown fields.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Lock {
-    document: Map<String, Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    timestamp: Option<i64>,
+    expires_at: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    operation: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    execution: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    nonce: Option<String>,
+    #[serde(flatten)]
+    unknown: Map<String, Value>,
+}
+
+impl Format for Lock {
+    const VERSION: u64 = 1;
 }
 
 /// Who asks for a lock.
@@ -64,16 +83,15 @@ impl Lock {
     /// Creates a lock that `holder` has from `now` on.
     pub fn new(holder: &Holder, now: i64) -> Self {
         let name = holder.execution.rsplit(':').next().unwrap_or_default();
-        let document = json!({
-            "owner": format!("cdkd@{name}"),
-            "timestamp": now,
-            "expiresAt": now + HOLDS_FOR,
-            "operation": holder.operation,
-            "execution": holder.execution,
-            "nonce": holder.nonce,
-        });
-        let Value::Object(document) = document else { return Self { document: Map::new() } };
-        Self { document }
+        Self {
+            owner: Some(format!("cdkd@{name}")),
+            timestamp: Some(now),
+            expires_at: now + HOLDS_FOR,
+            operation: Some(holder.operation.clone()),
+            execution: Some(holder.execution.clone()),
+            nonce: Some(holder.nonce.clone()),
+            unknown: Map::new(),
+        }
     }
 
     /// Reads a lock.
@@ -81,46 +99,42 @@ impl Lock {
     /// # Errors
     /// Returns `InvalidState` for a lock that cannot be read, because someone may hold it.
     pub fn parse(body: &[u8], key: &RecordKey) -> Result<Self> {
-        let invalid = || {
-            Error::new(Code::InvalidState, format!("the lock of {key} does not have the documented form"))
-                .hint("look at `lock.json` beside the record; `save-state` with `{\"action\": \"unlock\"}` removes it")
-        };
-        let document: Value = serde_json::from_slice(body).map_err(|_| invalid())?;
-        let Value::Object(document) = document else { return Err(invalid()) };
-        if document.get("expiresAt").and_then(Value::as_i64).is_none() {
-            return Err(invalid());
-        }
-        Ok(Self { document })
+        let repair =
+            "look at `lock.json` beside the record; `save-state` with `{\"action\": \"unlock\"}` removes it";
+        let mut lock: Self =
+            format::read(body).map_err(|why| why.into_error(&format!("the lock of {key}"), repair))?;
+        lock.unknown.shift_remove("formatVersion");
+        Ok(lock)
     }
 
     pub fn to_bytes(&self) -> Vec<u8> {
-        serde_json::to_vec_pretty(&self.document).unwrap_or_default()
+        format::write(self)
     }
 
     pub fn owner(&self) -> &str {
-        self.text("owner").unwrap_or("someone")
+        self.owner.as_deref().unwrap_or("someone")
     }
 
     pub fn operation(&self) -> Option<&str> {
-        self.text("operation")
+        self.operation.as_deref()
     }
 
     pub fn execution(&self) -> Option<&str> {
-        self.text("execution")
+        self.execution.as_deref()
     }
 
     pub fn nonce(&self) -> Option<&str> {
-        self.text("nonce")
+        self.nonce.as_deref()
     }
 
     /// Returns when the lock was taken, in milliseconds since 1970.
     pub fn since(&self) -> i64 {
-        self.document.get("timestamp").and_then(Value::as_i64).unwrap_or(0)
+        self.timestamp.unwrap_or(0)
     }
 
     /// Returns when the lock expires, in milliseconds since 1970.
     pub fn expires_at(&self) -> i64 {
-        self.document.get("expiresAt").and_then(Value::as_i64).unwrap_or(i64::MAX)
+        self.expires_at
     }
 
     /// Whether the lock has expired, even if the clocks differ (rule L9).
@@ -136,18 +150,12 @@ impl Lock {
     /// Returns the same lock with a new expiry, counted from `now`.
     #[must_use]
     pub fn renewed(&self, now: i64) -> Self {
-        let mut lock = self.clone();
-        lock.document.insert("expiresAt".into(), json!(now + HOLDS_FOR));
-        lock
+        Self { expires_at: now + HOLDS_FOR, ..self.clone() }
     }
 
     /// Whether this run holds the lock under this nonce.
     pub fn is_of(&self, execution: &str, nonce: &str) -> bool {
         self.execution() == Some(execution) && self.nonce() == Some(nonce)
-    }
-
-    fn text(&self, field: &str) -> Option<&str> {
-        self.document.get(field).and_then(Value::as_str)
     }
 
     /// Creates the error that says who holds the lock, for what, since when and until when, and how to free
@@ -233,6 +241,7 @@ pub fn instant(millis: i64) -> String {
 #[cfg(test)]
 mod tests {
     use super::Liveness::{Ended, Running, Unknown};
+
     use super::*;
 
     const NOW: i64 = 1_796_070_352_000;
@@ -372,13 +381,11 @@ mod tests {
     #[test]
     fn a_lock_has_the_tools_form_and_ours() {
         let lock = Lock::new(&holder("arn:aws:states:us-east-1:1:execution:cdkd-deploy:e1", "n"), NOW);
-        let text = String::from_utf8(lock.to_bytes()).unwrap();
-        assert_eq!(
-            text,
-            "{\n  \"owner\": \"cdkd@e1\",\n  \"timestamp\": 1796070352000,\n  \"expiresAt\": 1796072152000,\n  \
-             \"operation\": \"deploy\",\n  \"execution\": \"arn:aws:states:us-east-1:1:execution:cdkd-deploy:e1\",\n  \
-             \"nonce\": \"n\"\n}"
-        );
+        let expected = serde_json::json!({
+            "formatVersion": 1, "owner": "cdkd@e1", "timestamp": NOW, "expiresAt": NOW + 1_800_000, "operation": "deploy",
+            "execution": "arn:aws:states:us-east-1:1:execution:cdkd-deploy:e1", "nonce": "n",
+        });
+        assert_eq!(lock.to_bytes(), expected.to_string().as_bytes());
         assert!(lock.is_of("arn:aws:states:us-east-1:1:execution:cdkd-deploy:e1", "n"));
         assert!(!lock.is_of("arn:aws:states:us-east-1:1:execution:cdkd-deploy:e1", "m"));
         assert!(!lock.wants_renewal(NOW + HOLDS_FOR / 3));

@@ -4,6 +4,7 @@
 //! A [`Record`] is the document as it was read, with typed methods. It keeps unknown fields in their place,
 //! so that other tools can work on the same stacks. Numbers are written back as they were read.
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::row::{Row, RowView};
@@ -23,7 +24,8 @@ pub struct Record {
 
 /// A physical resource that a replacement left behind, or that AWS refused to delete. A later clean-up
 /// deletes it.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct PendingDelete {
     pub logical_id: String,
     pub row: Row,

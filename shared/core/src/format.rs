@@ -1,0 +1,75 @@
+//! Reads and writes stored documents together with the version of their format. `docs/formats.md` lists them.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::error::{Code, Error};
+
+/// A document that outlives the release which has written it.
+pub trait Format {
+    /// The version that this release writes, and the newest that it reads.
+    const VERSION: u64;
+}
+
+/// Why a document cannot be read.
+#[derive(Debug)]
+pub enum Unreadable {
+    /// A later release has written it in this version.
+    Newer(u64),
+    Malformed(serde_json::Error),
+}
+
+impl Unreadable {
+    /// Creates the error for a document. `repair` says what to do about one that is malformed.
+    pub fn into_error(self, document: &str, repair: &str) -> Error {
+        match self {
+            Self::Newer(version) => Error::new(
+                Code::UnsupportedStateVersion,
+                format!("{document} has format version {version}, which a later release of cdkd has written"),
+            )
+            .hint("upgrade this installation"),
+            // The text of the parser may quote values, so only the place is told.
+            Self::Malformed(error) => Error::new(
+                Code::InvalidState,
+                format!(
+                    "{document} does not have the documented form (line {}, column {})",
+                    error.line(),
+                    error.column()
+                ),
+            )
+            .hint(repair),
+        }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Header {
+    format_version: Option<u64>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Versioned<'d, D> {
+    format_version: u64,
+    #[serde(flatten)]
+    document: &'d D,
+}
+
+/// Parses a document. One without a version has version 1.
+pub fn read<D: Format + DeserializeOwned>(body: &[u8]) -> Result<D, Unreadable> {
+    let header: Header = serde_json::from_slice(body).map_err(Unreadable::Malformed)?;
+    match header.format_version {
+        Some(version) if version > D::VERSION => Err(Unreadable::Newer(version)),
+        _ => serde_json::from_slice(body).map_err(Unreadable::Malformed),
+    }
+}
+
+/// Returns the bytes of a document.
+pub fn write<D: Format + Serialize>(document: &D) -> Vec<u8> {
+    // Only a map whose keys are no strings could fail, and no document has one.
+    serde_json::to_vec(&Versioned { format_version: D::VERSION, document }).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests;
