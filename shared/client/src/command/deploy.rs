@@ -6,10 +6,12 @@ use std::path::PathBuf;
 use cdkd_client::{Client, Consumer, Machine, Result};
 use cdkd_core::Code;
 use cdkd_core::error::Cause;
+use cdkd_core::input::execution::{Adoption, StartDeploy, StartDestroy};
+use cdkd_core::input::options::{Options, Patience, Wait};
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::show::page;
 use clap::Args;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::account::connect;
 use crate::app::App;
@@ -78,17 +80,15 @@ impl Deploy {
         if self.dry_run {
             return Plan { what: self.what, fail: false, html: None }.run(output, terminal).await;
         }
-        let mut options = Map::new();
-        for (name, value, is_given) in [
-            ("rollback", json!(false), self.no_rollback),
-            ("wait", json!("settled"), self.settled),
-            ("lockWaitSeconds", json!(self.wait_in_line), self.wait_in_line.is_some()),
-            ("supersede", json!(true), self.supersede),
-        ] {
-            if is_given {
-                options.insert(name.to_owned(), value);
-            }
-        }
+        let options = Options {
+            rollback: !self.no_rollback,
+            wait: if self.settled { Wait::Settled } else { Wait::Usable },
+            patience: Patience {
+                lock_wait_seconds: self.wait_in_line.unwrap_or(0),
+                supersede: self.supersede,
+            },
+            ..Options::default()
+        };
         let Some(ended) = start(&self.what, options, output, terminal).await? else { return Ok(()) };
         if let Some(error) = &ended.error {
             // What became of each stack stands before the reason, which is the last thing that people see.
@@ -124,8 +124,7 @@ pub struct Plan {
 
 impl Plan {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let options =
-            Map::from_iter([("dryRun".to_owned(), json!(true)), ("fail".to_owned(), json!(self.fail))]);
+        let options = Options { dry_run: true, fail: self.fail, ..Options::default() };
         let Some(ended) = start(&self.what, options, output, terminal).await? else { return Ok(()) };
         let shown = ended.result["shown"].as_array().map_or(&[][..], Vec::as_slice);
         if let Some(file) = &self.html {
@@ -146,30 +145,27 @@ impl Plan {
 /// printed.
 async fn start(
     what: &What,
-    mut options: Map<String, Value>,
+    mut options: Options,
     output: &Output,
     terminal: &Terminal,
 ) -> Result<Option<Ended>> {
     let app = what.app()?;
     let assembly = app.assembly(output.profile.as_deref(), terminal)?;
     let client = connect(output, terminal).await?;
-    if what.exclusively {
-        options.insert("exclusively".to_owned(), json!(true));
-    }
-    if app.uses_cdk_bootstrap_assets()? {
-        options.insert("useCdkBootstrapAssets".to_owned(), json!(true));
-    }
+    options.exclusively = what.exclusively;
+    options.use_cdk_bootstrap_assets = app.uses_cdk_bootstrap_assets()?.then_some(true);
     let address = client.address_of(&assembly);
-    let mut input =
-        json!({ "assembly": address, "options": options, "startedBy": show::person(&client.caller) });
-    if !app.stacks.is_empty() {
-        input["stacks"] = json!(app.stacks);
-    }
-    for (field, values) in [("parameters", &what.parameters), ("adopt", &what.existing)] {
-        if !values.is_empty() {
-            input[field] = values.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
-        }
-    }
+    let input = StartDeploy {
+        assembly: Some(address.clone()),
+        adopt: (!what.existing.is_empty())
+            .then(|| Adoption::Resources(what.existing.iter().cloned().collect())),
+        stacks: app.stacks.clone(),
+        parameters: what.parameters.iter().cloned().collect(),
+        options,
+        started_by: show::person(&client.caller).to_owned(),
+        ..StartDeploy::default()
+    };
+    let input = json!(input);
     if output.print {
         print::command(
             output,
@@ -208,19 +204,13 @@ pub struct Adopt {
 impl Adopt {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let client = connect(output, terminal).await?;
-        let input = |is_dry_run: bool| {
-            let mut input = json!({
-                "adopt": true, "stacks": self.stacks, "startedBy": show::person(&client.caller),
-                "options": { "dryRun": is_dry_run },
-            });
-            if let Some(region) = &self.region {
-                input["region"] = json!(region);
-            }
-            if !self.parameters.is_empty() {
-                input["parameters"] =
-                    self.parameters.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
-            }
-            input
+        let input = StartDeploy {
+            adopt: Some(Adoption::Stacks(true)),
+            stacks: self.stacks.clone(),
+            region: self.region.clone(),
+            parameters: self.parameters.iter().cloned().collect(),
+            started_by: show::person(&client.caller).to_owned(),
+            ..StartDeploy::default()
         };
         let question = format!(
             "Take over {}? CloudFormation deletes these stacks, but none of their resources.",
@@ -230,14 +220,18 @@ impl Adopt {
     }
 }
 
-/// Shows what a run without an app would do, and starts it once somebody has agreed. `input` gets whether the run is only a plan.
+/// Shows what a run without an app would do, and starts it once somebody has agreed.
 pub async fn plan_and_run(
     client: &Client,
-    input: impl Fn(bool) -> Value,
+    mut run: StartDeploy,
     (is_dry_run, is_agreed): (bool, bool),
     question: &str,
     (output, terminal): (&Output, &Terminal),
 ) -> Result<()> {
+    let mut input = |is_dry_run: bool| {
+        run.options.dry_run = is_dry_run;
+        json!(run)
+    };
     if output.print {
         print::command(output, terminal, &print::start(client, Machine::Deploy, &input(is_dry_run)));
         return Ok(());
@@ -283,22 +277,16 @@ pub struct Destroy {
 impl Destroy {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let client = connect(output, terminal).await?;
-        let mut input = json!({ "stacks": self.stacks, "startedBy": show::person(&client.caller) });
-        if let Some(region) = &self.region {
-            input["region"] = json!(region);
-        }
-        if !self.retain.is_empty() {
-            input["retain"] = json!(self.retain);
-        }
-        if self.retain_all {
-            input["retainAll"] = json!(true);
-        }
-        if let Some(seconds) = self.wait_in_line {
-            input["lockWaitSeconds"] = json!(seconds);
-        }
-        if self.dry_run {
-            input["dryRun"] = json!(true);
-        }
+        let input = StartDestroy {
+            stacks: self.stacks.clone(),
+            region: self.region.clone(),
+            retain: self.retain.clone(),
+            retain_all: self.retain_all,
+            lock_wait_seconds: self.wait_in_line.unwrap_or(0),
+            dry_run: self.dry_run,
+            started_by: show::person(&client.caller).to_owned(),
+        };
+        let input = json!(input);
         if output.print {
             if self.dry_run && client.plans_destroys().await == Ok(false) {
                 let message = "the installed `cdkd-destroy` has no dry run, and would destroy for real";

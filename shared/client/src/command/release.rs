@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_client::{Client, Consumer, Machine, Result};
 use cdkd_core::Code;
+use cdkd_core::input::execution::{StartDeploy, StartDestroy};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::plan::{Deployed, HandBack};
 use cdkd_core::schema::is_expanded;
@@ -79,10 +80,14 @@ impl Release {
             }
         }
         if !plans.is_empty() {
-            let stacks: Vec<&str> = plans.keys().map(|key| key.stack.as_str()).collect();
-            let by = show::person(&client.caller);
-            let forget = json!({ "stacks": stacks, "region": region, "retainAll": true, "startedBy": by });
-            let execution = client.start(Machine::Destroy, &forget).await?;
+            let forget = StartDestroy {
+                stacks: plans.keys().map(|key| key.stack.to_string()).collect(),
+                region: Some(region.to_string()),
+                retain_all: true,
+                started_by: show::person(&client.caller).to_owned(),
+                ..StartDestroy::default()
+            };
+            let execution = client.start(Machine::Destroy, &json!(forget)).await?;
             watch(&client, &execution, terminal).await?.succeeded()?;
         }
         let mut waiting = keys;
@@ -116,15 +121,13 @@ impl Release {
     /// Leaves single resources in AWS, and deploys the rest of their stacks as before.
     async fn forget(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let client = connect(output, terminal).await?;
-        let input = |is_dry_run: bool| {
-            let mut input = json!({
-                "redeploy": true, "stacks": self.stacks, "forget": self.resources,
-                "startedBy": show::person(&client.caller), "options": { "dryRun": is_dry_run },
-            });
-            if let Some(region) = &self.region {
-                input["region"] = json!(region);
-            }
-            input
+        let input = StartDeploy {
+            redeploy: true,
+            stacks: self.stacks.clone(),
+            region: self.region.clone(),
+            forget: self.resources.clone(),
+            started_by: show::person(&client.caller).to_owned(),
+            ..StartDeploy::default()
         };
         let question = format!("Forget {}?", self.resources.join(", "));
         plan_and_run(&client, input, (self.dry_run, self.yes), &question, (output, terminal)).await

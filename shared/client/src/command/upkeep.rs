@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use cdkd_client::{Client, Machine, Result};
 use cdkd_core::drift::report::CheckedStack;
+use cdkd_core::input::execution::{StartDeploy, StartDrift, StartScrub};
 use cdkd_core::name::Region;
 use clap::Args;
 use serde_json::{Value, json};
@@ -28,11 +29,14 @@ pub struct Scrub {
 impl Scrub {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let client = connect(output, terminal).await?;
-        let mut input =
-            json!({ "dryRun": self.dry_run, "fail": self.fail, "startedBy": show::person(&client.caller) });
-        if !self.stacks.is_empty() {
-            input["stacks"] = json!(self.stacks);
-        }
+        let input = StartScrub {
+            stacks: self.stacks.clone(),
+            region: None,
+            dry_run: self.dry_run,
+            fail: self.fail,
+            started_by: show::person(&client.caller).to_owned(),
+        };
+        let input = json!(input);
         if output.print {
             print::command(output, terminal, &print::start(&client, Machine::Scrub, &input));
             return Ok(());
@@ -88,18 +92,14 @@ pub struct Drift {
 impl Drift {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let client = connect(output, terminal).await?;
-        let mut input = json!({ "startedBy": show::person(&client.caller) });
-        if !self.stacks.is_empty() {
-            input["stacks"] = json!(self.stacks);
-        }
-        if let Some(region) = &self.region {
-            input["region"] = json!(region);
-        }
-        for (name, is_given) in [("accept", self.accept), ("fail", self.fail)] {
-            if is_given {
-                input[name] = json!(true);
-            }
-        }
+        let input = StartDrift {
+            stacks: self.stacks.clone(),
+            region: self.region.clone(),
+            accept: self.accept,
+            fail: self.fail,
+            started_by: show::person(&client.caller).to_owned(),
+        };
+        let input = json!(input);
         if output.print {
             print::command(output, terminal, &print::start(&client, Machine::Drift, &input));
             return Ok(());
@@ -129,9 +129,9 @@ impl Drift {
         terminal: &Terminal,
     ) -> Result<()> {
         let document = client.document(answer["report"].as_str().unwrap_or_default()).await?;
-        let mut document: Value = serde_json::from_slice(&document.unwrap_or_default()).unwrap_or_default();
-        let checked: Vec<CheckedStack> =
-            serde_json::from_value(document["stacks"].take()).unwrap_or_default();
+        let checked: Vec<CheckedStack> = serde_json::from_slice::<Value>(&document.unwrap_or_default())
+            .and_then(|mut report| serde_json::from_value(report["stacks"].take()))
+            .map_err(|_| cdkd_http::Failure::unreadable().into_error("read the drift report"))?;
         let mut stacks: BTreeMap<&Region, Vec<&str>> = BTreeMap::new();
         // An earlier revert may have ended before its deploy.
         let is_changed = |stack: &&CheckedStack| stack.has_drifted() || stack.accepted_earlier;
@@ -144,12 +144,19 @@ impl Drift {
             return Ok(());
         }
         for (region, stacks) in stacks {
-            let by = show::person(&client.caller);
-            let accept = json!({ "stacks": stacks, "region": region, "accept": true, "startedBy": by });
+            let accept = StartDrift {
+                stacks: stacks.into_iter().map(str::to_owned).collect(),
+                region: Some(region.to_string()),
+                accept: true,
+                fail: false,
+                started_by: show::person(&client.caller).to_owned(),
+            };
             terminal.status("putting the changes on record");
-            search(client, Machine::Drift, &accept, terminal).await?;
-            let redeploy = json!({ "redeploy": true, "stacks": stacks, "region": region, "startedBy": by });
-            let execution = client.start(Machine::Deploy, &redeploy).await?;
+            search(client, Machine::Drift, &json!(accept), terminal).await?;
+            let StartDrift { stacks, region, started_by, .. } = accept;
+            let redeploy =
+                StartDeploy { redeploy: true, stacks, region, started_by, ..StartDeploy::default() };
+            let execution = client.start(Machine::Deploy, &json!(redeploy)).await?;
             let ended = watch(client, &execution, terminal).await?.succeeded()?;
             terminal.print(&show::result(&ended.result, output.json, terminal));
         }

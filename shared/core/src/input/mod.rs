@@ -3,6 +3,7 @@
 //! If `dryrun` were ignored, a run would act for real. If every unknown field were refused, a pipeline could not pass
 //! its own data along. So a field that resembles a known one is refused, and any other gets a warning.
 
+pub mod execution;
 pub mod forms;
 pub mod options;
 pub mod selection;

@@ -3,28 +3,40 @@
 use serde::{Deserialize, Serialize};
 
 /// The options of a deploy.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent switches of the input")]
 pub struct Options {
     /// Only plan the deploy.
+    #[serde(skip_serializing_if = "is_default")]
     pub dry_run: bool,
     /// Fail if the plan contains changes. This needs `dry_run`.
+    #[serde(skip_serializing_if = "is_default")]
     pub fail: bool,
     /// Only publish the assets.
+    #[serde(skip_serializing_if = "is_default")]
     pub publish_only: bool,
     /// Roll back a stack whose deploy fails. This is the default.
+    #[serde(skip_serializing_if = "is_on")]
     pub rollback: bool,
     /// Ask CloudFormation for exports and outputs that no record has. This is the default.
+    #[serde(skip_serializing_if = "is_on")]
     pub cfn_fallback: bool,
     /// Leave the assets in the storage of `cdk bootstrap`. With `None` the app decides (see
     /// [`crate::assets::mode`]).
+    #[serde(skip_serializing_if = "is_default")]
     pub use_cdk_bootstrap_assets: Option<bool>,
     /// Do not add the stacks on which the requested ones depend.
+    #[serde(skip_serializing_if = "is_default")]
     pub exclusively: bool,
+    #[serde(skip_serializing_if = "is_default")]
     pub on_export_change: OnExportChange,
+    #[serde(skip_serializing_if = "is_default")]
     pub wait: Wait,
     /// Whether resources are created through the APIs of their services, if the installation allows it.
+    #[serde(skip_serializing_if = "is_on")]
     pub service_calls: bool,
+    #[serde(flatten, skip_serializing_if = "is_default")]
     pub patience: Patience,
 }
 
@@ -78,4 +90,13 @@ pub struct Patience {
     pub lock_wait_seconds: u32,
     /// Whether the run replaces older deploys that wait, if it has all of their stacks.
     pub supersede: bool,
+}
+
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_on(switch: &bool) -> bool {
+    *switch
 }
