@@ -11,6 +11,7 @@ use std::io::Write as _;
 use std::rc::Rc;
 
 use cdkd_aws::assets::images::{ImageRegistry, LayerUpload, StoredManifest, registry_host};
+use cdkd_aws::clients::failure::Failure;
 use cdkd_aws::clients::failure::Refusal;
 use cdkd_aws::edge::Invocation;
 use cdkd_core::assembly::asset_manifest::ImageSource;
@@ -264,7 +265,8 @@ impl Copy<'_> {
         tag: Option<&'f str>,
     ) -> LocalBoxFuture<'f, std::result::Result<String, Stop>> {
         Box::pin(async move {
-            let document: Value = serde_json::from_str(&manifest.text).unwrap_or_default();
+            let document: Value = serde_json::from_str(&manifest.text)
+                .map_err(|_| Failure::unreadable().into_error("read the manifest of an image"))?;
             let children = document["manifests"].as_array().map(Vec::as_slice).unwrap_or_default();
             let children: Vec<&str> = children.iter().filter_map(|child| child["digest"].as_str()).collect();
             if !children.is_empty() {

@@ -48,7 +48,7 @@ impl Client {
             }
             self.explain(failure, &format!("invoke `{function}`"))
         })?;
-        let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let body = answer.json().map_err(|failure| self.explain(failure, &format!("invoke `{function}`")))?;
         if answer.headers.get("x-amz-function-error").is_none() {
             return Ok(body);
         }

@@ -25,11 +25,9 @@ impl Failure {
                 code: context.err().code().unwrap_or_default().to_owned(),
                 message: context.err().message().unwrap_or_default().to_owned(),
             },
-            SdkError::ResponseError(context) => Self {
-                status: Some(context.raw().status().as_u16()),
-                code: String::new(),
-                message: "the answer does not have the documented form".to_owned(),
-            },
+            SdkError::ResponseError(context) => {
+                Self { status: Some(context.raw().status().as_u16()), ..Self::unreadable() }
+            }
             SdkError::TimeoutError(_) => {
                 Self { status: None, code: "Timeout".into(), message: "no answer in time".into() }
             }
@@ -45,6 +43,16 @@ impl Failure {
                 code: String::new(),
                 message: format!("the request was not sent: {other}"),
             },
+        }
+    }
+
+    /// Returns the failure for a response that reports success and cannot be parsed. Its request may have had an effect. The body
+    /// is not quoted, because it may have secrets.
+    pub fn unreadable() -> Self {
+        Self {
+            status: Some(200),
+            code: String::new(),
+            message: "the answer does not have the documented form".to_owned(),
         }
     }
 

@@ -46,6 +46,24 @@ pub struct Answer {
     pub body: Vec<u8>,
 }
 
+impl Answer {
+    /// Parses the body as JSON.
+    pub fn json(&self) -> Result<Value, Failure> {
+        serde_json::from_slice(&self.body).map_err(|_| Failure::unreadable())
+    }
+
+    /// Parses the body as XML: see [`xml::read`].
+    pub fn xml(&self) -> Result<Value, Failure> {
+        xml::read(&self.body).map_err(|_| Failure::unreadable())
+    }
+}
+
+/// Whether an operation only reads, so that a response without a result is broken. Others may have no output.
+pub fn needs_result(operation: &str) -> bool {
+    let action = operation.rsplit('.').next().unwrap_or(operation);
+    ["BatchGet", "Describe", "Get", "List"].iter().any(|verb| action.starts_with(verb))
+}
+
 /// Sends a request, and repeats it if it was throttled or not answered.
 ///
 /// The request is signed for `service`, if there is one. `refusal` reads the code and the message of an error from the body
@@ -132,7 +150,7 @@ pub async fn json(
         body: input.to_string(),
     };
     let answer = send(config, Some(service), request, json_error).await?;
-    Ok(serde_json::from_slice(&answer.body).unwrap_or_default())
+    if answer.body.is_empty() && !needs_result(operation) { Ok(Value::Null) } else { answer.json() }
 }
 
 /// Reads the code and the message from an error of the protocol AWS JSON.

@@ -144,6 +144,17 @@ impl<'w, S: Subject> Case<'w, S> {
     }
 }
 
+#[test]
+fn a_response_that_cannot_be_parsed_does_not_say_that_a_resource_is_gone() {
+    let world = cdkd_e2e::world();
+    let case = Case::<subjects::Cluster>::new(&world, "Garbled");
+    let looks = Rule::on("cloudformation", "DescribeStacks").body("cdkd-resource-Garbled");
+    let garbled = world.rule(looks.nth(1).answer(200, "Garbled", "this is no result"));
+    world.deploy(case.app(1));
+    assert_eq!(garbled.fired(), 1);
+    case.only(1);
+}
+
 /// Makes a module with a test for each case, and gives each case the name of its stack.
 macro_rules! suite {
     ($module:ident, $subject:ident) => {

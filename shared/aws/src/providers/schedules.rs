@@ -44,10 +44,10 @@ impl CloudControl {
 
     /// Returns a schedule as the service has it, or `None` if it does not exist.
     pub async fn read_schedule(&self, schedule: &Schedule) -> Answer<Option<Value>> {
-        match self.ask_scheduler("GET", schedule).await {
-            Ok(answer) => Ok(answer.and_then(|answer| serde_json::from_slice(&answer.body).ok())),
-            Err(failure) => Err(refused(&failure, &format!("read the schedule `{}`", schedule.name))),
-        }
+        let found = self.ask_scheduler("GET", schedule).await;
+        found
+            .and_then(|answer| answer.map(|answer| answer.json()).transpose())
+            .map_err(|failure| refused(&failure, &format!("read the schedule `{}`", schedule.name)))
     }
 
     async fn ask_scheduler(

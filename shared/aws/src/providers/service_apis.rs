@@ -201,11 +201,19 @@ async fn query(
     form.append_pair("Action", request.action).append_pair("Version", version);
     flatten(&mut form, request.service, "", &request.input);
     let answer = http::form(&config_for(request, config, region), region, service, form.finish()).await?;
-    let mut output = xml::read(&answer.body).unwrap_or_default();
+    query_result(request, answer.xml()?)
+}
+
+/// Takes the result out of a response of the protocol AWS Query.
+fn query_result(request: &ServiceRequest, mut response: Value) -> Result<Value, Failure> {
     if request.service == Service::Ec2 {
-        return Ok(output);
+        return Ok(response);
     }
-    Ok(output.get_mut(format!("{}Result", request.action)).map(Value::take).unwrap_or_default())
+    match response.get_mut(format!("{}Result", request.action)) {
+        Some(result) => Ok(result.take()),
+        None if http::needs_result(request.action) => Err(Failure::unreadable()),
+        None => Ok(Value::Null),
+    }
 }
 
 /// The names that parameters of EC2 have in a request, where they differ from those in the model of the
@@ -260,17 +268,26 @@ fn flatten(form: &mut form_urlencoded::Serializer<'_, String>, of: Service, name
     }
 }
 
-/// Sends a request about a bucket, with the protocol REST-XML.
-async fn s3(config: &SdkConfig, region: &Region, request: &ServiceRequest) -> Result<Value, Failure> {
-    let (method, query) = match request.action {
+/// Returns the method and the query of an action on a bucket.
+fn route_of_s3(action: &str) -> Result<(&'static str, &'static str), Failure> {
+    Ok(match action {
+        "CreateBucket" => ("PUT", ""),
         "GetBucketTagging" => ("GET", "?tagging"),
         "PutBucketEncryption" => ("PUT", "?encryption"),
         "PutBucketOwnershipControls" => ("PUT", "?ownershipControls"),
         "PutBucketTagging" => ("PUT", "?tagging"),
         "PutBucketVersioning" => ("PUT", "?versioning"),
         "PutPublicAccessBlock" => ("PUT", "?publicAccessBlock"),
-        _ => ("PUT", ""),
-    };
+        _ => {
+            let message = format!("cdkd does not know how to send `{action}` to S3");
+            return Err(Failure { status: Some(400), code: "UnknownAction".to_owned(), message });
+        }
+    })
+}
+
+/// Sends a request about a bucket, with the protocol REST-XML.
+async fn s3(config: &SdkConfig, region: &Region, request: &ServiceRequest) -> Result<Value, Failure> {
+    let (method, query) = route_of_s3(request.action)?;
     let config = config_for(request, config, region);
     let host = format!("https://s3.{region}.{}", region.partition().url_suffix);
     let bucket = request.input["Bucket"].as_str().unwrap_or_default();
@@ -286,7 +303,7 @@ async fn s3(config: &SdkConfig, region: &Region, request: &ServiceRequest) -> Re
         body,
     };
     let answer = http::send(&config, Some("s3"), wire, refusal_of_s3).await?;
-    Ok(xml::read(&answer.body).unwrap_or_default())
+    if answer.body.is_empty() && !http::needs_result(request.action) { Ok(Value::Null) } else { answer.xml() }
 }
 
 /// Reads the code and the message from an error of S3.
@@ -460,5 +477,22 @@ mod tests {
             let suffix = if region == "cn-north-1" { "amazonaws.com.cn" } else { "amazonaws.com" };
             assert_eq!(script.asked.lock().unwrap()[0][0], format!("https://sqs.{region}.{suffix}/"));
         }
+    }
+
+    #[test]
+    fn an_unknown_action_of_s3_is_not_sent() {
+        assert_eq!(route_of_s3("CreateBucket").unwrap(), ("PUT", ""));
+        let failure = route_of_s3("DeleteBucketPolicy").unwrap_err();
+        assert!(!failure.unknown() && failure.message.contains("DeleteBucketPolicy"));
+    }
+
+    #[test]
+    fn a_read_without_a_result_does_not_mean_that_nothing_exists() {
+        let result = |action| {
+            let request = ServiceRequest { service: Service::CloudFormation, action, input: Value::Null };
+            query_result(&request, xml::read(b"<html><body>Please sign in</body></html>").unwrap())
+        };
+        assert!(result("DescribeStacks").unwrap_err().unknown());
+        assert_eq!(result("DeleteStack").unwrap(), Value::Null);
     }
 }

@@ -86,14 +86,16 @@ impl Invocation {
     pub async fn registered_type(&self, region: &Region, type_name: &str) -> Answer<Option<TypeSchema>> {
         let input = json!({ "Type": "RESOURCE", "TypeName": type_name });
         let request = ServiceRequest { service: Service::CloudFormation, action: "DescribeType", input };
+        let doing = format!("ask CloudFormation for the type {type_name}");
         match self.own_service_apis().ask(&request, region).await {
             Ok(answer) if answer["IsActivated"] == "false" => Ok(None),
             Ok(answer) => {
                 let schema = serde_json::from_str(answer["Schema"].as_str().unwrap_or_default());
-                Ok(Some(TypeSchema::from_schema(&schema.unwrap_or_default()).unwrap_or_default()))
+                let schema = schema.map_err(|_| refused(&Failure::unreadable(), &doing))?;
+                Ok(Some(TypeSchema::from_schema(&schema).unwrap_or_default()))
             }
             Err(failure) if failure.code.contains("TypeNotFound") => Ok(None),
-            Err(failure) => Err(refused(&failure, &format!("ask CloudFormation for the type {type_name}"))),
+            Err(failure) => Err(refused(&failure, &doing)),
         }
     }
 }
@@ -236,7 +238,8 @@ impl SingleResourceStacks<'_> {
                 let answer = self.ask("GetTemplate", written).await;
                 let answer = answer.map_err(|failure| refused(&failure, &doing))?;
                 let template = answer["TemplateBody"].as_str().unwrap_or_default();
-                let template: Value = serde_json::from_str(template).unwrap_or_default();
+                let template: Value =
+                    serde_json::from_str(template).map_err(|_| refused(&Failure::unreadable(), &doing))?;
                 if find_resource_with_macro(&template).is_some() {
                     let message = "a function that belongs to it would be deleted with the stack".to_owned();
                     let failure = Failure { status: Some(400), code: "MadeByMacro".into(), message };

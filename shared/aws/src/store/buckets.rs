@@ -393,7 +393,9 @@ impl<'a> Bucket<'a> {
         }
         match self.s3.get_bucket_policy().bucket(bucket).expected_bucket_owner(account).send().await {
             Ok(answer) => {
-                found.policy = answer.policy.map(|policy| serde_json::from_str(&policy).unwrap_or_default());
+                let policy = answer.policy.map(|policy| serde_json::from_str(&policy)).transpose();
+                let doing = format!("read the policy of the bucket `{bucket}`");
+                found.policy = policy.map_err(|_| Failure::unreadable().into_error(&doing))?;
             }
             Err(error) => absent(Failure::of(&error), &["NoSuchBucketPolicy"], "ask for the policy of")?,
         }
