@@ -1418,6 +1418,7 @@ Resources:
                   - cloudformation:DescribeStacks
                   - cloudformation:ExecuteChangeSet
                   - cloudformation:GetTemplate
+                  - cloudformation:SetStackPolicy
                   - cloudformation:UpdateStack
                 Resource: !Sub "arn:${AWS::Partition}:cloudformation:*:${AWS::AccountId}:stack/cdkd-resource-*"
               # Some of these stacks need macros, such as those with which AWS rotates secrets.

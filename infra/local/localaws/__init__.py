@@ -10,7 +10,7 @@ REQUIRED_MINISTACK = "1.5.33"
 def install() -> None:
     """Applies all corrections. Call it once, after the environment is set and before the server starts."""
     from . import (admin, cloudcontrol, cloudformation, codebuild, durations, ec2, ecr, events, functions, iam,
-                   kms, provisioners, rds, recent, rotation, runtimes, s3, sns, sqs, stepfunctions)
+                   kms, provisioners, rds, recent, rotation, runtimes, s3, sns, sqs, stack_policy, stepfunctions)
 
     provisioners.install()
     functions.install()
@@ -28,6 +28,7 @@ def install() -> None:
     events.install()
     cloudcontrol.install()
     cloudformation.install()
+    stack_policy.install()
     codebuild.install()
     admin.install()
     recent.install()

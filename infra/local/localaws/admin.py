@@ -14,7 +14,7 @@ import os
 import threading
 from typing import Any
 
-MODES = ("event", "call", "conditionalCreateOnly", "delay")
+MODES = ("event", "call", "conditionalCreateOnly", "delay", "replace")
 OPERATIONS = ("CREATE", "UPDATE", "DELETE", "READ", "LIST", "STATUS")
 
 

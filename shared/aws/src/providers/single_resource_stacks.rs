@@ -315,6 +315,10 @@ impl SingleResourceStacks<'_> {
         if *operation == Operation::Create {
             input["OnFailure"] = json!("DELETE");
         }
+        if intent.denies_replacement {
+            input["StackPolicyDuringUpdateBody"] =
+                single_resource_stack::policy_without_replacement().to_string().into();
+        }
         let answer = loop {
             if *operation != Operation::Delete {
                 let (parameter, source) = self.source(name, &template).await?;

@@ -60,14 +60,18 @@ impl Deploy<'_> {
             failed.map_or(Ok(()), Err)?;
             return self.nested(step, resource).await;
         }
-        let target = self.target(logical_id, resource).await;
-        if let Some(error) = failed {
+        let target = self.target(step, resource).await;
+        let was_denied = failed.as_ref().is_some_and(|error| Fault::of(error) == Fault::ReplacementDenied);
+        if let Some(error) = failed.filter(|_| !was_denied) {
             return match (engine.row(logical_id), target) {
                 (Some(row), Ok(Some(target))) => self.fail_update(&target, &row, error).await,
                 _ => Err(error),
             };
         }
-        let Some(target) = target? else { return Ok(StepEnd::TooEarly) };
+        let Some(mut target) = target? else { return Ok(StepEnd::TooEarly) };
+        if was_denied {
+            target = self.replaceable(step, &target).await?;
+        }
         let mut wanted = identity::described(target.type_name(), &target.desired);
         wanted.extend(engine.row(logical_id).iter().flat_map(|row| identity::embedded(row, &target.desired)));
         let things = wanted.into_iter().map(|it| it.thing).chain(engine.things_of(logical_id)).collect();
@@ -121,14 +125,17 @@ impl Deploy<'_> {
     async fn update(&self, step: &Step, target: &Target<'_>, row: &Row) -> Result<StepEnd> {
         let engine = self.engine;
         let provider = engine.host.provider(engine.updater(target, row, &target.patch(row)));
-        if !step.exports.is_empty() && engine.ask(|| provider.replaces_in_place(row, &target.desired)).await?
-        {
-            self.allow_replacement(step).await?;
+        if target.may_be_imported && engine.ask(|| provider.replaces_in_place(row, &target.desired)).await? {
+            return Box::pin(self.update(step, &self.replaceable(step, target).await?, row)).await;
         }
         let error = match engine.update(target, row).await {
             Ok(end) => return Ok(end.did(Work::Update)),
             Err(error) => error,
         };
+        if target.may_be_imported && Fault::of(&error) == Fault::ReplacementDenied {
+            let row = engine.row(target.logical_id).unwrap_or_else(|| row.clone());
+            return Box::pin(self.update(step, &self.replaceable(step, target).await?, &row)).await;
+        }
         // AWS also says `NotUpdatable` if it does not like a patch, so the schema has to agree (rule P32).
         let is_explained = !schema::is_listed(target.type_name())
             || target.schema.may_replace(&target.before(row), &target.desired)
@@ -139,6 +146,12 @@ impl Deploy<'_> {
         plan::check_identity(&target.schema, row, &target.desired, &[]).map_err(|_| error)?;
         // An earlier try of the update may have changed something.
         self.replace(step, target, engine.row(target.logical_id).as_ref().unwrap_or(row)).await
+    }
+
+    /// Returns a target whose update may replace the resource, if [that is allowed](Self::allow_replacement).
+    async fn replaceable<'a>(&self, step: &Step, target: &Target<'a>) -> Result<Target<'a>> {
+        self.allow_replacement(step).await?;
+        Ok(Target { may_be_imported: false, ..target.clone() })
     }
 
     /// Fails unless the plan has shown a replacement, and no stack outside of the run imports what names the resource.
@@ -233,7 +246,8 @@ impl Deploy<'_> {
 
     /// Returns the desired state of a resource, or `None` if it uses an attribute of another resource that is still being created,
     /// and AWS does not return this attribute yet.
-    async fn target<'a>(&self, logical_id: &'a str, resource: &Resource) -> Result<Option<Target<'a>>> {
+    async fn target<'a>(&self, step: &'a Step, resource: &Resource) -> Result<Option<Target<'a>>> {
+        let logical_id = step.logical_id.as_str();
         let (by_type, schema) = plan::provisioner(&resource.type_name)?;
         let (path, own) = parts(logical_id);
         let place = TemplateLocation::stack(self.tree.stack(path)?.key.stack.as_str()).at(own);
@@ -264,6 +278,7 @@ impl Deploy<'_> {
             has_new_permissions: self.new_permissions.contains(logical_id),
             has_new_dependencies: self.new_dependencies.contains(logical_id),
             wait: if self.settle_later.contains(logical_id) { Wait::Usable } else { Wait::Settled },
+            may_be_imported: !step.exports.is_empty(),
             restores: None,
         }))
     }

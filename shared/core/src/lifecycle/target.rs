@@ -41,6 +41,8 @@ pub(super) struct Target<'a> {
     pub new_ids: Vec<String>,
     /// See [`Request::wait`].
     pub wait: Wait,
+    /// Whether other stacks may still import what names the resource.
+    pub may_be_imported: bool,
     /// The row to which a rollback returns.
     pub restores: Option<&'a Row>,
 }
@@ -76,6 +78,7 @@ impl<'a> Target<'a> {
             has_new_dependencies: false,
             new_ids: Vec::new(),
             wait: Wait::Settled,
+            may_be_imported: true,
             restores: Some(row),
         })
     }

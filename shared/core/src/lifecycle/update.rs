@@ -65,6 +65,9 @@ impl Engine<'_> {
     fn patch_request(&self, target: &Target<'_>, row: &Row, patch: &[Value], then: &[Change]) -> Request {
         Request {
             identifier: Some(self.identifier(row)),
+            // A rollback may undo a replacement by another one, because consumers were looked for before the first.
+            denies_replacement: target.may_be_imported
+                && target.restores.is_none_or(|before| before.has_same_id(row)),
             ..target.request(Operation::Update, patch.into(), then.to_vec())
         }
     }

@@ -110,6 +110,14 @@ fn reference_output(type_name: &str) -> &'static str {
     if type_name == WAIT_CONDITION { CONDITION } else { REFERENCE }
 }
 
+/// Returns the stack policy under which an update fails instead of replacing a resource.
+pub fn policy_without_replacement() -> Value {
+    json!({ "Statement": [
+        { "Effect": "Allow", "Action": "Update:*", "Principal": "*", "Resource": "*" },
+        { "Effect": "Deny", "Action": "Update:Replace", "Principal": "*", "Resource": "*" },
+    ] })
+}
+
 /// Whether nothing has to be deleted of a resource that another tool has made, so that a new one can take its place.
 pub fn is_only_a_note(type_name: &str, physical_id: &str, properties: &Value) -> bool {
     is_made_by_cloudformation(type_name)

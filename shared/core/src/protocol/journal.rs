@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::error::{Code, Error, Result};
+use crate::error::Result;
 use crate::format::{self, Format};
 use crate::plan::provider::ProviderKind;
 use crate::schema;
@@ -52,6 +52,9 @@ pub struct Intent {
     /// For a create, a name or an identifier that nothing had before: it was generated, or a read found nothing (rule P2).
     /// It is empty if the read has found nothing by other properties, so that any identifier is new.
     pub unused_name: Option<String>,
+    /// Whether an update has to fail instead of replacing the resource. Only CloudFormation would do that by itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub denies_replacement: bool,
     /// The idempotency token of the call.
     pub client_token: String,
     /// When the call was intended, in milliseconds since 1970. A create or update is sent again only within
@@ -454,6 +457,7 @@ pub(crate) mod tests {
             otherwise: Vec::new(),
             provider: Some(ProviderKind::CloudControl),
             unused_name: None,
+            denies_replacement: false,
             client_token: "t".into(),
             at: 1000,
         }

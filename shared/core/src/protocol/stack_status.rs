@@ -17,6 +17,9 @@ pub fn outcome(operation: Operation, status: &str, reason: impl FnOnce() -> Stri
         return Status::InProgress;
     }
     let message = reason();
+    if message.contains("denied by stack policy") {
+        return Status::Failed { code: "ReplacementDenied".to_owned(), message };
+    }
     // CloudFormation repeats what the handler of the type has said.
     let code = message.split_once("HandlerErrorCode: ").map_or("GeneralServiceException", |(_, rest)| {
         rest.split(|letter: char| !letter.is_ascii_alphanumeric()).next().unwrap_or_default()

@@ -273,6 +273,8 @@ pub enum Fault {
     NotFound,
     /// Only a new resource can have the desired properties (rule P22).
     NotUpdatable,
+    /// The update would have replaced the resource, and its intent denied that.
+    ReplacementDenied,
     AlreadyExists,
     /// The request is wrong, or the model to which AWS has applied it.
     Invalid,
@@ -285,6 +287,7 @@ impl Fault {
         match code {
             "NotFound" | "ResourceNotFoundException" => Self::NotFound,
             "NotUpdatable" | "NotUpdatableException" => Self::NotUpdatable,
+            "ReplacementDenied" => Self::ReplacementDenied,
             "AlreadyExists" | "AlreadyExistsException" => Self::AlreadyExists,
             "InvalidRequest" | "ValidationException" => Self::Invalid,
             _ => Self::Other,

@@ -299,6 +299,7 @@ mod tests {
                 otherwise: Vec::new(),
                 provider: None,
                 unused_name: None,
+                denies_replacement: false,
             },
             request_token: None,
             identifier: None,

@@ -135,6 +135,38 @@ fn a_conditional_change_that_aws_makes_in_place_passes_while_others_import() {
     assert_eq!(found.get("vpcSet/item/instanceTenancy"), Some("default"));
 }
 
+#[test]
+fn e24_cloudformation_replaces_nothing_that_a_stack_outside_of_the_run_imports() {
+    const CLUSTER: &str = "AWS::DocDB::DBCluster";
+    let (world, name) = (world(), "Unannounced");
+    let cluster = |days: u32| {
+        json!({ "Type": CLUSTER, "UpdateReplacePolicy": "Delete", "Properties": {
+            "MasterUsername": "owner", "MasterUserPassword": "only-a-sample", "BackupRetentionPeriod": days,
+        } })
+    };
+    let retention = |id: &str| {
+        let all = world.aws.api().query(Query::Rds, "DescribeDBClusters", &[]).unwrap();
+        let found = all
+            .all("DBClusters/DBCluster")
+            .into_iter()
+            .find(|it| it.get("DBClusterIdentifier") == Some(id))?;
+        found.get("BackupRetentionPeriod").map(str::to_owned)
+    };
+    let reader = || consumer("UnannouncedReader", &[name]);
+    world.deploy([exporter(name, &cluster(1)), reader()]);
+    let old = world.held("UnannouncedReader");
+    world.deploy(exporter(name, &cluster(2)));
+
+    world.fault(&json!({ "type": CLUSTER, "mode": "replace", "times": null }));
+    let run = world.try_deploy(exporter(name, &cluster(3)));
+    assert_eq!(retention(&old).as_deref(), Some("2"), "{}", run.outcome);
+    run.refused("StackHasActiveImportsError");
+
+    world.deploy([exporter(name, &cluster(3)), reader()]);
+    assert_eq!(retention(&world.held("UnannouncedReader")).as_deref(), Some("3"));
+    assert_eq!(retention(&old), None);
+}
+
 /// Returns a handler whose physical ids are the property `Name`.
 fn handler(world: &World, name: &str) -> Handler {
     Handler::new(world, name, |event| {

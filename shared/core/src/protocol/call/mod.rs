@@ -73,6 +73,8 @@ pub struct Request {
     pub provider: ProviderKind,
     /// See [`Intent::unused_name`].
     pub unused_name: Option<String>,
+    /// See [`Intent::denies_replacement`].
+    pub denies_replacement: bool,
     /// Whether the resource uses a role or policy that this run has created or changed (rule P18).
     pub has_new_permissions: bool,
     /// Whether the resource uses another one that this run has created (rule P29).
@@ -98,6 +100,7 @@ impl Request {
             otherwise: Vec::new(),
             provider: ProviderKind::CloudControl,
             unused_name: None,
+            denies_replacement: false,
             has_new_permissions: false,
             has_new_dependencies: false,
             wait: Wait::Settled,
@@ -201,6 +204,7 @@ impl Call {
             otherwise: request.otherwise.clone(),
             provider: Some(request.provider),
             unused_name: request.unused_name.clone(),
+            denies_replacement: request.denies_replacement,
             client_token: token,
             at: now,
         }
