@@ -243,6 +243,10 @@ Resources:
             Status: Enabled
             Prefix: runs/
             ExpirationInDays: 14
+          - Id: uploads
+            Status: Enabled
+            Prefix: uploads/
+            ExpirationInDays: 14
           - Id: garbage
             Status: Enabled
             Prefix: garbage/
@@ -275,11 +279,12 @@ Resources:
               Bool: {aws:SecureTransport: "false"}
           # The steps of a run do what these documents say, so nobody else may write them. Handlers of custom resources
           # send their responses to presigned URLs, and so with the permissions of `provision`, which signs the URLs.
+          # Pipelines may put assemblies below `uploads/`, which no step trusts.
           - Sid: WrittenByFunctionsAlone
             Effect: Deny
             Principal: "*"
             Action: s3:PutObject
-            Resource: !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}/*"
+            NotResource: !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}/uploads/*"
             Condition:
               ArnNotEquals:
                 aws:PrincipalArn:

@@ -3,11 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_core::Code;
+use cdkd_core::assets::own_storage;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::state::Record;
+use futures::{StreamExt as _, stream};
 
 use crate::Client;
 use crate::error::{Error, Result};
+
+/// How many records are read at a time.
+const READS: usize = 16;
 
 /// A deployed stack. A nested stack belongs to its parent, and is none of its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,11 +108,36 @@ impl Client {
     /// Fails if the state bucket refuses it.
     pub async fn deployed_template(&self, key: &RecordKey) -> Result<Option<Vec<u8>>> {
         let storage = self.state_storage().await?;
-        let at = key.deployed_template(&storage.prefix);
-        let read = || self.object_of(&storage.s3, &storage.bucket, &at);
+        self.listed_object(&storage, &key.deployed_template(&storage.prefix)).await
+    }
+
+    /// Returns the buckets and repositories of the apps' own from which deployed stacks take their assets. `tell` gets a line for
+    /// each record that is not JSON.
+    ///
+    /// # Errors
+    /// Fails if the installation or the state bucket cannot be read.
+    pub async fn own_asset_storage(&self, tell: &dyn Fn(&str)) -> Result<BTreeSet<String>> {
+        let storage = &self.state_storage().await?;
+        let objects = self.times(storage, &format!("{}/", storage.prefix)).await?;
+        let read = |key| async move { (key, self.listed_object(storage, key).await) };
+        let keys = objects.keys().map(String::as_str).filter(|key| key.ends_with("/state.json"));
+        let mut records = stream::iter(keys).map(read).buffer_unordered(READS);
+        let mut names = BTreeSet::new();
+        while let Some((key, body)) = records.next().await {
+            let Some(body) = body? else { continue };
+            match serde_json::from_slice(&body) {
+                Ok(record) => names.extend(own_storage::in_record(&record, &self.account)),
+                Err(_) => tell(&format!("`{key}` is not JSON, so it was not searched for asset storage.")),
+            }
+        }
+        Ok(names)
+    }
+
+    /// Reads an object. S3 may not find a new one at first, although it lists it (rule L17).
+    async fn listed_object(&self, storage: &StateStorage, key: &str) -> Result<Option<Vec<u8>>> {
+        let read = || self.object_of(&storage.s3, &storage.bucket, key);
         match read().await? {
-            // S3 may not find a new object at first, although it lists it (rule L17).
-            None if self.times(&storage, &at).await?.contains_key(&at) => read().await,
+            None if self.times(storage, key).await?.contains_key(key) => read().await,
             found => Ok(found),
         }
     }

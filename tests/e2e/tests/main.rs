@@ -47,4 +47,5 @@ mod single_resource_stacks;
 mod stops;
 mod timeline;
 mod trust;
+mod upgrade;
 mod webapp;

@@ -35,7 +35,15 @@ impl Install {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let package = Package::open(&self.package.clone().unwrap_or_else(default_package))?;
         let client = connect(output, terminal).await?;
-        let parameters: BTreeMap<String, String> = self.parameters.iter().cloned().collect();
+        let mut parameters: BTreeMap<String, String> = self.parameters.iter().cloned().collect();
+        let before = match client.installation().await {
+            // Whoever only prints the commands may lack the permission to look.
+            Err(_) if output.print => None,
+            found => found?,
+        };
+        if let Some(before) = &before {
+            carry_asset_storage(&client, before, &mut parameters, terminal).await;
+        }
         let bootstrap = json!({ "assets": !self.no_assets });
         if output.print {
             for line in commands(&client, &package, &parameters) {
@@ -44,7 +52,6 @@ impl Install {
             print::command(output, terminal, &print::invoke("cdkd-bootstrap", &bootstrap));
             return Ok(());
         }
-        let before = client.installation().await?;
         let verb = if before.is_some() { "Upgrade" } else { "Install" };
         if !self.yes {
             if before.is_none() && !parameters.contains_key("ExecPolicies") {
@@ -103,6 +110,36 @@ impl Bootstrap {
             terminal.fit_result(answer["message"].as_str().unwrap_or_default())
         });
         Ok(())
+    }
+}
+
+/// Fills the parameter `AssetStorage` from the deployed stacks, unless somebody has set it. Releases without this parameter
+/// published assets wherever an app wanted them.
+async fn carry_asset_storage(
+    client: &Client,
+    before: &Installation,
+    parameters: &mut BTreeMap<String, String>,
+    terminal: &Terminal,
+) {
+    const PARAMETER: &str = "AssetStorage";
+    let is_set = before.parameters.get(PARAMETER).is_some_and(|names| !names.is_empty());
+    if is_set || parameters.contains_key(PARAMETER) || !before.is_complete() {
+        return;
+    }
+    match client.own_asset_storage(&|line| terminal.note(line)).await {
+        Ok(names) if names.is_empty() => {}
+        Ok(names) => {
+            let names = Vec::from_iter(names).join(",");
+            terminal.note(&format!(
+                "Deployed stacks take assets from storage of their own, so the upgrade sets {PARAMETER}={names}. \
+                 `--parameter {PARAMETER}=…` chooses other names, or none."
+            ));
+            parameters.insert(PARAMETER.to_owned(), names);
+        }
+        // An upgrade may be what repairs the installation.
+        Err(error) => terminal.note(&format!(
+            "The deployed stacks could not be searched for asset storage of their own, so {PARAMETER} stays empty: {error}"
+        )),
     }
 }
 

@@ -23,6 +23,7 @@ pub mod images;
 pub mod marker;
 mod matching;
 pub mod mode;
+pub mod own_storage;
 pub mod published;
 pub mod rewrite;
 pub mod spans;

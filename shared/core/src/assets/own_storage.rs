@@ -1,0 +1,123 @@
+//! Finds the buckets and repositories of an app's own from which deployed resources take their assets.
+//!
+//! An upgrade allows publishing to them (rule U5). Only a reference with the hash of an asset counts, so that a bucket which
+//! merely holds data does not become writable.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::table::{StorageKind, bootstrap_environment};
+
+/// How the names begin that `cdkd-bootstrap` gives by default.
+const OF_CDKD: [&str; 2] = ["cdkd-assets-", "cdkd-container-assets-"];
+
+/// Returns the names of such storage in the JSON of a record of any version.
+pub fn in_record(record: &Value, account: &str) -> BTreeSet<String> {
+    let mut found = Vec::new();
+    for row in record["resources"].as_object().into_iter().flat_map(|rows| rows.values()) {
+        collect(&row["properties"], account, &mut found);
+    }
+    let is_own = |(kind, name): &(StorageKind, &str)| {
+        // A comma or a star would mean more than one name in `AssetStorage`.
+        !name.is_empty()
+            && name
+                .bytes()
+                .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-._/".contains(&byte))
+            && bootstrap_environment(*kind, name).is_none()
+            && !OF_CDKD.iter().any(|prefix| name.starts_with(prefix))
+    };
+    found.into_iter().filter(is_own).map(|(_, name)| name.to_owned()).collect()
+}
+
+fn collect<'v>(value: &'v Value, account: &str, found: &mut Vec<(StorageKind, &'v str)>) {
+    match value {
+        Value::String(text) => {
+            let words = text.split(|letter: char| letter.is_whitespace() || "\"'=,".contains(letter));
+            found.extend(words.filter_map(|word| in_address(word, account)));
+        }
+        Value::Array(items) => items.iter().for_each(|item| collect(item, account, found)),
+        Value::Object(fields) => {
+            for (name, field) in fields {
+                if fields.iter().any(|(other, key)| is_key_of(other, name) && texts(key).any(has_hash)) {
+                    found
+                        .extend(texts(field).map(|bucket| {
+                            (StorageKind::Bucket, bucket.rsplit(':').next().unwrap_or(bucket))
+                        }));
+                }
+                collect(field, account, found);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Whether two properties belong together, as `S3Key` and `S3Bucket` do, or `SourceObjectKeys` and `SourceBucketNames`.
+fn is_key_of(key: &str, bucket: &str) -> bool {
+    let (key, bucket) = (key.to_lowercase(), bucket.to_lowercase());
+    bucket
+        .split_once("bucket")
+        .is_some_and(|(stem, rest)| !rest.contains("key") && key.starts_with(stem) && key.contains("key"))
+}
+
+/// Returns a string, or those of a list.
+fn texts(value: &Value) -> impl Iterator<Item = &str> {
+    value.as_array().into_iter().flatten().chain([value]).filter_map(Value::as_str)
+}
+
+fn has_hash(text: &str) -> bool {
+    text.split(|letter: char| !letter.is_ascii_hexdigit()).any(|digits| digits.len() >= 64)
+}
+
+/// Returns the storage in the address of a file asset or an image asset.
+fn in_address<'t>(address: &'t str, account: &str) -> Option<(StorageKind, &'t str)> {
+    let (scheme, rest) = address.split_once("://").unwrap_or(("", address));
+    let (host, path) = rest.split_once('/').filter(|(_, path)| has_hash(path))?;
+    match scheme {
+        "s3" => Some((StorageKind::Bucket, host)),
+        "https" if host.starts_with("s3.") => Some((StorageKind::Bucket, path.split_once('/')?.0)),
+        "https" => Some((StorageKind::Bucket, host.split_once(".s3.")?.0)),
+        _ if host.split_once(".dkr.ecr.")?.0 == account => {
+            Some((StorageKind::Repository, path.split_once(':')?.0))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn u5_only_storage_with_assets_is_found() {
+        let registry = "123456789012.dkr.ecr.eu-west-1.amazonaws.com";
+        for (properties, expected) in [
+            (json!({ "Code": { "S3Bucket": "own", "S3Key": "apps/HASH.zip" } }), "own"),
+            (json!({ "BucketARN": "arn:aws:s3:::own", "FileKey": "HASH.jar" }), "own"),
+            (
+                json!({ "SourceBucketNames": ["own"], "SourceObjectKeys": ["HASH.zip"], "DestinationBucketName": "site" }),
+                "own",
+            ),
+            (json!({ "TemplateURL": "https://s3.eu-west-1.amazonaws.com/own/HASH.json" }), "own"),
+            (json!({ "Url": "https://own.s3.amazonaws.com/HASH.json" }), "own"),
+            (json!({ "Script": "aws s3 cp 's3://own/HASH.sh' ." }), "own"),
+            (json!({ "Containers": [{ "Image": format!("{registry}/team/own:HASH") }] }), "team/own"),
+            (json!({ "Image": format!("{registry}/base@sha256:HASH") }), ""),
+            (json!({ "Image": "999999999999.dkr.ecr.eu-west-1.amazonaws.com/theirs:HASH" }), ""),
+            (json!({ "S3Bucket": "payroll", "S3Key": "code.zip" }), ""),
+            (json!({ "S3Bucket": "*", "S3Key": "HASH.zip" }), ""),
+            (json!({ "S3Bucket": "cdk-hnb659fds-assets-123456789012-eu-west-1", "S3Key": "HASH.zip" }), ""),
+            (json!({ "S3Bucket": "cdkd-assets-123456789012-eu-west-1", "S3Key": "HASH.zip" }), ""),
+        ] {
+            let record = json!({ "resources": { "It": { "properties": properties } } });
+            let record = record.to_string().replace("HASH", &"5a".repeat(32)).parse().unwrap();
+            assert_eq!(
+                Vec::from_iter(in_record(&record, "123456789012")).join(","),
+                expected,
+                "{properties}"
+            );
+        }
+    }
+}
