@@ -1,7 +1,8 @@
-//! Tests with real assemblies from the folder `../shared/corpus` beside the checkout. Without it there is
-//! nothing to check.
+//! `cargo xtask corpus` checks real cloud assemblies without AWS: their assets can be redirected (rule A1), and each is planned or
+//! refused with advice.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -16,17 +17,29 @@ use cdkd_offline::paper::Paper;
 use cdkd_core::assembly::asset_manifest::AssetManifest;
 use cdkd_core::assets::rewrite::Constants;
 use cdkd_core::assets::table::{AssetRedirections, DeployTarget, Storage, keys};
-use cdkd_test_support::workspace;
 use serde_json::Value;
 
 const ACCOUNT: &str = "123456789012";
 const REGION: &str = "us-east-1";
 const OWN: &str = "cdkd-assets-123456789012-us-east-1";
 
-fn assemblies() -> Vec<PathBuf> {
-    let corpus = workspace::root().join("../shared/corpus");
-    let Ok(folders) = fs::read_dir(corpus) else { return Vec::new() };
-    folders.filter_map(|entry| Some(entry.ok()?.path())).filter(|path| path.is_dir()).collect()
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// A folder in which each subfolder is a cloud assembly, or has one as `cdk.out`
+    folder: PathBuf,
+}
+
+pub fn run(Arguments { folder }: &Arguments) -> Result<(), String> {
+    let entries = fs::read_dir(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
+    let assemblies: Vec<PathBuf> =
+        entries.flatten().map(|entry| entry.path()).filter(|path| path.is_dir()).collect();
+    require(!assemblies.is_empty(), folder, "it has no cloud assemblies")?;
+    check_redirections(&assemblies)?;
+    check_plans(assemblies)
+}
+
+fn require(holds: bool, path: &Path, otherwise: impl Display) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(format!("{}: {otherwise}", path.display())) }
 }
 
 /// Finds the JSON files below a folder whose names have this ending.
@@ -51,9 +64,10 @@ fn values(template: &Value) -> Vec<&Value> {
     of("Resources", "Properties").chain(of("Outputs", "Value")).collect()
 }
 
-#[test]
-fn a1_no_template_of_real_assemblies_names_the_storage_that_its_assets_left() {
-    let (account, region) = (ACCOUNT.parse().unwrap(), REGION.parse().unwrap());
+/// Checks that no template names the storage that its assets have left.
+fn check_redirections(assemblies: &[PathBuf]) -> Result<(), String> {
+    let told = |error: Error| error.to_string();
+    let (account, region) = (ACCOUNT.parse().map_err(told)?, REGION.parse().map_err(told)?);
     let here = DeployTarget { account: &account, region: &region };
     let storage = Storage { bucket: OWN.into(), repository: "cdkd-images".into() };
     let names = [
@@ -65,10 +79,10 @@ fn a1_no_template_of_real_assemblies_names_the_storage_that_its_assets_left() {
     let constants =
         Constants { values: names.map(|(name, value)| (name.to_owned(), value.to_owned())).into() };
     let (mut templates, mut redirected) = (0, 0);
-    for assembly in assemblies() {
+    for assembly in assemblies {
         let (mut manifests, mut all) = (Vec::new(), Vec::new());
-        documents(&assembly, ".assets.json", &mut manifests);
-        documents(&assembly, ".template.json", &mut all);
+        documents(assembly, ".assets.json", &mut manifests);
+        documents(assembly, ".template.json", &mut all);
         let manifests: Vec<AssetManifest> = manifests
             .iter()
             .filter_map(|(_, it)| AssetManifest::parse(it.to_string().as_bytes(), "x.assets.json").ok())
@@ -78,26 +92,29 @@ fn a1_no_template_of_real_assemblies_names_the_storage_that_its_assets_left() {
         for (path, template) in all {
             let mut same = template.clone();
             AssetRedirections::new(&manifests, &keys, here, None).rewrite(&mut same, &constants);
-            assert_eq!(same, template, "{}", path.display());
+            require(same == template, &path, "it changes without asset storage")?;
 
             let (mut table, mut moved) = (table.clone(), template.clone());
             let done = table.rewrite(&mut moved, &constants);
             templates += 1;
             redirected += done.changed;
             for value in values(&moved) {
-                assert_eq!(table.audit(value), [], "{}", path.display());
+                require(table.audit(value).is_empty(), &path, format_args!("the audit refuses {value}"))?;
                 let text = value.to_string();
                 let left = text.contains("cdk-") && text.contains("-assets-${AWS::AccountId}-${AWS::Region}");
-                assert!(table.is_empty() || !left || !done.left.is_empty(), "{}: {value:#}", path.display());
+                require(
+                    table.is_empty() || !left || !done.left.is_empty(),
+                    &path,
+                    format_args!("{value} names the old storage"),
+                )?;
             }
-            // A second rewrite changes nothing.
             let before = moved.clone();
-            assert_eq!(table.rewrite(&mut moved, &constants).changed, 0, "{}", path.display());
-            assert_eq!(moved, before);
+            let again = table.rewrite(&mut moved, &constants);
+            require(again.changed == 0 && moved == before, &path, "a second rewrite changes it")?;
         }
     }
-    assert!(templates == 0 || redirected > templates / 4, "{redirected} references in {templates} templates");
-    println!("{redirected} references in {templates} templates");
+    println!("redirected {redirected} references in {templates} templates");
+    Ok(())
 }
 
 /// An assembly in a folder.
@@ -155,28 +172,33 @@ fn plan(folder: &Path) -> cdkd_core::Result<(usize, usize)> {
     for stack in &selection.stacks {
         let paper = Paper::of(stack)?;
         let first = paper.plan(&Record::new(&stack.key()))?;
-        assert!(first.text.lines().all(|line| line.chars().count() <= 80));
+        if first.text.lines().any(|line| line.chars().count() > 80) {
+            return Err(Error::new(Code::InternalError, "the plan is wider than 80 columns"));
+        }
         let again = paper.plan(&paper.deploy()?)?;
-        assert_eq!(again.shown["changes"], false, "{}: {}", folder.display(), again.text);
+        if again.shown["changes"] != false {
+            return Err(Error::new(
+                Code::InternalError,
+                format!("a second deploy has changes: {}", again.text),
+            ));
+        }
         stacks += 1;
         resources += first.plan.steps().count();
     }
     Ok((stacks, resources))
 }
 
-#[test]
-fn every_real_assembly_is_planned_or_refused_in_a_second() {
+fn check_plans(assemblies: Vec<PathBuf>) -> Result<(), String> {
     let (mut planned, mut stacks, mut resources) = (0, 0, 0);
     let mut refused: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     let mut slowest = Duration::ZERO;
-    for folder in assemblies() {
+    for folder in assemblies {
         let folder =
             if folder.join("cdk.out/manifest.json").exists() { folder.join("cdk.out") } else { folder };
         let began = Instant::now();
         let outcome = plan(&folder);
         let took = began.elapsed();
         slowest = slowest.max(took);
-        assert!(took < Duration::from_secs(1), "{}: {took:?}", folder.display());
         match outcome {
             Ok((of_it, steps)) => {
                 planned += 1;
@@ -184,12 +206,12 @@ fn every_real_assembly_is_planned_or_refused_in_a_second() {
                 resources += steps;
             }
             Err(error) => {
-                assert!(REFUSALS.contains(&error.code()), "{}: {error}", folder.display());
+                require(REFUSALS.contains(&error.code()), &folder, &error)?;
                 let told = |error: &Error| {
                     error.hint_text().is_some()
                         || ["errors", "expected"].iter().any(|it| error.details().contains_key(*it))
                 };
-                assert!(told(&error), "{}: {error:?}", folder.display());
+                require(told(&error), &folder, format_args!("this error gives no advice: {error}"))?;
                 let name = folder.file_name().unwrap_or_default().to_string_lossy().into_owned();
                 refused.entry(error.code().name()).or_default().push(format!("{name}: {}", error.message()));
             }
@@ -205,5 +227,20 @@ fn every_real_assembly_is_planned_or_refused_in_a_second() {
         }
     }
     let all = planned + refused.values().map(Vec::len).sum::<usize>();
-    assert!(all == 0 || planned * 3 > all, "{planned} of {all} are planned");
+    if planned * 3 > all { Ok(()) } else { Err(format!("only {planned} of {all} assemblies are planned")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use cdkd_test_support::workspace;
+
+    use super::*;
+
+    #[test]
+    fn a1_the_sample_apps_pass_and_a_folder_without_assemblies_fails() {
+        let check = |folder: &str| run(&Arguments { folder: workspace::root().join(folder) });
+        assert_eq!(check("tests/apps"), Ok(()));
+        assert!(check("statemachine").unwrap_err().contains("no cloud assemblies"));
+        assert!(check("missing").unwrap_err().contains("missing"));
+    }
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask local` controls a local AWS with cdkd in it, which runs until it is told to stop.
+//! `cargo xtask local` controls an emulator with cdkd in it, which runs until it is told to stop.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -12,12 +12,17 @@ use serde_json::{Value, json};
 
 #[derive(Subcommand)]
 pub enum Arguments {
-    /// Starts the local AWS, or updates the cdkd in it to the working tree
+    /// Starts the emulator, or updates the cdkd in it to the working tree
     Up(Up),
-    /// Shows whether the local AWS is up
+    /// Shows whether the emulator is up
     Status,
-    /// Stops the local AWS; its log stays until the next start
+    /// Stops the emulator; its log stays until the next start
     Down,
+    /// Runs `cdkdctl` against the emulator, whatever credentials or profile the shell and the app have
+    Cdkdctl {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
 }
 
 #[derive(Args)]
@@ -34,12 +39,13 @@ pub struct Up {
     fault_proxy: bool,
 }
 
-/// Runs a subcommand. All of them print JSON, which people can read and scripts can parse.
+/// Runs a subcommand. Those about the emulator print JSON, which people can read and scripts can parse.
 pub fn run(arguments: &Arguments) -> Result<(), String> {
     let answer = match arguments {
         Arguments::Up(options) => up(options)?,
         Arguments::Status => status()?,
         Arguments::Down => down()?,
+        Arguments::Cdkdctl { arguments } => return cdkdctl(arguments),
     };
     println!("{answer:#}");
     Ok(())
@@ -77,6 +83,11 @@ impl Running {
         }
     }
 
+    fn api(&self) -> Result<Api, String> {
+        let port = self.shown["port"].as_u64().and_then(|port| u16::try_from(port).ok());
+        Ok(Api::new(port.ok_or("target/local/local.json names no port")?)?)
+    }
+
     fn keep(&self) -> Result<(), String> {
         let document = json!({"emulator": self.emulator, "proxy": self.proxy, "shown": self.shown});
         fs::write(Self::file(), format!("{document:#}\n")).map_err(|error| error.to_string())
@@ -101,26 +112,25 @@ fn up(options: &Up) -> Result<Value, String> {
             let port = running.shown["port"].as_u64();
             if options.port.is_some_and(|wanted| port != Some(wanted.into())) {
                 return Err(format!(
-                    "the local AWS is up on port {}; `cargo xtask local down` first",
+                    "the emulator is up on port {}; `cargo xtask local down` first",
                     json!(port)
                 ));
             }
             if options.fault_proxy && running.proxy.is_none() {
                 return Err(
-                    "the local AWS is up without the fault proxy; `cargo xtask local down` first".to_owned()
+                    "the emulator is up without the fault proxy; `cargo xtask local down` first".to_owned()
                 );
             }
             running
         }
         None => start(options)?,
     };
-    let port = running.shown["port"].as_u64().and_then(|port| u16::try_from(port).ok());
-    let api = Api::new(port.ok_or("target/local/local.json names no port")?)?;
+    let api = running.api()?;
     let parameters = Options { time_limit: options.time_limit, ..Options::default() }.parameters();
     let installation = match api.install(&package, &parameters) {
         Ok(installation) => installation,
         Err(error) => {
-            return Err(format!("{error}\nthe local AWS stays up; its log: {}", folder().display()));
+            return Err(format!("{error}\nthe emulator stays up; its log: {}", folder().display()));
         }
     };
     running.shown["stateBucket"] = installation.state_bucket().into();
@@ -191,6 +201,19 @@ fn start_fault_proxy(upstream: SocketAddr) -> Result<(Process, String), String> 
     let process = Process::of(child.id())
         .ok_or("the fault proxy ended as it started; see target/local/fault-proxy.log")?;
     Ok((process, format!("http://{}", SocketAddr::from((Ipv4Addr::LOCALHOST, port)))))
+}
+
+/// Replaces this process by `cdkdctl`.
+fn cdkdctl(arguments: &[String]) -> Result<(), String> {
+    let api = Running::find()?.ok_or("the emulator is not up; run `cargo xtask local up` first")?.api()?;
+    if arguments.first().is_some_and(|command| command == "deploy") {
+        // Nobody has run `cdk bootstrap` in this account, so assets need the storage of cdkd.
+        api.invoke("cdkd-bootstrap", &json!({}))?;
+    }
+    let mut command = api.cdkdctl()?;
+    // The tools that synthesize an app need the real home folder. The empty profile wins over one that is set there.
+    command.envs(std::env::var_os("HOME").map(|home| ("HOME", home))).arg("--profile=");
+    Err(format!("cdkdctl: {}", command.args(arguments).current_dir(".").stdin(Stdio::inherit()).exec()))
 }
 
 fn status() -> Result<Value, String> {

@@ -8,14 +8,18 @@ use clap::{Parser, Subcommand};
 
 mod apps;
 mod bench;
-#[cfg(test)]
+mod check;
 mod corpus;
 mod demo;
 mod explore;
 mod fuzz;
+#[cfg(test)]
+mod layers;
 mod local;
 mod package;
 mod picture;
+#[cfg(test)]
+mod reference;
 mod schemas;
 mod state_machines;
 mod synth;
@@ -33,15 +37,17 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Deploys, changes and destroys sample apps on a local AWS, and shows and checks each step
+    /// Deploys, changes and destroys sample apps on an emulator, and shows and checks each step
     Demo,
-    /// Deploys and destroys applications on a local AWS, and shows which came through
+    /// Plans every cloud assembly in a folder without AWS, and redirects its assets
+    Corpus(corpus::Arguments),
+    /// Deploys and destroys applications on an emulator, and shows which came through
     Apps(apps::Arguments),
     /// Takes the sample apps through their life in the AWS account to which the environment's credentials belong
     Verify(verify::Arguments),
     /// Runs every test and every check of the files beside the code
     Test(test::Arguments),
-    /// Starts, shows or stops a local AWS with cdkd installed in it
+    /// Starts, shows or stops an emulator with cdkd installed in it
     #[command(subcommand)]
     Local(local::Arguments),
     /// Builds what an account needs to install cdkd: archives, definitions, template
@@ -66,6 +72,7 @@ enum Command {
 fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
         Command::Demo => demo::run(),
+        Command::Corpus(arguments) => corpus::run(&arguments),
         Command::Verify(arguments) => verify::run(&arguments),
         Command::Apps(arguments) => apps::run(&arguments),
         Command::Test(arguments) => test::run(&arguments),

@@ -1,57 +1,109 @@
 //! `cargo xtask test` checks everything that can be checked on one machine with Rust and Python 3.
 
-use std::fs;
 use std::num::NonZero;
 use std::path::PathBuf;
-use std::process::{Command, Output};
-use std::thread;
-use std::time::Instant;
+use std::process::Command;
+use std::{fs, thread};
 
-use cdkd_test_support::workspace;
+use cdkd_test_support::Package;
+use cdkd_test_support::workspace::{self, Executable};
 use serde_json::{Map, Value, json};
 
+use crate::check::{Check, Outcome, report};
+
+/// Selects all tests but those of the core. A smaller selection would build dependencies again, with other features.
+const WORKSPACE: [&str; 4] = ["test", "--workspace", "--exclude", "cdkd-core"];
 /// The environment variable that tells test programs how many tests to run at a time.
 const TEST_THREADS: &str = "RUST_TEST_THREADS";
+/// How many end-to-end tests run on each processor. They spend much of their time waiting.
+const TESTS_PER_PROCESSOR: usize = 4;
 
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// Runs only the tests of `shared/core`, which need no local AWS and take seconds
+    /// Runs only the tests, in Rust or Python, whose names contain this text
+    name: Option<String>,
+    /// Runs only the tests of `shared/core`, which need no emulator; `cargo rules` does so without building this tool
     #[arg(long)]
     rules: bool,
 }
 
 /// Runs all checks, even after one has failed, and prints the result of each.
 pub fn run(arguments: &Arguments) -> Result<(), String> {
-    let mut rules = workspace::cargo();
-    rules.args(["test", "--package", "cdkd-core", "--no-fail-fast"]);
-    // These are many tests that do little. Without optimization they are built in a third of the time.
-    rules.env("CARGO_PROFILE_TEST_OPT_LEVEL", "0");
+    let name = arguments.name.as_deref();
+    let mut programs = workspace::executables(workspace::cargo().args(["rules", "--no-run"]))?;
     if arguments.rules {
-        return run_all([("rules", rules)], None);
+        return report(&run_programs(&programs, name), name);
     }
-    let python = workspace::python()?;
-    let tool = |name: &str| Command::new(workspace::python_tool(name));
+    // Tests that wait run beside work that computes.
+    let outcomes = thread::scope(|scope| {
+        let python = scope.spawn(|| run_python(name));
+        programs.extend(workspace::executables(workspace::cargo().args(WORKSPACE).arg("--no-run"))?);
+        Package::local()?;
+        let (end_to_end, others): (Vec<_>, Vec<_>) = programs
+            .into_iter()
+            .filter(|program| program.has_tests)
+            .partition(|program| program.name == "e2e");
+        let others = scope.spawn(move || {
+            let mut examples = Check { name: "examples in comments".to_owned(), command: workspace::cargo() };
+            examples.command.args(WORKSPACE).arg("--doc").args(name);
+            Ok(run_programs(&others, name).into_iter().chain([examples.run_quietly()]).collect())
+        });
+        let mut outcomes: Vec<Outcome> =
+            end_to_end.iter().map(|program| run_end_to_end(program, name)).collect();
+        for beside in [others, python] {
+            outcomes.extend(beside.join().map_err(|_| "a check panicked")??);
+        }
+        Ok::<_, String>(outcomes)
+    })?;
+    report(&outcomes, name)
+}
 
-    let mut cargo_test = workspace::cargo();
-    cargo_test.args(["test", "--workspace", "--exclude", "cdkd-core", "--no-fail-fast"]);
+fn check_of(program: &Executable, name: Option<&str>) -> Check {
+    let mut command = Command::new(&program.path);
+    command.args(name).current_dir(&program.package);
+    let package = program.package.strip_prefix(workspace::root()).unwrap_or(&program.package);
+    Check { name: format!("{} ({})", package.display(), program.name), command }
+}
+
+fn run_programs(programs: &[Executable], name: Option<&str>) -> Vec<Outcome> {
+    programs.iter().map(|program| check_of(program, name).run_quietly()).collect()
+}
+
+fn run_end_to_end(program: &Executable, name: Option<&str>) -> Outcome {
+    let mut check = check_of(program, name);
     if std::env::var_os(TEST_THREADS).is_none() {
-        // End-to-end tests spend much of their time waiting.
         let processors = thread::available_parallelism().map_or(1, NonZero::get);
-        cargo_test.env(TEST_THREADS, (5 * processors / 2).to_string());
+        check.command.env(TEST_THREADS, (TESTS_PER_PROCESSOR * processors).to_string());
     }
-    let mut launcher = Command::new(python);
-    launcher.args(["-m", "unittest", "discover", "-s", "infra/local/tests"]);
-    launcher.env("PYTHONPYCACHEPREFIX", workspace::python_cache());
-    let mut template = tool("cfn-lint");
-    template.args(["infra/template.yaml", "infra/events.yaml", "infra/reader-role.yaml"]);
-    let mut machines = tool("statelint");
-    for machine in ["deploy", "destroy", "drift", "scrub"] {
-        machines.arg(without_variable_pauses(machine)?);
-    }
+    check.run_aloud()
+}
 
-    let checks =
-        [("template", template), ("state machines", machines), ("rules", rules), ("Rust", cargo_test)];
-    run_all(checks, Some(("the local AWS", launcher)))
+/// Runs the tests of the emulator. Without a name, also lints the templates and the state machines.
+fn run_python(name: Option<&str>) -> Result<Vec<Outcome>, String> {
+    workspace::python()?;
+    let tool = |name: &str, program: &str, arguments: &[&str]| {
+        let mut command = Command::new(workspace::python_tool(program));
+        command
+            .args(arguments)
+            .current_dir(workspace::root())
+            .env("PYTHONPYCACHEPREFIX", workspace::python_cache());
+        Check { name: name.to_owned(), command }
+    };
+    let mut emulator = tool("emulator", "python", &["-m", "unittest", "discover", "-s", "infra/local/tests"]);
+    if let Some(name) = name {
+        emulator.command.args(["-k", name]);
+        return Ok(vec![emulator.run_quietly()]);
+    }
+    let templates = tool(
+        "templates",
+        "cfn-lint",
+        &["infra/template.yaml", "infra/events.yaml", "infra/reader-role.yaml"],
+    );
+    let mut machines = tool("state machines", "statelint", &[]);
+    for machine in ["deploy", "destroy", "drift", "scrub"] {
+        machines.command.arg(without_variable_pauses(machine)?);
+    }
+    Ok([emulator, templates, machines].map(Check::run_quietly).into())
 }
 
 /// Writes a copy of a state machine for `statelint`, and returns its path. The tool does not know that the
@@ -70,55 +122,4 @@ fn without_variable_pauses(machine: &str) -> Result<PathBuf, String> {
     let copy = workspace::target().join(name);
     fs::write(&copy, definition.to_string()).map_err(|error| format!("{}: {error}", copy.display()))?;
     Ok(copy)
-}
-
-type Check = (&'static str, Command);
-
-/// Runs checks one after the other, and `beside` at the same time as all of them. That one mostly waits, so its
-/// output is shown at the end.
-fn run_all<const N: usize>(checks: [Check; N], beside: Option<Check>) -> Result<(), String> {
-    let results = thread::scope(|scope| {
-        let beside = beside.map(|(name, command)| scope.spawn(move || run_one(name, command, true)));
-        let mut results: Vec<Outcome> = Vec::new();
-        for (name, command) in checks {
-            println!("== {name}");
-            results.push(run_one(name, command, false)?);
-        }
-        if let Some(beside) = beside {
-            results.push(beside.join().map_err(|_| "a check panicked")??);
-        }
-        Ok::<_, String>(results)
-    })?;
-    for outcome in &results {
-        print!("{}", outcome.output);
-    }
-    println!();
-    for Outcome { name, succeeded, seconds, .. } in &results {
-        let word = if *succeeded { "ok" } else { "FAILED" };
-        println!("{word:8}{name:16}{seconds:7.1} s");
-    }
-    let failed = results.iter().filter(|outcome| !outcome.succeeded).count();
-    if failed > 0 { Err(format!("{failed} of {} checks failed", results.len())) } else { Ok(()) }
-}
-
-struct Outcome {
-    name: &'static str,
-    succeeded: bool,
-    seconds: f32,
-    /// What the check has printed, if it was not shown at once.
-    output: String,
-}
-
-fn run_one(name: &'static str, mut command: Command, is_quiet: bool) -> Result<Outcome, String> {
-    let start = Instant::now();
-    command.current_dir(workspace::root());
-    let ended = if is_quiet {
-        command.output()
-    } else {
-        command.status().map(|status| Output { status, stdout: Vec::new(), stderr: Vec::new() })
-    };
-    let ended = ended.map_err(|error| format!("{}: {error}", command.get_program().display()))?;
-    let output = [ended.stdout, ended.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
-    let seconds = start.elapsed().as_secs_f32();
-    Ok(Outcome { name, succeeded: ended.status.success(), seconds, output: output.concat() })
 }

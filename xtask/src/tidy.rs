@@ -217,6 +217,9 @@ fn every_code_has_its_page() {
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_str().unwrap().to_owned();
+        if name == "README.md" {
+            continue;
+        }
         let text = fs::read_to_string(&path).unwrap();
         assert_eq!(
             text.lines().find(|line| line.starts_with('#')),
@@ -232,7 +235,7 @@ fn every_code_has_its_page() {
 }
 
 /// Returns the sources and documents that people write, with their paths from the root.
-fn sources() -> Vec<(String, String)> {
+pub(crate) fn sources() -> Vec<(String, String)> {
     let root = workspace::root();
     let mut sources = Vec::new();
     let mut folders = vec![root.to_path_buf()];
@@ -262,7 +265,9 @@ fn rules() -> BTreeMap<String, bool> {
     let page = fs::read_to_string(workspace::root().join("docs/rules.md")).unwrap();
     let mut rules = BTreeMap::new();
     for rule in page.split("\n### ").skip(1) {
-        let (number, text) = rule.split_once('\n').unwrap();
+        let (heading, text) = rule.split_once('\n').unwrap();
+        let (number, _title) =
+            heading.split_once(": ").unwrap_or_else(|| panic!("docs/rules.md: `{heading}` has no title"));
         assert!(is_rule(number), "docs/rules.md: `{number}` is not one of the letters {GROUPS} and a number");
         let is_marked = text.lines().any(|line| line == NOT_BUILT);
         assert!(rules.insert(number.to_owned(), is_marked).is_none(), "docs/rules.md has {number} twice");

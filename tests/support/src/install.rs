@@ -50,7 +50,13 @@ impl Api {
     /// Returns the command `cdkdctl` for this account and region.
     pub fn cdkdctl(&self) -> Result<Command> {
         let mut command = Command::new(local_program("cdkdctl")?);
+        // Variables such as `AWS_ENDPOINT_URL_S3` or `AWS_PROFILE` could lead the command away from the emulator.
+        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("AWS_")) {
+            command.env_remove(name);
+        }
         command
+            .env("AWS_CONFIG_FILE", "/dev/null")
+            .env("AWS_SHARED_CREDENTIALS_FILE", "/dev/null")
             .env("AWS_ENDPOINT_URL", self.endpoint())
             .env("AWS_REGION", self.region())
             .env("AWS_ACCESS_KEY_ID", self.account())

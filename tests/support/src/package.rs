@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use serde_json::{Value, json};
+use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use crate::error::{Error, Result};
@@ -187,22 +187,8 @@ pub fn build_tool(name: &str) -> Result<PathBuf> {
 
 /// Builds with cargo and returns the executables by name.
 fn build(arguments: &[&str]) -> Result<BTreeMap<String, PathBuf>> {
-    let output = workspace::cargo()
-        .args(["build", "--quiet", "--message-format=json-render-diagnostics"])
-        .args(arguments)
-        .stdin(Stdio::null())
-        .stderr(Stdio::inherit())
-        .output()
-        .map_err(|error| Error::other(format!("cargo: {error}")))?;
-    if !output.status.success() {
-        return Err(Error::other(format!("`cargo build {}` failed", arguments.join(" "))));
-    }
-    let lines = String::from_utf8_lossy(&output.stdout).into_owned();
-    let executable = |line: &str| {
-        let message: Value = serde_json::from_str(line).ok()?;
-        Some((message["target"]["name"].as_str()?.to_owned(), message["executable"].as_str()?.into()))
-    };
-    Ok(lines.lines().filter_map(executable).collect())
+    let built = workspace::executables(workspace::cargo().arg("build").args(arguments))?;
+    Ok(built.into_iter().map(|executable| (executable.name, executable.path)).collect())
 }
 
 /// Returns the binary without its symbols, which is a sixth of its size. If there is no `strip`, returns it unchanged.
@@ -256,7 +242,7 @@ mod tests {
         if read("infra/template.yaml").len() <= 51_200 {
             return;
         }
-        let text = read("docs/operations.md");
+        let text = read("docs/install.md");
         let commands: Vec<&str> = text.split("$ ").filter(|it| it.contains("/template.yaml \\")).collect();
         assert!(!commands.is_empty(), "no command deploys the template");
         for command in commands {

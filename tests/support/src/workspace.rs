@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use crate::error::{Error, Result};
@@ -42,10 +43,49 @@ pub fn cargo() -> Command {
     cargo
 }
 
+/// A program that cargo has built.
+#[derive(Debug)]
+pub struct Executable {
+    pub name: String,
+    pub path: PathBuf,
+    /// The folder of its package.
+    pub package: PathBuf,
+    pub has_tests: bool,
+}
+
+/// Runs a command of cargo that builds programs, shows its progress, and returns them.
+pub fn executables(cargo: &mut Command) -> Result<Vec<Executable>> {
+    cargo.arg("--message-format=json-render-diagnostics").stdin(Stdio::null()).stderr(Stdio::inherit());
+    let output = cargo.output().map_err(|error| Error::other(format!("cargo: {error}")))?;
+    if !output.status.success() {
+        return Err(Error::other("the build has failed"));
+    }
+    let executable = |line: &str| {
+        let message: Value = serde_json::from_str(line).ok()?;
+        Some(Executable {
+            name: message["target"]["name"].as_str()?.to_owned(),
+            path: message["executable"].as_str()?.into(),
+            package: Path::new(message["manifest_path"].as_str()?).parent()?.to_owned(),
+            has_tests: message["profile"]["test"] == true,
+        })
+    };
+    Ok(String::from_utf8_lossy(&output.stdout).lines().filter_map(executable).collect())
+}
+
+/// Checks that a generated file of the repository has this text. If not, writes it and fails, so that it gets committed.
+pub fn check_generated(file: &str, text: &str) -> Result<()> {
+    let path = root().join(file);
+    if fs::read_to_string(&path).is_ok_and(|found| found.lines().eq(text.lines())) {
+        return Ok(());
+    }
+    fs::write(&path, text).map_err(Error::at(&path))?;
+    Err(Error::other(format!("{file} was out of date and has been written anew; commit it")))
+}
+
 /// Returns the folder in which Python keeps compiled modules, for `PYTHONPYCACHEPREFIX`.
 ///
-/// Without compiled modules, each start of the local AWS takes two seconds longer. Those that `pip` creates
-/// beside the sources are not valid any more after the folder was copied.
+/// Without compiled modules, each start of the local AWS takes two seconds longer. Python then ignores those
+/// beside the sources, so `pip` creates none.
 pub fn python_cache() -> PathBuf {
     target().join("pycache")
 }
@@ -71,7 +111,15 @@ pub fn python() -> Result<PathBuf> {
         run(Command::new("python3").args(["-m", "venv"]).arg(&venv))?;
     }
     run(Command::new(&python)
-        .args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--requirement"])
+        .args([
+            "-m",
+            "pip",
+            "install",
+            "--quiet",
+            "--no-compile",
+            "--disable-pip-version-check",
+            "--requirement",
+        ])
         .arg(&requirements))?;
     run(Command::new(&python).arg(root().join("infra/local/launcher.py")).arg("install-sdk"))?;
     fs::write(&stamp, wanted).map_err(Error::at(&stamp))?;

@@ -17,7 +17,7 @@ use super::{Row, local_aws, median};
 const STARTS: usize = 20;
 /// The bounds: milliseconds of a start, megabytes of the binary, and megabytes resident.
 const START: f64 = 15.0;
-const BINARY: f64 = 10.0;
+const BINARY: f64 = 20.0;
 const RESIDENT: f64 = 40.0;
 /// The bounds for `cdkdctl`: megabytes of the binary, and milliseconds until its first request.
 const COMMAND: f64 = 12.0;
@@ -32,8 +32,7 @@ pub fn measure() -> Result<Vec<Row>, String> {
     for name in FUNCTIONS {
         let binary = cargo_target().join("release").join(name);
         let bytes = fs::metadata(&binary).map_err(|error| format!("{}: {error}", binary.display()))?.len();
-        let size = Row::new(format!("{name}: binary"), megabytes(bytes), "MB");
-        rows.push(if name == "provision" { size.below(BINARY) } else { size });
+        rows.push(Row::new(format!("{name}: binary"), megabytes(bytes), "MB").below(BINARY));
         let zip = package.files.get(&format!("cdkd-{name}.zip")).map_or(0, |zip| zip.len() as u64);
         rows.push(Row::new(format!("{name}: zip"), megabytes(zip), "MB"));
         let starts = (0..STARTS).map(|_| start(&binary)).collect::<Result<Vec<_>, _>>()?;

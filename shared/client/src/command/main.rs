@@ -186,6 +186,11 @@ fn assignment(text: &str) -> std::result::Result<(String, String), String> {
 
 #[cfg(test)]
 mod tests {
+    use std::fmt::Write as _;
+    use std::fs;
+
+    use cdkd_test_support::workspace;
+
     use super::*;
 
     /// The lines of a terminal that nobody has enlarged, without that of the next prompt.
@@ -201,16 +206,36 @@ mod tests {
         }
     }
 
+    #[test]
+    fn the_generated_page_of_commands_is_current() {
+        let root = Arguments::command();
+        let help = |command: &clap::Command, template: &'static str| {
+            let mut command = command.clone().term_width(120).disable_help_flag(true).help_template(template);
+            command.render_help().to_string().lines().map(str::trim_end).collect::<Vec<_>>().join("\n")
+        };
+        let mut page = format!(
+            "# The commands of cdkdctl\n\n`cargo xtask test generated_page` writes this page from the code. \
+             Every command has these options:\n\n```\n{}\n```\n",
+            help(&root, "{options}")
+        );
+        for command in root.get_subcommands() {
+            let names: Vec<&str> =
+                [command.get_name()].into_iter().chain(command.get_all_aliases()).collect();
+            let (about, usage) =
+                (command.get_about().unwrap(), help(command, "Usage: cdkdctl {usage}\n\n{all-args}"));
+            writeln!(page, "\n## {}\n\n{about}.\n\n```\n{usage}\n```", names.join(", ")).unwrap();
+        }
+        workspace::check_generated("docs/cdkdctl.md", &page).unwrap();
+    }
+
     /// The documents show only commands that exist.
     #[test]
     fn the_commands_in_the_documents_are_valid() {
-        let documents = [
-            include_str!("../../../../README.md"),
-            include_str!("../../../../docs/pipelines.md"),
-            include_str!("../../../../docs/operations.md"),
-        ];
+        let pages = fs::read_dir(workspace::root().join("docs")).unwrap().map(|entry| entry.unwrap().path());
+        let pages = pages.filter(|path| path.is_file()).chain([workspace::root().join("README.md")]);
+        let documents: Vec<String> = pages.map(|path| fs::read_to_string(path).unwrap()).collect();
         let errors = cdkd_core::Code::ALL.iter().map(|code| code.page());
-        let lines = documents.into_iter().chain(errors).flat_map(str::lines);
+        let lines = documents.iter().map(String::as_str).chain(errors).flat_map(str::lines);
         let mut count = 0;
         for line in lines {
             let line = line.trim_start().trim_start_matches("- ").trim_start_matches("$ ");

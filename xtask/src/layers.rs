@@ -1,0 +1,56 @@
+//! Keeps the order of the modules of `shared/core` that `docs/architecture.md` states.
+
+use std::fs;
+
+use cdkd_test_support::workspace;
+
+use crate::tidy::sources;
+
+/// Returns the first names of the paths that follow `root` in a source, outside of its comments and tests.
+fn used(source: &str, root: &str) -> Vec<String> {
+    let lines = source.lines().take_while(|line| !line.ends_with("mod tests {"));
+    let code: String = lines.filter(|line| !line.trim_start().starts_with("//")).collect();
+    let mut paths = Vec::new();
+    for rest in code.split(root).skip(1) {
+        match rest.strip_prefix('{').and_then(|group| group.split(';').next()) {
+            Some(group) => paths.extend(group.split(',')),
+            None => paths.push(rest),
+        }
+    }
+    let first =
+        |path: &str| path.trim().chars().take_while(|it| it.is_alphanumeric() || *it == '_').collect();
+    paths.into_iter().map(first).collect()
+}
+
+#[test]
+fn uses_are_found_in_groups_and_expressions() {
+    let source = "use crate::{plan,\n run::Run};\n// crate::drift\nfn f() { crate::state::g() }\nmod tests {\nuse crate::scrub;";
+    assert_eq!(used(source, "crate::"), ["plan", "run", "state"]);
+}
+
+#[test]
+fn a_module_of_the_core_uses_only_those_before_it() {
+    let page = fs::read_to_string(workspace::root().join("docs/architecture.md")).unwrap();
+    let (_, section) = page.split_once("## The order of modules").unwrap();
+    let order: Vec<&str> = section.split("```").nth(1).unwrap().split_whitespace().collect();
+    let rank = |module: &str| order.iter().position(|it| *it == module);
+    let mut upward = Vec::new();
+    for (path, source) in sources() {
+        let Some(file) = path.strip_prefix("shared/core/src/").and_then(|it| it.strip_suffix(".rs")) else {
+            continue;
+        };
+        if file == "lib" || file.ends_with("tests") || file.ends_with("testing") {
+            continue;
+        }
+        let modules: Vec<&str> = file.trim_end_matches("/mod").split('/').collect();
+        assert!(rank(modules[0]).is_some(), "docs/architecture.md gives `{}` no place", modules[0]);
+        let names = [used(&source, "crate::"), used(&source, &"super::".repeat(modules.len()))].concat();
+        upward.extend(
+            names
+                .iter()
+                .filter(|name| rank(name) > rank(modules[0]))
+                .map(|name| format!("{path} uses {name}")),
+        );
+    }
+    assert!(upward.is_empty(), "move what both need into the earlier module: {upward:#?}");
+}

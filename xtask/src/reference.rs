@@ -1,0 +1,72 @@
+//! Generates the reference pages that follow from the core. `cdkdctl` generates its own.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use cdkd_core::plan::{Provisioner, provisioner};
+use cdkd_core::{Code, schema, services};
+use cdkd_test_support::workspace::check_generated;
+
+const GENERATED: &str = "`cargo xtask test generated_page` writes this page from the code.";
+
+#[test]
+fn the_generated_page_of_errors_is_current() {
+    let mut page = format!("# Errors\n\n`cdkdctl explain CODE` shows the page of an error. {GENERATED}\n\n");
+    page.push_str("| code | kind | what happened |\n|---|---|---|\n");
+    for (name, code) in Code::ALL.iter().map(|code| (code.name(), code)).collect::<BTreeMap<_, _>>() {
+        let (_, text) = code.page().split_once("## What happened\n\n").unwrap();
+        let paragraph = text.split("\n\n").next().unwrap().replace('\n', " ");
+        let sentence = paragraph.split(". ").next().unwrap().trim_end_matches(['.', ':']);
+        let kind = format!("{:?}", code.kind()).to_lowercase();
+        writeln!(page, "| [{name}]({name}.md) | {kind} | {sentence}. |").unwrap();
+    }
+    check_generated("docs/errors/README.md", &page).unwrap();
+}
+
+/// Returns the heading under which a type is listed, with its explanation.
+fn way(type_name: &str) -> (&'static str, &'static str) {
+    match provisioner(type_name).map(|(provisioner, _)| provisioner) {
+        Ok(Provisioner::CloudControl) if services::knows(type_name) => (
+            "Calls to the service, or Cloud Control",
+            "cdkd calls the service if it knows all properties of a change, and Cloud Control otherwise.",
+        ),
+        Ok(Provisioner::Service) => ("Calls to the service", "Cloud Control does not support these types."),
+        Ok(Provisioner::Expansion) => {
+            ("Divided into parts", "cdkd makes one inline policy for each target of such a resource.")
+        }
+        Ok(Provisioner::Nested | Provisioner::Custom) => (
+            "By cdkd itself",
+            "cdkd deploys nested stacks, and invokes the handlers of custom resources, also those of `Custom::*`.",
+        ),
+        Ok(Provisioner::SingleResourceStack) => (
+            "In a single-resource stack",
+            "CloudFormation makes each in a [stack of its own](decisions/single-resource-stacks.md).",
+        ),
+        Ok(Provisioner::CloudControl) => {
+            ("Through Cloud Control", "These types need no code of their own in cdkd.")
+        }
+        Err(_) => {
+            ("Unsupported", "A plan fails with [UnsupportedResourceType](errors/UnsupportedResourceType.md).")
+        }
+    }
+}
+
+#[test]
+fn the_generated_page_of_resource_types_is_current() {
+    let mut ways: BTreeMap<_, BTreeMap<&str, Vec<&str>>> = BTreeMap::new();
+    for type_name in schema::type_names() {
+        let (service, resource) = type_name.rsplit_once("::").unwrap_or((type_name, ""));
+        ways.entry(way(type_name)).or_default().entry(service).or_default().push(resource);
+    }
+    let mut page = format!(
+        "# Support by resource type\n\nThis page says which [provider](lifecycle.md) gets a type, not that the type was tested.\n\
+         A type that is missing here is looked up in the registry of the account.\n{GENERATED}\n"
+    );
+    for ((heading, explanation), services) in ways {
+        writeln!(page, "\n## {heading}\n\n{explanation}\n\n| service | types |\n|---|---|").unwrap();
+        for (service, resources) in services {
+            writeln!(page, "| `{service}` | {} |", resources.join(", ")).unwrap();
+        }
+    }
+    check_generated("docs/resource-types.md", &page).unwrap();
+}
