@@ -27,7 +27,7 @@ DEFAULTS = {
 
 
 def main() -> None:
-    from localaws import REQUIRED_MINISTACK, install
+    from localaws import REQUIRED_MINISTACK, install, speed
 
     found = importlib.metadata.version("ministack")
     if found != REQUIRED_MINISTACK:
@@ -45,11 +45,7 @@ def main() -> None:
     port = os.environ.setdefault("GATEWAY_PORT", "4566")
     os.environ.setdefault("AWS_ENDPOINT_URL", f"http://127.0.0.1:{port}")
     install()
-
-    from ministack import app
-
-    sys.argv[1:] = []
-    app.main()
+    speed.serve(os.environ["BIND_HOST"], int(port))
 
 
 if __name__ == "__main__":

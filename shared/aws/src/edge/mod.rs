@@ -22,6 +22,7 @@ use aws_smithy_types::retry::ReconnectMode;
 use cdkd_core::run::finish;
 use cdkd_core::{Code, Error, Result};
 use futures::FutureExt as _;
+use futures::future::LocalBoxFuture;
 use lambda_runtime::tracing::{self, Level};
 use lambda_runtime::{Diagnostic, LambdaEvent, service_fn};
 use serde::{Deserialize, Serialize};
@@ -106,14 +107,20 @@ pub fn answer(answer: &impl Serialize) -> Result<Value> {
 pub fn run<H, F>(handler: H) -> Result<(), StartupError>
 where
     H: Fn(Value, Invocation) -> F,
-    F: Future<Output = Result<Value>>,
+    F: Future<Output = Result<Value>> + 'static,
 {
+    serve(&|payload, invocation| Box::pin(handler(payload, invocation)))
+}
+
+/// This is not generic, so that the runtime is compiled once and not for each function.
+fn serve(
+    handler: &dyn Fn(Value, Invocation) -> LocalBoxFuture<'static, Result<Value>>,
+) -> Result<(), StartupError> {
     start_logging();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let clients: OnceCell<(Rc<Aws>, Rc<Settings>)> = OnceCell::new();
         let clients = &clients;
-        let handler = &handler;
         lambda_runtime::run(service_fn(move |event: LambdaEvent<Value>| async move {
             let context = event.context;
             let work = async {
@@ -125,9 +132,7 @@ where
                     request_id: context.request_id,
                     read_ahead: Rc::default(),
                 };
-                // The future of a handler is boxed, because it is too large for the compiler to lay out in
-                // one piece.
-                Box::pin(handler(event.payload, invocation)).await
+                handler(event.payload, invocation).await
             };
             let outcome =
                 AssertUnwindSafe(work).catch_unwind().await.unwrap_or_else(|panic| Err(panicked(&*panic)));
