@@ -35,7 +35,7 @@ enum Bench {
     Start,
     /// Assets: rewrite and audit of references; publishing, compared with bare calls; clean-up; memory
     Assets,
-    /// First deploys of five applications on a local AWS that takes as long as the real one
+    /// First deploys of six applications on a local AWS that takes as long as the real one
     Deploy,
     /// A search for changes in 10,000 stacks: time, requests, reads a second
     Drift,

@@ -33,8 +33,7 @@ pub fn measure() -> Result<Vec<Row>, String> {
         Row::new("everything changed", best("changed"), "ms").below(60.0),
         Row::new("nothing changed: resident", resident, "MB").below(40.0),
         Row::new("500 resources / 10 x 50 resources", linear, "times").below(1.2),
-        // A plan cannot fetch anything, because `cdkd-core` calls no service. End-to-end tests count the requests.
-        Row::new(format!("secret values fetched for its {tokens:.0} references"), 0.0, "").below(1.0),
+        Row::new("references to secrets in the template", tokens, ""),
     ])
 }
 

@@ -16,10 +16,10 @@ pub struct Settings {
     /// Buckets of this installation that contain neither records nor documents of runs. Only `bootstrap` gets
     /// them.
     pub other_buckets: Vec<String>,
-    /// The role with which Cloud Control acts. Only `provision` gets it.
+    /// The role with which Cloud Control acts.
     pub exec_role: Option<String>,
     /// Whether services are called directly where Cloud Control would wait. They always are for types that it
-    /// does not support. Only `provision` gets it.
+    /// does not support.
     pub service_calls: bool,
     /// How long it takes until all services know a new role or policy. Only `provision` gets it.
     pub permission_delay: Duration,

@@ -44,7 +44,7 @@ impl Release {
         if output.print {
             let message = "`--print` does not work with `release`, which needs too many commands";
             return Err(cdkd_core::Error::new(Code::InvalidInput, message)
-                .hint("`--dry-run` shows what it would do, and docs/operations.md describes its steps")
+                .hint("`--dry-run` shows what it would do, and docs/release.md describes its steps")
                 .into());
         }
         let client = connect(output, terminal).await?;

@@ -1,5 +1,5 @@
 //! This module reads and writes the record of a stack, `state.json`, which says what is deployed. It has the
-//! form that the cdkd command line tool uses (`docs/contracts.md`).
+//! form that the cdkd command line tool uses (`docs/state-documents.md`).
 //!
 //! A [`Record`] is the document as it was read, with typed methods. It keeps unknown fields in their place,
 //! so that other tools can work on the same stacks. Numbers are written back as they were read.

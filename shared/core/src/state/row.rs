@@ -58,7 +58,7 @@ impl<'r> RowView<'r> {
         self.0.get("attributes")
     }
 
-    /// Returns a field of `metadata.cdkd`. `docs/contracts.md` lists them.
+    /// Returns a field of `metadata.cdkd`. `docs/state-documents.md` lists them.
     pub fn own(self, field: &str) -> Option<&'r Value> {
         self.0.get("metadata")?.get("cdkd")?.get(field)
     }
