@@ -23,8 +23,8 @@ pub use references::{
     setting,
 };
 pub use refusals::{
-    deploy_refused, destroy_refused, refused_before_any_write, refused_with_exports_kept, refused_with_hint,
-    says,
+    check_hint, deploy_refused, destroy_refused, refused_before_any_write, refused_with_exports_kept,
+    refused_with_hint, says,
 };
 pub use run::Run;
 pub use world::{

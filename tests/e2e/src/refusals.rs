@@ -83,12 +83,18 @@ pub fn refused_before_any_write(
 #[track_caller]
 pub fn refused_with_hint(run: &Run, code: &str, parts: &[&str]) -> Value {
     let cause = run.refused(code);
-    says(&cause, parts);
+    check_hint(&cause, code, parts);
+    cause
+}
+
+/// Expects that a cause contains these texts, and says what to do.
+#[track_caller]
+pub fn check_hint(cause: &Value, code: &str, parts: &[&str]) {
+    says(cause, parts);
     // The messages of these errors say what is right, so they need no hint.
     let is_told =
         ["InvalidInput", "InvalidTemplate", "UnresolvedReference", "CircularDependency"].contains(&code);
     assert!(is_told || cause["hint"].as_str().is_some_and(|hint| !hint.is_empty()), "no hint in {cause}");
-    cause
 }
 
 impl World {

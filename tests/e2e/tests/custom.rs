@@ -3,7 +3,6 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use std::sync::Mutex;
-use std::time::Duration;
 
 use cdkd_e2e::{App, Handler, Stack, World, import, respond, says, success, world_with_time_limit};
 use cdkd_fault_proxy::Rule;
@@ -331,7 +330,6 @@ fn a_run_may_die_while_a_handler_works() {
     handler.wait(1);
     api.stop_execution(&execution).unwrap();
     api.wait(&execution).unwrap();
-    std::thread::sleep(Duration::from_secs(1));
     let event = held.lock().unwrap().pop().unwrap();
     respond(&event, &success(&event, "slow", &json!({"Data": {"Out": "late"}})));
     world.deploy(app("Stopped", true));

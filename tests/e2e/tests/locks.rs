@@ -67,7 +67,7 @@ fn in_line(world: &World) -> Vec<String> {
 }
 
 /// Waits until these executions stand in line, and nobody else.
-fn wait_for_line(world: &World, expected: &[&String]) {
+pub(crate) fn wait_for_line(world: &World, expected: &[&String]) {
     let began = Instant::now();
     loop {
         let found = in_line(world);

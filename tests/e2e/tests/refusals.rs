@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use std::time::Duration;
+mod in_memory;
 
 use cdkd_e2e::{App, PATIENCE, Stack, World, refused_before_any_write, refused_with_hint, world};
 use cdkd_fault_proxy::{Rule, When};
@@ -59,100 +59,12 @@ fn what_is_no_assembly_is_told_what_it_lacks() {
 }
 
 #[test]
-fn paths_that_leave_the_assembly_are_refused() {
-    let world = world();
-    let app = |path: &str| {
-        App::from(Stack::with("Escapes", &parameter()))
-            .manifest(|it| it["artifacts"]["Escapes"]["properties"]["templateFile"] = json!(path))
-    };
-    for path in ["../Escapes.template.json", "/etc/passwd", "a/../../b.json"] {
-        deploy(&world, app(path), json!({}), "UnsafeAssemblyPath", &[path]);
-    }
-    // No library writes an entry with such a name, so the test patches the name into the bytes.
-    let zip = App::from(Stack::with("Slip", &parameter())).file("xx_evil.json", b"{}").zip();
-    let zip = replace(&zip, b"xx_evil.json", b"../evil.json");
-    let input = json!({ "assembly": world.aws.upload_zip(&zip).unwrap() });
-    refused_before_any_write(&world, "cdkd-deploy", &input, "UnsafeAssemblyPath", &["../evil.json"]);
-}
-
-fn replace(bytes: &[u8], from: &[u8], to: &[u8]) -> Vec<u8> {
-    let mut out = bytes.to_vec();
-    let places: Vec<usize> =
-        bytes.windows(from.len()).enumerate().filter(|(_, w)| *w == from).map(|(at, _)| at).collect();
-    assert_eq!(places.len(), 2, "once in front of the file and once in the directory");
-    for at in places {
-        out[at..at + to.len()].copy_from_slice(to);
-    }
-    out
-}
-
-#[test]
 fn a_zip_bomb_is_refused_before_it_is_inflated() {
     let world = world();
     let mut template = vec![b' '; 9 << 20];
     template.extend_from_slice(json!({ "Resources": parameter() }).to_string().as_bytes());
     let text = String::from_utf8(template).unwrap();
     deploy(&world, Stack::of_text("Bomb", &text), json!({}), "AssemblyTooLarge", &["Bomb.template.json"]);
-}
-
-#[test]
-fn a_template_that_is_none_is_refused() {
-    let world = world();
-    for text in [
-        "{ \"Resources\": ",
-        "Resources:\n  P: {}\n",
-        "[]",
-        "{\"Resources\": []}",
-        "{\"Resources\": {\"P\": {}}}",
-    ] {
-        deploy(&world, Stack::of_text("NoJson", text), json!({}), "InvalidTemplate", &["NoJson"]);
-    }
-}
-
-#[test]
-fn stacks_that_cannot_be_selected_are_named() {
-    let world = world();
-    let app = || {
-        App::default()
-            .stack(Stack::with("Frontend", &parameter()))
-            .stack(Stack::with("Backend", &parameter()))
-    };
-    deploy(&world, app(), json!({ "stacks": ["Frontendd"] }), "StackNotFound", &["Frontendd", "`Frontend`"]);
-    let other = |environment: &str| Stack::with("Abroad", &parameter()).environment(environment);
-    let only = json!({ "stacks": ["Abroad"] });
-    deploy(&world, other("aws://999999999999/us-east-1"), only, "WrongAccount", &["Abroad", "999999999999"]);
-    let twice = App::default()
-        .stack(Stack::with("Twice", &parameter()))
-        .stack(Stack::with("Other", &parameter()))
-        .manifest(|it| it["artifacts"]["Other"]["properties"]["stackName"] = json!("Twice"));
-    deploy(&world, twice, json!({}), "AmbiguousStack", &["Twice", "`Other`", "us-east-1"]);
-}
-
-#[test]
-fn stacks_that_wait_for_each_other_are_named() {
-    let world = world();
-    let importing = |name: &str, export: &str, import: Value| {
-        let mut resources = parameter();
-        resources["P"]["Properties"]["Value"] = import;
-        let outputs = json!({ "O": { "Value": "v", "Export": { "Name": export } } });
-        Stack::new(name, &json!({ "Resources": resources, "Outputs": outputs }))
-    };
-    let import = |name: &str| json!({ "Fn::ImportValue": name });
-    let read = |stack: &str| json!({ "Fn::GetStackOutput": { "StackName": stack, "OutputName": "O" } });
-    let circles = [
-        (import("circle-right"), import("circle-left")),
-        (import("circle-right"), read("Left")),
-        (read("Right"), read("Left")),
-    ];
-    for (left, right) in circles {
-        let app = App::default()
-            .stack(importing("Left", "circle-left", left))
-            .stack(importing("Right", "circle-right", right))
-            .stack(Stack::with("Bystander", &parameter()));
-        let says = &["`Left`", "`Right`"];
-        let cause = deploy(&world, app, json!({}), "CircularDependency", says);
-        assert!(!cause.to_string().contains("Bystander"), "{cause}");
-    }
 }
 
 #[test]
@@ -180,42 +92,6 @@ fn an_unknown_type_is_refused_by_name() {
     let words = ["AWS::SQS::Quue", "Types", "Other"];
     let cause = deploy(&world, stack, json!({}), "UnsupportedResourceType", &words);
     assert_eq!(cause["details"]["type"], "AWS::SQS::Quue");
-}
-
-#[test]
-fn a_nested_stack_without_a_template_in_the_assembly_is_refused() {
-    let world = world();
-    let mut resources = parameter();
-    let url = json!({ "TemplateURL": "https://elsewhere.example.com/template.json" });
-    resources["Other"] = json!({ "Type": "AWS::CloudFormation::Stack", "Properties": url });
-    deploy(&world, Stack::with("Nests", &resources), json!({}), "InvalidTemplate", &["Nests", "Other"]);
-}
-
-#[test]
-fn an_unsupported_function_is_refused_by_name() {
-    let world = world();
-    let value = |value: Value| json!({ "P": { "Type": "AWS::SSM::Parameter", "Properties": { "Type": "String", "Value": value } } });
-    for (name, value) in [
-        ("Fn::Transform", value(json!({ "Fn::Transform": { "Name": "Mine", "Parameters": {} } }))),
-        ("Fn::Nonsense", value(json!({ "Fn::Nonsense": [] }))),
-    ] {
-        deploy(&world, Stack::with("Functions", &value), json!({}), "UnsupportedIntrinsic", &[name]);
-    }
-    let macros =
-        Stack::new("Macros", &json!({ "Transform": "AWS::CodeDeployBlueGreen", "Resources": parameter() }));
-    deploy(&world, macros, json!({}), "UnsupportedIntrinsic", &["AWS::CodeDeployBlueGreen"]);
-}
-
-#[test]
-fn references_to_nothing_and_circles_are_refused() {
-    let world = world();
-    let named = |reference: Value| {
-        let mut resources = parameter();
-        resources["P"]["Properties"]["Value"] = reference;
-        Stack::with("References", &resources)
-    };
-    deploy(&world, named(json!({ "Ref": "Topicc" })), json!({}), "UnresolvedReference", &["Topicc"]);
-    deploy(&world, named(json!({ "Fn::GetAtt": ["P", "Value"] })), json!({}), "CircularDependency", &["P"]);
 }
 
 #[test]
@@ -383,38 +259,6 @@ fn a_stack_whose_asset_cannot_be_published_does_not_stop_the_others() {
 }
 
 #[test]
-fn a_malformed_input_names_the_field() {
-    let world = world();
-    for (input, field) in [
-        (json!({}), "assembly"),
-        (json!({ "assembly": 5 }), "assembly"),
-        (json!({ "assembly": "https://example.com/a.zip" }), "assembly"),
-        (json!({ "assembly": "s3://bucket/a.tar" }), "assembly"),
-        (json!({ "assembly": "s3://bucket/a.zip", "stacks": "A" }), "stacks"),
-        (json!({ "assembly": "s3://bucket/a.zip", "region": "nowhere" }), "region"),
-        (json!({ "assembly": "s3://bucket/a.zip", "options": [] }), "options"),
-        (json!({ "assembly": "s3://bucket/a.zip", "options": { "dryRun": "yes" } }), "dryRun"),
-        (json!({ "assembly": "s3://bucket/a.zip", "parameters": { "A": 5 } }), "parameters"),
-        (
-            json!({ "assembly": "s3://bucket/a.zip", "options": { "publishOnly": true, "dryRun": true } }),
-            "publishOnly",
-        ),
-        (json!([]), "cdkd-deploy"),
-        (json!("text"), "cdkd-deploy"),
-    ] {
-        refused_before_any_write(&world, "cdkd-deploy", &input, "InvalidInput", &[field]);
-    }
-    for (input, field) in [
-        (json!({ "stacks": "A" }), "stacks"),
-        (json!({ "stacks": ["no name!"] }), "stacks"),
-        (json!({ "stacks": ["A"], "retain": ["no id!"] }), "retain"),
-        (json!([]), "cdkd-destroy"),
-    ] {
-        refused_before_any_write(&world, "cdkd-destroy", &input, "InvalidInput", &[field]);
-    }
-}
-
-#[test]
 fn t16_a_stack_without_resources_is_skipped_or_refused() {
     let world = world();
     let empty = || Stack::with("Empty", &json!({}));
@@ -541,9 +385,9 @@ fn one_run_waits_for_anothers_lock_as_long_as_it_is_told_to() {
     let assembly = world.upload(&Stack::with("Patient", &parameter()).into());
     let first = api.start_execution("cdkd-deploy", &json!({ "assembly": assembly })).unwrap();
     gate.wait_until_held(PATIENCE).unwrap();
-    let waits = json!({ "assembly": assembly, "options": { "lockWaitSeconds": 30 } });
+    let waits = json!({ "assembly": assembly, "options": { "lockWaitSeconds": 300 } });
     let second = api.start_execution("cdkd-deploy", &waits).unwrap();
-    std::thread::sleep(Duration::from_secs(1));
+    crate::locks::wait_for_line(&world, &[&second]);
     assert_eq!(api.describe_execution(&second).unwrap().status, "RUNNING");
     gate.release();
     let rule = gate.rule();

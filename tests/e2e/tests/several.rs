@@ -765,8 +765,8 @@ fn a_run_takes_all_of_its_locks_or_none() {
         }
     }
     assert_eq!(pictures(&world, &["AllA"]), before[..1]);
-    let second = world.start_deploy(app("three"), json!({ "options": { "lockWaitSeconds": 30 } }));
-    std::thread::sleep(std::time::Duration::from_secs(1));
+    let second = world.start_deploy(app("three"), json!({ "options": { "lockWaitSeconds": 300 } }));
+    crate::locks::wait_for_line(&world, &[&second]);
     assert_eq!(api.describe_execution(&second).unwrap().status, "RUNNING");
     drop(gate);
     for execution in [&first, &second] {

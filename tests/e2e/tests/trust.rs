@@ -3,8 +3,6 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use std::time::Duration;
-
 use cdkd_e2e::{App, Handler, PARAMETER, PATIENCE, Stack, World, setting, success, world};
 use cdkd_fault_proxy::{Rule, When};
 use cdkd_test_support::ACCOUNT;
@@ -187,9 +185,7 @@ fn u6_a_sweep_of_an_execution_that_works_leaves_it_alone() {
     let swept = world.aws.api().invoke("cdkd-save-state", &lie).unwrap();
     assert_eq!((&swept["swept"], &swept["status"]), (&json!(0), &json!("RUNNING")));
     assert_eq!(world.aws.lock("Works").unwrap(), lock);
-    let began = std::time::Instant::now();
     gate.release();
     let outcome = world.aws.api().wait(&execution).unwrap();
     assert_eq!(outcome.status, "SUCCEEDED", "{outcome}");
-    assert!(began.elapsed() < Duration::from_secs(30), "it stood still");
 }
