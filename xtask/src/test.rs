@@ -2,7 +2,7 @@
 
 use std::num::NonZero;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Output};
 use std::{fs, thread};
 
 use cdkd_test_support::Package;
@@ -11,8 +11,10 @@ use serde_json::{Map, Value, json};
 
 use crate::check::{Check, Outcome, report};
 
-/// Selects all tests but those of the core. A smaller selection would build dependencies again, with other features.
-const WORKSPACE: [&str; 4] = ["test", "--workspace", "--exclude", "cdkd-core"];
+/// A smaller selection would build dependencies again, with other features.
+const WORKSPACE: [&str; 2] = ["test", "--workspace"];
+/// The test programs that need optimization.
+const SEARCHES: [&str; 3] = ["fuzz", "lifecycle", "search"];
 /// The environment variable that tells test programs how many tests to run at a time.
 const TEST_THREADS: &str = "RUST_TEST_THREADS";
 /// How many end-to-end tests run on each processor. They spend much of their time waiting.
@@ -30,19 +32,17 @@ pub struct Arguments {
 /// Runs all checks, even after one has failed, and prints the result of each.
 pub fn run(arguments: &Arguments) -> Result<(), String> {
     let name = arguments.name.as_deref();
-    let mut programs = workspace::executables(workspace::cargo().args(["rules", "--no-run"]))?;
     if arguments.rules {
+        let programs = workspace::executables(workspace::cargo().args(["rules", "--no-run"]))?;
         return report(&run_programs(&programs, name), name);
     }
     // Tests that wait run beside work that computes.
     let outcomes = thread::scope(|scope| {
         let python = scope.spawn(|| run_python(name));
-        programs.extend(workspace::executables(workspace::cargo().args(WORKSPACE).arg("--no-run"))?);
+        let programs = build(name)?;
         Package::local()?;
-        let (end_to_end, others): (Vec<_>, Vec<_>) = programs
-            .into_iter()
-            .filter(|program| program.has_tests)
-            .partition(|program| program.name == "e2e");
+        let (end_to_end, others): (Vec<_>, Vec<_>) =
+            programs.into_iter().partition(|program| program.name == "e2e");
         let others = scope.spawn(move || {
             let mut examples = Check { name: "examples in comments".to_owned(), command: workspace::cargo() };
             examples.command.args(WORKSPACE).arg("--doc").args(name);
@@ -56,6 +56,27 @@ pub fn run(arguments: &Arguments) -> Result<(), String> {
         Ok::<_, String>(outcomes)
     })?;
     report(&outcomes, name)
+}
+
+/// Builds the test programs. Searches are optimized only if one of their tests is to run.
+fn build(name: Option<&str>) -> Result<Vec<Executable>, String> {
+    let mut programs = workspace::executables(workspace::cargo().args(WORKSPACE).arg("--no-run"))?;
+    let is_search = |program: &mut Executable| {
+        let lists_tests = |listed: Output| String::from_utf8_lossy(&listed.stdout).contains(": test");
+        SEARCHES.contains(&program.name.as_str())
+            && check_of(program, name).command.arg("--list").output().is_ok_and(lists_tests)
+    };
+    let searches: Vec<String> =
+        programs.extract_if(.., is_search).map(|program| format!("--test={}", program.name)).collect();
+    if !searches.is_empty() {
+        let mut cargo = workspace::cargo();
+        // In CI clippy has seen this code above, and it optimizes less than the compiler.
+        cargo.env_remove("RUSTC_WORKSPACE_WRAPPER");
+        cargo.args(WORKSPACE).args(["--no-run", "--config", ".cargo/searches.toml"]).args(searches);
+        programs.extend(workspace::executables(&mut cargo)?);
+    }
+    programs.retain(|program| program.has_tests);
+    Ok(programs)
 }
 
 fn check_of(program: &Executable, name: Option<&str>) -> Check {

@@ -3,6 +3,8 @@
 //!
 //! Clients are created once per process from the environment ([`edge::settings`]).
 //! The status codes of each service are translated into errors in one place.
+//!
+//! Methods that most functions call return a boxed future, because an `async fn` is compiled again in each crate that awaits it.
 
 pub mod assets;
 pub mod clients;

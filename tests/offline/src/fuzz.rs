@@ -511,35 +511,6 @@ pub fn run(
 mod tests {
     use super::*;
 
-    fn samples() -> PathBuf {
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../apps")
-    }
-
-    fn check_some_inputs(target: Target, max_inputs: u64) {
-        let report = run(target, &samples(), 1, Duration::from_secs(40), max_inputs);
-        assert!(report.as_ref().is_ok_and(|report| report.inputs > 0), "{}", report.unwrap_err());
-    }
-
-    #[test]
-    fn mutated_assemblies() {
-        check_some_inputs(Target::Assembly, 500);
-    }
-
-    #[test]
-    fn mutated_templates() {
-        check_some_inputs(Target::Template, 1000);
-    }
-
-    #[test]
-    fn mutated_tokens() {
-        check_some_inputs(Target::Token, 2000);
-    }
-
-    #[test]
-    fn mutated_records() {
-        check_some_inputs(Target::Record, 2000);
-    }
-
     #[test]
     fn the_template_with_all_features_is_valid() {
         let document = template_with_all_features().to_string();

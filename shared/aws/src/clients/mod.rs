@@ -4,6 +4,7 @@
 pub(crate) mod ec2;
 pub mod executions;
 pub mod failure;
+pub(crate) mod ssm;
 pub mod topics;
 
 use std::time::Duration;
@@ -44,7 +45,7 @@ pub(crate) mod tests {
 
     use aws_config::BehaviorVersion;
     use aws_config::timeout::TimeoutConfig;
-    use aws_sdk_ssm::config::{AsyncSleep, Credentials, SharedAsyncSleep, SharedCredentialsProvider, Sleep};
+    use aws_sdk_sts::config::{AsyncSleep, Credentials, SharedAsyncSleep, SharedCredentialsProvider, Sleep};
     use aws_smithy_runtime_api::client::http::{
         HttpConnector, HttpConnectorFuture, SharedHttpConnector, http_client_fn,
     };
@@ -53,7 +54,6 @@ pub(crate) mod tests {
     use aws_smithy_types::body::SdkBody;
 
     use super::*;
-    use crate::clients::failure::Failure;
 
     /// The status and the body of an answer, or `None` if there is no answer.
     type Reply = Option<(u16, String)>;
@@ -123,19 +123,22 @@ pub(crate) mod tests {
             (vec![None; 7], 6, "Connection"),
             (vec![missing, found], 1, "ParameterNotFound"),
         ];
+        let input = serde_json::json!({ "Name": "p" });
         for (answers, calls, code) in table {
             let (config, script) = scripted(answers);
-            let client = aws_sdk_ssm::Client::new(&patient(&config, &region));
-            let answer = client.get_parameter().name("p").send().await;
-            let failure = answer.err().map(|error| Failure::of(&error));
+            let failure = ssm::ParameterStore::new(&config, &region)
+                .call::<serde_json::Value>("GetParameter", &input)
+                .await
+                .err();
             assert_eq!(failure.map(|failure| failure.code).unwrap_or_default(), code);
             let asked = script.asked.lock().unwrap();
             assert_eq!(asked.len(), calls, "{code}");
             assert_eq!(asked[0][0], "https://ssm.us-west-2.amazonaws.com/");
         }
         let (config, script) = scripted([throttled, found]);
-        let client = aws_sdk_ssm::Client::new(&once(&config, &region));
-        client.get_parameter().name("p").send().await.unwrap_err();
+        cdkd_http::json(&once(&config, &region), &region, "ssm", "AmazonSSM.GetParameter", &input)
+            .await
+            .unwrap_err();
         assert_eq!(script.asked.lock().unwrap().len(), 1);
     }
 }

@@ -12,7 +12,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aws_sdk_s3::presigning::PresigningConfig;
-use aws_sdk_ssm::types::{ParameterTier, ParameterType};
 use cdkd_core::json::{self, Fault};
 use cdkd_core::name::Region;
 use cdkd_core::plan::custom;
@@ -27,6 +26,7 @@ use zeroize::Zeroizing;
 
 use crate::clients;
 use crate::clients::failure::Failure;
+use crate::clients::ssm::ParameterStore;
 use crate::edge::Invocation;
 use crate::edge::settings::{self, Settings};
 use crate::providers::cloud_control::refused;
@@ -328,33 +328,31 @@ impl Handlers<'_> {
     }
 
     /// Returns a client of Systems Manager in the region of the functions.
-    fn ssm(&self) -> aws_sdk_ssm::Client {
-        aws_sdk_ssm::Client::new(&clients::patient(&self.0.aws.config, &self.0.settings.region))
+    fn ssm(&self) -> ParameterStore {
+        ParameterStore::new(&self.0.aws.config, &self.0.settings.region)
     }
 
     async fn keep(&self, run: &Run, client_token: &str, data: &Value) -> Result<()> {
-        let text = Zeroizing::new(data.to_string());
         let policies = json!([{
             "Type": "Expiration",
             "Version": "1.0",
             "Attributes": { "Timestamp": settings::at(settings::now() + EXPIRES) },
         }]);
-        let answer = self
-            .ssm()
-            .put_parameter()
-            .name(kept_name(run, client_token))
-            .description("What a custom resource said in confidence, for the execution under way")
-            .r#type(ParameterType::SecureString)
+        let mut input = json!({
+            "Name": kept_name(run, client_token),
+            "Description": "What a custom resource said in confidence, for the execution under way",
+            "Type": "SecureString",
             // Only parameters of this tier can expire.
-            .tier(ParameterTier::Advanced)
-            .policies(policies.to_string())
-            .value(text.as_str())
-            .overwrite(true)
-            .send()
-            .await;
+            "Tier": "Advanced",
+            "Policies": policies.to_string(),
+            "Overwrite": true,
+        });
+        input["Value"] = data.to_string().into();
+        let answer = self.ssm().call::<Value>("PutParameter", &input).await;
+        wipe(&mut input);
         answer
             .map(drop)
-            .map_err(|error| Failure::of(&error).into_error("keep what a custom resource said in confidence"))
+            .map_err(|failure| failure.into_error("keep what a custom resource said in confidence"))
     }
 
     /// Deletes the `NoEcho` data of an execution. Returns the number of deleted parameters.
@@ -362,10 +360,9 @@ impl Handlers<'_> {
         let names = self.kept(&kept_path(run)).await?;
         let client = self.ssm();
         for some in names.chunks(AT_ONCE) {
-            let answer = client.delete_parameters().set_names(Some(some.to_vec())).send().await;
-            answer.map_err(|error| {
-                Failure::of(&error).into_error("delete what custom resources said in confidence")
-            })?;
+            let answer = client.call::<Value>("DeleteParameters", &json!({ "Names": some })).await;
+            answer
+                .map_err(|failure| failure.into_error("delete what custom resources said in confidence"))?;
         }
         Ok(names.len())
     }
@@ -392,12 +389,11 @@ impl Handlers<'_> {
 
     /// Lists the names of the parameters below a path, without decrypting their values.
     async fn kept(&self, path: &str) -> Result<Vec<String>> {
-        let listing = self.ssm().get_parameters_by_path().path(path).recursive(true).with_decryption(false);
-        let pages = listing.into_paginator().send().try_collect().await.map_err(|error| {
-            Failure::of(&error).into_error("look for what custom resources said in confidence")
-        })?;
-        let parameters = pages.into_iter().flat_map(|page| page.parameters.unwrap_or_default());
-        Ok(parameters.filter_map(|parameter| parameter.name).collect())
+        let input = json!({ "Path": path, "Recursive": true, "WithDecryption": false });
+        let found = self.ssm().list("GetParametersByPath", input).await;
+        let found = found
+            .map_err(|failure| failure.into_error("look for what custom resources said in confidence"))?;
+        Ok(found.into_iter().map(|parameter| parameter.name).collect())
     }
 }
 

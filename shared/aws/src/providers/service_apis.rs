@@ -16,6 +16,7 @@ use aws_smithy_types::DateTime;
 use aws_smithy_types::date_time::Format;
 use aws_smithy_types::error::ErrorMetadata;
 use base64::Engine as _;
+use cdkd_core::lifecycle::Pending;
 use cdkd_core::lifecycle::provider::call_service;
 use cdkd_core::name::{Account, Region};
 use cdkd_core::protocol::routing::reading;
@@ -111,28 +112,40 @@ impl ServiceApis {
         call_service(task, next, ask).await
     }
 
-    pub(crate) async fn ask(&self, request: &ServiceRequest, region: &Region) -> Result<Value, Failure> {
-        let config = &self.config;
-        match request.service {
-            Service::CloudFormation => query(config, region, ("cloudformation", "2010-05-15"), request).await,
-            Service::Ec2 => query(config, region, ("ec2", "2016-11-15"), request).await,
-            Service::ElastiCache => query(config, region, ("elasticache", "2015-02-02"), request).await,
-            Service::Iam => query(config, &http::home_of_iam(region), ("iam", "2010-05-08"), request).await,
-            Service::Rds => query(config, region, ("rds", "2014-10-31"), request).await,
-            Service::Redshift => query(config, region, ("redshift", "2012-12-01"), request).await,
-            Service::S3 => s3(config, region, request).await,
-            Service::Sns => query(config, region, ("sns", "2010-03-31"), request).await,
-            Service::CodeBuild => json(config, region, ("codebuild", "CodeBuild_20161006"), request).await,
-            Service::Ecr => {
-                json(config, region, ("ecr", "AmazonEC2ContainerRegistry_V20150921"), request).await
+    pub(crate) fn ask<'f>(
+        &'f self,
+        request: &'f ServiceRequest,
+        region: &'f Region,
+    ) -> Pending<'f, Result<Value, Failure>> {
+        Box::pin(async move {
+            let config = &self.config;
+            match request.service {
+                Service::CloudFormation => {
+                    query(config, region, ("cloudformation", "2010-05-15"), request).await
+                }
+                Service::Ec2 => query(config, region, ("ec2", "2016-11-15"), request).await,
+                Service::ElastiCache => query(config, region, ("elasticache", "2015-02-02"), request).await,
+                Service::Iam => {
+                    query(config, &http::home_of_iam(region), ("iam", "2010-05-08"), request).await
+                }
+                Service::Rds => query(config, region, ("rds", "2014-10-31"), request).await,
+                Service::Redshift => query(config, region, ("redshift", "2012-12-01"), request).await,
+                Service::S3 => s3(config, region, request).await,
+                Service::Sns => query(config, region, ("sns", "2010-03-31"), request).await,
+                Service::CodeBuild => {
+                    json(config, region, ("codebuild", "CodeBuild_20161006"), request).await
+                }
+                Service::Ecr => {
+                    json(config, region, ("ecr", "AmazonEC2ContainerRegistry_V20150921"), request).await
+                }
+                Service::Emr => json(config, region, ("elasticmapreduce", "ElasticMapReduce"), request).await,
+                Service::Fsx => json(config, region, ("fsx", "AWSSimbaAPIService_v20180301"), request).await,
+                Service::Events => json(config, region, ("events", "AWSEvents"), request).await,
+                Service::Kms => json(config, region, ("kms", "TrentService"), request).await,
+                Service::Logs => json(config, region, ("logs", "Logs_20140328"), request).await,
+                Service::Sqs => json(config, region, ("sqs", "AmazonSQS"), request).await,
             }
-            Service::Emr => json(config, region, ("elasticmapreduce", "ElasticMapReduce"), request).await,
-            Service::Fsx => json(config, region, ("fsx", "AWSSimbaAPIService_v20180301"), request).await,
-            Service::Events => json(config, region, ("events", "AWSEvents"), request).await,
-            Service::Kms => json(config, region, ("kms", "TrentService"), request).await,
-            Service::Logs => json(config, region, ("logs", "Logs_20140328"), request).await,
-            Service::Sqs => json(config, region, ("sqs", "AmazonSQS"), request).await,
-        }
+        })
     }
 }
 

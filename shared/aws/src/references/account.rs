@@ -13,6 +13,7 @@ use cdkd_core::{Code, Error, Result};
 use crate::clients;
 use crate::clients::ec2;
 use crate::clients::failure::Failure;
+use crate::clients::ssm::ParameterStore;
 
 /// How EC2 lists the values of a parameter type. `items` is the path to the elements in the answer, and
 /// `value` is the child that has the value.
@@ -214,13 +215,12 @@ impl<'a> AccountResources<'a> {
     }
 
     async fn parameter_names(&self) -> Result<LookupResult> {
-        let client = aws_sdk_ssm::Client::new(&clients::patient(self.config, self.region));
-        let pages = client.describe_parameters().max_results(50).into_paginator().send().try_collect().await;
-        let pages = pages.map_err(|error| {
-            Failure::of(&error).into_error(&format!("ask for the names of the parameters in {}", self.region))
+        let client = ParameterStore::new(self.config, self.region);
+        let found = client.list("DescribeParameters", serde_json::json!({ "MaxResults": 50 })).await;
+        let found = found.map_err(|failure| {
+            failure.into_error(&format!("ask for the names of the parameters in {}", self.region))
         })?;
-        let parameters = pages.into_iter().flat_map(|page| page.parameters.unwrap_or_default());
-        let mut names: Vec<_> = parameters.filter_map(|parameter| parameter.name).collect();
+        let mut names: Vec<_> = found.into_iter().map(|parameter| parameter.name).collect();
         names.sort();
         Ok(LookupResult::List(names))
     }

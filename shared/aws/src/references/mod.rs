@@ -9,6 +9,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region, RoleArn};
 use cdkd_core::protocol::step::{Effect, Reply};
 use cdkd_core::references::export_state::{self, ReleasedExports};
@@ -415,15 +416,17 @@ impl<'a> View<'a> {
     }
 
     /// Returns what the records of a region say about references.
-    async fn extracts_of(&self, region: &Region) -> Result<Rc<RegionReferences>> {
-        if let Some(known) = self.extracts.borrow().get(region) {
-            return Ok(Rc::clone(known));
-        }
-        let (estate, references) = futures::join!(self.estate(), self.invocation.references(region));
-        let listed = estate?.of_region(region);
-        let extracts = Rc::new(self.invocation.extracts(region, listed, references).await);
-        self.extracts.borrow_mut().insert(region.clone(), Rc::clone(&extracts));
-        Ok(extracts)
+    fn extracts_of<'f>(&'f self, region: &'f Region) -> Pending<'f, Result<Rc<RegionReferences>>> {
+        Box::pin(async move {
+            if let Some(known) = self.extracts.borrow().get(region) {
+                return Ok(Rc::clone(known));
+            }
+            let (estate, references) = futures::join!(self.estate(), self.invocation.references(region));
+            let listed = estate?.of_region(region);
+            let extracts = Rc::new(self.invocation.extracts(region, listed, references).await);
+            self.extracts.borrow_mut().insert(region.clone(), Rc::clone(&extracts));
+            Ok(extracts)
+        })
     }
 
     /// Returns what all records say about references, with one element for each region.

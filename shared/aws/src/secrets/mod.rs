@@ -15,7 +15,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use aws_sdk_ssm::types::{Parameter, ParameterType};
+use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{Account, Region};
 use cdkd_core::schema;
 use cdkd_core::secrets::dynamic_reference;
@@ -31,6 +31,7 @@ use zeroize::{Zeroize as _, Zeroizing};
 use crate::Aws;
 use crate::clients;
 use crate::clients::failure::Failure;
+use crate::clients::ssm::{Parameter, ParameterStore};
 use crate::edge::Invocation;
 use crate::providers::custom;
 use crate::references::account::AccountResources;
@@ -161,7 +162,7 @@ impl SecretReader {
                     None => name.to_owned(),
                 };
                 let found = parameter(&self.aws, &region, &name, true, token.text).await?;
-                let plain = Plaintext::new(found.value.unwrap_or_default());
+                let plain = Plaintext::new(found.value);
                 Ok(Fetched { plain, version: Some(found.version.to_string()) })
             }
         }
@@ -223,7 +224,7 @@ impl SecretReader {
         let name = custom::kept_name(&self.run, call);
         let kept = match parameter(&self.aws, &self.home, &name, true, attribute).await {
             Err(error) if error.code() == Code::SecretNotFound => return Err(gone()),
-            kept => Plaintext::new(kept?.value.unwrap_or_default()),
+            kept => Plaintext::new(kept?.value),
         };
         let mut data: Value = serde_json::from_str(kept.reveal()).unwrap_or_default();
         let plain = schema::attribute(type_name, &data, attribute).map(text);
@@ -372,10 +373,8 @@ pub(crate) fn part(secret: &str, key: &str, token: &str) -> Result<String> {
 }
 
 async fn parameter(aws: &Aws, region: &Region, name: &str, decrypt: bool, token: &str) -> Result<Parameter> {
-    let client = aws_sdk_ssm::Client::new(&clients::patient(&aws.config, region));
-    let answer = client.get_parameter().name(name).with_decryption(decrypt).send().await;
-    let answer = answer.map_err(|error| not_read(Failure::of(&error), token, region))?;
-    answer.parameter.ok_or_else(|| unreadable(token))
+    let client = ParameterStore::new(&aws.config, region);
+    client.get(name, decrypt).await.map_err(|failure| not_read(failure, token, region))
 }
 
 pub(crate) fn not_read(failure: Failure, token: &str, region: &Region) -> Error {
@@ -463,19 +462,23 @@ impl Invocation {
         Ok(any)
     }
 
-    async fn answer(&self, region: &Region, lookup: &Lookup) -> Result<LookupResult> {
-        match lookup {
-            Lookup::Token(text) => self.ssm_reference(region, text).await,
-            Lookup::Parameter(name) => self.looked(region, name, name).await,
-            Lookup::Zones(region) => AccountResources::new(&self.aws.config, &region.parse()?).zones().await,
-            Lookup::All(type_name) => {
-                AccountResources::new(&self.aws.config, region).all_of_type(type_name).await
+    fn answer<'f>(&'f self, region: &'f Region, lookup: &'f Lookup) -> Pending<'f, Result<LookupResult>> {
+        Box::pin(async move {
+            match lookup {
+                Lookup::Token(text) => self.ssm_reference(region, text).await,
+                Lookup::Parameter(name) => self.looked(region, name, name).await,
+                Lookup::Zones(region) => {
+                    AccountResources::new(&self.aws.config, &region.parse()?).zones().await
+                }
+                Lookup::All(type_name) => {
+                    AccountResources::new(&self.aws.config, region).all_of_type(type_name).await
+                }
+                Lookup::Attribute { type_name, value, attribute } => {
+                    let resources = AccountResources::new(&self.aws.config, region);
+                    resources.attribute_of(type_name, value, attribute).await
+                }
             }
-            Lookup::Attribute { type_name, value, attribute } => {
-                let resources = AccountResources::new(&self.aws.config, region);
-                resources.attribute_of(type_name, value, attribute).await
-            }
-        }
+        })
     }
 
     /// Looks up what a dynamic reference to `ssm` stands for.
@@ -490,11 +493,7 @@ impl Invocation {
     /// Looks up an SSM parameter. `what` is the text that refers to it in the template.
     async fn looked(&self, region: &Region, name: &str, what: &str) -> Result<LookupResult> {
         let found = parameter(&self.aws, region, name, false, what).await?;
-        match found.r#type {
-            Some(ParameterType::SecureString) => Ok(LookupResult::Secret),
-            Some(_) => Ok(LookupResult::Text(found.value.unwrap_or_default())),
-            None => Err(unreadable(what)),
-        }
+        Ok(if found.is_secret() { LookupResult::Secret } else { LookupResult::Text(found.value) })
     }
 }
 

@@ -11,7 +11,6 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use aws_sdk_ssm::types::ParameterType;
 use cdkd_core::name::Region;
 use cdkd_core::scrub::clean::SecretVersions;
 use cdkd_core::secrets::dynamic_reference;
@@ -27,6 +26,7 @@ use zeroize::Zeroizing;
 use crate::Aws;
 use crate::clients;
 use crate::clients::failure::Failure;
+use crate::clients::ssm::ParameterStore;
 use crate::edge::Invocation;
 use crate::secrets::plaintext::Plaintext;
 use crate::secrets::{not_read, part};
@@ -159,13 +159,8 @@ impl SecretValues {
         let Ok(region) = known.region.parse::<Region>() else { return true };
         let Ok(Some((place, _))) = place(&secret, &region) else { return true };
         let now = if place.parameter {
-            let client = aws_sdk_ssm::Client::new(&clients::patient(&self.aws.config, &place.region));
-            let answer = client.get_parameter().name(&place.id).with_decryption(false).send().await;
-            answer
-                .map(|answer| {
-                    answer.parameter.map(|it| it.version.to_string()).into_iter().collect::<Vec<_>>()
-                })
-                .map_err(|error| Failure::of(&error))
+            let client = ParameterStore::new(&self.aws.config, &place.region);
+            client.get(&place.id, false).await.map(|parameter| vec![parameter.version.to_string()])
         } else {
             let client =
                 aws_sdk_secretsmanager::Client::new(&clients::patient(&self.aws.config, &place.region));
@@ -234,27 +229,13 @@ impl SecretValues {
     }
 
     async fn parameter(&self, place: &Place) -> Result<History, Failure> {
-        let client = aws_sdk_ssm::Client::new(&clients::patient(&self.aws.config, &place.region));
+        let client = ParameterStore::new(&self.aws.config, &place.region);
         let mut history = History { values: Vec::new(), secret: false };
-        let mut next = None;
-        loop {
-            let page = client
-                .get_parameter_history()
-                .name(&place.id)
-                .with_decryption(true)
-                .set_next_token(next)
-                .send()
-                .await
-                .map_err(|error| Failure::of(&error))?;
-            for value in page.parameters.unwrap_or_default() {
-                history.secret |= value.r#type == Some(ParameterType::SecureString);
-                let plain = Plaintext::new(value.value.unwrap_or_default());
-                history.values.push(Value { version: value.version.to_string(), plain, newest: false });
-            }
-            next = page.next_token;
-            if next.is_none() {
-                break;
-            }
+        let input = serde_json::json!({ "Name": place.id, "WithDecryption": true });
+        for parameter in client.list("GetParameterHistory", input).await? {
+            history.secret |= parameter.is_secret();
+            let plain = Plaintext::new(parameter.value);
+            history.values.push(Value { version: parameter.version.to_string(), plain, newest: false });
         }
         let number = |value: &Value| value.version.parse::<i64>().unwrap_or_default();
         if let Some(last) = history.values.iter_mut().max_by_key(|value| number(value)) {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cdkd_core::error::Kind;
+use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region, StackName};
 use cdkd_core::references::extract::{self, RecordReferences, References};
 use cdkd_core::{Error, Result};
@@ -76,38 +77,40 @@ impl Estate {
 
 impl Invocation {
     /// Lists the records and locks under the prefix. Other objects are ignored.
-    pub async fn estate(&self) -> Result<Estate> {
-        let prefix = format!("{}/", self.settings.prefix);
-        let mut estate = Estate::default();
-        let mut first_version = Vec::new();
-        for object in self.aws.store.list(&self.settings.state_bucket, &prefix).await? {
-            let Some(rest) = object.key.strip_prefix(&prefix) else { continue };
-            if let Some(stack) = rest.strip_suffix("/state.json").filter(|stack| !stack.contains('/')) {
-                first_version.extend(stack.parse::<StackName>().map(|stack| (stack, object.etag)));
-                continue;
+    pub fn estate(&self) -> Pending<'_, Result<Estate>> {
+        Box::pin(async move {
+            let prefix = format!("{}/", self.settings.prefix);
+            let mut estate = Estate::default();
+            let mut first_version = Vec::new();
+            for object in self.aws.store.list(&self.settings.state_bucket, &prefix).await? {
+                let Some(rest) = object.key.strip_prefix(&prefix) else { continue };
+                if let Some(stack) = rest.strip_suffix("/state.json").filter(|stack| !stack.contains('/')) {
+                    first_version.extend(stack.parse::<StackName>().map(|stack| (stack, object.etag)));
+                    continue;
+                }
+                let mut parts = rest.split('/');
+                let (Some(stack), Some(region), Some(document), None) =
+                    (parts.next(), parts.next(), parts.next(), parts.next())
+                else {
+                    continue;
+                };
+                let Ok(key) = RecordKey::parse(stack, region) else { continue };
+                match document {
+                    "state.json" => estate.records.push((key, object.etag)),
+                    "lock.json" => estate.locks.push(key),
+                    _ => {}
+                }
             }
-            let mut parts = rest.split('/');
-            let (Some(stack), Some(region), Some(document), None) =
-                (parts.next(), parts.next(), parts.next(), parts.next())
-            else {
-                continue;
-            };
-            let Ok(key) = RecordKey::parse(stack, region) else { continue };
-            match document {
-                "state.json" => estate.records.push((key, object.etag)),
-                "lock.json" => estate.locks.push(key),
-                _ => {}
+            for (stack, etag) in first_version {
+                // Only the record itself says in which region its stack is.
+                let Some(region) = self.records().region_of_first_version(&stack).await? else { continue };
+                let key = RecordKey::new(stack, region);
+                if !estate.records.iter().any(|(other, _)| *other == key) {
+                    estate.records.push((key, etag));
+                }
             }
-        }
-        for (stack, etag) in first_version {
-            // Only the record itself says in which region its stack is.
-            let Some(region) = self.records().region_of_first_version(&stack).await? else { continue };
-            let key = RecordKey::new(stack, region);
-            if !estate.records.iter().any(|(other, _)| *other == key) {
-                estate.records.push((key, etag));
-            }
-        }
-        Ok(estate)
+            Ok(estate)
+        })
     }
 
     /// Reads the `references.json` of a region. A failure counts as a missing document, because the records
@@ -123,62 +126,66 @@ impl Invocation {
     /// are read. Those that no longer exist are left out.
     ///
     /// `listed` are the records of the region in the order of the listing.
-    pub async fn extracts(
-        &self,
-        region: &Region,
+    pub fn extracts<'f>(
+        &'f self,
+        region: &'f Region,
         listed: Vec<(RecordKey, String)>,
         references: Option<Object>,
-    ) -> RegionReferences {
-        let etag = references.as_ref().map(|object| object.etag.clone());
-        let known = references.and_then(|object| References::parse(&object.body, region));
-        let mut known = known.unwrap_or_default();
-        let mut extracts = Vec::with_capacity(listed.len());
-        let mut missing = Vec::new();
-        for (key, etag) in listed {
-            match known.take(&key.stack, &etag) {
-                Some(extract) => extracts.push((key, Some(etag), Ok(extract))),
-                None => missing.push(key),
+    ) -> Pending<'f, RegionReferences> {
+        Box::pin(async move {
+            let etag = references.as_ref().map(|object| object.etag.clone());
+            let known = references.and_then(|object| References::parse(&object.body, region));
+            let mut known = known.unwrap_or_default();
+            let mut extracts = Vec::with_capacity(listed.len());
+            let mut missing = Vec::new();
+            for (key, etag) in listed {
+                match known.take(&key.stack, &etag) {
+                    Some(extract) => extracts.push((key, Some(etag), Ok(extract))),
+                    None => missing.push(key),
+                }
             }
-        }
-        let read = missing.len();
-        extracts.extend(self.read_extracts(missing).await);
-        extracts.sort_by(|(a, ..), (b, ..)| a.cmp(b));
-        RegionReferences { region: region.clone(), document: etag, read, extracts }
+            let read = missing.len();
+            extracts.extend(self.read_extracts(missing).await);
+            extracts.sort_by(|(a, ..), (b, ..)| a.cmp(b));
+            RegionReferences { region: region.clone(), document: etag, read, extracts }
+        })
     }
 
     /// Reads records, and keeps only what they say about references, so that a whole region fits into memory.
-    pub async fn read_extracts(&self, mut keys: Vec<RecordKey>) -> Vec<Read> {
-        let mut found = Vec::with_capacity(keys.len());
-        let mut in_flight = IN_FLIGHT;
-        for round in 0..=ROUNDS {
-            let reads = keys.drain(..).map(|key| async move {
-                let read = self.records().read(&key).await;
-                (
-                    key,
-                    read.map(|loaded| {
-                        loaded.map(|loaded| (loaded.etag, RecordReferences::of(&loaded.record)))
-                    }),
-                )
-            });
-            let mut reads = futures::stream::iter(reads).buffer_unordered(in_flight);
-            let mut busy = Vec::new();
-            while let Some((key, read)) = reads.next().await {
-                match read {
-                    Ok(None) => {}
-                    Ok(Some((etag, extract))) => found.push((key, etag, Ok(extract))),
-                    Err(error) if error.kind() == Kind::Retryable && round < ROUNDS => busy.push(key),
-                    Err(error) => found.push((key, None, Err(error))),
+    pub fn read_extracts(&self, mut keys: Vec<RecordKey>) -> Pending<'_, Vec<Read>> {
+        Box::pin(async move {
+            let mut found = Vec::with_capacity(keys.len());
+            let mut in_flight = IN_FLIGHT;
+            for round in 0..=ROUNDS {
+                let reads = keys.drain(..).map(|key| async move {
+                    let read = self.records().read(&key).await;
+                    (
+                        key,
+                        read.map(|loaded| {
+                            loaded.map(|loaded| (loaded.etag, RecordReferences::of(&loaded.record)))
+                        }),
+                    )
+                });
+                let mut reads = futures::stream::iter(reads).buffer_unordered(in_flight);
+                let mut busy = Vec::new();
+                while let Some((key, read)) = reads.next().await {
+                    match read {
+                        Ok(None) => {}
+                        Ok(Some((etag, extract))) => found.push((key, etag, Ok(extract))),
+                        Err(error) if error.kind() == Kind::Retryable && round < ROUNDS => busy.push(key),
+                        Err(error) => found.push((key, None, Err(error))),
+                    }
                 }
+                drop(reads);
+                if busy.is_empty() {
+                    break;
+                }
+                keys = busy;
+                in_flight = (in_flight / 4).max(1);
+                tokio::time::sleep(settings::jitter(PAUSE * 2_u32.pow(round))).await;
             }
-            drop(reads);
-            if busy.is_empty() {
-                break;
-            }
-            keys = busy;
-            in_flight = (in_flight / 4).max(1);
-            tokio::time::sleep(settings::jitter(PAUSE * 2_u32.pow(round))).await;
-        }
-        found
+            found
+        })
     }
 
     /// Updates `references.json` with records that were read, and removes those that are gone. Returns the

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_core::Result;
+use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region, StackName};
 use cdkd_core::protocol::journal::{self, Change};
 use cdkd_core::protocol::step::Seen;
@@ -67,35 +68,40 @@ impl Records<'_> {
     }
 
     /// Reads the record of a stack. If there is none, looks where version 1 stored it.
-    pub async fn read(self, key: &RecordKey) -> Result<Option<Loaded>> {
-        let settings = &self.invocation.settings;
-        let (store, bucket) = (&self.invocation.aws.store, &settings.state_bucket);
-        let place = key.state(&settings.prefix);
-        let mut found = store.get_version(bucket, &place, None).await?;
-        let mut listed = Vec::new();
-        if found.is_none() {
-            // The listing shows both a record that S3 does not find yet (rule L17) and one of version 1.
-            listed = Box::pin(store.list(bucket, &format!("{}/{}/", settings.prefix, key.stack))).await?;
-            if listed.iter().any(|object| object.key == place) {
-                found = self.get(&place).await?;
+    pub fn read<'f>(self, key: &'f RecordKey) -> Pending<'f, Result<Option<Loaded>>>
+    where
+        Self: 'f,
+    {
+        Box::pin(async move {
+            let settings = &self.invocation.settings;
+            let (store, bucket) = (&self.invocation.aws.store, &settings.state_bucket);
+            let place = key.state(&settings.prefix);
+            let mut found = store.get_version(bucket, &place, None).await?;
+            let mut listed = Vec::new();
+            if found.is_none() {
+                // The listing shows both a record that S3 does not find yet (rule L17) and one of version 1.
+                listed = Box::pin(store.list(bucket, &format!("{}/{}/", settings.prefix, key.stack))).await?;
+                if listed.iter().any(|object| object.key == place) {
+                    found = self.get(&place).await?;
+                }
             }
-        }
-        if let Some(object) = found {
-            let record = Record::parse(&object.body, key)?;
-            return Ok(Some(Loaded { record, etag: Some(object.etag), legacy: None }));
-        }
-        let place = key.legacy_state(&settings.prefix);
-        if listed.iter().any(|object| object.key == place)
-            && let Some(object) = self.get(&place).await?
-        {
-            let record = Record::parse(&object.body, key)?;
-            // The key of such a record does not contain the region. So the record counts only if it names the
-            // region itself.
-            if record.region().is_some_and(|region| region == key.region) {
-                return Ok(Some(Loaded { record, etag: None, legacy: Some(object.etag) }));
+            if let Some(object) = found {
+                let record = Record::parse(&object.body, key)?;
+                return Ok(Some(Loaded { record, etag: Some(object.etag), legacy: None }));
             }
-        }
-        Ok(None)
+            let place = key.legacy_state(&settings.prefix);
+            if listed.iter().any(|object| object.key == place)
+                && let Some(object) = self.get(&place).await?
+            {
+                let record = Record::parse(&object.body, key)?;
+                // The key of such a record does not contain the region. So the record counts only if it names the
+                // region itself.
+                if record.region().is_some_and(|region| region == key.region) {
+                    return Ok(Some(Loaded { record, etag: None, legacy: Some(object.etag) }));
+                }
+            }
+            Ok(None)
+        })
     }
 
     /// Returns the region that the record names which version 1 stored for a stack. A record that names none
@@ -152,26 +158,31 @@ impl Records<'_> {
     /// Reads the record of a stack and those of its nested stacks. Nested stacks are found through their
     /// rows, both as the records have them and with the changes of the journal. A record whose row the
     /// journal has removed may still exist, and is then read too.
-    pub async fn tree(self, root: &RecordKey, changes: &[Change]) -> Result<RecordTree> {
-        let mut documents = RecordTree::default();
-        let mut known: BTreeSet<String> = BTreeSet::from([String::new()]);
-        let mut next = vec![String::new()];
-        while !next.is_empty() {
-            let keys = next.iter().map(|path| key_of(root, path)).collect();
-            for (path, (_, loaded)) in next.into_iter().zip(self.load(keys).await) {
-                if let Some(loaded) = loaded? {
-                    documents.0.insert(path, loaded);
+    pub fn tree<'f>(self, root: &'f RecordKey, changes: &'f [Change]) -> Pending<'f, Result<RecordTree>>
+    where
+        Self: 'f,
+    {
+        Box::pin(async move {
+            let mut documents = RecordTree::default();
+            let mut known: BTreeSet<String> = BTreeSet::from([String::new()]);
+            let mut next = vec![String::new()];
+            while !next.is_empty() {
+                let keys = next.iter().map(|path| key_of(root, path)).collect();
+                for (path, (_, loaded)) in next.into_iter().zip(self.load(keys).await) {
+                    if let Some(loaded) = loaded? {
+                        documents.0.insert(path, loaded);
+                    }
+                }
+                let before = documents.merged().unwrap_or_else(|| Record::new(root));
+                let found = journal::nested_paths(&before, changes);
+                next = found.into_iter().filter(|path| known.insert(path.clone())).collect();
+                if next.is_empty() {
+                    next = self.left_behind(root, changes, &before).await?;
+                    next.retain(|path| known.insert(path.clone()));
                 }
             }
-            let before = documents.merged().unwrap_or_else(|| Record::new(root));
-            let found = journal::nested_paths(&before, changes);
-            next = found.into_iter().filter(|path| known.insert(path.clone())).collect();
-            if next.is_empty() {
-                next = self.left_behind(root, changes, &before).await?;
-                next.retain(|path| known.insert(path.clone()));
-            }
-        }
-        Ok(documents)
+            Ok(documents)
+        })
     }
 
     /// Returns the paths of records that still exist although the journal has removed their rows, and their

@@ -3,6 +3,7 @@
 use std::pin::pin;
 
 use cdkd_core::digest::Digest;
+use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::plan::identity::Thing;
 use cdkd_core::protocol::routing::Routing;
@@ -349,17 +350,23 @@ impl RunDocuments<'_> {
     }
 
     /// Reads the templates of a stack. The result also has the settings of the stack from `config`.
-    pub async fn inputs(&self, config: &RunConfig, key: &RecordKey) -> Result<StackInputs> {
-        let stack = config.deploy()?.stack(key)?.clone();
-        let templates = &stack.templates;
-        let reads = templates.digests.iter().map(|(path, digest)| async move {
-            let place = templates.key_of(self.run, &key_of(key, path));
-            let body = self.body(&place).await?;
-            run::check(&place, &body, Some(digest))?;
-            Ok::<_, Error>((path.clone(), body))
-        });
-        let templates = futures::stream::iter(reads).buffered(IN_FLIGHT).try_collect::<Vec<_>>().await?;
-        StackInputs::new(stack, templates.into_iter().collect())
+    pub fn inputs<'f>(
+        &'f self,
+        config: &'f RunConfig,
+        key: &'f RecordKey,
+    ) -> Pending<'f, Result<StackInputs>> {
+        Box::pin(async move {
+            let stack = config.deploy()?.stack(key)?.clone();
+            let templates = &stack.templates;
+            let reads = templates.digests.iter().map(|(path, digest)| async move {
+                let place = templates.key_of(self.run, &key_of(key, path));
+                let body = self.body(&place).await?;
+                run::check(&place, &body, Some(digest))?;
+                Ok::<_, Error>((path.clone(), body))
+            });
+            let templates = futures::stream::iter(reads).buffered(IN_FLIGHT).try_collect::<Vec<_>>().await?;
+            StackInputs::new(stack, templates.into_iter().collect())
+        })
     }
 
     /// Reads a stack with the plan that `resolve` has made. `stack_id` is its `AWS::StackId`.

@@ -12,6 +12,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::fence::{Append, Close, Enter, Entered, JournalRemainder, Lease, TakeOver};
 use cdkd_core::protocol::journal::{self, Change, Entry, Journal};
@@ -492,46 +493,48 @@ impl Writer {
     }
 
     /// Stores entries, and the renewal of the fence if it is due.
-    async fn store(&self, entries: Vec<Entry>) -> Result<()> {
-        self.queued.set(self.queued.get() + entries.len() as u64);
-        self.queue.borrow_mut().extend(entries);
-        let ticket = self.queued.get();
-        let _turn = self.gate.lock().await;
-        if let Some(error) = self.broken.borrow().clone() {
-            return Err(error);
-        }
-        let now = settings::now();
-        let mut until = self.until.get();
-        let renewal_due = now >= self.lease.renewal_due(until);
-        if self.written.get() >= ticket && !renewal_due {
-            return Ok(());
-        }
-        if self.last_batch_was_large.get() {
-            // More entries are on their way. Together they need one request.
-            tokio::time::sleep(BATCH_DELAY).await;
-        }
-        let mut batch = std::mem::take(&mut *self.queue.borrow_mut());
-        let up_to = self.queued.get();
-        if renewal_due {
-            let (renewal, renewed) = self.lease.renew(now);
-            batch.insert(0, renewal);
-            until = renewed;
-        }
-        self.last_batch_was_large.set(batch.len() > LARGE_BATCH);
-        let append = Append::new(&self.lease, self.next.get(), batch.clone());
-        let ground = LockAndJournal { invocation: &self.invocation, key: &self.lease.key };
-        let Err(error) = drive(&ground, append).await else {
-            self.next.set(self.next.get() + 1);
-            self.written.set(up_to);
-            self.until.set(until);
-            let mut state = self.state.borrow_mut();
-            for entry in batch {
-                state.take(entry);
+    fn store(&self, entries: Vec<Entry>) -> Pending<'_, Result<()>> {
+        Box::pin(async move {
+            self.queued.set(self.queued.get() + entries.len() as u64);
+            self.queue.borrow_mut().extend(entries);
+            let ticket = self.queued.get();
+            let _turn = self.gate.lock().await;
+            if let Some(error) = self.broken.borrow().clone() {
+                return Err(error);
             }
-            return Ok(());
-        };
-        *self.broken.borrow_mut() = Some(error.clone());
-        Err(error)
+            let now = settings::now();
+            let mut until = self.until.get();
+            let renewal_due = now >= self.lease.renewal_due(until);
+            if self.written.get() >= ticket && !renewal_due {
+                return Ok(());
+            }
+            if self.last_batch_was_large.get() {
+                // More entries are on their way. Together they need one request.
+                tokio::time::sleep(BATCH_DELAY).await;
+            }
+            let mut batch = std::mem::take(&mut *self.queue.borrow_mut());
+            let up_to = self.queued.get();
+            if renewal_due {
+                let (renewal, renewed) = self.lease.renew(now);
+                batch.insert(0, renewal);
+                until = renewed;
+            }
+            self.last_batch_was_large.set(batch.len() > LARGE_BATCH);
+            let append = Append::new(&self.lease, self.next.get(), batch.clone());
+            let ground = LockAndJournal { invocation: &self.invocation, key: &self.lease.key };
+            let Err(error) = drive(&ground, append).await else {
+                self.next.set(self.next.get() + 1);
+                self.written.set(up_to);
+                self.until.set(until);
+                let mut state = self.state.borrow_mut();
+                for entry in batch {
+                    state.take(entry);
+                }
+                return Ok(());
+            };
+            *self.broken.borrow_mut() = Some(error.clone());
+            Err(error)
+        })
     }
 
     /// Renews the fence if that is due.

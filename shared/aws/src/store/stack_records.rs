@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
 
+use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::journal::Change;
 use cdkd_core::state::Record;
@@ -48,19 +49,25 @@ impl DerefMut for StackRecordStore {
 
 impl StackRecordStore {
     /// Reads the records and applies the changes of the journal to them.
-    pub async fn open(invocation: &Invocation, key: &RecordKey, changes: &[Change]) -> Result<Self> {
-        let documents = invocation.records().tree(key, changes).await?;
-        let (mut stored, mut places) = (BTreeMap::new(), BTreeMap::new());
-        for (path, Loaded { record, etag, legacy }) in documents.0 {
-            places.insert(path.clone(), Place { etag, legacy });
-            stored.insert(path, record);
-        }
-        let mut records = stack_records::StackRecords::new(key, stored);
-        for change in changes {
-            change.apply(&mut records.record);
-        }
-        records.sync();
-        Ok(Self { invocation: invocation.clone(), records, places, gone: BTreeSet::new() })
+    pub fn open<'f>(
+        invocation: &'f Invocation,
+        key: &'f RecordKey,
+        changes: &'f [Change],
+    ) -> Pending<'f, Result<Self>> {
+        Box::pin(async move {
+            let documents = invocation.records().tree(key, changes).await?;
+            let (mut stored, mut places) = (BTreeMap::new(), BTreeMap::new());
+            for (path, Loaded { record, etag, legacy }) in documents.0 {
+                places.insert(path.clone(), Place { etag, legacy });
+                stored.insert(path, record);
+            }
+            let mut records = stack_records::StackRecords::new(key, stored);
+            for change in changes {
+                change.apply(&mut records.record);
+            }
+            records.sync();
+            Ok(Self { invocation: invocation.clone(), records, places, gone: BTreeSet::new() })
+        })
     }
 
     /// Returns the record of the root, which also has the rows of all nested stacks.
@@ -71,9 +78,11 @@ impl StackRecordStore {
     /// Writes the records that differ from what is stored. Returns whether there were any.
     ///
     /// Fails with `StateConflict` if another writer was faster.
-    pub async fn save(&mut self) -> Result<bool> {
-        let writes = self.records.writes(false);
-        self.carry_out(writes).await
+    pub fn save(&mut self) -> Pending<'_, Result<bool>> {
+        Box::pin(async move {
+            let writes = self.records.writes(false);
+            self.carry_out(writes).await
+        })
     }
 
     /// Writes all stored records, even if they say the same. They get new `ETag`s, so a write that an earlier
@@ -107,15 +116,21 @@ impl StackRecordStore {
     }
 
     /// Updates the index of exports with the records. A failure is returned as a warning.
-    pub async fn index(&self) -> Option<String> {
-        let mut records: Vec<(RecordKey, Option<&Record>)> =
-            self.gone.iter().filter(|path| !path.is_empty()).map(|path| (self.key_of(path), None)).collect();
-        let root_is_there = self.stored("").is_some();
-        for (path, own) in self.own() {
-            let there = !path.is_empty() || root_is_there;
-            records.push((self.key_of(path), there.then_some(own)));
-        }
-        self.invocation.index_records(&self.key_of(""), &records).await
+    pub fn index(&self) -> Pending<'_, Option<String>> {
+        Box::pin(async move {
+            let mut records: Vec<(RecordKey, Option<&Record>)> = self
+                .gone
+                .iter()
+                .filter(|path| !path.is_empty())
+                .map(|path| (self.key_of(path), None))
+                .collect();
+            let root_is_there = self.stored("").is_some();
+            for (path, own) in self.own() {
+                let there = !path.is_empty() || root_is_there;
+                records.push((self.key_of(path), there.then_some(own)));
+            }
+            self.invocation.index_records(&self.key_of(""), &records).await
+        })
     }
 
     /// Replaces a record by one conditional write. A record is never deleted and written again (rule L8).
