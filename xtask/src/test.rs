@@ -18,7 +18,7 @@ const SEARCHES: [&str; 3] = ["fuzz", "lifecycle", "search"];
 /// The environment variable that tells test programs how many tests to run at a time.
 const TEST_THREADS: &str = "RUST_TEST_THREADS";
 /// How many end-to-end tests run on each processor. They spend much of their time waiting.
-const TESTS_PER_PROCESSOR: usize = 4;
+const TESTS_PER_PROCESSOR: usize = 3;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -80,7 +80,10 @@ fn build(name: Option<&str>) -> Result<Vec<Executable>, String> {
 }
 
 fn check_of(program: &Executable, name: Option<&str>) -> Check {
-    let mut command = Command::new(&program.path);
+    // The searches only compute, so they give way to the tests that have time limits.
+    let niceness = if SEARCHES.contains(&program.name.as_str()) { "10" } else { "0" };
+    let mut command = Command::new("nice");
+    command.args(["-n", niceness]).arg(&program.path);
     command.args(name).current_dir(&program.package);
     let package = program.package.strip_prefix(workspace::root()).unwrap_or(&program.package);
     Check { name: format!("{} ({})", package.display(), program.name), command }

@@ -9,11 +9,13 @@ REQUIRED_MINISTACK = "1.5.33"
 
 def install() -> None:
     """Applies all corrections. Call it once, after the environment is set and before the server starts."""
-    from . import (admin, cloudcontrol, cloudformation, codebuild, durations, ec2, ecr, events, functions, iam,
-                   kms, provisioners, rds, recent, rotation, runtimes, s3, sns, speed, sqs, stack_policy, stepfunctions)
+    from . import (admin, cloudcontrol, cloudformation, codebuild, durations, ec2, ecr, events, function_logs,
+                   functions, iam, kms, provisioners, rds, recent, rotation, runtimes, s3, sns, speed, sqs,
+                   stack_policy, stepfunctions)
 
     speed.install()
     provisioners.install()
+    function_logs.install()
     functions.install()
     runtimes.install()
     rds.install()

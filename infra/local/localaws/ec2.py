@@ -179,6 +179,17 @@ def _slow_snapshots(actions: dict[str, Callable[[Parameters], Any]]) -> dict[str
     return {"CreateSnapshot": create_snapshot, "DescribeSnapshots": describe_snapshots}
 
 
+def _describe_addresses(parameters: Parameters) -> Any:
+    """Applies filters on tags, which ministack ignores. Source: DescribeAddresses in the model of EC2."""
+    from ministack.services import ec2
+
+    filters, wanted = ec2._parse_filters(parameters), ec2._parse_member_list(parameters, "AllocationId")
+    found = [one for one in wanted or list(ec2._addresses) if ec2._resource_matches_tag_filters(one, filters)]
+    if not found:
+        return ec2._xml(200, "DescribeAddressesResponse", "<addressesSet/>")
+    return ec2._describe_addresses({f"AllocationId.{number}": [one] for number, one in enumerate(found, 1)})
+
+
 def install() -> None:
     from ministack.services import ec2
     from ministack.services.cloudformation import provisioners
@@ -211,6 +222,7 @@ def install() -> None:
 
     ec2._network_acl_entry_xml = entry_xml
     actions.update({
+        "DescribeAddresses": _describe_addresses,
         "CreateNetworkAclEntry": _corrected(actions["CreateNetworkAclEntry"], creates=True),
         "ReplaceNetworkAclEntry": _corrected(actions["ReplaceNetworkAclEntry"], creates=False),
         "DeleteNetworkAclEntry": delete_entry, "CreateSecurityGroup": create_security_group, **_slow_snapshots(actions),

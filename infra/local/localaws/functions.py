@@ -376,9 +376,8 @@ def install() -> None:
     from ministack.core import lambda_runtime
     from ministack.services import lambda_svc
 
-    # Nagle's algorithm with delayed acknowledgements takes 40 ms of each invocation, and waiting for logs 50 ms.
+    # Nagle's algorithm with delayed acknowledgements takes 40 ms of each invocation.
     socketserver.StreamRequestHandler.disable_nagle_algorithm = True
-    lambda_runtime.Worker._drain_stderr_bounded.__defaults__ = (0.002, 0.002, 0.25)
     lambda_runtime._PROVIDED_POLL = LIVENESS_INTERVAL
     lambda_runtime.ProvidedWorker = _worker_class()
     _let_running_invocations_end(lambda_runtime, lambda_svc)

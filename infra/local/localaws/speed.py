@@ -67,4 +67,4 @@ def serve(host: str, port: int) -> None:
     gc.set_threshold(50_000)
     uvicorn.run(app, host=host, port=port, http="httptools", loop="uvloop", ws="none", log_config=None,
                 access_log=False, server_header=False, date_header=False, proxy_headers=False,
-                timeout_keep_alive=75, timeout_graceful_shutdown=1)
+                timeout_keep_alive=75, timeout_graceful_shutdown=1, reset_contextvars=True)

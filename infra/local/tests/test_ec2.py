@@ -17,6 +17,17 @@ def setUpModule() -> None:
     server = support.module_server()
 
 
+class Addresses(unittest.TestCase):
+    def test_a_filter_finds_only_the_address_with_the_tag(self) -> None:
+        api = server.client("ec2")
+        api.allocate_address()
+        tags = [{"ResourceType": "elastic-ip", "Tags": [{"Key": "mark", "Value": "a"}]}]
+        tagged = api.allocate_address(TagSpecifications=tags)["AllocationId"]
+        for value, expected in (("a", [tagged]), ("b", [])):
+            found = api.describe_addresses(Filters=[{"Name": "tag:mark", "Values": [value]}])["Addresses"]
+            self.assertEqual([address["AllocationId"] for address in found], expected)
+
+
 class NetworkAclEntries(unittest.TestCase):
     def setUp(self) -> None:
         self.api = server.client("ec2")

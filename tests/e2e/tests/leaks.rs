@@ -240,7 +240,7 @@ fn s11_nothing_of_fifty_secrets_is_left_behind() {
             .unwrap()
     });
     let plaintexts = plaintexts(seed);
-    let world = World::start(Options::default().time_limit(8));
+    let world = World::start(Options::default());
     let api = world.aws.api();
     plant(&world, &plaintexts);
     // The search has to find a secret that is there. Otherwise it would prove nothing.

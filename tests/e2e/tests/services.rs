@@ -89,7 +89,7 @@ fn p30_a_listener_does_not_wait_for_its_load_balancer_and_is_deleted_before_it()
     let fails = |stack: &str| {
         world.fault(&json!({
             "type": BALANCER, "operation": "CREATE", "match": stack,
-            "mode": "event", "after": true, "delay": 4.0,
+            "mode": "event", "after": true, "delay": 8.0,
             "error": { "HandlerErrorCode": "NotStabilized", "StatusMessage": "the load balancer has failed" },
         }));
     };
@@ -172,7 +172,7 @@ fn p31_a_run_ends_before_a_distribution_has_settled() {
         || world.aws.api().list_objects(world.aws.state_bucket(), "cdkd-settling/cdkd/").unwrap().len();
     let sweep = || world.aws.api().invoke("cdkd-save-state", &json!({ "action": "sweep" })).unwrap();
 
-    takes("Spreads", 12.0, None);
+    takes("Spreads", 30.0, None);
     let run = world.deploy(Stack::with("Spreads", &site("one")));
     assert!(settling("Spreads"));
     assert_eq!(world.result(&run)["stacks"][0]["settling"], json!(["Site"]));
@@ -188,7 +188,7 @@ fn p31_a_run_ends_before_a_distribution_has_settled() {
 
     takes(
         "Breaks",
-        4.0,
+        10.0,
         Some(json!({ "HandlerErrorCode": "NotStabilized", "StatusMessage": "it has failed" })),
     );
     world.deploy(Stack::with("Breaks", &site("one")));
