@@ -139,7 +139,10 @@ impl<'w, S: Subject> Case<'w, S> {
         resources["It"]["DeletionPolicy"] = json!("Retain");
         self.world.deploy(Stack::with(&self.stack, &resources));
         let run = self.world.destroy(&self.stack);
-        assert_eq!(steps(self.world, &run, "retain"), [self.only(1)]);
+        // If an invocation had to be repeated, a warning names the resource instead of a step.
+        let (kept, result) = (self.only(1), self.world.result(&run).to_string());
+        assert!(result.contains(&kept), "`{kept}` is not in {result}");
+        assert_eq!(steps(self.world, &run, "delete"), [""; 0]);
         self.world.check_not_on_record(&self.stack);
     }
 }
