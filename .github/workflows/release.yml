@@ -46,7 +46,7 @@ jobs:
         shell: bash
     steps:
       - uses: actions/checkout@v4
-      - run: cargo build --release --locked --package cdkd-client --bin cdkdctl
+      - run: cargo build --profile command --locked --package cdkd-client --bin cdkdctl
       - uses: actions/download-artifact@v4
         with:
           name: package
@@ -55,7 +55,7 @@ jobs:
         env:
           SYSTEM: ${{ matrix.system }}
         run: |
-          cp target/release/cdkdctl* cdkdctl/
+          cp target/command/cdkdctl* cdkdctl/
           rm -f cdkdctl/*.d cdkdctl/*.pdb
           ./cdkdctl/cdkdctl --version
           tar -czf "cdkdctl-$SYSTEM.tar.gz" cdkdctl

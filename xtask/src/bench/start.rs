@@ -49,9 +49,9 @@ pub fn measure() -> Result<Vec<Row>, String> {
 
 /// Builds `cdkdctl` as for a release, and measures it.
 fn command() -> Result<[Row; 2], String> {
-    let build = ["build", "--release", "--package", "cdkd-client", "--bin", "cdkdctl"];
+    let build = ["build", "--profile=command", "--package", "cdkd-client", "--bin", "cdkdctl"];
     workspace::run(workspace::cargo().args(build))?;
-    let binary = cargo_target().join("release/cdkdctl");
+    let binary = cargo_target().join("command/cdkdctl");
     let bytes = fs::metadata(&binary).map_err(|error| format!("{}: {error}", binary.display()))?.len();
     let times = (0..STARTS).map(|_| first_request(&binary).map(|time| time.as_secs_f64() * 1000.0));
     let time = median(times.collect::<Result<_, _>>()?);
