@@ -1,4 +1,4 @@
-//! `cargo xtask apps` takes applications through their whole life on a local AWS: each is planned, deployed, deployed
+//! `cargo xtask apps` takes applications through their whole life on an emulator: each is planned, deployed, deployed
 //! again without a change, and destroyed. Then nothing of it may be left. A table shows which came through.
 //!
 //! The snapshots of integration tests, such as those of CDK, often lack the code of their assets. Functions are then
@@ -23,7 +23,7 @@ pub struct Arguments {
     /// Cloud assemblies, or folders that contain some
     #[arg(default_value = "tests/apps", value_name = "FOLDER")]
     folders: Vec<PathBuf>,
-    /// How many applications are deployed at the same time, each on a local AWS of its own
+    /// How many applications are deployed at the same time, each on an emulator of its own
     #[arg(long, default_value_t = 3, value_name = "COUNT")]
     at_once: usize,
 }

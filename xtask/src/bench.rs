@@ -35,7 +35,7 @@ enum Bench {
     Start,
     /// Assets: rewrite and audit of references; publishing, compared with bare calls; clean-up; memory
     Assets,
-    /// First deploys of six applications on a local AWS that takes as long as the real one
+    /// First deploys of six applications on an emulator that takes as long as the real one
     Deploy,
     /// A search for changes in 10,000 stacks: time, requests, reads a second
     Drift,
@@ -74,7 +74,7 @@ pub fn run(arguments: &Arguments) -> Result<(), String> {
     if broken == 0 { Ok(()) } else { Err(format!("{broken} of the bounds do not hold")) }
 }
 
-/// Starts a local AWS in which the buckets of cdkd count as settled. In the first 15 minutes after versioning was enabled,
+/// Starts an emulator in which the buckets of cdkd count as settled. In the first 15 minutes after versioning was enabled,
 /// S3 needs more requests.
 fn local_aws(options: &Options) -> Result<LocalAws, String> {
     let aws = LocalAws::start(options)?;

@@ -10,7 +10,7 @@ pub struct Arguments {
     /// One small binary per function, for an account (the default)
     #[arg(long, conflicts_with = "local")]
     release: bool,
-    /// One binary that is every function and is built quickly, as for the local AWS
+    /// One binary that is every function and is built quickly, as for the emulator
     #[arg(long)]
     local: bool,
     /// Triple of the architecture to build for, such as aarch64-unknown-linux-gnu; by default that of this machine

@@ -1,4 +1,4 @@
-//! `cargo xtask picture` draws the terminal that the README shows, from what `cdkdctl` really says on a local AWS.
+//! `cargo xtask picture` draws the terminal that the README shows, from what `cdkdctl` really says on an emulator.
 
 use std::fs;
 

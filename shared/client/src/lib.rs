@@ -54,7 +54,7 @@ pub struct Client {
     states: aws_sdk_sfn::Client,
 }
 
-/// Returns an HTTP client that uses the proxy of the environment (`HTTPS_PROXY`, `NO_PROXY`). A local AWS needs none.
+/// Returns an HTTP client that uses the proxy of the environment (`HTTPS_PROXY`, `NO_PROXY`). An emulator needs none.
 fn http_client() -> SharedHttpClient {
     let is_local = std::env::var_os("AWS_ENDPOINT_URL").is_some();
     let proxy = if is_local { ProxyConfig::disabled() } else { ProxyConfig::from_env() };

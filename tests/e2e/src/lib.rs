@@ -1,7 +1,7 @@
-//! Helpers for the end-to-end tests in `tests/`. They start local AWSs, build assemblies, and look at what
+//! Helpers for the end-to-end tests in `tests/`. They start emulators, build assemblies, and look at what
 //! runs have left behind.
 //!
-//! Tests run in parallel, and each gets a local AWS of its own from [`world()`].
+//! Tests run in parallel, and each gets an emulator of its own from [`world()`].
 
 #![allow(
     clippy::unwrap_used,

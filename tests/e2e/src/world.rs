@@ -1,4 +1,4 @@
-//! The local AWSs that the tests use, and ways to look at one from outside.
+//! The emulators that the tests use, and ways to look at one from outside.
 
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::app::App;
 use crate::run::Run;
 
-/// A local AWS behind the fault proxy, with cdkd installed.
+/// An emulator behind the fault proxy, with cdkd installed.
 pub struct World {
     pub aws: LocalAws,
 }
@@ -280,12 +280,12 @@ impl World {
         ActiveRule { world: self, id: self.aws.fault_proxy().rule(rule) }
     }
 
-    /// Changes settings of the local AWS until the end of the test.
+    /// Changes settings of the emulator until the end of the test.
     pub fn change_settings(&self, settings: &Value) {
         self.aws.change_settings(settings).unwrap();
     }
 
-    /// Adds a fault to the local AWS. Its `match` should name the stack.
+    /// Adds a fault to the emulator. Its `match` should name the stack.
     pub fn fault(&self, fault: &Value) {
         let answer =
             self.aws.api().plain(http::Method::POST, "/_local/faults", fault.to_string().as_bytes()).unwrap();

@@ -1,4 +1,4 @@
-//! Whole runs of cdkd on a local AWS, where it is installed as in an account. The tests look at them from
+//! Whole runs of cdkd on an emulator, where it is installed as in an account. The tests look at them from
 //! outside.
 //!
 //! A test here takes seconds, and a unit test takes milliseconds. So unit tests check each decision case by

@@ -200,7 +200,7 @@ fn e21_a_scan_reads_what_changed_and_nothing_else() {
 
 /// The state bucket is in eu-west-1 and cdkd works in us-east-1. Records, locks, journals, templates and the
 /// index work, and each process asks only once in which region the bucket is. If a request is signed for
-/// another region than that of the bucket, the local AWS answers with 301, as S3 does.
+/// another region than that of the bucket, the emulator answers with 301, as S3 does.
 #[test]
 fn e9_a_state_bucket_of_another_region() {
     const BUCKET: &str = "records-of-europe";
@@ -212,7 +212,7 @@ fn e9_a_state_bucket_of_another_region() {
     assert_eq!(installed.bootstrap["region"], "eu-west-1", "{}", installed.bootstrap);
     assert_eq!(installed.bootstrap["created"], false);
     let wrong = home.rest("s3", Method::GET, &format!("/{BUCKET}/any"), &[], &[]).unwrap();
-    assert_eq!(wrong.status, 301, "the local AWS takes signatures of any region");
+    assert_eq!(wrong.status, 301, "the emulator takes signatures of any region");
 
     let uploads = installed.uploads_bucket();
     let run =

@@ -136,7 +136,7 @@ fn explain(text: &str) -> (Option<String>, Option<String>) {
     (get("Code"), get("Message"))
 }
 
-/// A client of the local AWS. Clones share its runtime.
+/// A client of the emulator. Clones share its runtime.
 #[derive(Clone, Debug)]
 pub struct Api {
     address: SocketAddr,
@@ -148,7 +148,7 @@ pub struct Api {
 }
 
 impl Api {
-    /// Creates a client that is the root user of [`ACCOUNT`] in [`REGION`]. The local AWS listens on this port.
+    /// Creates a client that is the root user of [`ACCOUNT`] in [`REGION`]. The emulator listens on this port.
     pub fn new(port: u16) -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         Ok(Self {

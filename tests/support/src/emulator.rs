@@ -102,7 +102,7 @@ impl Emulator {
             }
             if Instant::now() > deadline {
                 return Err(Error::other(format!(
-                    "the local AWS is not healthy after a minute; see {}",
+                    "the emulator is not healthy after a minute; see {}",
                     log.display()
                 )));
             }
@@ -131,7 +131,7 @@ fn too_early(log: &Path) -> Error {
     let text = fs::read_to_string(log).unwrap_or_default();
     let lines: Vec<&str> = text.lines().collect();
     let last = lines[lines.len().saturating_sub(20)..].join("\n");
-    Error::other(format!("the local AWS ended as it started; the end of {}:\n{last}", log.display()))
+    Error::other(format!("the emulator ended as it started; the end of {}:\n{last}", log.display()))
 }
 
 /// Returns a port of this machine on which nobody listens now.

@@ -1,4 +1,4 @@
-//! The errors of a test's calls to the local AWS.
+//! The errors of a test's calls to the emulator.
 
 use std::fmt;
 use std::io;

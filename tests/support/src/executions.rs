@@ -107,7 +107,7 @@ impl Api {
                 let last = history.last().cloned().unwrap_or_default();
                 return Err(Error::other(format!("{execution} still runs; its last event: {last}")));
             }
-            // Each question costs the local AWS a millisecond, and a delay matters less the longer an execution runs.
+            // Each question costs the emulator a millisecond, and a delay matters less the longer an execution runs.
             let pause = began.elapsed() / 8;
             std::thread::sleep(pause.clamp(Duration::from_millis(20), Duration::from_millis(250)));
         }

@@ -1,4 +1,4 @@
-//! The local AWS with cdkd installed in it, for end-to-end tests, the demo and `cargo xtask local`.
+//! The emulator with cdkd installed in it, for end-to-end tests, the demo and `cargo xtask local`.
 //!
 //! * [`LocalAws`] starts the emulator (behind the fault proxy, if asked), installs cdkd in it the way an account gets
 //!   it, and stops everything when it is dropped.
@@ -50,7 +50,7 @@ pub use package::{FUNCTIONS, Package, build_tool, local_program};
 pub use process::Process;
 pub use xml::Xml;
 
-/// The account of the local AWS. Whoever uses it as an access key is the root user of this account.
+/// The account of the emulator. Whoever uses it as an access key is the root user of this account.
 pub const ACCOUNT: &str = "123456789012";
-/// The region of the local AWS.
+/// The region of the emulator.
 pub const REGION: &str = "us-east-1";

@@ -47,10 +47,10 @@ pub struct Package {
 }
 
 impl Package {
-    /// Returns the package for the local AWS. All functions are one binary, which is built with the profile of
+    /// Returns the package for the emulator. All functions are one binary, which is built with the profile of
     /// tests.
     ///
-    /// The package is built only once, because a process may install it in many local AWSs.
+    /// The package is built only once, because a process may install it in many emulators.
     pub fn local() -> Result<Self> {
         static MADE: Mutex<Option<Package>> = Mutex::new(None);
         let mut made = MADE.lock().unwrap_or_else(PoisonError::into_inner);
@@ -165,7 +165,7 @@ impl Package {
     }
 }
 
-/// Builds the programs that the local AWS needs, once for each process, and returns the path of one of them.
+/// Builds the programs that the emulator needs, once for each process, and returns the path of one of them.
 pub fn local_program(name: &str) -> Result<PathBuf> {
     static BUILT: Mutex<BTreeMap<String, PathBuf>> = Mutex::new(BTreeMap::new());
     let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,4 @@
-//! Paths in this workspace, and the private Python environment of the local AWS.
+//! Paths in this workspace, and the private Python environment of the emulator.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -84,7 +84,7 @@ pub fn check_generated(file: &str, text: &str) -> Result<()> {
 
 /// Returns the folder in which Python keeps compiled modules, for `PYTHONPYCACHEPREFIX`.
 ///
-/// Without compiled modules, each start of the local AWS takes two seconds longer. Python then ignores those
+/// Without compiled modules, each start of the emulator takes two seconds longer. Python then ignores those
 /// beside the sources, so `pip` creates none.
 pub fn python_cache() -> PathBuf {
     target().join("pycache")

@@ -1,4 +1,4 @@
-//! The command runs against the local AWS as against a real account.
+//! The command runs against the emulator as against a real account.
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 

@@ -1,4 +1,4 @@
-//! Measures how long first deploys of five applications take on a local AWS that takes as long as the real
+//! Measures how long first deploys of five applications take on an emulator that takes as long as the real
 //! one.
 //!
 //! Others have measured these applications in us-east-1, with the cdkd command line tool, Terraform and
@@ -33,7 +33,7 @@ const MANY: u32 = 500;
 const MANY_SECONDS: f64 = 5.0;
 /// The megabytes that `provision` may need for it.
 const MEMORY: f64 = 64.0;
-/// How many changes a second Cloud Control accepts, and how many at once after a pause, as the local AWS has
+/// How many changes a second Cloud Control accepts, and how many at once after a pause, as the emulator has
 /// it.
 const RATE: f64 = 10.0;
 const BURST: f64 = 40.0;

@@ -17,7 +17,7 @@ const LARGE_FILES: usize = 64;
 const LARGE_SIZE: usize = 16 << 20;
 const RESIDENT: f64 = 200.0;
 
-/// Starts a local AWS and publishes in it from a separate process.
+/// Starts an emulator and publishes in it from a separate process.
 pub fn measure() -> Result<Vec<Row>, String> {
     let aws = local_aws(&Options::default())?;
     let mut rows = many(&aws)?;
@@ -97,7 +97,7 @@ fn payload(aws: &LocalAws, name: &str, assembly: &str, files: &[Value]) -> Resul
     Ok(json!({"run": run, "stacks": [stack], "publishOnly": true}))
 }
 
-/// Runs the function in a process of its own, with this local AWS.
+/// Runs the function in a process of its own, with this emulator.
 fn run(aws: &LocalAws, task: &Value) -> Result<Value, String> {
     let program = build_tool("publish-bench")?;
     tool(&program, &aws.api().endpoint(), aws.runs_bucket(), task)

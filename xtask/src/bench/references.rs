@@ -18,7 +18,7 @@ const ROUNDS: usize = 7;
 /// The number of stacks from which others import.
 const PRODUCERS: f64 = 10.0;
 
-/// Starts a local AWS for each size, and works in it from a process that is built with the profile of the functions.
+/// Starts an emulator for each size, and works in it from a process that is built with the profile of the functions.
 pub fn measure() -> Result<Vec<Row>, String> {
     workspace::run(workspace::cargo().args(["build", "--release", "--package", "cdkd-bench"]))?;
     let mut rows = Vec::new();

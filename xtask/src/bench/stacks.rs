@@ -19,7 +19,7 @@ const OPERATION: f64 = 5.0;
 pub(super) const PAYLOAD: f64 = 200_000.0;
 pub(super) const EVENTS: f64 = 25_000.0;
 
-/// Deploys generated apps on a local AWS of its own.
+/// Deploys generated apps on an emulator of its own.
 pub fn measure() -> Result<Vec<Row>, String> {
     let aws = local_aws(&Options::default().fault_proxy())?;
     // The time that these figures set for an operation holds for those of Cloud Control.
@@ -55,7 +55,7 @@ fn two_unchanged(aws: &LocalAws, rows: &mut Vec<Row>) -> Result<(), String> {
 }
 
 /// Compares ten independent stacks with one, twice. First, operations are over at once. This measures the machine,
-/// since the local AWS is one process and does the work of ten stacks one after the other. Then operations take time.
+/// since the emulator is one process and does the work of ten stacks one after the other. Then operations take time.
 fn side_by_side(aws: &LocalAws, rows: &mut Vec<Row>) -> Result<(), String> {
     let (mut one, mut ten) = (Vec::new(), Vec::new());
     for run in 0..RUNS {
@@ -101,7 +101,7 @@ fn one_and_ten(aws: &LocalAws, prefix: &str) -> Result<(f64, f64), String> {
     Ok((one, ten))
 }
 
-/// Sets how many seconds an operation of Cloud Control takes in the local AWS.
+/// Sets how many seconds an operation of Cloud Control takes in the emulator.
 fn set_delay(aws: &LocalAws, seconds: f64) -> Result<(), String> {
     let settings = json!({"cloud_control_delay": seconds}).to_string();
     let answer = aws.api().plain(http::Method::POST, "/_local/settings", settings.as_bytes())?;

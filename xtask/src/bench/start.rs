@@ -169,7 +169,7 @@ fn after_a_deploy(package: &Package) -> Result<u64, String> {
         .ok_or_else(|| "no process of `cdkd-provision` is left after the deploy".to_owned())
 }
 
-/// Returns the processes of a function that belong to the local AWS with this data folder.
+/// Returns the processes of a function that belong to the emulator with this data folder.
 pub(super) fn processes_of(function: &str, folder: &Path) -> Vec<u32> {
     let name = format!("AWS_LAMBDA_FUNCTION_NAME={function}");
     let folder = folder.as_os_str().as_encoded_bytes();

@@ -9,7 +9,7 @@
 //! - [`published`] remembers what cdkd has published, and decides whether an object is still the same.
 //! - [`tree`] finds the files of a folder, [`archive`] writes the records of their zip, and [`spans`] groups
 //!   the ranges that are fetched together.
-//! - [`garbage`] decides which published assets nobody uses any more.
+//! - [`crate::garbage`] decides which published assets nobody uses any more.
 //! - [`marker`] reads and writes the marker that gives a region its own asset storage, and [`mode`] decides
 //!   whether an app uses it.
 //! - [`table`] maps the names of the old storage to those of the new one, and [`rewrite`] applies it to a

@@ -2,12 +2,11 @@
 
 use serde_json::{Value, json};
 
-use super::journal::Open;
+use super::journal::{Change, Open};
 use crate::name::{Account, Region};
 use crate::plan::provider::ProviderKind;
 use crate::plan::single_resource_stack::{self, is_made_by_cloudformation, is_needed};
 use crate::plan::{self, Plan, Step};
-use crate::protocol::journal::Change;
 use crate::resource_types::facts;
 use crate::schema;
 use crate::secrets::placeholders;

@@ -194,7 +194,7 @@ mod tests {
     const CLUSTER: &str = "AWS::RDS::DBCluster";
     const DATABASE: &str = "AWS::RDS::DBInstance";
 
-    /// The local AWS checks the requests against the models of the services.
+    /// The emulator checks the requests against the models of the services.
     #[test]
     fn the_requests_that_delete() {
         let asked =

@@ -1,4 +1,4 @@
-//! Tables of cases: what is done with a resource, what the service answers, and which requests follow. A test of the local AWS
+//! Tables of cases: what is done with a resource, what the service answers, and which requests follow. A test of the emulator
 //! checks every request in the snapshot against the model of its service.
 
 use serde_json::{Value, json};

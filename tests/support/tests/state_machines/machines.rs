@@ -1,4 +1,4 @@
-//! The state machines on a local AWS, with a stub in the place of every function.
+//! The state machines on an emulator, with a stub in the place of every function.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 const ROLE: &str = "arn:aws:iam::123456789012:role/stub";
 
-/// All state machines on a local AWS of their own.
+/// All state machines on an emulator of their own.
 pub struct Machines {
     pub aws: LocalAws,
 }
