@@ -253,9 +253,8 @@ fn unchanged(world: &World) {
     let before = etag();
     // Each object that S3 does not find at first costs two requests more.
     world.change_settings(&json!({ "s3_settling": 0 }));
-    let mut least = f64::MAX;
-    let mut requests = Vec::new();
-    for _ in 0..3 {
+    // A run makes more requests if a function starts cold, or is slow enough to renew a lease.
+    let runs = (0..3).map(|_| {
         let mark = world.mark();
         let run =
             world.deploy_with(webapp("cdk.out", "WebApp", "WebApp", |_| ()), json!({ "stacks": ["WebApp"] }));
@@ -270,12 +269,17 @@ fn unchanged(world: &World) {
             })
             .collect();
         assert_eq!(other, [""; 0], "nothing but lock and journal");
-        requests = world.since(mark);
-        least = least.min(run.seconds);
-    }
+        // Events of this run and of earlier ones invoke functions too, at any time.
+        let is_of_run = |it: &LogEntry| {
+            it.function.as_deref() != Some("cdkd-rebuild-index")
+                && it.operation != "DescribeExecution"
+                && (!it.resource.contains("/runs/") || it.resource.contains(run.name()))
+        };
+        world.since(mark).into_iter().filter(is_of_run).collect::<Vec<_>>()
+    });
+    let requests = runs.min_by_key(Vec::len).unwrap();
     assert_eq!(before, etag(), "the record is not written");
     world.check_put_down("WebApp");
-    println!("unchanged in {least:.2} s, {} requests", requests.len());
     // One of the requests asks for the marker of the region. Another one asks who waits for stacks, while `begin` reads what
     // the run is to do.
     let shown = |it: &LogEntry| {
