@@ -1,5 +1,6 @@
 //! `cargo xtask bench` makes measurements and compares them with their bounds.
 
+mod build;
 mod deploy;
 mod drift;
 mod garbage;
@@ -35,6 +36,8 @@ enum Bench {
     Start,
     /// Assets: rewrite and audit of references; publishing, compared with bare calls; clean-up; memory
     Assets,
+    /// The demo, the package, a change and `.ci/run`, each in a fresh clone of the last commit
+    Build(build::Arguments),
     /// First deploys of six applications on an emulator that takes as long as the real one
     Deploy,
     /// A search for changes in 10,000 stacks: time, requests, reads a second
@@ -51,7 +54,8 @@ enum Bench {
 
 /// Measures and prints the rows. Returns an error if a bound does not hold.
 pub fn run(arguments: &Arguments) -> Result<(), String> {
-    let rows = match arguments.bench {
+    let rows = match &arguments.bench {
+        Bench::Build(arguments) => build::measure(arguments)?,
         Bench::Assets => [rewrite::measure, publish::measure, images::measure, garbage::measure]
             .into_iter()
             .map(|measure| measure())

@@ -39,7 +39,7 @@ const OWN_APP: &str = "Deploy your own app to the emulator:
 /// Plays the demo. Returns an error if a command or a check fails. The emulator is stopped in any case.
 pub fn run() -> Result<()> {
     println!("Building cdkd, and installing an emulator of AWS below target/");
-    let python = thread::spawn(|| workspace::python().map_err(String::from));
+    let python = thread::spawn(workspace::python);
     Package::local()?;
     python.join().map_err(|_| "the installation of the emulator panicked")??;
 

@@ -2,6 +2,7 @@
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command line tool talks to its terminal")]
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
@@ -16,7 +17,6 @@ mod fuzz;
 #[cfg(test)]
 mod layers;
 mod local;
-mod package;
 mod picture;
 #[cfg(test)]
 mod reference;
@@ -51,7 +51,11 @@ enum Command {
     #[command(subcommand)]
     Local(local::Arguments),
     /// Builds what an account needs to install cdkd: archives, definitions, template
-    Package(package::Arguments),
+    #[command(disable_help_flag = true)]
+    Package {
+        #[arg(allow_hyphen_values = true)]
+        options: Vec<OsString>,
+    },
     /// Synthesizes the sample apps under `tests/apps` again (needs Node.js; the results are committed)
     Synth,
     /// Draws the terminal in the README anew
@@ -77,7 +81,7 @@ fn main() -> ExitCode {
         Command::Apps(arguments) => apps::run(&arguments),
         Command::Test(arguments) => test::run(&arguments),
         Command::Local(arguments) => local::run(&arguments),
-        Command::Package(arguments) => package::run(&arguments),
+        Command::Package { options } => cdkd_build::package_command::run(&options),
         Command::Synth => synth::run(),
         Command::Picture => picture::run(),
         Command::StateMachines => state_machines::run(),

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::process::{Command, Output};
 use std::{fs, thread};
 
-use cdkd_test_support::Package;
-use cdkd_test_support::workspace::{self, Executable};
+use cdkd_build::workspace::{self, Executable};
+use cdkd_build::{BUILT_PROGRAMS, local_program};
 use serde_json::{Map, Value, json};
 
 use crate::check::{Check, Outcome, report};
@@ -34,23 +34,28 @@ pub fn run(arguments: &Arguments) -> Result<(), String> {
     let name = arguments.name.as_deref();
     if arguments.rules {
         let programs = workspace::executables(workspace::cargo().args(["rules", "--no-run"]))?;
-        return report(&run_programs(&programs, name), name);
+        let outcomes: Vec<_> = programs.iter().map(|program| check_of(program, name).run_quietly()).collect();
+        return report(&outcomes, name);
     }
     // Tests that wait run beside work that computes.
     let outcomes = thread::scope(|scope| {
         let python = scope.spawn(|| run_python(name));
-        let programs = build(name)?;
-        Package::local()?;
-        let (end_to_end, others): (Vec<_>, Vec<_>) =
-            programs.into_iter().partition(|program| program.name == "e2e");
-        let others = scope.spawn(move || {
-            let mut examples = Check { name: "examples in comments".to_owned(), command: workspace::cargo() };
-            examples.command.args(WORKSPACE).arg("--doc").args(name);
-            Ok(run_programs(&others, name).into_iter().chain([examples.run_quietly()]).collect())
-        });
-        let mut outcomes: Vec<Outcome> =
-            end_to_end.iter().map(|program| run_end_to_end(program, name)).collect();
-        for beside in [others, python] {
+        let mut programs = build(&mut workspace::cargo(), &[])?;
+        let built = local_program("cdkdctl")?.with_file_name("");
+        let searches: Vec<_> = programs.extract_if(.., |it| SEARCHES.contains(&it.name.as_str())).collect();
+        let searches = scope.spawn(move || run_searches(&searches, name));
+        let mut examples = Check { name: "examples in comments".to_owned(), command: workspace::cargo() };
+        examples.command.args(WORKSPACE).arg("--doc").args(name);
+        let (mut end_to_end, mut others) = (Vec::new(), Vec::new());
+        for program in &programs {
+            let mut check = check_of(program, name);
+            check.command.env(BUILT_PROGRAMS, &built);
+            if program.name == "e2e" { &mut end_to_end } else { &mut others }.push(check);
+        }
+        others.push(examples);
+        let others = scope.spawn(move || Ok(others.into_iter().map(Check::run_quietly).collect()));
+        let mut outcomes: Vec<Outcome> = end_to_end.into_iter().map(run_end_to_end).collect();
+        for beside in [others, searches, python] {
             outcomes.extend(beside.join().map_err(|_| "a check panicked")??);
         }
         Ok::<_, String>(outcomes)
@@ -58,30 +63,32 @@ pub fn run(arguments: &Arguments) -> Result<(), String> {
     report(&outcomes, name)
 }
 
-/// Builds the test programs. Searches are optimized only if one of their tests is to run.
-fn build(name: Option<&str>) -> Result<Vec<Executable>, String> {
-    let mut programs = workspace::executables(workspace::cargo().args(WORKSPACE).arg("--no-run"))?;
-    let is_search = |program: &mut Executable| {
-        let lists_tests = |listed: Output| String::from_utf8_lossy(&listed.stdout).contains(": test");
-        SEARCHES.contains(&program.name.as_str())
-            && check_of(program, name).command.arg("--list").output().is_ok_and(lists_tests)
-    };
-    let searches: Vec<String> =
-        programs.extract_if(.., is_search).map(|program| format!("--test={}", program.name)).collect();
-    if !searches.is_empty() {
-        let mut cargo = workspace::cargo();
-        // In CI clippy has seen this code above, and it optimizes less than the compiler.
-        cargo.env_remove("RUSTC_WORKSPACE_WRAPPER");
-        cargo.args(WORKSPACE).args(["--no-run", "--config", ".cargo/searches.toml"]).args(searches);
-        programs.extend(workspace::executables(&mut cargo)?);
+/// Builds test programs.
+fn build(cargo: &mut Command, selection: &[String]) -> Result<Vec<Executable>, String> {
+    let programs = workspace::executables(cargo.args(WORKSPACE).arg("--no-run").args(selection))?;
+    Ok(programs.into_iter().filter(|program| program.has_tests).collect())
+}
+
+/// Builds those searches again with optimization that have a test of this name, and runs them.
+fn run_searches(searches: &[Executable], name: Option<&str>) -> Result<Vec<Outcome>, String> {
+    let lists_none = |listed: Output| !String::from_utf8_lossy(&listed.stdout).contains(": test");
+    let selection: Vec<String> = searches
+        .iter()
+        .filter(|program| !check_of(program, name).command.arg("--list").output().is_ok_and(lists_none))
+        .map(|program| format!("--test={}", program.name))
+        .collect();
+    if selection.is_empty() {
+        return Ok(Vec::new());
     }
-    programs.retain(|program| program.has_tests);
-    Ok(programs)
+    let mut cargo = workspace::cargo();
+    // In CI clippy has seen this code already, and it optimizes less than the compiler.
+    cargo.env_remove("RUSTC_WORKSPACE_WRAPPER").args(["--config", ".cargo/searches.toml"]);
+    Ok(build(&mut cargo, &selection)?.iter().map(|program| check_of(program, name).run_quietly()).collect())
 }
 
 fn check_of(program: &Executable, name: Option<&str>) -> Check {
     // The searches only compute, so they give way to the tests that have time limits.
-    let niceness = if SEARCHES.contains(&program.name.as_str()) { "10" } else { "0" };
+    let niceness = if SEARCHES.contains(&program.name.as_str()) { "5" } else { "0" };
     let mut command = Command::new("nice");
     command.args(["-n", niceness]).arg(&program.path);
     command.args(name).current_dir(&program.package);
@@ -89,12 +96,7 @@ fn check_of(program: &Executable, name: Option<&str>) -> Check {
     Check { name: format!("{} ({})", package.display(), program.name), command }
 }
 
-fn run_programs(programs: &[Executable], name: Option<&str>) -> Vec<Outcome> {
-    programs.iter().map(|program| check_of(program, name).run_quietly()).collect()
-}
-
-fn run_end_to_end(program: &Executable, name: Option<&str>) -> Outcome {
-    let mut check = check_of(program, name);
+fn run_end_to_end(mut check: Check) -> Outcome {
     if std::env::var_os(TEST_THREADS).is_none() {
         let processors = thread::available_parallelism().map_or(1, NonZero::get);
         check.command.env(TEST_THREADS, (TESTS_PER_PROCESSOR * processors).to_string());

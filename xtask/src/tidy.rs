@@ -402,3 +402,18 @@ fn every_link_of_a_document_leads_somewhere() {
         assert!(is_listed, "{index} does not list {}", page.display());
     }
 }
+
+/// A library without tests says `test = false`, because cargo would compile it a second time. That must hide no test.
+#[test]
+fn no_manifest_hides_a_test() {
+    let grep = |text: &str, place: &str| {
+        let mut grep = std::process::Command::new("grep");
+        let found = grep.args(["-rlE", text]).args(place.split(' ')).current_dir(workspace::root()).output();
+        String::from_utf8(found.unwrap().stdout).unwrap()
+    };
+    let manifests = grep("^(doc)?test = false", "--include=Cargo.toml functions shared tests xtask");
+    assert!(manifests.contains("functions/"));
+    for manifest in manifests.lines() {
+        assert_eq!(grep(r"#\[(tokio::)?test|```", &manifest.replace("Cargo.toml", "src")), "", "{manifest}");
+    }
+}

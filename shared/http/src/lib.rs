@@ -138,7 +138,7 @@ pub async fn json(
 ) -> Result<Value, Failure> {
     let name = if service == "ecr" { "api.ecr" } else { service };
     let host = format!("https://{name}.{region}.{}", region.partition().url_suffix);
-    let version = if ["monitoring", "sqs"].contains(&service) { "1.0" } else { "1.1" };
+    let version = if ["monitoring", "sqs", "states"].contains(&service) { "1.0" } else { "1.1" };
     let request = Request {
         method: "POST",
         endpoint: config.endpoint_url().map_or(host, str::to_owned),
@@ -195,7 +195,7 @@ pub async fn form(
 }
 
 /// Reads the code and the message from an error of the protocol AWS Query.
-fn query_error(body: &[u8]) -> ErrorMetadata {
+pub fn query_error(body: &[u8]) -> ErrorMetadata {
     let answer = xml::read(body).unwrap_or_default();
     // EC2 has a list of errors with one item.
     let error = answer.get("Error").unwrap_or(&answer["Errors"]["Error"]);

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 pub type Unreadable = roxmltree::Error;
 
 /// Returns what the root element contains: texts, objects, and lists, whose items are called `member`,
-/// `item`, `Tag` or `entry`.
+/// `item`, `entry`, `Tag` or `HostedZone`.
 pub fn read(text: &[u8]) -> Result<Value, Unreadable> {
     // A text that is not UTF-8 becomes one that is no XML either.
     let text = std::str::from_utf8(text).unwrap_or_default();
@@ -19,7 +19,10 @@ fn value(node: Node<'_, '_>) -> Value {
     if children.is_empty() {
         return Value::from(node.text().unwrap_or_default());
     }
-    if children.iter().all(|child| ["Tag", "entry", "item", "member"].contains(&child.tag_name().name())) {
+    if children
+        .iter()
+        .all(|child| ["HostedZone", "Tag", "entry", "item", "member"].contains(&child.tag_name().name()))
+    {
         return children.into_iter().map(value).collect();
     }
     let fields = children.into_iter().map(|child| (child.tag_name().name().to_owned(), value(child)));

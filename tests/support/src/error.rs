@@ -56,6 +56,12 @@ impl From<cdkd_archive::Error> for Error {
     }
 }
 
+impl From<String> for Error {
+    fn from(message: String) -> Self {
+        Self::Other(message)
+    }
+}
+
 impl From<Error> for String {
     fn from(error: Error) -> Self {
         error.to_string()

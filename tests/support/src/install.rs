@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use crate::api::Api;
 use crate::error::{Error, Result};
-use crate::package::{FUNCTIONS, Package, local_program};
 use crate::workspace;
+use crate::{FUNCTIONS, Package, local_program};
 
 /// Parameters of the template by name, without those that follow from the package.
 pub type Parameters = BTreeMap<String, String>;

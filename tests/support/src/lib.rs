@@ -31,13 +31,12 @@ mod inventory;
 mod local;
 mod look;
 mod objects;
-mod package;
 mod process;
-pub mod workspace;
 mod xml;
 
 pub use api::{Api, Json, Query, Response};
 pub use cdkd_archive::Archive;
+pub use cdkd_build::{FUNCTIONS, Package, build_tool, local_program, workspace};
 pub use emulator::{Emulator, EmulatorOptions, free_port};
 pub use error::{Error, Result};
 pub use executions::Outcome;
@@ -46,7 +45,6 @@ pub use inventory::Inventory;
 pub use local::{LocalAws, Options};
 pub use look::{Role, Subscription};
 pub use objects::ObjectVersion;
-pub use package::{FUNCTIONS, Package, build_tool, local_program};
 pub use process::Process;
 pub use xml::Xml;
 

@@ -9,13 +9,13 @@ use cdkd_fault_proxy::FaultProxy;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
+use crate::Package;
 use crate::api::Api;
 use crate::cdk;
 use crate::emulator::{Emulator, EmulatorOptions, free_port};
 use crate::error::{Error, Result};
 use crate::executions::Outcome;
 use crate::install::{Installation, Parameters};
-use crate::package::Package;
 use crate::process::Process;
 use crate::workspace::{self, hex};
 use crate::{ACCOUNT, REGION};

@@ -1,12 +1,12 @@
 //! Asks Step Functions whether an execution is still running.
 
 use aws_config::SdkConfig;
-use aws_sdk_sfn::config::Builder;
-use aws_sdk_sfn::{Client, config::Region};
 use cdkd_core::Result;
 use cdkd_core::run::notice::EndedExecution;
 use cdkd_core::state::lock::Liveness;
+use serde_json::json;
 
+use crate::clients;
 use crate::clients::failure::Failure;
 
 /// A client of Step Functions that asks in the region of each execution.
@@ -41,26 +41,16 @@ impl Executions {
     /// Describes an execution, in the region of its ARN. Returns `None` if Step Functions refuses to tell of
     /// it.
     async fn describe(&self, arn: &str) -> Result<Option<EndedExecution>> {
-        let mut config = Builder::from(&self.config);
-        if let Some(region) = region_of(arn) {
-            config = config.region(Region::new(region.to_owned()));
-        }
-        let client = Client::from_conf(config.build());
-        match client.describe_execution().execution_arn(arn).send().await {
-            Ok(answer) => Ok(Some(EndedExecution {
-                status: answer.status.as_str().to_owned(),
-                input: answer.input,
-                output: answer.output,
-                error: answer.error,
-                cause: answer.cause,
-            })),
-            Err(error) => {
-                let failure = Failure::of(&error);
-                if failure.unknown() || failure.throttled() {
-                    return Err(failure.into_error(&format!("ask whether `{arn}` still runs")));
-                }
-                Ok(None)
+        let Some(region) = region_of(arn).and_then(|region| region.parse().ok()) else { return Ok(None) };
+        let (config, input) = (clients::patient(&self.config, &region), json!({ "executionArn": arn }));
+        let response =
+            cdkd_http::json(&config, &region, "states", "AWSStepFunctions.DescribeExecution", &input).await;
+        match response.and_then(|body| serde_json::from_value(body).map_err(|_| Failure::unreadable())) {
+            Ok(execution) => Ok(Some(execution)),
+            Err(failure) if failure.unknown() || failure.throttled() => {
+                Err(failure.into_error(&format!("ask whether `{arn}` still runs")))
             }
+            Err(_) => Ok(None),
         }
     }
 }

@@ -10,10 +10,8 @@ use cdkd_core::name::Region;
 use cdkd_core::template::{LookupResult, TAGS};
 use cdkd_core::{Code, Error, Result};
 
-use crate::clients;
-use crate::clients::ec2;
-use crate::clients::failure::Failure;
 use crate::clients::ssm::ParameterStore;
+use crate::clients::{ec2, route53};
 
 /// How EC2 lists the values of a parameter type. `items` is the path to the elements in the answer, and
 /// `value` is the child that has the value.
@@ -203,13 +201,8 @@ impl<'a> AccountResources<'a> {
     }
 
     async fn hosted_zones(&self) -> Result<LookupResult> {
-        let client = aws_sdk_route53::Client::new(&clients::patient(self.config, self.region));
-        let zones = client.list_hosted_zones().into_paginator().items().send().try_collect().await;
-        let zones =
-            zones.map_err(|error| Failure::of(&error).into_error("ask Route 53 for the hosted zones"))?;
-        // Route 53 returns `/hostedzone/Z123`, but parameters contain only the id.
-        let ids = zones.iter().filter_map(|zone| zone.id.rsplit('/').next());
-        let mut ids: Vec<_> = ids.map(str::to_owned).collect();
+        let ids = route53::hosted_zones(self.config, self.region).await;
+        let mut ids = ids.map_err(|failure| failure.into_error("ask Route 53 for the hosted zones"))?;
         ids.sort();
         Ok(LookupResult::List(ids))
     }

@@ -14,7 +14,7 @@ const DESCRIPTION: usize = 3000;
 const NAMED: usize = 3;
 
 /// An execution that has ended, as Step Functions describes it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Deserialize)]
 pub struct EndedExecution {
     /// `SUCCEEDED`, `FAILED`, `TIMED_OUT` or `ABORTED`
     pub status: String,

@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
-use crate::error::{Error, Result};
 use crate::workspace;
+use crate::{Result, at};
 use cdkd_archive::Archive;
 
 /// The functions by the names of their crates. In AWS they are called `cdkd-{name}`.
@@ -33,13 +32,17 @@ pub const FUNCTIONS: [&str; 13] = [
 /// The state machines by the names of their definitions. In AWS they are called `cdkd-{name}`.
 const MACHINES: [&str; 4] = ["deploy", "destroy", "drift", "scrub"];
 
+/// The environment variable that names the folder with the [programs for the emulator](local_program), if they are built
+/// already. Tests then do not wait for cargo while it builds something else.
+pub const BUILT_PROGRAMS: &str = "CDKD_BUILT_PROGRAMS";
+
 /// The version of glibc that `provided.al2023` has.
 const GLIBC: (u32, u32) = (2, 34);
 
-/// The files by name, and the template. Functions that have the same archive share its bytes.
+/// The files by name, and the template.
 #[derive(Clone, Debug)]
 pub struct Package {
-    pub files: BTreeMap<String, Arc<[u8]>>,
+    pub files: BTreeMap<String, Vec<u8>>,
     pub template: String,
     fingerprint: String,
     /// The architecture of the functions, as Lambda calls it.
@@ -47,20 +50,15 @@ pub struct Package {
 }
 
 impl Package {
-    /// Returns the package for the emulator. All functions are one binary, which is built with the profile of
-    /// tests.
-    ///
-    /// The package is built only once, because a process may install it in many emulators.
+    /// Returns the package for the emulator. All functions start one binary where cargo has built it, because an emulator
+    /// would take seconds to receive, hash and unpack thirteen copies.
     pub fn local() -> Result<Self> {
-        static MADE: Mutex<Option<Package>> = Mutex::new(None);
-        let mut made = MADE.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(package) = &*made {
-            return Ok(package.clone());
-        }
-        let content = without_symbols(&local_program("cdkd-local")?)?;
-        let archive: Arc<[u8]> = Archive::default().executable("bootstrap", content).zip(1)?.into();
-        let package = Self::of(None, FUNCTIONS.map(|name| (name, Arc::clone(&archive))))?;
-        Ok(made.insert(package).clone())
+        let binary = local_program("cdkd-local")?;
+        let built = fs::metadata(&binary).and_then(|file| file.modified()).map_err(at(&binary))?;
+        let quoted = binary.to_string_lossy().replace('\'', r"'\''");
+        // With the time in it, each build is new code for an installation.
+        let archive = archive(format!("#!/bin/sh\n# {built:?}\nexec '{quoted}'\n").into_bytes())?;
+        Self::of(None, FUNCTIONS.map(|name| (name, archive.clone())))
     }
 
     /// Builds the package for an account, with one small binary for each function. `target` is the triple of
@@ -72,31 +70,28 @@ impl Package {
         let built = build(&arguments)?;
         let mut archives = Vec::new();
         for name in FUNCTIONS {
-            let binary = built.get(name).ok_or_else(|| Error::other(format!("cargo built no `{name}`")))?;
-            let content = fs::read(binary).map_err(Error::at(binary))?;
+            let binary = built.get(name).ok_or_else(|| format!("cargo built no `{name}`"))?;
+            let content = fs::read(binary).map_err(at(binary))?;
             if let Some((major, minor)) = newest_glibc(&content).filter(|found| *found > GLIBC) {
                 let (most, more) = GLIBC;
-                return Err(Error::other(format!(
+                return Err(format!(
                     "`{name}` needs GLIBC_{major}.{minor}, the runtime has {most}.{more}: build on an older system"
-                )));
+                ));
             }
-            archives.push((name, Archive::default().executable("bootstrap", content).zip(9)?.into()));
+            archives.push((name, archive(content)?));
         }
         Self::of(target, archives)
     }
 
-    fn of(
-        target: Option<&str>,
-        archives: impl IntoIterator<Item = (&'static str, Arc<[u8]>)>,
-    ) -> Result<Self> {
-        let mut files: BTreeMap<String, Arc<[u8]>> =
+    fn of(target: Option<&str>, archives: impl IntoIterator<Item = (&'static str, Vec<u8>)>) -> Result<Self> {
+        let mut files: BTreeMap<String, Vec<u8>> =
             archives.into_iter().map(|(name, archive)| (format!("cdkd-{name}.zip"), archive)).collect();
         for name in MACHINES {
             let path = workspace::root().join(format!("statemachine/{name}.asl.json"));
-            files.insert(format!("{name}.asl.json"), fs::read(&path).map_err(Error::at(&path))?.into());
+            files.insert(format!("{name}.asl.json"), fs::read(&path).map_err(at(&path))?);
         }
         let path = workspace::root().join("infra/template.yaml");
-        let template = fs::read_to_string(&path).map_err(Error::at(&path))?;
+        let template = fs::read_to_string(&path).map_err(at(&path))?;
         let is_arm = target.map_or(cfg!(target_arch = "aarch64"), |triple| triple.starts_with("aarch64"));
         let architecture = if is_arm { "arm64" } else { "x86_64" };
         Ok(Self { fingerprint: Self::fingerprint_of(&files, &template), files, template, architecture })
@@ -107,18 +102,11 @@ impl Package {
         &self.fingerprint
     }
 
-    fn fingerprint_of(files: &BTreeMap<String, Arc<[u8]>>, template: &str) -> String {
+    fn fingerprint_of(files: &BTreeMap<String, Vec<u8>>, template: &str) -> String {
         let mut hash = Sha256::new();
-        let mut last: Option<(&Arc<[u8]>, _)> = None;
         for (name, content) in files {
-            // Shared bytes are hashed only once, because hashing is slow without optimization.
-            let digest = match last {
-                Some((earlier, digest)) if Arc::ptr_eq(earlier, content) => digest,
-                _ => Sha256::digest(content),
-            };
             hash.update(name);
-            hash.update(digest);
-            last = Some((content, digest));
+            hash.update(Sha256::digest(content));
         }
         hash.update(template);
         workspace::hex(&hash.finalize()[..8])
@@ -126,7 +114,7 @@ impl Package {
 
     /// Writes everything into a folder, from which `cdkdctl install` installs it.
     pub fn write(&self, folder: &Path) -> Result<()> {
-        fs::create_dir_all(folder).map_err(Error::at(folder))?;
+        fs::create_dir_all(folder).map_err(at(folder))?;
         let description = json!({
             "version": env!("CARGO_PKG_VERSION"),
             "architecture": self.architecture,
@@ -135,17 +123,10 @@ impl Package {
         let description = format!("{description:#}\n");
         let texts = [("template.yaml", self.template.as_bytes()), ("package.json", description.as_bytes())];
         let files = self.files.iter().map(|(name, content)| (name.as_str(), &**content)).chain(texts);
-        let mut last: Option<(PathBuf, &[u8])> = None;
         for (name, content) in files {
             let path = folder.join(name);
             let _earlier = fs::remove_file(&path);
-            // Functions that share an archive share its place on the disk, too.
-            let shared = last.as_ref().filter(|(_, earlier)| std::ptr::eq(*earlier, content));
-            match shared {
-                Some((earlier, _)) => fs::hard_link(earlier, &path).map_err(Error::at(&path))?,
-                None => fs::write(&path, content).map_err(Error::at(&path))?,
-            }
-            last = Some((path, content));
+            fs::write(&path, content).map_err(at(&path))?;
         }
         Ok(())
     }
@@ -159,22 +140,30 @@ impl Package {
         if fs::read_to_string(&stamp).ok().as_deref() != Some(&*self.fingerprint) {
             let _earlier = fs::remove_file(&stamp);
             self.write(&folder)?;
-            fs::write(&stamp, &self.fingerprint).map_err(Error::at(&stamp))?;
+            fs::write(&stamp, &self.fingerprint).map_err(at(&stamp))?;
         }
         Ok(folder)
     }
 }
 
+/// Returns the archive of a function.
+fn archive(bootstrap: Vec<u8>) -> Result<Vec<u8>> {
+    Archive::default().executable("bootstrap", bootstrap).zip(6).map_err(|error| error.to_string())
+}
+
 /// Builds the programs that the emulator needs, once for each process, and returns the path of one of them.
 pub fn local_program(name: &str) -> Result<PathBuf> {
     static BUILT: Mutex<BTreeMap<String, PathBuf>> = Mutex::new(BTreeMap::new());
+    if let Some(folder) = std::env::var_os(BUILT_PROGRAMS) {
+        return Ok(Path::new(&folder).join(name));
+    }
     let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
     if built.is_empty() {
         // The whole workspace is built, so that dependencies have the same features as in tests. With other features,
         // cargo would build the SDK a second time.
         *built = build(&["--workspace", "--bin", "cdkd-local", "--bin", "cdkdctl"])?;
     }
-    built.get(name).cloned().ok_or_else(|| Error::other(format!("cargo built no `{name}`")))
+    built.get(name).cloned().ok_or_else(|| format!("cargo built no `{name}`"))
 }
 
 /// Builds a program of this workspace and returns where it is.
@@ -182,7 +171,7 @@ pub fn build_tool(name: &str) -> Result<PathBuf> {
     // The whole workspace is built, so that dependencies have the same features as in tests. With other features,
     // cargo would build the SDK a second time.
     let built = build(&["--workspace", "--bin", name])?;
-    built.get(name).cloned().ok_or_else(|| Error::other(format!("cargo built no `{name}`")))
+    built.get(name).cloned().ok_or_else(|| format!("cargo built no `{name}`"))
 }
 
 /// Builds with cargo and returns the executables by name.
@@ -191,23 +180,10 @@ fn build(arguments: &[&str]) -> Result<BTreeMap<String, PathBuf>> {
     Ok(built.into_iter().map(|executable| (executable.name, executable.path)).collect())
 }
 
-/// Returns the binary without its symbols, which is a sixth of its size. If there is no `strip`, returns it unchanged.
-fn without_symbols(binary: &Path) -> Result<Vec<u8>> {
-    // The file gets a name of its own, because another process may be packing the same binary.
-    let stripped = binary.with_extension(format!("stripped-{}", std::process::id()));
-    let done = Command::new("strip").arg("-o").arg(&stripped).arg(binary).stderr(Stdio::null()).status();
-    let path = if done.is_ok_and(|status| status.success()) { &stripped } else { binary };
-    let content = fs::read(path).map_err(Error::at(path));
-    // There is no such file if there is no `strip`.
-    let _ = fs::remove_file(&stripped);
-    content
-}
-
 /// Returns the newest version of glibc that a binary requires.
 fn newest_glibc(binary: &[u8]) -> Option<(u32, u32)> {
     const MARK: &[u8] = b"GLIBC_";
-    let versions = binary.windows(MARK.len()).enumerate().filter(|(_, window)| *window == MARK);
-    let versions = versions.filter_map(|(at, _)| {
+    let versions = memchr::memmem::find_iter(binary, MARK).filter_map(|at| {
         let rest = &binary[at + MARK.len()..];
         let end = rest.iter().position(|byte| !byte.is_ascii_digit() && *byte != b'.')?;
         let mut numbers = std::str::from_utf8(&rest[..end]).ok()?.split('.').map(str::parse);

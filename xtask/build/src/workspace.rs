@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-use crate::error::{Error, Result};
+use crate::{Result, at};
 
 /// Returns the root of the workspace.
 pub fn root() -> &'static Path {
@@ -56,9 +56,9 @@ pub struct Executable {
 /// Runs a command of cargo that builds programs, shows its progress, and returns them.
 pub fn executables(cargo: &mut Command) -> Result<Vec<Executable>> {
     cargo.arg("--message-format=json-render-diagnostics").stdin(Stdio::null()).stderr(Stdio::inherit());
-    let output = cargo.output().map_err(|error| Error::other(format!("cargo: {error}")))?;
+    let output = cargo.output().map_err(|error| format!("cargo: {error}"))?;
     if !output.status.success() {
-        return Err(Error::other("the build has failed"));
+        return Err("the build has failed".into());
     }
     let executable = |line: &str| {
         let message: Value = serde_json::from_str(line).ok()?;
@@ -78,8 +78,8 @@ pub fn check_generated(file: &str, text: &str) -> Result<()> {
     if fs::read_to_string(&path).is_ok_and(|found| found.lines().eq(text.lines())) {
         return Ok(());
     }
-    fs::write(&path, text).map_err(Error::at(&path))?;
-    Err(Error::other(format!("{file} was out of date and has been written anew; commit it")))
+    fs::write(&path, text).map_err(at(&path))?;
+    Err(format!("{file} was out of date and has been written anew; commit it"))
 }
 
 /// Returns the folder in which Python keeps compiled modules, for `PYTHONPYCACHEPREFIX`.
@@ -97,8 +97,8 @@ pub fn python() -> Result<PathBuf> {
     let venv = target().join("venv");
     let requirements = root().join("infra/local/requirements.txt");
     let packages = root().join("infra/local/aws-sdk/package-lock.json");
-    let mut wanted = fs::read(&requirements).map_err(Error::at(&requirements))?;
-    wanted.extend(fs::read(&packages).map_err(Error::at(&packages))?);
+    let mut wanted = fs::read(&requirements).map_err(at(&requirements))?;
+    wanted.extend(fs::read(&packages).map_err(at(&packages))?);
     let wanted = hex(&Sha256::digest(wanted));
     let python = python_tool("python");
     // Several tests may do this at the same time.
@@ -122,7 +122,7 @@ pub fn python() -> Result<PathBuf> {
         ])
         .arg(&requirements))?;
     run(Command::new(&python).arg(root().join("infra/local/launcher.py")).arg("install-sdk"))?;
-    fs::write(&stamp, wanted).map_err(Error::at(&stamp))?;
+    fs::write(&stamp, wanted).map_err(at(&stamp))?;
     Ok(python)
 }
 
@@ -132,19 +132,19 @@ pub fn npm_packages() -> Result<PathBuf> {
                    from localaws.runtimes import install_packages; print(install_packages(Path('tests/apps')))";
     let mut command = Command::new(python()?);
     command.args(["-c", program]).current_dir(root()).env("PYTHONPYCACHEPREFIX", python_cache());
-    let output = command.output().map_err(|error| Error::other(format!("python: {error}")))?;
+    let output = command.output().map_err(|error| format!("python: {error}"))?;
     if !output.status.success() {
-        return Err(Error::other(String::from_utf8_lossy(&output.stderr)));
+        return Err(String::from_utf8_lossy(&output.stderr).into());
     }
     Ok(String::from_utf8_lossy(&output.stdout).trim().into())
 }
 
 /// Takes a lock that one process of this workspace can hold at a time. It is held until the file is dropped.
 pub fn lock(name: &str) -> Result<fs::File> {
-    fs::create_dir_all(target()).map_err(Error::at(&target()))?;
+    fs::create_dir_all(target()).map_err(at(&target()))?;
     let path = target().join(format!("{name}.lock"));
-    let file = fs::File::create(&path).map_err(Error::at(&path))?;
-    file.lock().map_err(Error::at(&path))?;
+    let file = fs::File::create(&path).map_err(at(&path))?;
+    file.lock().map_err(at(&path))?;
     Ok(file)
 }
 
@@ -154,12 +154,13 @@ pub fn run(command: &mut Command) -> Result<()> {
     let status = command.stdin(Stdio::null()).stdout(std::io::stderr()).status();
     match status {
         Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(Error::other(format!("{shown}: {status}"))),
-        Err(error) => Err(Error::other(format!("{shown}: {error}"))),
+        Ok(status) => Err(format!("{shown}: {status}")),
+        Err(error) => Err(format!("{shown}: {error}")),
     }
 }
 
-pub(crate) fn hex(bytes: &[u8]) -> String {
+/// Returns bytes as hexadecimal digits.
+pub fn hex(bytes: &[u8]) -> String {
     use std::fmt::Write as _;
     bytes.iter().fold(String::new(), |mut text, byte| {
         // Writing to a string cannot fail.

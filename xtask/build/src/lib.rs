@@ -1,0 +1,17 @@
+//! Builds the programs of this workspace, the package that an account installs, and the Python environment of the emulator.
+
+mod package;
+pub mod package_command;
+pub mod workspace;
+
+use std::io;
+use std::path::Path;
+
+pub use package::{BUILT_PROGRAMS, FUNCTIONS, Package, build_tool, local_program};
+
+type Result<T, E = String> = std::result::Result<T, E>;
+
+/// Adds the path to an error of the file system.
+fn at(path: &Path) -> impl FnOnce(io::Error) -> String {
+    move |error| format!("{}: {error}", path.display())
+}

@@ -1,0 +1,84 @@
+//! `cargo xtask package` writes what an account needs to install cdkd into a folder.
+
+#![allow(clippy::print_stdout, reason = "a command line tool talks to its terminal")]
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use lexopt::prelude::*;
+
+use crate::{Package, workspace};
+
+const HELP: &str = "\
+Usage: cargo xtask package [OPTIONS]
+
+Options:
+      --release          One binary per function, for an account (the default)
+      --local            Functions that start the development build in this checkout, for the emulator
+      --target <TRIPLE>  What to build for, such as aarch64-unknown-linux-gnu; by default this machine
+      --out <DIR>        Folder to write to [default: target/package]
+  -h, --help             Print help";
+
+#[derive(Debug, Default)]
+struct Arguments {
+    help: bool,
+    local: bool,
+    target: Option<String>,
+    out: Option<PathBuf>,
+}
+
+impl Arguments {
+    fn parse(options: &[OsString]) -> Result<Self, lexopt::Error> {
+        let (mut arguments, mut release) = (Self::default(), false);
+        let mut parser = lexopt::Parser::from_args(options);
+        while let Some(option) = parser.next()? {
+            match option {
+                Long("release") => release = true,
+                Long("local") => arguments.local = true,
+                Long("target") => arguments.target = Some(parser.value()?.string()?),
+                Long("out") => arguments.out = Some(parser.value()?.into()),
+                Long("help") | Short('h') => arguments.help = true,
+                _ => return Err(option.unexpected()),
+            }
+        }
+        if arguments.local && (release || arguments.target.is_some()) {
+            return Err("`--local` cannot be used with `--release` or `--target`".into());
+        }
+        Ok(arguments)
+    }
+}
+
+/// Builds the package, writes it, and prints a table of sizes.
+pub fn run(options: &[OsString]) -> Result<(), String> {
+    let arguments = Arguments::parse(options).map_err(|error| format!("{error}\n\n{HELP}"))?;
+    if arguments.help {
+        println!("{HELP}");
+        return Ok(());
+    }
+    let package =
+        if arguments.local { Package::local()? } else { Package::release(arguments.target.as_deref())? };
+    let out = workspace::root().join(arguments.out.unwrap_or_else(|| "target/package".into()));
+    package.write(&out)?;
+    for (name, content) in &package.files {
+        println!("{name:24}{:>10} KB", content.len().div_ceil(1000));
+    }
+    println!("{:24}{:>10} KB", "template.yaml", package.template.len().div_ceil(1000));
+    println!("\n{}; fingerprint {}", out.display(), package.fingerprint());
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_are_read_in_both_forms_and_mistakes_are_named() {
+        let parse = |line: &str| Arguments::parse(&line.split(' ').map(OsString::from).collect::<Vec<_>>());
+        let arguments = parse("--release --out=here --target arm").unwrap();
+        assert_eq!((arguments.out, arguments.target), (Some("here".into()), Some("arm".into())));
+        for (line, named) in [("--locl", "--locl"), ("--out", "--out"), ("--local --target arm", "--target")]
+        {
+            assert!(parse(line).unwrap_err().to_string().contains(named), "{line}");
+        }
+    }
+}

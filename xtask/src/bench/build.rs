@@ -1,0 +1,92 @@
+//! Measures what people wait for in a fresh clone, side by side with another revision if one is named.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Instant;
+
+use cdkd_build::workspace;
+
+use super::Row;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// What to measure
+    #[arg(default_values = ["demo", "package", "change", "ci"])]
+    cases: Vec<Case>,
+    /// Also measures this revision, and prints the ratios
+    #[arg(long, value_name = "REVISION")]
+    against: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, clap::ValueEnum)]
+enum Case {
+    /// `cargo xtask demo`
+    Demo,
+    /// `cargo xtask package`
+    Package,
+    /// The tests of `shared/core` after a change of one line
+    Change,
+    /// `.ci/run`
+    Ci,
+}
+
+const CORE_TESTS: &str = "cargo test --quiet --package cdkd-core --lib";
+
+pub fn measure(arguments: &Arguments) -> Result<Vec<Row>, String> {
+    let mut rows = Vec::new();
+    for &case in &arguments.cases {
+        let now = in_fresh_clone(case, "HEAD")?;
+        let before =
+            arguments.against.as_deref().map(|revision| in_fresh_clone(case, revision)).transpose()?;
+        for (at, clock) in ["elapsed", "processor"].into_iter().enumerate() {
+            let name = format!("{case:?}: {clock}").to_lowercase();
+            rows.push(Row::new(&name, now[at], "s"));
+            rows.extend(before.map(|before| Row::new(format!("{name}, ratio"), now[at] / before[at], "")));
+        }
+    }
+    Ok(rows)
+}
+
+/// Returns the elapsed seconds of a case, and the seconds of processor time. The clone stays if the case fails.
+fn in_fresh_clone(case: Case, revision: &str) -> Result<[f64; 2], String> {
+    // Below this checkout, cargo would also read its configuration.
+    let clone = std::env::temp_dir().join(format!("cdkd-bench-{}", std::process::id()));
+    workspace::run(Command::new("git").args(["clone", "--quiet"]).arg(workspace::root()).arg(&clone))?;
+    workspace::run(Command::new("git").args(["checkout", "--quiet", revision]).current_dir(&clone))?;
+    let script = match case {
+        Case::Demo => "cargo xtask demo",
+        Case::Package => "cargo xtask package",
+        Case::Ci => ".ci/run",
+        Case::Change => {
+            shell(&clone, &format!("{CORE_TESTS} --no-run"))?;
+            // Nearly every module uses this one.
+            shell(&clone, "sed -i '0,/^pub fn .*{$/s//& std::hint::black_box(1);/' shared/core/src/json.rs")?;
+            shell(&clone, "! git diff --quiet")?;
+            CORE_TESTS
+        }
+    };
+    let (start, used) = (Instant::now(), processor_time()?);
+    shell(&clone, script)?;
+    let seconds = [start.elapsed().as_secs_f64(), processor_time()? - used];
+    fs::remove_dir_all(&clone).map_err(|error| format!("{}: {error}", clone.display()))?;
+    Ok(seconds)
+}
+
+fn shell(folder: &Path, script: &str) -> Result<(), String> {
+    let mut shell = Command::new("sh");
+    // With the variables that cargo has set for this program, dependencies would be built twice.
+    for (name, _) in workspace::cargo().get_envs() {
+        shell.env_remove(name);
+    }
+    workspace::run(shell.args(["-c", script]).env_remove("CARGO_TARGET_DIR").current_dir(folder))
+}
+
+/// Returns the seconds that ended child processes have used: `cutime` and `cstime` of `proc_pid_stat(5)`.
+fn processor_time() -> Result<f64, String> {
+    const TICKS_A_SECOND: f64 = 100.0;
+    let status = fs::read_to_string("/proc/self/stat").map_err(|error| error.to_string())?;
+    let fields = status.rsplit(')').next().unwrap_or_default().split_whitespace();
+    let ticks: Result<f64, _> = fields.skip(13).take(2).map(str::parse::<f64>).sum();
+    ticks.map(|ticks| ticks / TICKS_A_SECOND).map_err(|error| error.to_string())
+}
