@@ -245,3 +245,22 @@ fn e26_a_deploy_publishes_anew_what_a_stopped_destroy_withdrew() {
     world.destroy("Stopped");
     world.check_not_on_record("Stopped");
 }
+
+#[test]
+fn l16_a_step_that_ends_during_a_renewal_of_its_lease_is_not_repeated() {
+    let world = world();
+    world.deploy(producer("Renewing", &["renewing"]));
+    let work = Gate::new(&world, record_write("RenewingUser"), When::After);
+    let racer = Racer::deploy(&world, consumer("RenewingUser", &["renewing"]));
+    work.wait();
+    let journal = Rule::on("s3", "PutObject").resource("*/cdkd-journal/cdkd/RenewingUser/*");
+    let renewal = Gate::new(&world, journal, When::After);
+    renewal.wait();
+    drop(work);
+    // No request shows that the step waits. This is time for its last reads, and far less than the lease has left.
+    std::thread::sleep(Duration::from_millis(500));
+    drop(renewal);
+    assert_eq!(racer.end(), None);
+    let history = world.aws.api().history(&racer.execution).unwrap();
+    assert_eq!(history.iter().find(|event| event["type"] == "TaskFailed"), None);
+}

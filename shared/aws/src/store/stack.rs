@@ -8,7 +8,7 @@
 //! loses either race stops before its next call (rules L4, L8, L11).
 
 use std::cell::{Cell, RefCell};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -355,6 +355,12 @@ async fn under_lease<T>(sessions: &[Session], work: Pin<Box<impl Future<Output =
     // While the last stacks were entered, the leases of the first ones may have ended. Nothing was done under them.
     future::try_join_all(sessions.iter().map(|session| session.journal.renew_if_due())).await?;
     let renewals: FuturesUnordered<_> = sessions.iter().map(|session| session.journal.keep_lease()).collect();
+    // A renewal that is dropped on its way may still arrive. The next write would then find its number taken.
+    let work = pin!(async {
+        let done = work.await;
+        future::join_all(sessions.iter().map(|session| session.journal.gate.lock())).await;
+        done
+    });
     // The renewals come first: after a pause of the whole process, no request may leave under a lease that has ended.
     match future::select(renewals.into_future(), work).await {
         Either::Left(((Some(lost), _), _)) => Err(lost),
