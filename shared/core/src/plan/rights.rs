@@ -9,7 +9,7 @@ use super::{Operation, Plan, Step};
 use crate::resource_types::{Grant, facts};
 use crate::value::same;
 
-/// How a resource widens rights.
+/// How a resource widens permissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {
     /// A new statement allows something.

@@ -30,7 +30,8 @@ fn rights(plan: &Value) -> String {
     if rights.is_empty() {
         return String::new();
     }
-    let mut out = format!("<div class=\"rights\"><h2>{} widens rights</h2>\n<ul>\n", word(&plan["stack"]));
+    let mut out =
+        format!("<div class=\"rights\"><h2>{} widens permissions</h2>\n<ul>\n", word(&plan["stack"]));
     for right in rights {
         let _ = writeln!(
             out,

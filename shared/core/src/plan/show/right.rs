@@ -1,4 +1,4 @@
-//! Says in words how a resource widens rights.
+//! Says in words how a resource widens permissions.
 
 use serde_json::Value;
 

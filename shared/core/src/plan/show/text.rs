@@ -66,7 +66,7 @@ fn rights(out: &mut String, plan: &Value) {
     if rights.is_empty() {
         return;
     }
-    wrapped(out, 0, &format!("{} ({}) widens rights:", word(&plan["stack"]), word(&plan["region"])));
+    wrapped(out, 0, &format!("{} ({}) widens permissions:", word(&plan["stack"]), word(&plan["region"])));
     let mut resource = "";
     for right in rights {
         let id = word(&right["id"]);
@@ -388,7 +388,7 @@ Web (eu-west-1): 1 to create, 1 to update, 2 to replace, 1 to delete, 1 to leave
         let shown = text(&[plan(&json!({})), document]);
         assert!(
             shown.starts_with(
-                "Web (eu-west-1) widens rights:\n  Policy\n    + everybody may s3:GetObject on\n"
+                "Web (eu-west-1) widens permissions:\n  Policy\n    + everybody may s3:GetObject on\n"
             ),
             "{shown}"
         );
