@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aws_sdk_sfn::types::ExecutionStatus;
 use cdkd_core::error::Cause;
 use cdkd_http::Failure;
 use serde_json::{Map, Value};
@@ -94,8 +95,25 @@ impl Client {
     /// # Errors
     /// Fails if Step Functions refuses to list them.
     pub async fn executions(&self, machine: Machine, most: i32) -> Result<Vec<Execution>> {
+        self.list_executions(machine, None, most).await
+    }
+
+    /// Lists up to a hundred executions that are running, however many have started since.
+    ///
+    /// # Errors
+    /// Fails if Step Functions refuses to list them.
+    pub async fn running(&self, machine: Machine) -> Result<Vec<Execution>> {
+        self.list_executions(machine, Some(ExecutionStatus::Running), 100).await
+    }
+
+    async fn list_executions(
+        &self,
+        machine: Machine,
+        status: Option<ExecutionStatus>,
+        most: i32,
+    ) -> Result<Vec<Execution>> {
         let list = self.states.list_executions().state_machine_arn(self.machine(machine)).max_results(most);
-        let listed = list.send().await;
+        let listed = list.set_status_filter(status).send().await;
         let listed = listed.map_err(|error| {
             self.explain(Failure::of(&error), &format!("list the runs of `{}`", machine.name()))
         })?;

@@ -275,6 +275,15 @@ fn cdkd_is_installed_examined_and_removed() {
     let group = api.log_group("/aws/lambda/cdkd-provision").unwrap().unwrap();
     assert_eq!(group["retentionInDays"], 7);
 
+    // A refused removal deletes nothing, also in a region that no stack uses.
+    api.invoke("cdkd-bootstrap", &json!({ "action": "create", "region": "eu-west-1" })).unwrap();
+    let (state, record) = (format!("cdkd-state-{}", api.account()), "cdkd/Stays/us-east-1/state.json");
+    api.put_object(&state, record, br#"{"version": 9, "resources": {}}"#).unwrap();
+    run(api, &["uninstall", "--yes", "--everything"]).refuses("AssetStorageInUse");
+    let assets = format!("cdkd-assets-{}-eu-west-1", api.account());
+    assert!(api.in_region("eu-west-1").bucket_exists(&assets).unwrap());
+    api.delete_object(&state, record).unwrap();
+
     run(api, &["uninstall", "--yes", "--everything"]).shows("cdkd is removed");
     for bucket in ["artifacts", "runs", "uploads"] {
         assert!(

@@ -130,14 +130,14 @@ async fn carry_asset_storage(
         Ok(names) if names.is_empty() => {}
         Ok(names) => {
             let names = Vec::from_iter(names).join(",");
-            terminal.note(&format!(
+            terminal.announce(&format!(
                 "Deployed stacks take assets from storage of their own, so the upgrade sets {PARAMETER}={names}. \
                  `--parameter {PARAMETER}=…` chooses other names, or none."
             ));
             parameters.insert(PARAMETER.to_owned(), names);
         }
         // An upgrade may be what repairs the installation.
-        Err(error) => terminal.note(&format!(
+        Err(error) => terminal.announce(&format!(
             "The deployed stacks could not be searched for asset storage of their own, so {PARAMETER} stays empty: {error}"
         )),
     }
@@ -178,18 +178,17 @@ fn commands(client: &Client, package: &Package, parameters: &BTreeMap<String, St
 async fn refuse_during_runs(client: &Client) -> Result<()> {
     let mut names = Vec::new();
     for machine in Machine::ALL {
-        let runs = match client.executions(machine, 100).await {
+        let runs = match client.running(machine).await {
             // An installation that was interrupted lacks its state machines.
             Err(error) if error.code == Code::NotInstalled.name() => continue,
             runs => runs?,
         };
-        let at_work = runs.iter().filter(|run| run.is_at_work());
-        names.extend(at_work.map(|run| format!("{} {}", machine.name(), run.name())));
+        names.extend(runs.iter().map(|run| format!("{} {}", machine.name(), run.name())));
     }
     if names.is_empty() {
         return Ok(());
     }
-    let message = format!("{} runs are at work: {}", names.len(), names.join(", "));
+    let message = format!("runs are at work: {}", names.join(", "));
     Err(cdkd_core::Error::new(Code::RunsAtWork, message)
         .hint("wait until they have ended, or add `--now`")
         .into())
@@ -233,6 +232,11 @@ impl Uninstall {
             refuse_during_runs(&client).await?;
         }
         let stacks = client.stacks().await?;
+        if self.everything && !stacks.is_empty() {
+            // The function refuses this, and says why. That has to happen before the first region loses its storage.
+            let trial = json!({ "action": "destroy", "includeStateBucket": true, "dryRun": true });
+            client.invoke("cdkd-bootstrap", &trial).await?;
+        }
         if !self.yes {
             if !stacks.is_empty() && !self.everything {
                 let names: Vec<String> = stacks.iter().map(|stack| stack.key.to_string()).collect();
