@@ -45,7 +45,7 @@ async fn forget_others(invocation: &Invocation, stacks: &BTreeSet<RecordKey>) ->
     let known: BTreeSet<String> =
         stacks.iter().map(|key| observations::place(&settings.prefix, key)).collect();
     for object in invocation.aws.store.list(&settings.state_bucket, &folder).await? {
-        if !known.contains(&object.key) {
+        if observations::is_place(&settings.prefix, &object.key) && !known.contains(&object.key) {
             invocation.aws.store.purge(&settings.state_bucket, &object.key, false).await?;
         }
     }

@@ -16,6 +16,11 @@ pub fn place(prefix: &str, key: &RecordKey) -> String {
     format!("{}{}/{}/observed.json", folder(prefix), key.stack, key.region)
 }
 
+/// Whether a key is such a document of this prefix. The folder also has those of longer prefixes, such as `cdkd/team`.
+pub fn is_place(prefix: &str, key: &str) -> bool {
+    key.strip_prefix(&folder(prefix)).is_some_and(|rest| rest.split('/').count() == 3)
+}
+
 /// Returns the folder of these documents.
 pub fn folder(prefix: &str) -> String {
     format!("cdkd-drift/{prefix}/")
@@ -84,6 +89,12 @@ fn digest(resource: &Resource) -> Digest {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn documents_of_a_longer_prefix_belong_to_another_installation() {
+        let place = place("cdkd/team", &RecordKey::parse("Web", "eu-west-1").unwrap());
+        assert_eq!(["cdkd", "cdkd/team"].map(|prefix| is_place(prefix, &place)), [false, true]);
+    }
 
     #[test]
     fn a_deploy_makes_what_was_remembered_worthless() {
