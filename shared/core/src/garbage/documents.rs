@@ -54,7 +54,7 @@ impl Source {
 /// Fails with `InvalidState` if the document cannot be parsed. Then nobody knows what it should name.
 #[expect(clippy::zero_sized_map_values, reason = "only the form of the document matters")]
 pub fn hashes_in_document(key: &str, body: &[u8]) -> Result<BTreeSet<ShortHash>> {
-    if key.rsplit('.').next() != Some("txt") {
+    if !matches!(key.rsplit('.').next(), Some("txt" | "html")) {
         serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(body).map_err(|error| {
             let what = format!("`{key}` cannot be parsed, so it is unknown which assets it names: {error}");
             Error::new(Code::InvalidState, what)
@@ -178,6 +178,10 @@ mod tests {
         let found =
             hashes_in_document("k", format!(r#"{{"Code": {{"S3Key": "{hash}.zip"}}}}"#).as_bytes()).unwrap();
         assert_eq!(found.len(), 1);
+        assert_eq!(
+            hashes_in_document("runs/a/timeline.html", format!("<p>{hash}.zip").as_bytes()),
+            Ok(found)
+        );
         for body in ["", "{half", "[]", "null", "{} {}"] {
             let error = hashes_in_document("cdkd/App/eu-west-1/state.json", body.as_bytes()).unwrap_err();
             assert_eq!(error.code(), Code::InvalidState, "{body}");
