@@ -256,6 +256,10 @@ Resources:
             Status: Enabled
             Prefix: builds/
             ExpirationInDays: 1
+          - Id: claims
+            Status: Enabled
+            Prefix: claims/
+            ExpirationInDays: 14
           - Id: answers
             Status: Enabled
             Prefix: answers/
@@ -1363,6 +1367,10 @@ Resources:
                 Effect: Allow
                 Action: [s3:GetObject, s3:PutObject]
                 Resource: !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}/runs/*"
+              - Sid: Claims
+                Effect: Allow
+                Action: [s3:GetObject, s3:PutObject]
+                Resource: !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}/claims/*"
               # Handlers of custom resources send their responses to URLs that this role has presigned.
               - Sid: Answers
                 Effect: Allow

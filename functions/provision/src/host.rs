@@ -20,11 +20,12 @@ use cdkd_core::services::Operation;
 use cdkd_core::state::{Record, Row};
 use cdkd_core::template::Lookups;
 use cdkd_core::value::Node;
-use cdkd_core::{Code, Error, Result};
+use cdkd_core::{Error, Result};
 use futures::future;
 
 use crate::context::{Context, rate};
 use crate::exports::Exports;
+use crate::owners;
 use crate::providers::cloud_control::CloudControlProvider;
 use crate::providers::custom::CustomProvider;
 use crate::providers::service::ServiceProvider;
@@ -136,10 +137,11 @@ impl Host for AwsHost<'_> {
         Box::pin(self.exports.withdraw_replaced(step, &self.neighbours))
     }
 
-    fn claim<'a>(&'a self, thing: &'a Thing) -> Pending<'a, Result<bool>> {
-        let Session { invocation, run, key, .. } = self.context.session;
+    fn claim<'a>(&'a self, thing: &'a Thing, overwrites: bool) -> Pending<'a, Result<bool>> {
         Box::pin(async move {
-            Ok(self.neighbours.is_empty() || invocation.documents(run).claim(key, thing).await?)
+            // Between separate runs, AWS itself refuses the second create, unless it overwrites.
+            let is_needless = self.neighbours.is_empty() && !overwrites;
+            Ok(is_needless || owners::claim(self.context.session, thing).await?)
         })
     }
 
@@ -177,11 +179,7 @@ impl Host for AwsHost<'_> {
                 for (key, record) in invocation.records().read_all(keys.to_vec()).await {
                     match record {
                         Ok(record) => visit(&key, &record),
-                        // The record of one stack must not keep all others from being deployed (rule E38).
-                        Err(error)
-                            if matches!(error.code(), Code::InvalidState | Code::UnsupportedStateVersion) => {
-                        }
-                        Err(error) => return Err(error),
+                        Err(error) => visit(&key, &owners::read_newer(invocation, &key, error).await?),
                     }
                 }
             }

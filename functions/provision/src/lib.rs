@@ -13,6 +13,7 @@
 mod context;
 mod exports;
 mod host;
+mod owners;
 mod progress;
 mod providers;
 mod secrets;

@@ -190,7 +190,7 @@ codes! {
     Throttled: Retryable,
     /// AWS did not answer, or reported an internal error.
     ServiceUnavailable: Retryable,
-    /// An earlier invocation may still be running. The next try waits until its time limit has passed.
+    /// An earlier invocation may still be running. The next try waits until its lease has ended.
     EarlierInvocationAlive: Retryable,
     /// cdkd has a defect.
     InternalError: Internal,

@@ -58,9 +58,14 @@ struct Versioned<'d, D> {
 
 /// Parses a document. One without a version has version 1.
 pub fn read<D: Format + DeserializeOwned>(body: &[u8]) -> Result<D, Unreadable> {
+    read_up_to(D::VERSION, body)
+}
+
+/// Parses a document whose version is at most `newest`.
+pub(crate) fn read_up_to<D: DeserializeOwned>(newest: u64, body: &[u8]) -> Result<D, Unreadable> {
     let header: Header = serde_json::from_slice(body).map_err(Unreadable::Malformed)?;
     match header.format_version {
-        Some(version) if version > D::VERSION => Err(Unreadable::Newer(version)),
+        Some(version) if version > newest => Err(Unreadable::Newer(version)),
         _ => serde_json::from_slice(body).map_err(Unreadable::Malformed),
     }
 }

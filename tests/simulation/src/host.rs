@@ -120,7 +120,7 @@ impl Host for Invocation<'_> {
     }
 
     /// Each run has one stack.
-    fn claim<'a>(&'a self, _: &'a Thing) -> Pending<'a, Result<bool>> {
+    fn claim<'a>(&'a self, _: &'a Thing, _: bool) -> Pending<'a, Result<bool>> {
         Box::pin(ready(Ok(true)))
     }
 

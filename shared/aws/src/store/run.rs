@@ -5,7 +5,6 @@ use std::pin::pin;
 use cdkd_core::digest::Digest;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region};
-use cdkd_core::plan::identity::Thing;
 use cdkd_core::protocol::routing::Routing;
 use cdkd_core::run;
 use cdkd_core::run::config::{RunConfig, StackConfig};
@@ -319,15 +318,6 @@ impl RunDocuments<'_> {
         };
         let digest = if changed { self.put(&key, &document).await? } else { Digest::of(&found) };
         Ok((document, stack.clone().with_document(name, digest)))
-    }
-
-    /// Reserves a thing in AWS for one stack of the run. Returns `false` if another one was first.
-    pub async fn claim(&self, stack: &RecordKey, thing: &Thing) -> Result<bool> {
-        let region = if thing.is_global() { "" } else { stack.region.as_str() };
-        let key =
-            self.run.document(&format!("claims/{}", Digest::of(format!("{region} {thing}").as_bytes())));
-        let owner = stack.to_string().into_bytes();
-        Ok(self.put_body(&key, owner.clone(), Condition::Absent).await? || self.body(&key).await? == owner)
     }
 
     /// Writes the templates of a stack, and returns their digests. Both are listed by path, as in

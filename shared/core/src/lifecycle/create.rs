@@ -197,8 +197,8 @@ impl Engine<'_> {
             return Ok(false);
         }
         // Two stacks could both find nothing, and no mark would tell later whose the thing is.
-        if (overwrites || !can_be_marked(&schema)) && !self.host.claim(thing).await? {
-            return Err(self.taken(logical_id, thing, "another stack of this run makes it"));
+        if (overwrites || !can_be_marked(&schema)) && !self.host.claim(thing, overwrites).await? {
+            return Err(self.taken(logical_id, thing, "another stack is creating it"));
         }
         let exists = if overwrites {
             self.look(type_name, properties).await?.is_some()

@@ -30,6 +30,7 @@ pub mod apply;
 pub mod assembly;
 pub mod assets;
 pub mod begin;
+pub mod claim;
 pub mod clean_up;
 pub mod commit;
 pub mod config;
@@ -57,6 +58,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
+use crate::format::{self, Unreadable};
 use crate::name::{RecordKey, Region, StackName};
 
 /// What a run does to its stacks.
@@ -189,6 +191,9 @@ impl Run {
     }
 }
 
+/// The format version of all documents of a run. They do not state it while it is 1.
+const VERSION: u64 = 1;
+
 /// A document of a run.
 pub trait Document: Serialize + DeserializeOwned {
     /// The last part of the document's key. If there may be several documents of this type, it is their
@@ -231,7 +236,10 @@ pub fn read_own<D: Document>(key: &str, body: &[u8], run: &Run) -> Result<Option
 }
 
 fn parse<D: Document>(key: &str, body: &[u8]) -> Result<D> {
-    serde_json::from_slice(body).map_err(|error| {
+    format::read_up_to(VERSION, body).map_err(|unreadable| {
+        let Unreadable::Malformed(error) = &unreadable else {
+            return unreadable.into_error(&format!("the run's document `{key}`"), "");
+        };
         Error::new(
             Code::InvalidState,
             format!("the run's document `{key}` does not have the documented form: {error}"),
@@ -292,6 +300,11 @@ mod tests {
         assert_eq!(read_own::<Note>("k", &body, &run("f")), Ok(None));
         let error = read_own::<Note>("k", b"{\"execution\": \"e\"}", &run("e")).unwrap_err();
         assert!(error.message().contains("missing field `text`"), "{error}");
+        let newer = br#"{"formatVersion": 2, "execution": "e", "text": ""}"#;
+        assert_eq!(
+            read_own::<Note>("k", newer, &run("e")).unwrap_err().code(),
+            Code::UnsupportedStateVersion
+        );
     }
 
     #[test]

@@ -126,6 +126,15 @@ impl Record {
         Ok(Self { document })
     }
 
+    /// Returns a record with only the rows of one that a newer tool has written, if they still have the known form. It tells what
+    /// that stack owns, and must never be stored.
+    pub fn rows_of_newer(body: &[u8], key: &RecordKey) -> Option<Self> {
+        let newer: Value = serde_json::from_slice(body).ok()?;
+        let rows =
+            serde_json::json!({ "version": CURRENT_VERSION, "resources": newer["resources"].as_object()? });
+        Self::parse(rows.to_string().as_bytes(), key).ok()
+    }
+
     /// Returns the document as it is stored: JSON that is indented by two spaces.
     pub fn to_bytes(&self) -> Vec<u8> {
         serde_json::to_vec_pretty(&self.document).unwrap_or_default()

@@ -1,6 +1,7 @@
 //! cdkd changes and deletes only what the stack owns.
 
-use cdkd_e2e::{QUEUE, Stack, World, world, world_of_cloud_control};
+use cdkd_e2e::{Gate, QUEUE, Stack, World, world, world_of_cloud_control};
+use cdkd_fault_proxy::{Rule, When};
 use cdkd_test_support::{Json, Query};
 use serde_json::json;
 
@@ -157,5 +158,43 @@ fn a_patch_of_a_role_keeps_the_inline_policy_of_another_stack() {
     world.deploy(app(SEND));
     world.deploy(Stack::with("PatchedGuest", &json!({ "Grants": policy(role, SEND) })));
     world.deploy(app(RECEIVE));
+    assert_eq!(grants(&world, role), Some(allow(SEND)));
+}
+
+#[test]
+fn two_runs_do_not_both_get_an_inline_policy() {
+    let (world, role) = (world(), "claimed-grants");
+    make_role(&world, role);
+    let app = |name: &str, action: &str| Stack::with(name, &json!({ "Grants": policy(role, action) }));
+    std::thread::scope(|scope| {
+        // The first run has found the name free, and has not written yet.
+        let write = Gate::new(&world, Rule::on("iam", "PutRolePolicy"), When::Before);
+        scope.spawn(|| world.deploy(app("ClaimFirst", SEND)));
+        write.wait();
+        check_collision(&world.try_deploy(app("ClaimSecond", RECEIVE)));
+    });
+    assert_eq!(grants(&world, role), Some(allow(SEND)));
+    world.destroy("ClaimFirst");
+    world.deploy(app("ClaimSecond", RECEIVE));
+    assert_eq!(grants(&world, role), Some(allow(RECEIVE)));
+}
+
+#[test]
+fn an_inline_policy_stays_that_a_damaged_or_newer_record_may_have() {
+    let (world, role) = (world(), "doubted-grants");
+    make_role(&world, role);
+    world.deploy(Stack::with("Doubted", &json!({ "Grants": policy(role, SEND) })));
+    let mut other = world.record("Doubted");
+    (other["stackName"], other["version"]) = (json!("Other"), json!(16));
+    let store = |body: &str| {
+        let key = "cdkd/Other/us-east-1/state.json";
+        world.aws.api().put_object(world.aws.state_bucket(), key, body.as_bytes()).unwrap();
+    };
+    store("{half");
+    let run = world.try_destroy(&["Doubted"]);
+    assert_eq!(grants(&world, role), Some(allow(SEND)));
+    assert!(!run.outcome.succeeded() && run.says("Other (us-east-1)"), "{}", run.outcome);
+    store(&other.to_string());
+    world.destroy("Doubted");
     assert_eq!(grants(&world, role), Some(allow(SEND)));
 }

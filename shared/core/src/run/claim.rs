@@ -1,0 +1,58 @@
+//! Reserves the name of a thing in AWS while a stack creates it.
+//!
+//! Some creates overwrite what exists. Two stacks could both find nothing, and both write.
+
+use serde::{Deserialize, Serialize};
+
+use crate::digest::Digest;
+use crate::format::Format;
+use crate::name::RecordKey;
+use crate::plan::identity::Thing;
+
+/// Who is about to create a thing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claim {
+    pub stack: RecordKey,
+    pub execution: String,
+}
+
+impl Format for Claim {
+    const VERSION: u64 = 1;
+}
+
+impl Claim {
+    /// Returns the key in the runs bucket.
+    pub fn key(&self, thing: &Thing) -> String {
+        let region = if thing.is_global() { "" } else { self.stack.region.as_str() };
+        format!("claims/{}", Digest::of(format!("{region} {thing}").as_bytes()))
+    }
+
+    /// Whether this claim stands against another. `locked_by` is the execution that holds the lock of this claim's stack. Once
+    /// that lock is gone, AWS shows whether the thing exists.
+    pub fn excludes(&self, other: &Self, locked_by: Option<&str>) -> bool {
+        self.stack != other.stack && (self.execution == other.execution || locked_by == Some(&self.execution))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_claim_excludes_other_stacks_while_its_run_is_at_work() {
+        let claim = |stack: &str, execution: &str| Claim {
+            stack: RecordKey::parse(stack, "eu-west-1").unwrap(),
+            execution: execution.to_owned(),
+        };
+        for (other, locked_by, excludes) in [
+            (claim("B", "first"), None, true),
+            (claim("B", "second"), Some("first"), true),
+            (claim("B", "second"), Some("third"), false),
+            (claim("B", "second"), None, false),
+            (claim("A", "first"), Some("first"), false),
+            (claim("A", "second"), Some("second"), false),
+        ] {
+            assert_eq!(claim("A", "first").excludes(&other, locked_by), excludes, "{other:?} {locked_by:?}");
+        }
+    }
+}
