@@ -17,8 +17,8 @@ const WORKSPACE: [&str; 2] = ["test", "--workspace"];
 const SEARCHES: [&str; 3] = ["fuzz", "lifecycle", "search"];
 /// The environment variable that tells test programs how many tests to run at a time.
 const TEST_THREADS: &str = "RUST_TEST_THREADS";
-/// How many end-to-end tests run on each processor. They spend much of their time waiting.
-const TESTS_PER_PROCESSOR: usize = 3;
+/// How many end-to-end tests run on each processor. With more, functions get too little time to renew their leases.
+const TESTS_PER_PROCESSOR: usize = 2;
 
 #[derive(clap::Args)]
 pub struct Arguments {

@@ -277,11 +277,13 @@ fn s11_nothing_of_fifty_secrets_is_left_behind() {
     let echo = |numbers: &[usize]| {
         numbers.iter().map(|it| plaintexts[*it].as_str()).collect::<Vec<_>>().join(" and ")
     };
-    for (mode, name) in [("event", "/leaked/7"), ("call", "/leaked/9")] {
-        let number: usize = name.rsplit('/').next().unwrap().parse().unwrap();
+    for (mode, number) in [("event", 4), ("call", 9)] {
+        world.aws.api().plain(http::Method::DELETE, "/_local/faults", &[]).unwrap();
+        // The new value is refused also if the step is tried again, and the old one of the rollback is not.
+        let value = format!("\"3:{}", plaintexts[number]);
         let other = (number + 3) % COUNT;
         world.fault(&json!({
-            "operation": "UPDATE", "match": name, "mode": mode, "times": 1,
+            "operation": "UPDATE", "match": value, "mode": mode, "times": 100,
             "error": {"HandlerErrorCode": "GeneralServiceException", "StatusMessage": format!("no: {}", echo(&[number, other])),
                 "name": "GeneralServiceException", "message": format!("no: {}", echo(&[number, other]))},
         }));
