@@ -11,7 +11,7 @@ def install() -> None:
     """Applies all corrections. Call it once, after the environment is set and before the server starts."""
     from . import (admin, cloudcontrol, cloudformation, codebuild, durations, ec2, ecr, events, function_logs,
                    functions, iam, kms, provisioners, rds, recent, rotation, runtimes, s3, sns, speed, sqs,
-                   stack_policy, stepfunctions)
+                   stack_policy, stepfunctions, waits)
 
     speed.install()
     provisioners.install()
@@ -34,5 +34,6 @@ def install() -> None:
     stack_policy.install()
     codebuild.install()
     admin.install()
+    waits.install()
     recent.install()
     durations.install()

@@ -30,7 +30,7 @@ from . import ecr
 #: How many bytes a synchronous response can have.
 RESPONSE_LIMIT = 6_291_556
 #: How often the server checks that the process of a running invocation still exists, in seconds.
-LIVENESS_INTERVAL = 0.02
+LIVENESS_INTERVAL = 0.1
 
 _LAMBDA_DEFAULTS = {
     "PATH": "/usr/local/bin:/usr/bin:/bin:/opt/bin",

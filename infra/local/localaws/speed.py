@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import functools
 import gc
 import os
+import random
 import resource
+import uuid
 from typing import Any
 
 
@@ -49,22 +52,79 @@ def _hash_packages_once() -> None:
     lambda_svc._provided_runtime_code_dir = code_folder
 
 
+def _send_events_without_threads() -> None:
+    """ministack starts a thread for each event of S3. Those that only go to EventBridge never have to wait."""
+    from ministack.services import s3
+
+    in_thread = s3._fire_s3_event_async
+    s3._parse_notification_config_raw = functools.lru_cache(maxsize=256)(s3._parse_notification_config_raw)
+
+    def send(bucket: str, key: str, name: str, *details: Any, **more: Any) -> None:
+        if bucket not in s3._bucket_notifications:
+            return
+        if s3._parse_notification_config(bucket):
+            in_thread(bucket, key, name, *details, **more)
+        else:
+            s3._fire_s3_event(bucket, key, name, *details, sequencer=s3._next_event_sequencer(name), **more)
+
+    s3._fire_s3_event_async = send
+
+
+def _make_ids_without_system_calls() -> None:
+    """Each system call lets other threads take over, and a request needs several ids."""
+    uuid.uuid4 = lambda: uuid.UUID(int=random.getrandbits(128), version=4)
+
+
 def install() -> None:
+    _send_events_without_threads()
+    _make_ids_without_system_calls()
     _parse_policies_once()
     _parse_expressions_once()
     _hash_packages_once()
+
+
+class _JoinedWrites:
+    """A transport that sends the head and the body of a response together, so that the client wakes up once."""
+
+    def __init__(self, transport: Any) -> None:
+        self._transport = transport
+        self._parts: list[bytes] = []
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._transport, name)
+
+    def write(self, data: bytes) -> None:
+        self._parts.append(data)
+        if len(self._parts) == 1:
+            asyncio.get_running_loop().call_soon(self._flush)
+
+    def close(self) -> None:
+        self._flush()
+        self._transport.close()
+
+    def _flush(self) -> None:
+        parts, self._parts = self._parts, []
+        if parts and not self._transport.is_closing():
+            self._transport.writelines(parts)
 
 
 def serve(host: str, port: int) -> None:
     """Serves ministack until SIGTERM. Its own server parses HTTP in Python."""
     import uvicorn
     from ministack.app import app
+    from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
+
+    from . import direct_s3
+
+    class Protocol(HttpToolsProtocol):  # type: ignore[misc]
+        def connection_made(self, transport: Any) -> None:
+            super().connection_made(_JoinedWrites(transport))
 
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     # Most objects live as long as the server, so frequent searches for cycles find little.
     gc.freeze()
     gc.set_threshold(50_000)
-    uvicorn.run(app, host=host, port=port, http="httptools", loop="uvloop", ws="none", log_config=None,
+    uvicorn.run(direct_s3.before(app), host=host, port=port, http=Protocol, loop="uvloop", ws="none", log_config=None,
                 access_log=False, server_header=False, date_header=False, proxy_headers=False,
                 timeout_keep_alive=75, timeout_graceful_shutdown=1, reset_contextvars=True)

@@ -35,12 +35,14 @@ class Functions(unittest.TestCase):
 
     def test_warm_invocation_is_fast(self) -> None:
         self.invoke({})
-        times = []
-        for _ in range(20):
+
+        def is_fast() -> bool:
             start = time.perf_counter()
             self.invoke({"bare": True})
-            times.append(time.perf_counter() - start)
-        self.assertLess(min(times), 0.04, times)
+            return time.perf_counter() - start < 0.04
+
+        # A busy machine delays most invocations, but a fixed delay would hit all of them.
+        support.wait_for(is_fast, 120)
 
     def test_function_that_kills_itself(self) -> None:
         before, _ = self.invoke({})

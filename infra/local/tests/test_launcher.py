@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import signal
 import subprocess
 import sys
 import time
@@ -95,6 +96,12 @@ class Running(unittest.TestCase):
         self.assertLess(time.monotonic() - start, 14)
         with self.assertRaises(ProcessLookupError):
             os.kill(process, 0)
+
+    def test_the_server_can_end_with_its_input(self) -> None:
+        environment = {**self.server.environment, "GATEWAY_PORT": "0", "STOP_WITH_INPUT": "1"}
+        ended = subprocess.run([sys.executable, str(support.LOCAL / "launcher.py")], env=environment, input=b"",
+                               capture_output=True, timeout=120)
+        self.assertIn(ended.returncode, (0, -signal.SIGTERM), ended.stderr)
 
     def test_settings_are_checked_and_reset(self) -> None:
         self.assertEqual(self.server.admin("settings", {"cloud_control_delay": 1})["cloud_control_delay"], 1.0)
