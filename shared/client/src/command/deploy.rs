@@ -11,7 +11,7 @@ use cdkd_core::input::options::{Options, Patience, Wait};
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::show::page;
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use crate::account::connect;
 use crate::app::App;
@@ -157,10 +157,9 @@ async fn start(
     let address = client.address_of(&assembly);
     let input = StartDeploy {
         assembly: Some(address.clone()),
-        adopt: (!what.existing.is_empty())
-            .then(|| Adoption::Resources(what.existing.iter().cloned().collect())),
+        adopt: (!what.existing.is_empty()).then(|| Adoption::Resources(by_name(&what.existing))),
         stacks: app.stacks.clone(),
-        parameters: what.parameters.iter().cloned().collect(),
+        parameters: by_name(&what.parameters),
         options,
         started_by: show::person(&client.caller).to_owned(),
         ..StartDeploy::default()
@@ -208,7 +207,7 @@ impl Adopt {
             adopt: Some(Adoption::Stacks(true)),
             stacks: self.stacks.clone(),
             region: self.region.clone(),
-            parameters: self.parameters.iter().cloned().collect(),
+            parameters: by_name(&self.parameters),
             started_by: show::person(&client.caller).to_owned(),
             ..StartDeploy::default()
         };
@@ -413,6 +412,10 @@ async fn start_dry_run(client: &Client, input: &Value, terminal: &Terminal) -> R
     };
     terminal.note(&format!("only records and imports are looked at: {why}"));
     Ok(None)
+}
+
+fn by_name(values: &[(String, String)]) -> Map<String, Value> {
+    values.iter().map(|(name, value)| (name.clone(), json!(value))).collect()
 }
 
 #[cfg(test)]

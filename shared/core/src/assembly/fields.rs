@@ -57,10 +57,6 @@ impl<'a> Fields<'a> {
         self.field(key, "true or false", Value::as_bool)
     }
 
-    pub fn count(&self, key: &str) -> Result<Option<u32>> {
-        self.field(key, "a whole number that is not negative", |value| value.as_u64()?.try_into().ok())
-    }
-
     /// Reads a list of strings. It is empty if the field is absent.
     pub fn texts(&self, key: &str) -> Result<Vec<String>> {
         let list = |value: &'a Value| {

@@ -1,18 +1,19 @@
-//! This module reads the inputs of the state machines, which `docs/executions.md` describes.
+//! This module checks the values in the inputs of the state machines, whose types are in [`crate::input::execution`].
 //!
-//! [`crate::input`] judges unknown fields, and `null` counts as absent. A field of the wrong form is refused with
-//! `InvalidInput`. The error names the field and the form that it should have, but never the value.
+//! A value of the wrong form is refused with `InvalidInput`. The error names the field and the form that it should have, but
+//! never the value.
 
 use std::fmt;
 
 use indexmap::IndexMap;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
-use super::fields::{Fields, scalar_text};
+use super::fields::scalar_text;
 use super::selection::Selection;
 use crate::error::{Code, Error, Result, nearest};
-use crate::input::options::{LONGEST_WAIT, OnExportChange, Options, Patience, Wait};
-use crate::input::{check_fields, forms, selection};
+use crate::input::execution::{Adoption, StartDeploy, StartDestroy, StartDrift, StartScrub, read};
+use crate::input::options::{LONGEST_WAIT, Options};
+use crate::input::{Form, forms, selection};
 use crate::name::{LogicalId, Region, StackName};
 
 /// The input of `cdkd-deploy`.
@@ -105,29 +106,21 @@ pub struct DriftInput {
 
 /// How messages call the input of a deploy.
 const DEPLOY: &str = forms::DEPLOY.name;
-/// How messages call the input of a destroy.
-const DESTROY: &str = forms::DESTROY.name;
-/// How messages call the input of a search for secrets.
-const SCRUB: &str = forms::SCRUB.name;
-/// How messages call the input of a search for changes.
-const DRIFT: &str = forms::DRIFT.name;
 
 impl DeployInput {
     /// Parses an execution's input.
     pub fn parse(input: &Value) -> Result<Self> {
-        let fields = Fields::root(input, Code::InvalidInput, DEPLOY)?;
-        let warnings = check_fields(input, &forms::DEPLOY)?;
-        let options = fields.object("options")?.as_ref().map(read_options).transpose()?.unwrap_or_default();
-        let adopts_resources = input["adopt"].is_object();
-        let is_adoption = !adopts_resources && fields.flag("adopt")?.unwrap_or(false);
-        let is_repetition = fields.flag("redeploy")?.unwrap_or(false);
-        let source = match (fields.text("assembly")?, is_adoption, is_repetition) {
+        let form = &forms::DEPLOY;
+        let (given, warnings) = read::<StartDeploy>(input, form)?;
+        check_options(&given.options)?;
+        let is_adoption = given.adopt == Some(Adoption::Stacks(true));
+        let source = match (given.assembly.as_deref(), is_adoption, given.redeploy) {
             (None, true, false) => AssemblySource::CloudFormation,
             (None, false, true) => AssemblySource::Records,
             (assembly, false, false) => {
                 let location = assembly.and_then(Location::parse);
                 AssemblySource::Upload(location.ok_or_else(|| {
-                    fields.wrong_field("assembly", "`s3://bucket/key.zip` or `s3://bucket/prefix/`")
+                    form.wrong_field("assembly", "`s3://bucket/key.zip` or `s3://bucket/prefix/`")
                 })?)
             }
             _ => {
@@ -138,16 +131,15 @@ impl DeployInput {
         };
         let input = Self {
             source,
-            stacks: read_stacks(&fields)?,
-            region: read_region(&fields)?,
-            parameters: StackValues::read(&fields, "parameters")?,
-            existing: if adopts_resources {
-                StackValues::read(&fields, "adopt")?
-            } else {
-                StackValues::default()
+            stacks: patterns(form, given.stacks)?,
+            region: region(form, given.region.as_deref())?,
+            parameters: StackValues::read("parameters", &given.parameters)?,
+            existing: match &given.adopt {
+                Some(Adoption::Resources(ids)) => StackValues::read("adopt", ids)?,
+                _ => StackValues::default(),
             },
-            forget: read_logical_ids(&fields, "forget")?,
-            options,
+            forget: logical_ids(form, "forget", &given.forget)?,
+            options: given.options,
             warnings,
         };
         if !input.forget.is_empty() && input.source != AssemblySource::Records {
@@ -159,7 +151,7 @@ impl DeployInput {
             return Ok(input);
         }
         if input.stacks.is_empty() {
-            return Err(fields.wrong_field("stacks", "a list of at least one stack name"));
+            return Err(form.wrong_field("stacks", "a list of at least one stack name"));
         }
         if input.options.publish_only {
             let message = format!("{DEPLOY} has `options.publishOnly`, but no `assembly`");
@@ -216,18 +208,20 @@ impl fmt::Display for Location {
 
 impl StackValues {
     /// Reads a field whose form is `{"Stack": {"Name": "value"}}`, or `{"Stack:Name": "value"}` as in the CDK CLI.
-    fn read(fields: &Fields<'_>, field: &str) -> Result<Self> {
+    fn read(field: &str, given: &Map<String, Value>) -> Result<Self> {
         let mut all: IndexMap<String, IndexMap<String, String>> = IndexMap::new();
-        let Some(parameters) = fields.object(field)? else { return Ok(Self::default()) };
-        for (key, value) in parameters.iter() {
-            if let Value::Object(_) = value {
-                all.entry(key.to_owned()).or_default().extend(parameters.text_map(key)?);
+        for (key, value) in given.iter().filter(|(_, value)| !value.is_null()) {
+            let wrong = |expected| forms::DEPLOY.wrong_field(&format!("{field}.{key}"), expected);
+            if let Value::Object(values) = value {
+                let of_stack = all.entry(key.clone()).or_default();
+                for (name, value) in values {
+                    of_stack
+                        .insert(name.clone(), scalar_text(value).ok_or_else(|| wrong("a map of strings"))?);
+                }
                 continue;
             }
             let (Some((stack, name)), Some(value)) = (key.split_once(':'), scalar_text(value)) else {
-                return Err(
-                    parameters.wrong_field(key, "an object of strings: `{\"Stack\": {\"Name\": \"value\"}}`")
-                );
+                return Err(wrong("an object of strings: `{\"Stack\": {\"Name\": \"value\"}}`"));
             };
             all.entry(stack.to_owned()).or_default().insert(name.to_owned(), value);
         }
@@ -276,22 +270,23 @@ impl fmt::Debug for StackValues {
 impl DestroyInput {
     /// Parses an execution's input.
     pub fn parse(input: &Value) -> Result<Self> {
-        let fields = Fields::root(input, Code::InvalidInput, DESTROY)?;
-        let warnings = check_fields(input, &forms::DESTROY)?;
+        let form = &forms::DESTROY;
+        let (given, warnings) = read::<StartDestroy>(input, form)?;
         let expected = "a list of at least one stack name";
-        let stacks = read_stack_names(&fields, expected)?;
+        let stacks = stack_names(form, given.stacks, expected)?;
         if stacks.is_empty() {
-            return Err(fields
+            return Err(form
                 .wrong_field("stacks", expected)
                 .hint("name each stack that is to be destroyed: `cdkd-destroy` has no default"));
         }
+        check_wait(form, "lockWaitSeconds", given.lock_wait_seconds)?;
         Ok(Self {
             stacks,
-            region: read_region(&fields)?,
-            retain: read_logical_ids(&fields, "retain")?,
-            retain_all: fields.flag("retainAll")?.unwrap_or(false),
-            lock_wait_seconds: read_lock_wait_seconds(&fields)?,
-            dry_run: fields.flag("dryRun")?.unwrap_or(false),
+            region: region(form, given.region.as_deref())?,
+            retain: logical_ids(form, "retain", &given.retain)?,
+            retain_all: given.retain_all,
+            lock_wait_seconds: given.lock_wait_seconds,
+            dry_run: given.dry_run,
             warnings,
         })
     }
@@ -300,115 +295,68 @@ impl DestroyInput {
 impl ScrubInput {
     /// Parses an execution's input. A schedule passes none of the fields.
     pub fn parse(input: &Value) -> Result<Self> {
-        let fields = Fields::root(input, Code::InvalidInput, SCRUB)?;
-        let warnings = check_fields(input, &forms::SCRUB)?;
-        let stacks = read_stack_names(&fields, "a list of stack names")?;
-        Ok(Self {
-            selection: selection::Selection { region: read_region(&fields)?, stacks },
-            dry_run: fields.flag("dryRun")?.unwrap_or(false),
-            fail: fields.flag("fail")?.unwrap_or(false),
-            warnings,
-        })
+        let (StartScrub { stacks, region, dry_run, fail, .. }, warnings) = read(input, &forms::SCRUB)?;
+        Ok(Self { selection: selected(&forms::SCRUB, stacks, region.as_deref())?, dry_run, fail, warnings })
     }
 }
 
 impl DriftInput {
     /// Parses an execution's input. A schedule passes none of the fields.
     pub fn parse(input: &Value) -> Result<Self> {
-        let fields = Fields::root(input, Code::InvalidInput, DRIFT)?;
-        let warnings = check_fields(input, &forms::DRIFT)?;
-        let stacks = read_stack_names(&fields, "a list of stack names")?;
-        Ok(Self {
-            selection: selection::Selection { region: read_region(&fields)?, stacks },
-            accept: fields.flag("accept")?.unwrap_or(false),
-            fail: fields.flag("fail")?.unwrap_or(false),
-            warnings,
-        })
+        let (StartDrift { stacks, region, accept, fail, .. }, warnings) = read(input, &forms::DRIFT)?;
+        Ok(Self { selection: selected(&forms::DRIFT, stacks, region.as_deref())?, accept, fail, warnings })
     }
 }
 
-fn read_stack_names(fields: &Fields<'_>, expected: &str) -> Result<Vec<StackName>> {
-    let names = read_stacks(fields)?;
-    names.iter().map(|name| name.parse().map_err(|_| fields.wrong_field("stacks", expected))).collect()
+fn selected(form: &Form, stacks: Vec<String>, place: Option<&str>) -> Result<selection::Selection> {
+    let stacks = stack_names(form, stacks, "a list of stack names")?;
+    Ok(selection::Selection { region: region(form, place)?, stacks })
 }
 
-fn read_stacks(fields: &Fields<'_>) -> Result<Vec<String>> {
-    let stacks = fields.texts("stacks")?;
+fn stack_names(form: &Form, stacks: Vec<String>, expected: &str) -> Result<Vec<StackName>> {
+    let names = patterns(form, stacks)?;
+    names.iter().map(|name| name.parse().map_err(|_| form.wrong_field("stacks", expected))).collect()
+}
+
+fn patterns(form: &Form, stacks: Vec<String>) -> Result<Vec<String>> {
     if stacks.iter().any(String::is_empty) {
-        return Err(fields.wrong_field("stacks", "a list of strings that are not empty"));
+        return Err(form.wrong_field("stacks", "a list of strings that are not empty"));
     }
     Ok(stacks)
 }
 
-fn read_logical_ids(fields: &Fields<'_>, name: &str) -> Result<Vec<LogicalId>> {
-    let wrong = |_| fields.wrong_field(name, "a list of logical ids");
-    fields.texts(name)?.iter().map(|id| id.parse().map_err(wrong)).collect()
+fn logical_ids(form: &Form, field: &str, ids: &[String]) -> Result<Vec<LogicalId>> {
+    ids.iter().map(|id| id.parse().map_err(|_| form.wrong_field(field, "a list of logical ids"))).collect()
 }
 
-fn read_region(fields: &Fields<'_>) -> Result<Option<Region>> {
-    let wrong_region = |_| fields.wrong_field("region", "a region such as `eu-west-1`");
-    fields.text("region")?.map(|text| text.parse().map_err(wrong_region)).transpose()
+fn region(form: &Form, region: Option<&str>) -> Result<Option<Region>> {
+    let wrong = |_| form.wrong_field("region", "a region such as `eu-west-1`");
+    region.map(|text| text.parse().map_err(wrong)).transpose()
 }
 
-fn read_lock_wait_seconds(fields: &Fields<'_>) -> Result<u32> {
-    let key = "lockWaitSeconds";
-    let seconds = fields.count(key)?.unwrap_or(0);
+fn check_wait(form: &Form, field: &str, seconds: u32) -> Result<()> {
     if seconds > LONGEST_WAIT {
-        return Err(fields.wrong_field(key, "a number of seconds, at most 86400, which is a day"));
+        return Err(form.wrong_field(field, "a number of seconds, at most 86400, which is a day"));
     }
-    Ok(seconds)
+    Ok(())
 }
 
-fn read_options(fields: &Fields<'_>) -> Result<Options> {
-    let default = Options::default();
-    let flag = |key: &str, default: bool| Ok::<_, Error>(fields.flag(key)?.unwrap_or(default));
-    let (dry_run, publish_only) =
-        (flag("dryRun", default.dry_run)?, flag("publishOnly", default.publish_only)?);
-    if dry_run && publish_only {
-        return Err(Error::new(
-            Code::InvalidInput,
-            format!(
-                "{DEPLOY} has both `options.dryRun` and `options.publishOnly`: a dry run publishes nothing"
-            ),
-        )
-        .hint("leave one of them out"));
+fn check_options(options: &Options) -> Result<()> {
+    let refuse =
+        |what: &str, hint| Err(Error::new(Code::InvalidInput, format!("{DEPLOY} has {what}")).hint(hint));
+    if options.dry_run && options.publish_only {
+        return refuse(
+            "both `options.dryRun` and `options.publishOnly`: a dry run publishes nothing",
+            "leave one of them out",
+        );
     }
-    let fail = flag("fail", default.fail)?;
-    if fail && !dry_run {
-        return Err(Error::new(
-            Code::InvalidInput,
-            format!(
-                "{DEPLOY} has `options.fail` without `options.dryRun`: only a plan fails because of changes"
-            ),
-        )
-        .hint("add `\"dryRun\": true`, or leave `fail` out"));
+    if options.fail && !options.dry_run {
+        return refuse(
+            "`options.fail` without `options.dryRun`: only a plan fails because of changes",
+            "add `\"dryRun\": true`, or leave `fail` out",
+        );
     }
-    Ok(Options {
-        dry_run,
-        fail,
-        publish_only,
-        rollback: flag("rollback", default.rollback)?,
-        cfn_fallback: flag("cfnFallback", default.cfn_fallback)?,
-        use_cdk_bootstrap_assets: fields.flag("useCdkBootstrapAssets")?,
-        exclusively: flag("exclusively", default.exclusively)?,
-        on_export_change: match fields.text("onExportChange")? {
-            None => default.on_export_change,
-            Some("warn") => OnExportChange::Warn,
-            Some("refuse") => OnExportChange::Refuse,
-            Some(_) => return Err(fields.wrong_field("onExportChange", "`warn` or `refuse`")),
-        },
-        wait: match fields.text("wait")? {
-            None => default.wait,
-            Some("usable") => Wait::Usable,
-            Some("settled") => Wait::Settled,
-            Some(_) => return Err(fields.wrong_field("wait", "`usable` or `settled`")),
-        },
-        service_calls: flag("serviceCalls", default.service_calls)?,
-        patience: Patience {
-            lock_wait_seconds: read_lock_wait_seconds(fields)?,
-            supersede: flag("supersede", default.patience.supersede)?,
-        },
-    })
+    check_wait(&forms::DEPLOY, "options.lockWaitSeconds", options.patience.lock_wait_seconds)
 }
 
 #[cfg(test)]
@@ -416,6 +364,7 @@ mod tests {
     use super::super::source::open;
     use super::super::testing::{app, request, stack};
     use super::*;
+    use crate::input::options::{OnExportChange, Wait};
     use serde_json::json;
 
     #[test]
@@ -529,6 +478,9 @@ mod tests {
             (deploy("parameters", json!({"P": "hunter2"})), "`parameters.P`"),
             (deploy("parameters", json!({"S": {"P": ["hunter2"]}})), "`parameters.S`"),
             (deploy("options", json!(1)), "`options`"),
+            (deploy("options", json!([])), "`options`"),
+            (deploy("adopt", json!("hunter2")), "`adopt`"),
+            (deploy("options", json!({"rollback": null, "wait": ["hunter2"]})), "`options.wait`"),
             (deploy("options", json!({"dryRun": "hunter2"})), "`options.dryRun`"),
             (deploy("options", json!({"onExportChange": "hunter2"})), "`options.onExportChange`"),
             (deploy("options", json!({"lockWaitSeconds": -1})), "`options.lockWaitSeconds`"),

@@ -1,16 +1,59 @@
-//! The inputs of the state machines as a client writes them. `docs/executions.md` says what the fields mean.
+//! The inputs of the state machines, as a client writes and the functions read them. `docs/executions.md` says what the
+//! fields mean, and [`crate::assembly::input`] checks their values.
 //!
-//! Defaults are left out, so that an earlier installation meets only the fields that were asked for. The functions read these
-//! inputs with [`crate::assembly::input`], whose errors never quote a value.
+//! Defaults are left out, so that an earlier installation meets only the fields that were asked for.
 
-use indexmap::IndexMap;
-use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
 use super::options::{Options, is_default};
+use super::{Form, check_fields, present};
+use crate::error::{Code, Error, Result};
+
+/// Reads an input, and returns it with the warnings about unknown fields. A field that is `null` counts as absent.
+///
+/// # Errors
+/// Returns `InvalidInput`. The error names the field and the type that it should have. That of serde would quote the value,
+/// which may be a secret.
+pub fn read<T: DeserializeOwned>(input: &Value, form: &Form) -> Result<(T, Vec<String>)> {
+    if !input.is_object() {
+        return Err(Error::new(Code::InvalidInput, format!("{} is not a JSON object", form.name)));
+    }
+    let warnings = check_fields(input, form)?;
+    let mut given = Value::Object(Map::new());
+    let mut parsed = None;
+    // The fields are added one by one, so that the first wrong one is known.
+    for path in form.fields {
+        let (place, name) = super::split(path);
+        let object = if place.is_empty() { input } else { &input[place] };
+        let Some((_, value)) = present(object).find(|(found, _)| *found == name) else { continue };
+        let has_fields = value.is_object() && form.fields.iter().any(|other| super::split(other).0 == *path);
+        let target = if place.is_empty() { &mut given } else { &mut given[place] };
+        target[name] = if has_fields { Value::Object(Map::new()) } else { value.clone() };
+        parsed = Some(T::deserialize(&given).map_err(|_| form.wrong_field(path, type_of(name)))?);
+    }
+    let no_fields =
+        || T::deserialize(&given).map_err(|error| Error::new(Code::InternalError, error.to_string()));
+    Ok((parsed.map_or_else(no_fields, Ok)?, warnings))
+}
+
+/// Says what type a field has. A name means the same in all inputs.
+fn type_of(name: &str) -> &'static str {
+    match name {
+        "assembly" | "region" => "a string",
+        "forget" | "retain" | "stacks" => "a list of strings",
+        "options" | "parameters" => "an object",
+        "lockWaitSeconds" => "a whole number that is not negative",
+        "onExportChange" => "`warn` or `refuse`",
+        "wait" => "`usable` or `settled`",
+        _ => "true or false",
+    }
+}
 
 /// The input of `cdkd-deploy`. It has no `Debug`, because a parameter may be a secret.
-#[derive(Clone, Default, Serialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 pub struct StartDeploy {
     #[serde(skip_serializing_if = "is_default")]
     pub assembly: Option<String>,
@@ -22,8 +65,9 @@ pub struct StartDeploy {
     pub stacks: Vec<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub region: Option<String>,
+    /// `{"Stack": {"Name": "value"}}`, or `{"Stack:Name": "value"}` as in the CDK CLI.
     #[serde(skip_serializing_if = "is_default")]
-    pub parameters: IndexMap<String, String>,
+    pub parameters: Map<String, Value>,
     #[serde(skip_serializing_if = "is_default")]
     pub forget: Vec<String>,
     #[serde(skip_serializing_if = "is_default")]
@@ -33,18 +77,18 @@ pub struct StartDeploy {
 }
 
 /// What a deploy takes over.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Adoption {
     /// Whether the stacks come from CloudFormation.
     Stacks(bool),
-    /// The physical ids of existing resources, by `Stack:LogicalId`.
-    Resources(IndexMap<String, String>),
+    /// The physical ids of existing resources, by stack and logical id, in the forms of parameters.
+    Resources(Map<String, Value>),
 }
 
 /// The input of `cdkd-destroy`.
-#[derive(Clone, Debug, Default, Serialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 pub struct StartDestroy {
     #[serde(skip_serializing_if = "is_default")]
     pub stacks: Vec<String>,
@@ -63,8 +107,8 @@ pub struct StartDestroy {
 }
 
 /// The input of `cdkd-drift`.
-#[derive(Clone, Debug, Default, Serialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 pub struct StartDrift {
     #[serde(skip_serializing_if = "is_default")]
     pub stacks: Vec<String>,
@@ -79,8 +123,8 @@ pub struct StartDrift {
 }
 
 /// The input of `cdkd-scrub`.
-#[derive(Clone, Debug, Default, Serialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 pub struct StartScrub {
     #[serde(skip_serializing_if = "is_default")]
     pub stacks: Vec<String>,

@@ -62,6 +62,13 @@ pub fn with_warnings(mut answer: Value, warnings: &[String]) -> Value {
 }
 
 impl Form {
+    /// Creates the error for a field that does not have the form `expected`.
+    pub(crate) fn wrong_field(&self, path: &str, expected: &str) -> Error {
+        Error::new(Code::InvalidInput, format!("field `{path}` of {} has to be {expected}", self.name))
+            .detail("field", path)
+            .detail("expected", expected)
+    }
+
     fn paths(&self) -> impl Iterator<Item = &'static str> {
         self.fields.iter().copied().chain([STARTED_BY])
     }

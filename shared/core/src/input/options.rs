@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 /// The options of a deploy.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent switches of the input")]
 pub struct Options {
     /// Only plan the deploy.
@@ -84,7 +84,7 @@ pub const LONGEST_WAIT: u32 = 24 * 60 * 60;
 
 /// How long a run waits in line, and whether it replaces others there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase")]
 pub struct Patience {
     /// How many seconds the run waits for stacks that other runs work on or wait for.
     pub lock_wait_seconds: u32,
