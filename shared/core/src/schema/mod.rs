@@ -11,10 +11,7 @@
 //! ([`expand()`]).
 
 use std::fmt;
-use std::io::Read as _;
-use std::sync::LazyLock;
 
-use flate2::read::DeflateDecoder;
 use serde_json::Value;
 
 use crate::resource_types::facts;
@@ -27,6 +24,7 @@ mod name;
 mod path;
 mod reference;
 mod shape;
+mod table;
 mod tags;
 
 pub use changes::{changed, does_harm_again, patched};
@@ -40,19 +38,9 @@ pub use reference::{
     reference, refers_by_property,
 };
 pub use shape::Shapes;
+use table::Entry;
+pub use table::type_names;
 pub use tags::{TagShape, Tagging};
-
-/// The table has one line for each type, sorted by name. The lines before that start with `#` and say where
-/// the data comes from. The table is compressed in the program, and decompressed when the first type is
-/// looked up.
-static TABLE: LazyLock<String> = LazyLock::new(|| {
-    let deflated: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/types.deflate"));
-    let mut table = String::with_capacity(env!("TYPES_LENGTH").parse().unwrap_or_default());
-    // This cannot fail, because `build.rs` has compressed the data. A test compares the result with the
-    // original.
-    let _ = DeflateDecoder::new(deflated).read_to_string(&mut table);
-    table
-});
 
 /// An operation that Cloud Control may offer for a resource type. Without the handler in the schema, it does
 /// not.
@@ -127,21 +115,18 @@ pub struct TypeSchema {
 /// Looks up a type in the table. For one that the registry of the account may have, only the name is known. Returns `None` if
 /// there can be no such type.
 ///
-/// This costs a binary search in the text of the table and the parsing of one line. The first call also
-/// decompresses the table, which takes some milliseconds.
+/// The first call decompresses the table, which takes some milliseconds.
 pub fn lookup(type_name: &str) -> Option<TypeSchema> {
-    let Some(line) = find_line(&TABLE, type_name) else {
+    let Some(entry) = Entry::find(type_name) else {
         let unknown = || TypeSchema { type_name: type_name.to_owned(), ..TypeSchema::default() };
         return may_be_registered(type_name).then(unknown);
     };
-    let mut schema = TypeSchema::parse_line(line)?;
-    schema.apply_facts();
-    Some(schema)
+    entry.schema().cloned()
 }
 
 /// Whether the table has a type.
 pub fn is_listed(type_name: &str) -> bool {
-    find_line(&TABLE, type_name).is_some()
+    Entry::find(type_name).is_some()
 }
 
 /// Whether the registry of an account may have a type that the table lacks: a newer one, a private one, or one of a third party. The
@@ -180,28 +165,6 @@ fn mask(name: &str, is_inside: bool, value: &mut Value) {
         Value::String(text) if may_be_secret => MASK.clone_into(text),
         _ => {}
     }
-}
-
-/// The names of all types in the table, sorted.
-pub fn type_names() -> impl Iterator<Item = &'static str> {
-    TABLE.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split(' ').next())
-}
-
-fn find_line<'t>(table: &'t str, type_name: &str) -> Option<&'t str> {
-    // At every step, the line is between `low` and `high` if it exists, and `low` is the beginning of a line.
-    let (mut low, mut high) = (0, table.len());
-    while low < high {
-        let middle = low + (high - low) / 2;
-        let start = table.get(low..middle)?.rfind('\n').map_or(low, |newline| low + newline + 1);
-        let rest = table.get(start..)?;
-        let line = rest.split('\n').next()?;
-        match line.split(' ').next()?.cmp(type_name) {
-            std::cmp::Ordering::Equal => return Some(line),
-            std::cmp::Ordering::Less => low = start + line.len() + 1,
-            std::cmp::Ordering::Greater => high = start,
-        }
-    }
-    None
 }
 
 impl TypeSchema {
@@ -476,44 +439,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-
-    #[test]
-    fn a_type_is_found_by_its_whole_name() {
-        let table = "# a\n# b\nAWS::A::A id=X\nAWS::A::AB id=Y\nAWS::B::A id=Z\n";
-        for (name, want) in [
-            ("AWS::A::A", Some("AWS::A::A id=X")),
-            ("AWS::A::AB", Some("AWS::A::AB id=Y")),
-            ("AWS::B::A", Some("AWS::B::A id=Z")),
-            ("AWS::A::AA", None),
-            ("AWS::A", None),
-            ("AWS::C::A", None),
-            ("#", None),
-            ("", None),
-        ] {
-            assert_eq!(find_line(table, name).filter(|_| !name.starts_with('#')), want, "{name}");
-        }
-        assert_eq!(find_line("", "AWS::A::A"), None);
-    }
-
-    #[test]
-    fn every_line_of_the_table_is_sorted_and_can_be_read_and_found() {
-        let mut last = "";
-        let mut count = 0;
-        for line in TABLE.lines().filter(|line| !line.starts_with('#')) {
-            let schema = TypeSchema::parse_line(line).unwrap_or_default();
-            assert_eq!(schema.to_string(), line);
-            assert!(last < schema.type_name.as_str(), "{line}");
-            assert!(lookup(&schema.type_name).is_some(), "{line}");
-            assert!(!schema.provisionable() || !schema.primary_identifier.is_empty(), "{line}");
-            last = line.split(' ').next().unwrap_or_default();
-            count += 1;
-        }
-        assert!(count > 1800, "{count}");
-        // The binary search may split the text at any byte.
-        assert!(TABLE.is_ascii());
-        assert!(*TABLE == include_str!("types.txt"), "the compiled table is not the one in `types.txt`");
-        assert_eq!(type_names().count(), count);
-    }
 
     /// These are samples from the public schemas, checked by hand.
     #[test]
