@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::report::CheckedStack;
 use crate::name::{RecordKey, Region};
-use crate::run::Document;
+use crate::run::document;
 
 /// How many batches of one region are checked at the same time.
 const AT_ONCE: usize = 4;
@@ -73,29 +73,11 @@ pub fn batches(stacks: impl IntoIterator<Item = RecordKey>) -> Vec<StackGroup> {
     regions.into_values().flat_map(divide).collect()
 }
 
-impl Document for CheckPlan {
-    const NAME: &'static str = "drift/plan.json";
+document!(CheckPlan, "drift/plan.json", execution);
 
-    fn execution(&self) -> &str {
-        &self.execution
-    }
-}
+document!(Batch, "drift/batch", execution);
 
-impl Document for Batch {
-    const NAME: &'static str = "drift/batch";
-
-    fn execution(&self) -> &str {
-        &self.execution
-    }
-}
-
-impl Document for BatchResult {
-    const NAME: &'static str = "drift/checked";
-
-    fn execution(&self) -> &str {
-        &self.execution
-    }
-}
+document!(BatchResult, "drift/checked", execution);
 
 #[cfg(test)]
 mod tests {

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Document, StackRef};
+use super::{Document, StackRef, document};
 use crate::error::{Code, Error, Result};
 use crate::plan::{Operation, Step};
 use crate::protocol::rollback::Undo;
@@ -18,13 +18,7 @@ pub struct Done {
     pub failed: Vec<DoneStep>,
 }
 
-impl Document for Done {
-    const NAME: &'static str = "done";
-
-    fn execution(&self) -> &str {
-        &self.execution
-    }
-}
+document!(Done, "done", execution);
 
 impl Done {
     pub fn name(number: usize) -> String {

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::Document;
 use super::assets::Upload;
 use super::config::RunConfig;
+use super::document;
 use super::order::id;
 use crate::assembly::SelectedStack;
 use crate::assembly::asset_manifest::AssetManifest;
@@ -38,13 +38,7 @@ pub struct DeclaredAssets {
     pub templates: BTreeSet<String>,
 }
 
-impl Document for AssemblyDocument {
-    const NAME: &'static str = "assembly.json";
-
-    fn execution(&self) -> &str {
-        &self.config.run.execution
-    }
-}
+document!(AssemblyDocument, "assembly.json", config.run.execution);
 
 impl AssemblyDocument {
     /// Returns the assets of a stack of the run.

@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::Document;
+use super::document;
 use crate::assembly::path::canonical;
 use crate::assets::collect::{File, merge};
 use crate::assets::images::{Image, merge_images, tagged_name};
@@ -55,13 +55,7 @@ impl Assets {
     }
 }
 
-impl Document for StackAssets {
-    const NAME: &'static str = "assets.json";
-
-    fn execution(&self) -> &str {
-        &self.execution
-    }
-}
+document!(StackAssets, "assets.json", execution);
 
 /// The document `unpublished.json` of a stack, which has assets that could not be published.
 ///
@@ -73,13 +67,7 @@ pub struct UnpublishedAssets {
     pub error: Value,
 }
 
-impl Document for UnpublishedAssets {
-    const NAME: &'static str = "unpublished.json";
-
-    fn execution(&self) -> &str {
-        &self.execution
-    }
-}
+document!(UnpublishedAssets, "unpublished.json", execution);
 
 /// The upload that has the assembly of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::Document;
+use super::document;
 use crate::state::stack_records::StackRecords;
 use crate::state::{CURRENT_VERSION, Deploy, Record};
 
@@ -23,13 +23,7 @@ pub struct Begun {
     pub withdrawing: BTreeMap<String, Vec<String>>,
 }
 
-impl Document for Begun {
-    const NAME: &'static str = "begun.json";
-
-    fn execution(&self) -> &str {
-        &self.execution
-    }
-}
+document!(Begun, "begun.json", execution);
 
 impl Begun {
     /// Describes the records that a run found. `stack_id` is for a stack that has no id on record.

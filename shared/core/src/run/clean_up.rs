@@ -6,8 +6,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Document;
 use super::abort::UnfinishedState;
+use super::document;
 use crate::error::{Code, Error, Kind, Result};
 use crate::name::RecordKey;
 use crate::plan::Step;
@@ -23,13 +23,7 @@ pub struct Released {
     pub execution: String,
 }
 
-impl Document for Released {
-    const NAME: &'static str = "released.json";
-
-    fn execution(&self) -> &str {
-        &self.execution
-    }
-}
+document!(Released, "released.json", execution);
 
 /// Returns the intent to take away held exports, for the handshake with other stacks. In this handshake, the
 /// stacks of the run count like all others.

@@ -5,7 +5,7 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{Document, Run, order};
+use super::{Run, document, order};
 use crate::assembly::description::AdoptedStack;
 use crate::assets::table::AssetRedirections;
 use crate::digest::Digest;
@@ -26,13 +26,7 @@ pub struct RunConfig {
     pub warnings: Vec<String>,
 }
 
-impl Document for RunConfig {
-    const NAME: &'static str = "run.json";
-
-    fn execution(&self) -> &str {
-        &self.run.execution
-    }
-}
+document!(RunConfig, "run.json", run.execution);
 
 /// The options of a run, from its input.
 #[derive(Clone, Debug, Serialize, Deserialize)]

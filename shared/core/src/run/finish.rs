@@ -10,7 +10,7 @@ use super::apply::DoneStep;
 use super::config::RunConfig;
 use super::destroy::DestroyOutlook;
 use super::resolve::PlanDocument;
-use super::{Document, Run, RunOperation, timeline};
+use super::{Document, Run, RunOperation, document, timeline};
 use crate::error::{Cause, Error};
 use crate::name::{RecordKey, Region, StackName};
 use crate::plan::Counts;
@@ -79,13 +79,7 @@ pub struct Ended {
     pub report: StackReport,
 }
 
-impl Document for Ended {
-    const NAME: &'static str = "ended.json";
-
-    fn execution(&self) -> &str {
-        &self.execution
-    }
-}
+document!(Ended, "ended.json", execution);
 
 /// The details that are too long for a row. `result.json` has them, and the answer of the execution does not.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -151,13 +145,7 @@ pub struct RunResult {
     pub error: Option<Cause>,
 }
 
-impl Document for RunResult {
-    const NAME: &'static str = "result.json";
-
-    fn execution(&self) -> &str {
-        &self.run.execution
-    }
-}
+document!(RunResult, "result.json", run.execution);
 
 /// The row of a stack together with its report, as `result.json` has them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

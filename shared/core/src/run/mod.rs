@@ -53,12 +53,11 @@ pub mod timeline;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
-use crate::format::{self, Unreadable};
+use crate::format::Unreadable;
 use crate::name::{RecordKey, Region, StackName};
 
 /// What a run does to its stacks.
@@ -192,17 +191,45 @@ impl Run {
 }
 
 /// The format version of all documents of a run. They do not state it while it is 1.
-const VERSION: u64 = 1;
+pub(crate) const VERSION: u64 = 1;
 
 /// A document of a run.
-pub trait Document: Serialize + DeserializeOwned {
+pub trait Document: Sized {
     /// The last part of the document's key. If there may be several documents of this type, it is their
     /// folder.
     const NAME: &'static str;
 
     /// Returns the ARN of the execution that wrote the document.
     fn execution(&self) -> &str;
+
+    /// Parses the document. Steps call [`read`] or [`read_own`], which also check where it comes from.
+    fn decode(body: &[u8]) -> Result<Self, Unreadable>;
+
+    fn encode(&self) -> Vec<u8>;
 }
+
+/// Implements [`Document`] for a type, with its name and the field that has the execution. Generic methods would be
+/// compiled again in every function that reads or writes the document.
+macro_rules! document {
+    ($type:ty, $name:literal, $($field:ident).+) => {
+        impl $crate::run::Document for $type {
+            const NAME: &'static str = $name;
+
+            fn execution(&self) -> &str {
+                &self.$($field).+
+            }
+
+            fn decode(body: &[u8]) -> ::std::result::Result<Self, $crate::format::Unreadable> {
+                $crate::format::read_up_to($crate::run::VERSION, body)
+            }
+
+            fn encode(&self) -> Vec<u8> {
+                serde_json::to_vec_pretty(self).unwrap_or_default()
+            }
+        }
+    };
+}
+pub(crate) use document;
 
 /// Parses a document that an earlier step wrote. `expected` is the digest that this step returned.
 ///
@@ -236,7 +263,7 @@ pub fn read_own<D: Document>(key: &str, body: &[u8], run: &Run) -> Result<Option
 }
 
 fn parse<D: Document>(key: &str, body: &[u8]) -> Result<D> {
-    format::read_up_to(VERSION, body).map_err(|unreadable| {
+    D::decode(body).map_err(|unreadable| {
         let Unreadable::Malformed(error) = &unreadable else {
             return unreadable.into_error(&format!("the run's document `{key}`"), "");
         };
@@ -250,7 +277,7 @@ fn parse<D: Document>(key: &str, body: &[u8]) -> Result<D> {
 
 /// Returns the bytes of a document and their digest.
 pub fn write<D: Document>(document: &D) -> (Vec<u8>, Digest) {
-    let body = serde_json::to_vec_pretty(document).unwrap_or_default();
+    let body = document.encode();
     let digest = Digest::of(&body);
     (body, digest)
 }
@@ -267,13 +294,7 @@ mod tests {
         text: String,
     }
 
-    impl Document for Note {
-        const NAME: &'static str = "note.json";
-
-        fn execution(&self) -> &str {
-            &self.execution
-        }
-    }
+    document!(Note, "note.json", execution);
 
     fn run(name: &str) -> Run {
         Run::of_execution(&format!("arn:aws:states:eu-west-1:123456789012:execution:cdkd-deploy:{name}"))

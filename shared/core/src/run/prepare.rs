@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Document, order};
+use super::{Document, document, order};
 use crate::error::{Code, Error};
 use crate::name::{RecordKey, Region, StackName};
 use crate::references::export_state::ReleasedExports;
@@ -22,13 +22,7 @@ pub struct Prepared {
     pub stacks: BTreeMap<String, PreparedStack>,
 }
 
-impl Document for Prepared {
-    const NAME: &'static str = "prepared.json";
-
-    fn execution(&self) -> &str {
-        &self.execution
-    }
-}
+document!(Prepared, "prepared.json", execution);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReleasedExport {
@@ -73,13 +67,7 @@ pub struct ForeignExports {
     pub exports: BTreeMap<String, String>,
 }
 
-impl Document for ForeignExports {
-    const NAME: &'static str = "cloudformation";
-
-    fn execution(&self) -> &str {
-        &self.execution
-    }
-}
+document!(ForeignExports, "cloudformation", execution);
 
 impl ForeignExports {
     pub fn name(region: &Region) -> String {

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::Document;
 use super::apply::{DoneStep, PlannedStep, Work, logical_id};
+use super::document;
 use crate::schedule::Schedule;
 use crate::state::lock::instant;
 
@@ -34,13 +34,7 @@ pub struct Progress {
     pub failed: Vec<DoneStep>,
 }
 
-impl Document for Progress {
-    const NAME: &'static str = "progress.json";
-
-    fn execution(&self) -> &str {
-        &self.execution
-    }
-}
+document!(Progress, "progress.json", execution);
 
 /// A resource that is worked on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::prepare::PreparedStack;
 use super::stack::BoundStack;
-use super::{Document, StackRef};
+use super::{StackRef, document};
 use crate::assembly::description::AdoptedStack;
 use crate::error::Result;
 use crate::input::options::OnExportChange;
@@ -55,13 +55,7 @@ pub struct PlanDocument {
     pub outputs: Option<IndexMap<String, PlannedOutput>>,
 }
 
-impl Document for PlanDocument {
-    const NAME: &'static str = "plan.json";
-
-    fn execution(&self) -> &str {
-        &self.execution
-    }
-}
+document!(PlanDocument, "plan.json", execution);
 
 /// The value that a deploy will publish under a key of the outputs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

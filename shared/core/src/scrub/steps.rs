@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::inventory::Unit;
 use super::report::Examined;
 use crate::name::Region;
-use crate::run::Document;
+use crate::run::document;
 
 /// What the search is to do, and what it has found unchanged.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -49,34 +49,10 @@ pub struct BeforeRemoval {
     pub examined: Examined,
 }
 
-impl Document for SearchPlan {
-    const NAME: &'static str = "scrub/plan.json";
+document!(SearchPlan, "scrub/plan.json", execution);
 
-    fn execution(&self) -> &str {
-        &self.execution
-    }
-}
+document!(Batch, "scrub/batch", execution);
 
-impl Document for Batch {
-    const NAME: &'static str = "scrub/batch";
+document!(BatchResult, "scrub/examined", execution);
 
-    fn execution(&self) -> &str {
-        &self.execution
-    }
-}
-
-impl Document for BatchResult {
-    const NAME: &'static str = "scrub/examined";
-
-    fn execution(&self) -> &str {
-        &self.execution
-    }
-}
-
-impl Document for BeforeRemoval {
-    const NAME: &'static str = "scrub/found";
-
-    fn execution(&self) -> &str {
-        &self.execution
-    }
-}
+document!(BeforeRemoval, "scrub/found", execution);
