@@ -94,6 +94,8 @@ type Body = (StoredObject, Option<Vec<u8>>);
 struct Load {
     bodies: RefCell<Vec<Body>>,
     says: Says,
+    /// Whether the stack has any document.
+    exists: bool,
 }
 
 /// What documents say about secrets.
@@ -219,7 +221,12 @@ impl<'e> Examiner<'e> {
                 )
             }
         };
-        examined.reads = says.reads.iter().cloned().collect();
+        for producer in &says.reads {
+            // The name may contain a secret. That of a stack which exists is a key in the state bucket anyway.
+            if self.load(producer).await.map_or(true, |load| load.exists) {
+                examined.reads.push(producer.clone());
+            }
+        }
         self.add_passed_on(&mut says).await?;
         // A value that was no secret when the old versions were examined may be one now.
         let searched: BTreeSet<Secret> = unit.secrets.iter().map(SecretVersions::secret).collect();
@@ -303,17 +310,16 @@ impl<'e> Examiner<'e> {
         let cell = Rc::clone(self.loads.borrow_mut().entry(key.clone()).or_default());
         let load = cell.get_or_try_init(|| async {
             let mut says = Says::default();
-            let bodies = if let Some(unit) = self.units.get(key) {
+            let (bodies, exists) = if let Some(unit) = self.units.get(key) {
                 let objects = unit.objects.iter().filter(|object| !object.known);
                 // What the known objects say was remembered.
                 says.secrets.extend(unit.secrets.iter().map(SecretVersions::secret));
-                self.read(objects, &mut says, &key.region).await?
+                (self.read(objects, &mut says, &key.region).await?, true)
             } else {
-                self.read_current(key, &mut says).await?;
-                Vec::new()
+                (Vec::new(), self.read_current(key, &mut says).await?)
             };
             says.reads.remove(key);
-            Ok::<_, Error>(Rc::new(Load { bodies: RefCell::new(bodies), says }))
+            Ok::<_, Error>(Rc::new(Load { bodies: RefCell::new(bodies), says, exists }))
         });
         load.await.cloned()
     }
@@ -339,10 +345,11 @@ impl<'e> Examiner<'e> {
         Ok(bodies)
     }
 
-    /// Reads the record and the templates of a stack that belongs to another batch, or was not selected.
-    async fn read_current(&self, key: &RecordKey, says: &mut Says) -> Result<()> {
+    /// Reads the record and the templates of a stack that belongs to another batch, or was not selected. Returns
+    /// whether there is any.
+    async fn read_current(&self, key: &RecordKey, says: &mut Says) -> Result<bool> {
         let (store, settings) = (&self.invocation.aws.store, &self.invocation.settings);
-        let mut keys = vec![key.clone()];
+        let (mut keys, mut exists) = (vec![key.clone()], false);
         keys.extend(self.invocation.records().nested(key).await?);
         for key in keys {
             let places = [
@@ -363,9 +370,10 @@ impl<'e> Examiner<'e> {
                     known: false,
                 };
                 listen(&kind, &stored, &object.body, says, &key.region)?;
+                exists = true;
             }
         }
-        Ok(())
+        Ok(exists)
     }
 
     async fn body(&self, object: &StoredObject) -> Result<Option<Vec<u8>>> {

@@ -12,11 +12,13 @@ use crate::name::RecordKey;
 use crate::protocol::journal::{self, Segment};
 use crate::references::extract::References;
 use crate::references::index::{Index, ParsedIndex};
+use crate::run::Document;
 use crate::run::line::WaitingRun;
 use crate::run::settling::SettlingStack;
-use crate::scrub::clean::CleanStacks;
+use crate::scrub::clean::{CleanStacks, EXAMINER};
 use crate::state::Record;
 use crate::state::lock::Lock;
+use crate::{drift, run, scrub};
 
 fn key() -> RecordKey {
     RecordKey::parse("AdoptVpc", "us-east-1").unwrap()
@@ -75,10 +77,49 @@ fn documents_with_a_version_field_of_their_own_open_whole() {
         Marker::parse(body, &"ap-northeast-3".parse().unwrap()).unwrap().to_bytes()
     });
     survives(include_str!("fixtures/published.json"), |body| PublishedAssets::parse(body).to_bytes());
-    survives(include_str!("fixtures/scrub-cache.json"), |body| {
-        CleanStacks::parse(body, region).unwrap().to_bytes(region)
-    });
     survives(include_str!("fixtures/garbage-cache.json"), |body| ReadDocuments::parse(body).to_bytes());
+}
+
+#[test]
+fn what_an_earlier_search_has_called_clean_is_examined_again() {
+    let (fixture, region) = (include_str!("fixtures/scrub-cache.json"), &key().region);
+    assert_eq!(CleanStacks::parse(fixture.as_bytes(), region), None);
+    // Only the examination has changed, and not the form of the document.
+    let current = fixture.replace(r#""examiner":1"#, &format!(r#""examiner":{EXAMINER}"#));
+    survives(&current, |body| CleanStacks::parse(body, region).unwrap().to_bytes(region));
+}
+
+#[test]
+fn the_documents_of_runs_open_whole() {
+    fn check<D: Document>() {
+        let lines =
+            include_str!("fixtures/run-documents.jsonl").lines().map(|line| line.parse::<Value>().unwrap());
+        let fixtures: Vec<Value> = lines.filter(|line| line["name"] == D::NAME).collect();
+        assert!(!fixtures.is_empty(), "`{}` has no fixture", D::NAME);
+        for fixture in fixtures {
+            survives(&fixture["document"].to_string(), |body| D::decode(body).expect(D::NAME).encode());
+        }
+    }
+    check::<run::apply::Done>();
+    check::<run::assembly::AssemblyDocument>();
+    check::<run::assets::StackAssets>();
+    check::<run::assets::UnpublishedAssets>();
+    check::<run::begin::Begun>();
+    check::<run::clean_up::Released>();
+    check::<run::config::RunConfig>();
+    check::<run::finish::Ended>();
+    check::<run::finish::RunResult>();
+    check::<run::prepare::ForeignExports>();
+    check::<run::prepare::Prepared>();
+    check::<run::progress::Progress>();
+    check::<run::resolve::PlanDocument>();
+    check::<drift::steps::Batch>();
+    check::<drift::steps::BatchResult>();
+    check::<drift::steps::CheckPlan>();
+    check::<scrub::steps::Batch>();
+    check::<scrub::steps::BatchResult>();
+    check::<scrub::steps::BeforeRemoval>();
+    check::<scrub::steps::SearchPlan>();
 }
 
 #[test]

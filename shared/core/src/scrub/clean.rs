@@ -13,7 +13,7 @@ use crate::value::Secret;
 
 /// The version of the examination. Increase it whenever a new release finds plaintexts that the one before has missed, so
 /// that everything is examined again.
-pub const EXAMINER: u64 = 1;
+pub const EXAMINER: u64 = 2;
 
 /// Returns the key of the document in the state bucket: `cdkd-scrub/{prefix}/{region}.json`.
 pub fn place(prefix: &str, region: &Region) -> String {

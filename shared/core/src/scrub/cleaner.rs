@@ -113,6 +113,14 @@ impl<'c> Cleaner<'c> {
         }
     }
 
+    /// Returns whether a name contains plaintexts, and notes them as removed. The caller has to drop the name.
+    pub fn drops_name(&mut self, name: &str) -> bool {
+        let known = self.findings.len();
+        self.name(name, Obstacle::Name);
+        self.findings.iter_mut().skip(known).for_each(|found| found.stays = None);
+        self.findings.len() > known
+    }
+
     /// Notes the plaintexts in the key of an output, as [`Self::name`]. The key may be the name of an export, which a
     /// template can make of a secret. So a key that is a secret as a whole counts, even if it is a mere word.
     pub fn output_key(&mut self, key: &str) {
@@ -120,6 +128,43 @@ impl<'c> Cleaner<'c> {
         match whole.and_then(|found| Some((self.secret_of(&found)?, found.numbers))) {
             Some((secret, numbers)) => self.found(&secret, numbers, Some(Obstacle::Name)),
             None => self.name(key, Obstacle::Name),
+        }
+    }
+
+    /// Notes the secrets that are still in a cleaned value, in any key or text, unless they are known to stay.
+    pub fn leftovers(&mut self, node: &Node) {
+        match node {
+            Node::Text(text) => {
+                for piece in text.pieces() {
+                    if let Piece::Plain(plain) = piece {
+                        self.leftover(plain);
+                    }
+                }
+            }
+            Node::List(items) => {
+                for (index, item) in items.iter().enumerate() {
+                    self.at(&index.to_string(), |this| this.leftovers(item));
+                }
+            }
+            Node::Map(map) => {
+                for (key, item) in map {
+                    self.at(key, |this| {
+                        this.leftover(key);
+                        this.leftovers(item);
+                    });
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn leftover(&mut self, text: &str) {
+        let known = self.findings.len();
+        self.name(text, Obstacle::Name);
+        for found in self.findings.split_off(known) {
+            if !self.findings.iter().any(|other| other.stays.is_some() && other.secret == found.secret) {
+                self.findings.push(found);
+            }
         }
     }
 
@@ -303,9 +348,15 @@ enum Part<'t> {
     },
 }
 
-/// Whether a plaintext is a mere word or number, such as `postgres` or `5432`, which stands in many places by chance.
+/// Whether a plaintext is a mere word or number, such as `postgres` or `5432`, which stands in many places by chance. One that
+/// is long or has mixed cases is none, because passwords are generated like that.
 fn is_common(text: Option<&str>) -> bool {
-    text.is_none_or(|text| {
-        text.bytes().all(|byte| byte.is_ascii_alphabetic()) || text.bytes().all(|byte| byte.is_ascii_digit())
-    })
+    const LONGEST: usize = 15;
+    let Some(text) = text.map(str::as_bytes) else { return true };
+    let is_word = match text {
+        [first, rest @ ..] => first.is_ascii_alphabetic() && rest.iter().all(u8::is_ascii_lowercase),
+        [] => true,
+    };
+    text.len() <= LONGEST
+        && (is_word || text.iter().all(u8::is_ascii_uppercase) || text.iter().all(u8::is_ascii_digit))
 }

@@ -150,6 +150,10 @@ pub fn clean(
         cleaned.insert("outputTexts".into(), Value::Object(notes));
         cleaned.extend(modified.map(|time| ("lastModified".to_owned(), time)));
     }
+    // What cdkd may not change is reported, whichever field it is.
+    for (name, value) in &cleaned {
+        work.cleaner.leftovers(&Node::Map([(name.clone(), lift(value, None))].into()));
+    }
     let changed = cleaned != *record;
     (work.cleaner.findings, changed.then_some(cleaned))
 }
@@ -190,18 +194,21 @@ impl Work<'_> {
                 }
                 value.clone()
             }
-            // These lists inform only, so a name in them may be masked.
+            // These lists inform only, so a name in them may be masked. That of a stack cannot, so its entry goes.
             ("outputReads" | "cfnImports", Value::Array(reads)) => {
                 let read = |read: &Value| {
+                    if this.cleaner.drops_name(read["sourceStack"].as_str().unwrap_or_default()) {
+                        return None;
+                    }
                     let mut read = read.clone();
                     for name in ["outputName", "exportName"] {
                         if let Some(text) = read.get_mut(name).filter(|text| text.is_string()) {
                             *text = this.value(text, None, Field::FromAws);
                         }
                     }
-                    read
+                    Some(read)
                 };
-                reads.iter().map(read).collect()
+                reads.iter().filter_map(read).collect()
             }
             ("deploy", Value::Object(deploy)) => {
                 let field = |(name, value): (&String, &Value)| {
@@ -421,6 +428,57 @@ mod tests {
         assert_eq!((again.len(), same), (2, record));
     }
 
+    /// Returns copies of a value, each with a text added to another one of its strings or keys.
+    fn planted(value: &Value, text: &str) -> Vec<Value> {
+        let with = |pointer: String, parts: Vec<Value>| {
+            parts.into_iter().map(move |part| {
+                let mut copy = value.clone();
+                *copy.pointer_mut(&pointer).unwrap() = part;
+                copy
+            })
+        };
+        match value {
+            Value::String(own) => vec![json!(format!("{own}-{text}"))],
+            Value::Array(items) => items
+                .iter()
+                .enumerate()
+                .flat_map(|(at, item)| with(format!("/{at}"), planted(item, text)))
+                .collect(),
+            Value::Object(map) => {
+                let renamed = |key: &String| {
+                    let name = |own: &String| if own == key { format!("{own}-{text}") } else { own.clone() };
+                    map.iter().map(|(own, item)| (name(own), item.clone())).collect()
+                };
+                let below = map.iter().flat_map(|(key, item)| with(format!("/{key}"), planted(item, text)));
+                below.chain(map.keys().map(renamed)).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    #[test]
+    fn s10_a_secret_in_any_string_or_key_is_removed_or_reported_and_never_copied() {
+        let mut record = leaky();
+        record["resources"]["Db"]["metadata"]["cdkd"] =
+            json!({"identifier": "i", "attempted": {"properties": {"A": "a"}}});
+        record["pendingDeletes"] =
+            json!([{"logicalId": "Old", "physicalId": "o", "resourceType": "Custom::R"}]);
+        record["cfnImports"] = json!([{"exportName": "c", "sourceRegion": "eu-west-1"}]);
+        for (field, value) in
+            [("exportNames", json!(["e"])), ("claims", json!(["c"])), ("parentStack", json!("P"))]
+        {
+            record[field] = value;
+        }
+        let records = planted(&record, "planted-7");
+        assert!(records.len() > 70, "{}", records.len());
+        for record in records {
+            let (found, now) = cleaned(&[("planted-7", DB)], &Wanted::default(), &record);
+            let is_reported = found.iter().any(|place| place.ends_with('!'));
+            assert_eq!(now.to_string().contains("planted-7"), is_reported, "{found:?} in {record}");
+            assert!(!found.is_empty() && !found.concat().contains("planted-7"), "{found:?} in {record}");
+        }
+    }
+
     #[test]
     fn s10_a_secret_of_three_characters_is_found_only_as_the_whole_text() {
         let record = json!({"version": 8, "outputs": {"abc": "v", "xabc": "abc", "y": "abcd"}});
@@ -479,6 +537,23 @@ mod tests {
         assert_eq!(found.len(), 2);
         assert_eq!(now["resources"]["R"]["properties"]["MasterUserPassword"], DB);
         assert_eq!(now["resources"]["R"]["properties"]["Engine"], "postgres");
+    }
+
+    #[test]
+    fn a_secret_of_only_letters_or_digits_is_removed_unless_it_looks_like_a_word() {
+        let table = [
+            ("correcthorsebatterystaple", true),
+            ("kRmQzTxv", true),
+            ("4111111111111111", true),
+            ("Administrator", false),
+            ("DISABLED", false),
+            ("123456789012", false),
+        ];
+        for (plain, is_removed) in table {
+            let row = json!({"physicalId": "p", "resourceType": "AWS::SSM::Parameter", "properties": {"Value": plain}});
+            let (_, now) = cleaned(&[(plain, DB)], &Wanted::default(), &json!({"resources": {"P": row}}));
+            assert_eq!(now["resources"]["P"]["properties"]["Value"], if is_removed { DB } else { plain });
+        }
     }
 
     #[test]
