@@ -8,7 +8,6 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::references::scan;
 use cdkd_core::run::Run;
 use cdkd_core::{Code, Error, Result};
-use lambda_runtime::tracing;
 use serde_json::{Value, json};
 
 /// Returns `{answer}`, or `{error, cause}` if the execution has to fail.

@@ -2,10 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use aws_lambda_events::sqs::SqsEvent;
 use cdkd_core::name::RecordKey;
 use percent_encoding::percent_decode_str;
-use serde::Deserialize as _;
 use serde_json::Value;
 
 /// Returns the records that a batch names, each with the ids of the messages that name it. Events about other
@@ -19,25 +17,21 @@ pub(crate) fn records(event: &Value, prefix: &str) -> BTreeMap<RecordKey, Vec<St
             }
         }
     };
-    match SqsEvent::deserialize(event) {
-        Ok(batch) if batch.records.iter().any(|message| message.body.is_some()) => {
-            for message in batch.records {
-                // A body that is not JSON names no record.
-                if let Ok(body) = serde_json::from_str(message.body.as_deref().unwrap_or_default()) {
-                    note(message.message_id.as_deref().unwrap_or_default(), &body);
-                }
-            }
+    let messages = event["Records"].as_array().map(Vec::as_slice).unwrap_or_default();
+    if messages.iter().all(|message| message["body"].is_null()) {
+        note("", event);
+    }
+    for message in messages {
+        // A body that is not JSON names no record.
+        if let Ok(body) = serde_json::from_str(message["body"].as_str().unwrap_or_default()) {
+            note(message["messageId"].as_str().unwrap_or_default(), &body);
         }
-        _ => note("", event),
     }
     found
 }
 
 /// Returns the object keys that an event names. They are plain in events of EventBridge, and URL-encoded in
 /// notifications of S3.
-///
-/// `aws_lambda_events` has types for both, but they refuse an event that lacks any of the fields that AWS
-/// documents. Only the key matters here, and the index would miss the change of a refused event.
 fn keys(event: &Value) -> Vec<String> {
     if let Some(key) = event["detail"]["object"]["key"].as_str() {
         return vec![key.to_owned()];

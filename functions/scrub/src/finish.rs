@@ -10,7 +10,6 @@ use cdkd_core::scrub::inventory::{Kind, Owner, Unit};
 use cdkd_core::scrub::report::{Examined, Outcome, Report};
 use cdkd_core::scrub::steps::{Batch, BatchResult, SearchPlan};
 use cdkd_core::{Code, Error, Result};
-use lambda_runtime::tracing;
 use serde_json::{Value, json};
 
 /// Returns `{answer}`, or `{error, cause}` if the execution has to fail.

@@ -23,11 +23,12 @@ use cdkd_core::run::finish;
 use cdkd_core::{Code, Error, Result};
 use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
-use lambda_runtime::tracing::{self, Level};
 use lambda_runtime::{Diagnostic, LambdaEvent, service_fn};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::OnceCell;
+use tracing::Level;
+use tracing_subscriber::fmt;
 
 use crate::clients::executions;
 use crate::edge::settings::Settings;
@@ -173,8 +174,6 @@ fn panicked(panic: &(dyn std::any::Any + Send)) -> Error {
 /// the HTTP client print bodies, so these levels are not even compiled (rule S11; see `tracing` in the
 /// workspace's `Cargo.toml`).
 fn start_logging() {
-    use tracing::subscriber::fmt;
-
     let only_errors =
         matches!(settings::variable("AWS_LAMBDA_LOG_LEVEL").as_deref(), Some("ERROR" | "FATAL"));
     let level = if only_errors { Level::ERROR } else { Level::WARN };

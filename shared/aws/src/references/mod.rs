@@ -27,7 +27,6 @@ use cdkd_core::state::lock::Lock;
 use cdkd_core::template::{self, OutputRead};
 use cdkd_core::{Code, Error, Result};
 use indexmap::IndexMap;
-use lambda_runtime::tracing;
 use tokio::sync::OnceCell;
 
 use crate::edge::{Invocation, settings};

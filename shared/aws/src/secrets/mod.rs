@@ -26,11 +26,11 @@ use cdkd_core::value::{GeneratedSecret, Node, Piece, Secret, Text};
 use cdkd_core::{Code, Error, Result};
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::{Map, Value};
-use zeroize::{Zeroize as _, Zeroizing};
+use zeroize::Zeroize as _;
 
 use crate::Aws;
-use crate::clients;
 use crate::clients::failure::Failure;
+use crate::clients::secrets_manager::SecretsManager;
 use crate::clients::ssm::{Parameter, ParameterStore};
 use crate::edge::Invocation;
 use crate::providers::custom;
@@ -177,16 +177,9 @@ impl SecretReader {
             return Ok(Rc::clone(known));
         }
         let (region, id, stage, version) = whole;
-        let client = aws_sdk_secretsmanager::Client::new(&clients::patient(&self.aws.config, region));
-        let answer = client
-            .get_secret_value()
-            .secret_id(id)
-            .set_version_stage(stage.clone())
-            .set_version_id(version.clone())
-            .send()
-            .await;
-        let answer = answer.map_err(|error| not_read(Failure::of(&error), token, region))?;
-        drop(answer.secret_binary.map(|binary| Zeroizing::new(binary.into_inner())));
+        let client = SecretsManager::new(&self.aws.config, region);
+        let answer = client.value(id, stage.as_deref(), version.as_deref()).await;
+        let answer = answer.map_err(|failure| not_read(failure, token, region))?;
         let Some(plain) = answer.secret_string else {
             return Err(Error::new(
                 Code::SecretNotFound,

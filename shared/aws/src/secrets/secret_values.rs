@@ -24,8 +24,8 @@ use tokio::sync::OnceCell;
 use zeroize::Zeroizing;
 
 use crate::Aws;
-use crate::clients;
 use crate::clients::failure::Failure;
+use crate::clients::secrets_manager::SecretsManager;
 use crate::clients::ssm::ParameterStore;
 use crate::edge::Invocation;
 use crate::secrets::plaintext::Plaintext;
@@ -162,12 +162,7 @@ impl SecretValues {
             let client = ParameterStore::new(&self.aws.config, &place.region);
             client.get(&place.id, false).await.map(|parameter| vec![parameter.version.to_string()])
         } else {
-            let client =
-                aws_sdk_secretsmanager::Client::new(&clients::patient(&self.aws.config, &place.region));
-            let answer = client.describe_secret().secret_id(&place.id).send().await;
-            answer
-                .map(|answer| answer.version_ids_to_stages.unwrap_or_default().into_keys().collect())
-                .map_err(|error| Failure::of(&error))
+            SecretsManager::new(&self.aws.config, &place.region).staged_versions(&place.id).await
         };
         match now {
             Ok(now) => now.iter().any(|version| !versions.contains(version)),
@@ -186,34 +181,11 @@ impl SecretValues {
     }
 
     async fn secret(&self, place: &Place) -> Result<History, Failure> {
-        let client = aws_sdk_secretsmanager::Client::new(&clients::patient(&self.aws.config, &place.region));
-        let mut ids = Vec::new();
-        let mut next = None;
-        loop {
-            let page = client
-                .list_secret_version_ids()
-                .secret_id(&place.id)
-                // Versions without a stage still have their values until AWS deletes them.
-                .include_deprecated(true)
-                .set_next_token(next)
-                .send()
-                .await
-                .map_err(|error| Failure::of(&error))?;
-            for version in page.versions.unwrap_or_default() {
-                let newest =
-                    version.version_stages.unwrap_or_default().iter().any(|stage| stage == "AWSCURRENT");
-                ids.extend(version.version_id.map(|id| (id, newest)));
-            }
-            next = page.next_token;
-            if next.is_none() {
-                break;
-            }
-        }
-        let reads = ids.into_iter().map(|(id, newest)| {
-            let client = &client;
+        let client = SecretsManager::new(&self.aws.config, &place.region);
+        let reads = client.versions(&place.id).await?.into_iter().map(|version| {
+            let (client, newest, id) = (&client, version.is_current(), version.version_id);
             async move {
-                let answer = client.get_secret_value().secret_id(&place.id).version_id(&id).send().await;
-                match answer.map_err(|error| Failure::of(&error)) {
+                match client.value(&place.id, None, Some(&id)).await {
                     Ok(answer) => {
                         let plain = Plaintext::new(answer.secret_string.unwrap_or_default());
                         Ok(Some(Value { version: id, plain, newest }))

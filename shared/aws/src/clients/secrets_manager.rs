@@ -1,0 +1,119 @@
+//! Reads secrets from Secrets Manager, which takes three actions.
+//!
+//! Source: AWS Secrets Manager API Reference.
+
+use aws_config::SdkConfig;
+use cdkd_core::name::Region;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value, json};
+
+use super::failure::Failure;
+
+/// The value of a secret. It has no `Debug`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct SecretValue {
+    /// A binary secret has none.
+    pub secret_string: Option<String>,
+    pub version_id: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Version {
+    pub version_id: String,
+    #[serde(rename = "VersionStages")]
+    stages: Option<Vec<String>>,
+}
+
+impl Version {
+    pub fn is_current(&self) -> bool {
+        self.stages.iter().flatten().any(|stage| stage == "AWSCURRENT")
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Page {
+    versions: Option<Vec<Version>>,
+    next_token: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Description {
+    version_ids_to_stages: Option<Map<String, Value>>,
+}
+
+/// The Secrets Manager of a region.
+pub(crate) struct SecretsManager {
+    config: SdkConfig,
+    region: Region,
+}
+
+impl SecretsManager {
+    pub fn new(config: &SdkConfig, region: &Region) -> Self {
+        Self { config: super::patient(config, region), region: region.clone() }
+    }
+
+    async fn call<T: DeserializeOwned>(&self, action: &str, input: &Value) -> Result<T, Failure> {
+        let action = format!("secretsmanager.{action}");
+        let output = cdkd_http::json(&self.config, &self.region, "secretsmanager", &action, input).await?;
+        serde_json::from_value(output).map_err(|_| Failure::unreadable())
+    }
+
+    /// Returns the value of a stage or a version, or else the current one.
+    pub async fn value(
+        &self,
+        id: &str,
+        stage: Option<&str>,
+        version: Option<&str>,
+    ) -> Result<SecretValue, Failure> {
+        let fields = [("SecretId", Some(id)), ("VersionStage", stage), ("VersionId", version)];
+        let input = fields.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
+        self.call("GetSecretValue", &input).await
+    }
+
+    /// Returns the ids of the versions that have a stage.
+    pub async fn staged_versions(&self, id: &str) -> Result<Vec<String>, Failure> {
+        let found: Description = self.call("DescribeSecret", &json!({ "SecretId": id })).await?;
+        Ok(found.version_ids_to_stages.into_iter().flatten().map(|(id, _)| id).collect())
+    }
+
+    /// Returns all versions. Those without a stage still have their values until AWS deletes them.
+    pub async fn versions(&self, id: &str) -> Result<Vec<Version>, Failure> {
+        let (mut versions, mut input) = (Vec::new(), json!({ "SecretId": id, "IncludeDeprecated": true }));
+        loop {
+            let page: Page = self.call("ListSecretVersionIds", &input).await?;
+            versions.extend(page.versions.into_iter().flatten());
+            let Some(token) = page.next_token else { return Ok(versions) };
+            input["NextToken"] = token.into();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clients::tests::scripted;
+
+    #[tokio::test]
+    async fn versions_come_from_all_pages_and_a_broken_response_is_an_error() {
+        let (config, script) = scripted([
+            Some((200, r#"{"Versions": [{"VersionId": "old"}], "NextToken": "t"}"#)),
+            Some((200, r#"{"Versions": [{"VersionId": "new", "VersionStages": ["AWSCURRENT"]}]}"#)),
+            Some((200, r#"{"SecretString": "hunter2"#)),
+        ]);
+        let client = SecretsManager::new(&config, &"eu-west-1".parse().unwrap());
+        let versions = client.versions("db").await.unwrap();
+        let found: Vec<_> = versions.iter().map(|it| (it.version_id.as_str(), it.is_current())).collect();
+        assert_eq!(found, [("old", false), ("new", true)]);
+        let failure = client.value("db", None, Some("old")).await.err().unwrap();
+        assert!(failure.unknown() && !failure.message.contains("hunter2"), "{failure:?}");
+        let asked = script.asked.lock().unwrap();
+        assert_eq!(asked[1][0], "https://secretsmanager.eu-west-1.amazonaws.com/");
+        assert!(asked[1][2].contains(r#""NextToken":"t""#));
+        assert_eq!(asked[2][2], r#"{"SecretId":"db","VersionId":"old"}"#);
+    }
+}
