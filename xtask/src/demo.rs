@@ -17,7 +17,7 @@ use cdkd_test_support::{LocalAws, Options, Package, cdk, workspace};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
-use crate::check::capture;
+use cdkd_build::check::capture;
 use thing::Thing;
 
 /// The stack of the sample application that the demo deploys.

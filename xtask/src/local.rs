@@ -147,7 +147,7 @@ fn start(options: &Up) -> Result<Running, String> {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     let proxy = if options.fault_proxy { Some(start_fault_proxy(address)?) } else { None };
     let endpoint = proxy.as_ref().map_or_else(|| format!("http://{address}"), |(_, url)| url.clone());
-    let started = Emulator::start(&EmulatorOptions { port, folder: folder(), endpoint });
+    let started = Emulator::start(&EmulatorOptions { port, folder: folder(), endpoint, detached: true });
     let emulator = match (started, &proxy) {
         (Ok(emulator), _) => emulator.process(),
         (Err(error), None) => return Err(error.into()),

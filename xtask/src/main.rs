@@ -9,7 +9,6 @@ use clap::{Parser, Subcommand};
 
 mod apps;
 mod bench;
-mod check;
 mod corpus;
 mod demo;
 mod explore;
@@ -23,7 +22,6 @@ mod reference;
 mod schemas;
 mod state_machines;
 mod synth;
-mod test;
 #[cfg(test)]
 mod tidy;
 mod verify;
@@ -46,7 +44,11 @@ enum Command {
     /// Takes the sample apps through their life in the AWS account to which the environment's credentials belong
     Verify(verify::Arguments),
     /// Runs every test and every check of the files beside the code
-    Test(test::Arguments),
+    #[command(disable_help_flag = true)]
+    Test {
+        #[arg(allow_hyphen_values = true)]
+        options: Vec<OsString>,
+    },
     /// Starts, shows or stops an emulator with cdkd installed in it
     #[command(subcommand)]
     Local(local::Arguments),
@@ -79,7 +81,7 @@ fn main() -> ExitCode {
         Command::Corpus(arguments) => corpus::run(&arguments),
         Command::Verify(arguments) => verify::run(&arguments),
         Command::Apps(arguments) => apps::run(&arguments),
-        Command::Test(arguments) => test::run(&arguments),
+        Command::Test { options } => cdkd_build::test_command::run(&options),
         Command::Local(arguments) => local::run(&arguments),
         Command::Package { options } => cdkd_build::package_command::run(&options),
         Command::Synth => synth::run(),

@@ -1,7 +1,10 @@
-//! Builds the programs of this workspace, the package that an account installs, and the Python environment of the emulator.
+//! Builds the programs of this workspace, the package that an account installs, and the Python environment of the emulator,
+//! and runs the tests.
 
+pub mod check;
 mod package;
 pub mod package_command;
+pub mod test_command;
 pub mod workspace;
 
 use std::io;

@@ -1,5 +1,5 @@
-//! The first stage of `cargo xtask`. It makes the package itself, so that an installation does not wait for the tools of
-//! developers to compile. All other commands go to the crate `xtask`.
+//! The first stage of `cargo xtask`. It makes the package and runs the tests itself, so that these do not wait for the
+//! other tools to compile. All other commands go to the crate `xtask`.
 
 #![allow(clippy::print_stderr, reason = "a command line tool talks to its terminal")]
 
@@ -8,12 +8,13 @@ use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
 use std::process::ExitCode;
 
-use cdkd_build::{package_command, workspace};
+use cdkd_build::{package_command, test_command, workspace};
 
 fn main() -> ExitCode {
     let arguments: Vec<OsString> = env::args_os().skip(1).collect();
     let outcome = match arguments.split_first() {
         Some((command, options)) if command == "package" => package_command::run(options),
+        Some((command, options)) if command == "test" => test_command::run(options),
         _ => Err(become_xtask(&arguments)),
     };
     let Err(message) = outcome else { return ExitCode::SUCCESS };

@@ -1,5 +1,7 @@
 //! Runs the programs that test or lint something, and reports how they ended.
 
+#![allow(clippy::print_stdout, reason = "a command line tool talks to its terminal")]
+
 use std::io::{self, BufRead as _, BufReader};
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Instant;
@@ -7,12 +9,12 @@ use std::time::Instant;
 /// The exit code with which `unittest` of Python 3.12 and later says that no test has the name.
 const NO_TESTS: i32 = 5;
 
-pub struct Check {
+pub(crate) struct Check {
     pub name: String,
     pub command: Command,
 }
 
-pub struct Outcome {
+pub(crate) struct Outcome {
     name: String,
     succeeded: bool,
     seconds: f32,
@@ -74,7 +76,7 @@ fn count_tests(output: &str) -> Option<usize> {
 }
 
 /// Prints why checks have failed, and a line for each. Fails if any has, or if no test has the name that was asked for.
-pub fn report(outcomes: &[Outcome], wanted: Option<&str>) -> Result<(), String> {
+pub(crate) fn report(outcomes: &[Outcome], wanted: Option<&str>) -> Result<(), String> {
     let failed: Vec<&Outcome> = outcomes.iter().filter(|outcome| !outcome.succeeded).collect();
     for Outcome { name, output, .. } in &failed {
         println!("== {name}");

@@ -1,0 +1,210 @@
+//! `cargo xtask test` checks everything that can be checked on one machine with Rust and Python 3.
+
+#![allow(clippy::print_stdout, reason = "a command line tool talks to its terminal")]
+
+use std::ffi::OsString;
+use std::num::NonZero;
+use std::path::PathBuf;
+use std::process::{Command, Output};
+use std::{fs, thread};
+
+use lexopt::prelude::*;
+use serde_json::{Map, Value, json};
+
+use crate::BUILT_PROGRAMS;
+use crate::check::{Check, Outcome, report};
+use crate::workspace::{self, Executable};
+
+const HELP: &str = "\
+Usage: cargo xtask test [OPTIONS] [NAME]
+
+Arguments:
+  [NAME]  Runs only the tests, in Rust or Python, whose names contain this text
+
+Options:
+      --rules  Runs only the tests of `shared/core`, which need no emulator, like `cargo rules`
+  -h, --help   Print help";
+
+/// The environment variable that tells test programs how many tests to run at a time.
+const TEST_THREADS: &str = "RUST_TEST_THREADS";
+/// How many end-to-end tests run on each processor. With more, functions get too little time to renew their leases.
+const TESTS_PER_PROCESSOR: usize = 3;
+/// The test programs that need an optimized core.
+const SEARCHES: [&str; 3] = ["fuzz", "lifecycle", "search"];
+/// The niceness of tests that only compute. They give way to those that have time limits.
+const COMPUTING: u8 = 5;
+
+#[derive(Default)]
+struct Arguments {
+    help: bool,
+    rules: bool,
+    name: Option<String>,
+}
+
+impl Arguments {
+    fn parse(options: &[OsString]) -> Result<Self, lexopt::Error> {
+        let (mut arguments, mut parser) = (Self::default(), lexopt::Parser::from_args(options));
+        while let Some(option) = parser.next()? {
+            match option {
+                Long("rules") => arguments.rules = true,
+                Long("help") | Short('h') => arguments.help = true,
+                Value(name) if arguments.name.is_none() => arguments.name = Some(name.string()?),
+                _ => return Err(option.unexpected()),
+            }
+        }
+        Ok(arguments)
+    }
+}
+
+/// Runs all checks, even after one has failed, and prints the result of each.
+pub fn run(options: &[OsString]) -> Result<(), String> {
+    let arguments = Arguments::parse(options).map_err(|error| format!("{error}\n\n{HELP}"))?;
+    let name = arguments.name.as_deref();
+    if arguments.help {
+        println!("{HELP}");
+        return Ok(());
+    }
+    if arguments.rules {
+        return report(&run_rules(name)?, name);
+    }
+    // Tests that wait run beside work that computes.
+    let outcomes = thread::scope(|scope| {
+        let python = scope.spawn(|| run_python(name));
+        // Searches need the optimized core anyway, so the whole suite does without a second one.
+        let optimized = name.is_none();
+        let mut programs = build_tests(optimized, &[])?;
+        let built = build_programs(optimized)?;
+        let searches: Vec<_> = programs.extract_if(.., |it| SEARCHES.contains(&it.name.as_str())).collect();
+        let mut examples =
+            Check { name: "examples in comments".to_owned(), command: cargo("test", optimized) };
+        examples.command.arg("--doc").args(name);
+        let (mut end_to_end, mut others) = (Vec::new(), Vec::new());
+        for program in &programs {
+            let mut check = check_of(program, name, 0);
+            check.command.env(BUILT_PROGRAMS, &built);
+            if program.name == "e2e" { &mut end_to_end } else { &mut others }.push(check);
+        }
+        others.push(examples);
+        let beside = [
+            scope.spawn(move || Ok(others.into_iter().map(Check::run_quietly).collect())),
+            scope.spawn(move || run_rules(name)),
+            scope.spawn(move || run_searches(searches, name)),
+            python,
+        ];
+        let mut outcomes: Vec<Outcome> = end_to_end.into_iter().map(run_end_to_end).collect();
+        for thread in beside {
+            outcomes.extend(thread.join().map_err(|_| "a check panicked")??);
+        }
+        Ok::<_, String>(outcomes)
+    })?;
+    report(&outcomes, name)
+}
+
+/// Returns a command of cargo for the whole workspace. A smaller selection would build dependencies again, with other features.
+fn cargo(command: &str, optimized: bool) -> Command {
+    let mut cargo = workspace::cargo();
+    cargo.args([command, "--workspace"]).args(optimized.then_some("--config=.cargo/suite.toml"));
+    cargo
+}
+
+/// Builds the test programs, without that of the core.
+fn build_tests(optimized: bool, selection: &[String]) -> Result<Vec<Executable>, String> {
+    let built = workspace::executables(
+        cargo("test", optimized).args(["--no-run", "--exclude=cdkd-core"]).args(selection),
+    )?;
+    Ok(built.into_iter().filter(|program| program.has_tests).collect())
+}
+
+/// Builds the programs that end-to-end tests start, and returns their folder.
+fn build_programs(optimized: bool) -> Result<PathBuf, String> {
+    let built =
+        workspace::executables(cargo("build", optimized).args(["--bin=cdkd-local", "--bin=cdkdctl"]))?;
+    Ok(built.first().ok_or("cargo built no `cdkdctl`")?.path.with_file_name(""))
+}
+
+/// Builds and runs the tests of the core. They take less time than their optimization would.
+fn run_rules(name: Option<&str>) -> Result<Vec<Outcome>, String> {
+    let programs = workspace::executables(workspace::cargo().args(["rules", "--no-run"]))?;
+    Ok(programs.iter().map(|program| check_of(program, name, COMPUTING).run_quietly()).collect())
+}
+
+/// Runs the searches. Those that have a test of this name are first built again with optimization.
+fn run_searches(mut searches: Vec<Executable>, name: Option<&str>) -> Result<Vec<Outcome>, String> {
+    if name.is_some() {
+        let lists_none = |listed: Output| !String::from_utf8_lossy(&listed.stdout).contains(": test");
+        searches.retain(|program| {
+            !check_of(program, name, 0).command.arg("--list").output().is_ok_and(lists_none)
+        });
+        let selection: Vec<String> =
+            searches.iter().map(|program| format!("--test={}", program.name)).collect();
+        if !selection.is_empty() {
+            searches = build_tests(true, &selection)?;
+        }
+    }
+    Ok(searches.iter().map(|program| check_of(program, name, COMPUTING).run_quietly()).collect())
+}
+
+fn check_of(program: &Executable, name: Option<&str>, niceness: u8) -> Check {
+    let mut command = Command::new("nice");
+    command.args(["-n", &niceness.to_string()]).arg(&program.path);
+    command.args(name).current_dir(&program.package);
+    // With these settings of the allocator, the searches take a quarter less time.
+    command.env("GLIBC_TUNABLES", "glibc.malloc.tcache_count=2000:glibc.malloc.mxfast=0");
+    let package = program.package.strip_prefix(workspace::root()).unwrap_or(&program.package);
+    Check { name: format!("{} ({})", package.display(), program.name), command }
+}
+
+fn run_end_to_end(mut check: Check) -> Outcome {
+    if std::env::var_os(TEST_THREADS).is_none() {
+        let processors = thread::available_parallelism().map_or(1, NonZero::get);
+        check.command.env(TEST_THREADS, (TESTS_PER_PROCESSOR * processors).to_string());
+    }
+    check.run_aloud()
+}
+
+/// Runs the tests of the emulator. Without a name, also lints the templates and the state machines.
+fn run_python(name: Option<&str>) -> Result<Vec<Outcome>, String> {
+    workspace::python()?;
+    let tool = |name: &str, program: &str, arguments: &[&str]| {
+        let mut command = Command::new(workspace::python_tool(program));
+        command
+            .args(arguments)
+            .current_dir(workspace::root())
+            .env_remove("PYTHONDONTWRITEBYTECODE")
+            .env("PYTHONPYCACHEPREFIX", workspace::python_cache());
+        Check { name: name.to_owned(), command }
+    };
+    let mut emulator = tool("emulator", "python", &["-m", "unittest", "discover", "-s", "infra/local/tests"]);
+    if let Some(name) = name {
+        emulator.command.args(["-k", name]);
+        return Ok(vec![emulator.run_quietly()]);
+    }
+    let templates = tool(
+        "templates",
+        "cfn-lint",
+        &["infra/template.yaml", "infra/events.yaml", "infra/reader-role.yaml"],
+    );
+    let mut machines = tool("state machines", "statelint", &[]);
+    for machine in ["deploy", "destroy", "drift", "scrub"] {
+        machines.command.arg(without_variable_pauses(machine)?);
+    }
+    Ok([emulator, templates, machines].map(Check::run_quietly).into())
+}
+
+/// Writes a copy of a state machine for `statelint`, and returns its path. The tool does not know that the
+/// `Seconds` of a `Wait` state may be an expression (AWS Step Functions Developer Guide, "Wait workflow
+/// state").
+fn without_variable_pauses(machine: &str) -> Result<PathBuf, String> {
+    let name = format!("{machine}.asl.json");
+    let text = fs::read_to_string(workspace::root().join("statemachine").join(&name));
+    let mut definition: Value = serde_json::from_str(&text.map_err(|error| format!("{name}: {error}"))?)
+        .map_err(|e| e.to_string())?;
+    for state in definition["States"].as_object_mut().into_iter().flat_map(Map::values_mut) {
+        if state["Type"] == "Wait" && state["Seconds"].is_string() {
+            state["Seconds"] = json!(1);
+        }
+    }
+    let copy = workspace::target().join(name);
+    fs::write(&copy, definition.to_string()).map_err(|error| format!("{}: {error}", copy.display()))?;
+    Ok(copy)
+}
