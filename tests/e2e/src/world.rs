@@ -1,14 +1,15 @@
 //! The emulators that the tests use, and ways to look at one from outside.
 
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::time::Instant;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use cdkd_fault_proxy::{LogEntry, Rule, RuleId};
 use cdkd_test_support::{Json, LocalAws, Options, TimeLimits};
 use serde_json::{Value, json};
 
 use crate::app::App;
+use crate::references::PATIENCE;
 use crate::run::Run;
 
 /// An emulator behind the fault proxy, with cdkd installed.
@@ -22,10 +23,10 @@ const READS: &[&str] = &["BatchCheck", "BatchGet", "Describe", "GET ", "Get", "H
 /// The functions that change assets and their storage, and no resources of stacks.
 const OF_ASSETS: &[&str] = &["cdkd-bootstrap", "cdkd-collect-garbage", "cdkd-publish-assets"];
 
-/// The worlds that no test uses now. They stop when the last test that holds the pool has ended.
-#[derive(Default)]
-struct Pool {
-    idle: Mutex<Vec<Pooled>>,
+/// Returns the worlds that no test uses now. Their emulators stop when this process ends.
+fn idle() -> MutexGuard<'static, Vec<Pooled>> {
+    static IDLE: Mutex<Vec<Pooled>> = Mutex::new(Vec::new());
+    IDLE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 struct Pooled {
@@ -47,14 +48,13 @@ struct Wishes {
 /// A world that belongs to one test until this value is dropped.
 pub struct WorldLease {
     pooled: Option<Pooled>,
-    pool: Arc<Pool>,
 }
 
 /// Returns a world for one test.
 ///
 /// An earlier test may have used it. The records, locks, journals and results of that test are gone, but not
 /// its resources and its asset storage. So no two tests may use the same physical names, or the same regions
-/// for asset storage.
+/// for asset storage. Its buckets count as old, unlike those of [`World::start`], in which S3 still misses new objects.
 pub fn world() -> WorldLease {
     borrow(Wishes::default())
 }
@@ -70,32 +70,15 @@ pub fn world_with_time_limit(seconds: u32) -> WorldLease {
 }
 
 fn borrow(wishes: Wishes) -> WorldLease {
-    let pool = Pool::current();
     let idle = {
-        let mut idle = pool.idle();
+        let mut idle = idle();
         // Each change costs functions a cold start.
         let fitting = idle.iter().position(|pooled| pooled.wishes == wishes);
         fitting.map(|at| idle.swap_remove(at)).or_else(|| idle.pop())
     };
     let mut pooled = idle.unwrap_or_else(Pooled::start);
     pooled.fulfil(wishes);
-    WorldLease { pooled: Some(pooled), pool }
-}
-
-impl Pool {
-    fn current() -> Arc<Self> {
-        static CURRENT: Mutex<Weak<Pool>> = Mutex::new(Weak::new());
-        let mut current = CURRENT.lock().unwrap_or_else(PoisonError::into_inner);
-        current.upgrade().unwrap_or_else(|| {
-            let pool = Arc::default();
-            *current = Arc::downgrade(&pool);
-            pool
-        })
-    }
-
-    fn idle(&self) -> MutexGuard<'_, Vec<Pooled>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+    WorldLease { pooled: Some(pooled) }
 }
 
 impl Pooled {
@@ -121,6 +104,7 @@ impl Pooled {
             self.world.aws.api().set_service_calls(!only_cloud_control).unwrap();
         }
         self.wishes = wishes;
+        self.world.change_settings(&json!({ "s3_settling": 0 }));
     }
 }
 
@@ -138,7 +122,7 @@ impl Drop for WorldLease {
         if !std::thread::panicking() {
             let pooled = self.pooled.take().unwrap();
             pooled.world.clear();
-            self.pool.idle().push(pooled);
+            idle().push(pooled);
         }
     }
 }
@@ -417,6 +401,18 @@ impl ActiveRule<'_> {
     /// Returns how often the rule has acted.
     pub fn fired(&self) -> u64 {
         self.world.aws.fault_proxy().fired(self.id)
+    }
+
+    /// Waits until the rule has acted or the execution has ended. Returns whether the rule has acted.
+    pub fn fires_during(&self, execution: &str) -> bool {
+        let (proxy, began) = (self.world.aws.fault_proxy(), Instant::now());
+        while !proxy.wait_until_fired(self.id, Duration::from_millis(500)) {
+            if self.world.aws.api().describe_execution(execution).unwrap().status != "RUNNING" {
+                return self.fired() > 0;
+            }
+            assert!(began.elapsed() < PATIENCE, "{execution} neither ends nor sends the request");
+        }
+        true
     }
 }
 

@@ -5,9 +5,7 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use cdkd_e2e::{
-    App, PATIENCE, Run, Stack, World, consumer, explores, import, producer, setting, webapp, world,
-};
+use cdkd_e2e::{App, Run, Stack, World, consumer, explores, import, producer, setting, webapp, world};
 use cdkd_fault_proxy::Rule;
 use cdkd_test_support::{Api, Json, Query};
 use serde_json::{Value, json};
@@ -219,12 +217,7 @@ fn an_adoption_can_be_stopped_anywhere() {
         let input = json!({ "adopt": true, "stacks": [&name] });
         let rule = world.rule(Rule::on_any().body(&name).nth(point).kill_before());
         let execution = api.start_execution("cdkd-deploy", &input).unwrap();
-        let deadline = Instant::now() + PATIENCE;
-        let is_running = || api.describe_execution(&execution).unwrap().status == "RUNNING";
-        while rule.fired() == 0 && is_running() && Instant::now() < deadline {
-            sleep(Duration::from_millis(10));
-        }
-        reached += rule.fired().min(1);
+        reached += u64::from(rule.fires_during(&execution));
         api.stop_execution(&execution).unwrap();
         drop(rule);
         let run = adopt(&world, &[&name]);

@@ -94,6 +94,8 @@ struct Scene {
 #[test]
 fn a_run_can_die_anywhere() {
     let world = world_with_time_limit(TIME_LIMIT);
+    // A run that takes over has to find the journal also if S3 misses new objects (rule L17).
+    world.change_settings(&json!({ "s3_settling": 86_400 }));
     let scene = Scene { world, rows: Mutex::default(), faults: Mutex::default() };
 
     let mut lengths = BTreeMap::new();
@@ -370,14 +372,13 @@ impl<'a> Trap<'a> {
         let Some(rule) = self.rule else { return Ok(None) };
         let proxy = self.scene.world.aws.fault_proxy();
         let deadline = Instant::now() + PATIENCE;
-        while proxy.fired(rule) == 0 {
+        while !proxy.wait_until_fired(rule, Duration::from_millis(500)) {
             if ended()? {
                 return Ok(Some(rule));
             }
             if Instant::now() > deadline {
                 return Err("neither killed nor ended".to_owned());
             }
-            std::thread::sleep(Duration::from_millis(50));
         }
         // The rule has only begun to act. Wait until the caller is dead.
         while self.scene.killed(self.mark, rule).is_some_and(|entry| entry.took_us.is_none()) {

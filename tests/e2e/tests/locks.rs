@@ -355,8 +355,6 @@ fn l11_what_a_stopped_ones_function_does_late_has_no_effect() {
 fn l11_a_fence_in_a_journal_that_is_over_lets_nothing_through() {
     let world = world();
     let _quiet = world.quiet();
-    // The fence is the first object of its folder, and S3 could refuse it for a moment.
-    world.change_settings(&json!({ "s3_settling": 0 }));
     let (api, bucket, stack) = (world.aws.api(), world.aws.state_bucket(), "Overdue");
     let journal = format!("cdkd-journal/cdkd/{stack}/");
     let other = ended(&world);

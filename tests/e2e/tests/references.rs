@@ -334,8 +334,6 @@ fn e19_e6_the_index_is_a_hint() {
 fn e19_an_import_costs_one_look_at_the_index_and_one_at_each_producer() {
     let world = world();
     let _quiet = world.quiet();
-    // Each object that S3 does not find at first costs two requests more.
-    world.change_settings(&json!({ "s3_settling": 0 }));
     let exports = |producer: usize| (0..4).map(move |number| format!("cost-{producer}-{number}"));
     let producers: Vec<String> = (0..3).map(|number| format!("CostP{number}")).collect();
     let others: Vec<String> = (0..10).map(|number| format!("CostAround{number}")).collect();

@@ -5,8 +5,8 @@
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
-use cdkd_e2e::{Stack, World, world, world_with_time_limit};
-use cdkd_fault_proxy::Rule;
+use cdkd_e2e::{Gate, Stack, World, world, world_with_time_limit};
+use cdkd_fault_proxy::{Rule, When};
 use cdkd_test_support::{Api, Json, Options};
 use serde_json::{Value, json};
 
@@ -284,6 +284,21 @@ fn s8_s12_a_stack_that_cannot_be_examined_is_never_clean_and_stops_no_other() {
     assert_eq!(world.find("plain-of-chain-1"), [""; 0]);
 }
 
+#[test]
+fn s10_a_secret_in_the_name_of_a_producer_is_removed_and_not_copied() {
+    let world = world();
+    let _quiet = world.quiet();
+    make_lone_secret(&world);
+    let record = json!({
+        "version": 9, "stackName": "Reader", "region": "us-east-1", "resources": {},
+        "outputs": {"Ref": "{{resolve:secretsmanager:lone/s}}"},
+        "outputReads": [{"sourceStack": "Of-plain-of-lone-1", "sourceRegion": "us-east-1", "outputName": "O"}],
+    });
+    put(&world, &state("Reader"), &record);
+    assert_eq!(scrub(&world, &json!({})).word(), "cleaned");
+    assert_eq!(world.find("plain-of-lone-1"), [""; 0]);
+}
+
 /// Plants a stack whose record has a secret in plain text, and which can be deployed without a change.
 fn plant(world: &World, name: &str) -> Stack {
     let properties =
@@ -306,18 +321,22 @@ fn a_deploy_waits_for_a_search_and_a_search_leaves_a_locked_stack_alone() {
     let world = world();
     make_lone_secret(&world);
     let stack = plant(&world, "Shared");
-    let slow =
-        Rule::on("s3", "PutObject").resource("Shared/us-east-1/state.json").function("cdkd-scrub").nth(1);
-    let search = {
-        let _slow = world.rule(slow.delay_before(Duration::from_secs(3)));
-        let search = world.aws.api().start_execution("cdkd-scrub", &json!({"stacks": ["Shared"]})).unwrap();
-        while world.aws.lock("Shared").unwrap().is_none() {
-            std::thread::sleep(Duration::from_millis(20));
-        }
-        let run = world.deploy(stack);
-        assert_eq!(run.word(), "unchanged", "{}", run.outcome);
-        search
-    };
+    let write = Rule::on("s3", "PutObject").resource("Shared/us-east-1/state.json").function("cdkd-scrub");
+    let writing = Gate::new(&world, write, When::Before);
+    let search = world.aws.api().start_execution("cdkd-scrub", &json!({"stacks": ["Shared"]})).unwrap();
+    writing.wait();
+    // The search goes on when the deploy has read its lock.
+    let read = Rule::on("s3", "GetObject").resource("Shared/us-east-1/lock.json").function("cdkd-save-state");
+    let reading = Gate::new(&world, read, When::After);
+    let deploy = world.start_deploy(stack, json!({}));
+    reading.wait();
+    drop((reading, writing));
+    let outcome = world.aws.api().wait(&deploy).unwrap();
+    assert_eq!(
+        outcome.output.as_ref().map(|answer| &answer["outcome"]),
+        Some(&json!("unchanged")),
+        "{outcome}"
+    );
     let outcome = world.aws.api().wait(&search).unwrap();
     assert_eq!(
         outcome.output.as_ref().map(|answer| &answer["outcome"]),
@@ -363,10 +382,7 @@ fn a_search_can_die_anywhere_and_the_next_one_finishes() {
         let kill = Rule::on("s3", "*").function("cdkd-scrub").nth(point * 4).times(1);
         let kill = world.rule(if point % 2 == 0 { kill.kill_before() } else { kill.kill_after() });
         let search = world.aws.api().start_execution("cdkd-scrub", &json!({})).unwrap();
-        while kill.fired() == 0 && world.aws.api().describe_execution(&search).unwrap().status == "RUNNING" {
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        assert_eq!(kill.fired(), 1, "point {point} was not reached");
+        assert!(kill.fires_during(&search), "point {point} was not reached");
         drop(kill);
         world.aws.api().stop_execution(&search).unwrap();
         let run = scrub(&world, &json!({}));

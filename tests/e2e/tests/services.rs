@@ -334,6 +334,7 @@ fn p25_a_handler_is_asked_when_new_permissions_have_spread() {
 fn l17_a_record_that_s3_does_not_find_at_first_counts() {
     let world = world();
     let _quiet = world.quiet();
+    world.change_settings(&json!({ "s3_settling": 86_400 }));
     let record = json!({
         "version": 9, "stackName": "Fresh", "region": "us-east-1", "resources": {},
         "outputs": { "fresh": "value" }, "exportNames": ["fresh"],

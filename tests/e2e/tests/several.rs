@@ -102,9 +102,7 @@ fn e12_producer_and_consumer_in_one_run() {
     assert_eq!(of("PairA")["steps"].as_array().map(Vec::len), Some(1), "{result:#}");
     assert_eq!(run.answer()["result"], format!("runs/{}/result.json", run.name()));
 
-    // A second deploy makes no call, writes no record, and does not scan all records. Each object that S3 does not find
-    // at first would cost two requests more.
-    world.change_settings(&json!({ "s3_settling": 0 }));
+    // A second deploy makes no call, writes no record, and does not scan all records.
     let mark = world.mark();
     let run = world.deploy(app());
     assert_eq!(

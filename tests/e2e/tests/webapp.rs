@@ -251,8 +251,6 @@ fn unchanged(world: &World) {
     let etag =
         || world.aws.api().object_etag(world.aws.state_bucket(), "cdkd/WebApp/us-east-1/state.json").unwrap();
     let before = etag();
-    // Each object that S3 does not find at first costs two requests more.
-    world.change_settings(&json!({ "s3_settling": 0 }));
     // A run makes more requests if a function starts cold, or is slow enough to renew a lease.
     let runs = (0..3).map(|_| {
         let mark = world.mark();

@@ -164,6 +164,11 @@ impl FaultProxy {
         self.rules().iter().find(|rule| rule.id == id).map_or(0, |rule| rule.fired)
     }
 
+    /// Waits until a rule has acted. Returns false if it has not within this time.
+    pub fn wait_until_fired(&self, id: RuleId, timeout: Duration) -> bool {
+        self.shared.state.wait_until_fired(id, timeout)
+    }
+
     /// Opens a gate for the requests that wait at it and for those that come later. Returns how many waited.
     pub fn release(&self, gate: &str) -> usize {
         self.shared.state.release(gate).unwrap_or(0)

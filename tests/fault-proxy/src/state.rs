@@ -375,6 +375,11 @@ impl ProxyState {
     }
 
     /// Waits until a request is held at the gate.
+    pub(crate) fn wait_until_fired(&self, id: RuleId, timeout: Duration) -> bool {
+        self.wait(timeout, |inner| inner.rules.iter().find(|rule| rule.id == id && rule.fired > 0).map(drop))
+            .is_some()
+    }
+
     pub(crate) fn wait_until_held(&self, gate: &str, timeout: Duration) -> io::Result<Held> {
         self.wait(timeout, |inner| inner.held.iter().find(|held| held.id == gate).cloned())
             .ok_or_else(|| timed_out(format!("no request was held at gate `{gate}` within {timeout:?}")))

@@ -43,13 +43,31 @@ fn with_an_answer_lost_of_any_write() {
     holds(scenes::of_two_stacks(), (0, 0, 1));
 }
 
+/// Returns the name of a scene that shows why a rule is needed.
+fn shown_by(rule: Rule) -> &'static str {
+    match rule {
+        Rule::Locked | Rule::Conditional | Rule::Rewritten => "contended",
+        Rule::OwnWrite | Rule::ImportsFirst | Rule::SecondLook | Rule::WithdrawnFirst | Rule::Scan => {
+            "destroyed"
+        }
+        Rule::ValueCompared => "replaced",
+        Rule::Union => "moving",
+        Rule::ClaimsFirst | Rule::OwnersLooked => "claimed",
+        Rule::ForeignLock => "foreign",
+        Rule::Waiting | Rule::Leased => "made anew",
+        Rule::JournalOnce | Rule::IntentFirst | Rule::SameToken => "alone",
+        Rule::CleanUpLast => "replaced in a run",
+        Rule::HeldWithdrawn => "held",
+        Rule::Superseded => "superseded",
+    }
+}
+
 #[test]
 fn each_rule_switched_off_breaks_a_property() {
     for rule in Rule::ALL {
-        let disturbed = [(1, 0), (0, 1)].into_iter();
-        let disturbed = disturbed.flat_map(|how| scenes::all().into_iter().map(move |scene| (how, scene)));
-        let alone = scenes::all().into_iter().chain(scenes::of_two_stacks()).map(|scene| ((0, 0), scene));
-        let mut searches = alone.chain(disturbed);
+        let mut scenes = scenes::all().into_iter().chain(scenes::of_two_stacks());
+        let scene = scenes.find(|scene| scene.name == shown_by(rule)).unwrap();
+        let mut searches = [(0, 0), (1, 0), (0, 1)].into_iter().map(|how| (how, scene.clone()));
         let fault = searches.find_map(|((stops, losses), scene)| {
             let name = scene.name;
             let found = Scene { stops, losses, ..scene }.without(rule).search();

@@ -176,7 +176,8 @@ fn check_assembly(input: &[u8]) {
     struct MutatedManifest<'a>(&'a [u8]);
     impl Source for MutatedManifest<'_> {
         fn document(&self, path: &str) -> Result<Option<Vec<u8>>> {
-            Ok(Some(if path.ends_with("manifest.json") {
+            // A manifest with nested assemblies would otherwise contain itself, up to their limit.
+            Ok(Some(if path.ends_with("manifest.json") && path.matches('/').count() < 2 {
                 self.0.to_vec()
             } else if path.ends_with("template.json") {
                 template_with_all_features().to_string().into_bytes()

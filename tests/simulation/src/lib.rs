@@ -32,7 +32,7 @@ pub type Outcomes = BTreeMap<&'static str, u64>;
 
 /// A sequence that breaks an invariant.
 pub struct Counterexample {
-    seed: u64,
+    pub seed: u64,
     without: Option<Safeguard>,
     pub invariant: Invariant,
 }

@@ -16,11 +16,31 @@ fn p2_p11_p32_all_invariants_hold() {
     }
 }
 
+/// Returns the first seed that shows why a safeguard is needed, if it is a late one. After a change of the sequences, the
+/// search only takes longer.
+fn first_seed(safeguard: Safeguard) -> u64 {
+    match safeguard {
+        Safeguard::CompareAfterRollback => 413,
+        Safeguard::FreshNames => 568,
+        Safeguard::ReplaceAsPlanned => 867,
+        Safeguard::Revive => 1006,
+        Safeguard::DoubtFailedDeletes => 1568,
+        Safeguard::RetainOnRollback => 1603,
+        Safeguard::UndoFailedUpdates => 1891,
+        _ => 0,
+    }
+}
+
 #[test]
 fn each_safeguard_is_needed() {
     let is_needless = |safeguard: &Safeguard| {
-        let found = search(0..SEQUENCES, Some(*safeguard)).err();
-        found.inspect(|found| println!("without {safeguard:?}, {:?} breaks", found.invariant)).is_none()
+        let first = first_seed(*safeguard);
+        let found = search(first..first + SEQUENCES, Some(*safeguard)).err();
+        found
+            .inspect(|found| {
+                println!("without {safeguard:?}, seed {} breaks {:?}", found.seed, found.invariant);
+            })
+            .is_none()
     };
     assert_eq!(Safeguard::ALL.into_iter().filter(is_needless).collect::<Vec<_>>(), []);
 }

@@ -25,9 +25,11 @@ pub struct EmulatorOptions {
     pub folder: PathBuf,
     /// The address at which functions call AWS: that of the emulator, or of a proxy in front of it.
     pub endpoint: String,
+    /// Whether the emulator goes on after the end of this process.
+    pub detached: bool,
 }
 
-/// A running emulator. It goes on when this value is dropped, and ends with [`Emulator::stop`].
+/// A running emulator. It ends with [`Emulator::stop`], or when this value is gone unless it is detached.
 #[derive(Debug)]
 pub struct Emulator {
     child: Child,
@@ -70,7 +72,8 @@ impl Emulator {
             .env("MINISTACK_ACCOUNT_ID", ACCOUNT)
             .env("MINISTACK_REGION", REGION)
             .env("AUTH", "true")
-            .stdin(Stdio::null())
+            .envs((!options.detached).then_some(("STOP_WITH_INPUT", "1")))
+            .stdin(Stdio::piped())
             .stdout(log)
             .stderr(errors)
             // With a process group of its own, the emulator does not get a Ctrl-C of the terminal, and its

@@ -1,8 +1,9 @@
 //! Executions of the state machines.
 
 use std::fmt;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use http::Method;
 use serde_json::{Value, json};
 
 use crate::api::{Api, Json};
@@ -96,21 +97,13 @@ impl Api {
 
     /// Waits for an execution to end. If it takes longer than `patience`, the error names its last event.
     pub fn wait_at_most(&self, execution: &str, patience: Duration) -> Result<Outcome> {
-        let began = Instant::now();
-        loop {
-            let outcome = self.describe_execution(execution)?;
-            if outcome.status != "RUNNING" {
-                return Ok(outcome);
-            }
-            if began.elapsed() > patience {
-                let history = self.history(execution)?;
-                let last = history.last().cloned().unwrap_or_default();
-                return Err(Error::other(format!("{execution} still runs; its last event: {last}")));
-            }
-            // Each question costs the emulator a millisecond, and a delay matters less the longer an execution runs.
-            let pause = began.elapsed() / 8;
-            std::thread::sleep(pause.clamp(Duration::from_millis(20), Duration::from_millis(250)));
+        self.plain(Method::GET, &format!("/_local/ended/{}/{execution}", patience.as_secs_f64()), &[])?;
+        let outcome = self.describe_execution(execution)?;
+        if outcome.status == "RUNNING" {
+            let last = self.history(execution)?.pop().unwrap_or_default();
+            return Err(Error::other(format!("{execution} still runs; its last event: {last}")));
         }
+        Ok(outcome)
     }
 
     /// Stops an execution, as a person would in the console.

@@ -92,7 +92,8 @@ impl LocalAws {
             None
         };
         let endpoint = proxy.as_ref().map_or_else(|| format!("http://{address}"), FaultProxy::url);
-        let emulator = Emulator::start(&EmulatorOptions { port, folder: own_folder(), endpoint })?;
+        let emulator =
+            Emulator::start(&EmulatorOptions { port, folder: own_folder(), endpoint, detached: false })?;
         own(&emulator)?;
         if let Some(proxy) = &proxy {
             proxy.set_emulator_pid(emulator.process().pid);
@@ -283,7 +284,7 @@ fn own(emulator: &Emulator) -> Result<()> {
     std::fs::write(&path, owner.to_string()).map_err(Error::at(&path))
 }
 
-/// Ends the emulators of processes that were killed, and removes what they left.
+/// Removes what processes that have ended have left, and ends their emulators if any still runs.
 fn end_orphans() {
     let folders = std::fs::read_dir(workspace::target().join("local")).into_iter().flatten().flatten();
     for folder in folders.map(|entry| entry.path()) {
