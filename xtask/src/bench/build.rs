@@ -6,6 +6,7 @@ use std::process::Command;
 use std::time::Instant;
 
 use cdkd_build::workspace;
+use rustix::process::{WaitOptions, getpid, set_child_subreaper, wait};
 
 use super::Row;
 
@@ -34,6 +35,8 @@ enum Case {
 const CORE_TESTS: &str = "cargo test --quiet --package cdkd-core --lib";
 
 pub fn measure(arguments: &Arguments) -> Result<Vec<Row>, String> {
+    // Shared emulators end after their tests. Their processor time counts only if this process waits for them.
+    set_child_subreaper(Some(getpid())).map_err(|error| error.to_string())?;
     let mut rows = Vec::new();
     for &case in &arguments.cases {
         let now = in_fresh_clone(case, "HEAD")?;
@@ -68,6 +71,7 @@ fn in_fresh_clone(case: Case, revision: &str) -> Result<[f64; 2], String> {
     };
     let (start, used) = (Instant::now(), processor_time()?);
     shell(&clone, script)?;
+    while wait(WaitOptions::empty()).is_ok() {}
     let seconds = [start.elapsed().as_secs_f64(), processor_time()? - used];
     fs::remove_dir_all(&clone).map_err(|error| format!("{}: {error}", clone.display()))?;
     Ok(seconds)
