@@ -353,7 +353,8 @@ fn a_prefix_becomes_archives_and_files_are_copied_inside_s3() {
 
 #[test]
 fn large_assets_are_streamed_in_parts() {
-    let world = world();
+    // On a busy machine, these take longer than the time limit of the other tests.
+    let world = cdkd_e2e::world();
     let text = b"a line that compresses\n".repeat(500_000);
     let files = [
         file("manifest.json", "{}"),
