@@ -27,7 +27,7 @@ _waiting: dict[str, list[Callable[[], object]]] = {}
 
 
 class _RuntimeServer(socketserver.ThreadingTCPServer):
-    """The server of the Runtime API for one process. That of Python wakes up ten times a second."""
+    """Serves the Runtime API to one process. Unlike its base class, it sleeps until a connection arrives."""
 
     def serve_forever(self, poll_interval: float = 0) -> None:
         with contextlib.suppress(OSError):
@@ -40,7 +40,7 @@ class _RuntimeServer(socketserver.ThreadingTCPServer):
 
 
 class _Invocations:
-    """The queue from which a process gets its next event. Its reader gives up when the process has been stopped."""
+    """Lets a process wait 100 times as long for its next event before ministack checks whether it was stopped."""
 
     def __init__(self, pending: queue.Queue[Any]) -> None:
         self._pending = pending
