@@ -9,9 +9,9 @@ REQUIRED_MINISTACK = "1.5.33"
 
 def install() -> None:
     """Applies all corrections. Call it once, after the environment is set and before the server starts."""
-    from . import (admin, cloudcontrol, cloudformation, codebuild, durations, ec2, ecr, events, function_logs,
-                   functions, iam, kms, provisioners, rds, recent, rotation, runtimes, s3, sns, speed, sqs,
-                   stack_policy, stepfunctions, waits)
+    from . import (admin, cloudcontrol, cloudformation, codebuild, durations, ec2, ecr, events, expressions,
+                   function_logs, functions, iam, kms, provisioners, rds, recent, rotation, runtimes, s3, sns, speed,
+                   sqs, stack_policy, stepfunctions, waits)
 
     speed.install()
     provisioners.install()
@@ -28,6 +28,7 @@ def install() -> None:
     ec2.install()
     ecr.install()
     stepfunctions.install()
+    expressions.install()
     events.install()
     cloudcontrol.install()
     cloudformation.install()

@@ -308,6 +308,12 @@ class JsonataStates(Case):
                                     {"one": 1})
         self.assertEqual(error, "States.QueryEvaluationError")
 
+    def test_endless_expression_fails(self) -> None:
+        endless = "{% ($again := function($n) { $again($n + 1) }; $again(0)) %}"
+        error, cause = self.run_machine({"A": {"Type": "Pass", "Output": endless, "End": True}})
+        self.assertEqual(error, "States.QueryEvaluationError")
+        self.assertIn("D1012", cause)
+
     def test_jsonpath_still_works(self) -> None:
         result = self.run_machine({
             "A": {"Type": "Map", "ItemsPath": "$.list", "ResultPath": "$.out", "Next": "B",
