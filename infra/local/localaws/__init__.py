@@ -10,8 +10,8 @@ REQUIRED_MINISTACK = "1.5.33"
 def install() -> None:
     """Applies all corrections. Call it once, after the environment is set and before the server starts."""
     from . import (admin, cloudcontrol, cloudformation, codebuild, durations, ec2, ecr, events, expressions,
-                   function_logs, functions, iam, kms, provisioners, rds, recent, rotation, runtimes, s3, sns, speed,
-                   sqs, stack_policy, stepfunctions, waits)
+                   function_logs, functions, guardrails, iam, kms, provisioners, quotas, rds, recent, rotation,
+                   runtimes, s3, sns, speed, sqs, ssm, stack_policy, stepfunctions, waits)
 
     speed.install()
     provisioners.install()
@@ -34,6 +34,9 @@ def install() -> None:
     cloudformation.install()
     stack_policy.install()
     codebuild.install()
+    ssm.install()
+    quotas.install()
+    guardrails.install()
     admin.install()
     waits.install()
     recent.install()

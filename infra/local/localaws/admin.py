@@ -54,6 +54,12 @@ class Settings:
     #: For how many seconds after versioning was first enabled for a bucket new objects are missing when they are read
     #: first, and the first conditional write to an empty folder fails.
     s3_settling: float = 900.0
+    #: For how many seconds the name of a deleted queue cannot be used.
+    queue_name_delay: float = 0.0
+    #: How many builds of a project CodeBuild sorts.
+    sorted_builds: int = 100
+    #: Whether service control policies deny what ``guardrails.py`` lists.
+    guardrails: bool = False
     #: How many seconds a minute takes for rules of EventBridge that have a rate as their schedule.
     schedule_minute: float = 60.0
     #: Whether the first page of ListExports is empty, although another page follows.

@@ -23,7 +23,7 @@ import uuid
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from . import admin, durations, iam, jsonpatch, live, recent, resource_types, schemas
+from . import admin, durations, echoes, iam, jsonpatch, live, recent, resource_types, schemas
 from .provisioners import Refused
 from .schemas import Schema
 
@@ -117,7 +117,7 @@ def _stored_model(schema: Schema, record: dict[str, Any]) -> Model:
         _set_attribute(name, value, schema, model)
     parts = record["PhysicalId"].split("|")
     for position, path in enumerate(schema.primary):
-        if next(schemas.values_at(model, path), None) is not None:
+        if next(schemas.values_at(model, path), None) is not None or path in schemas.OPTIONAL_PARTS:
             continue
         part = parts[position] if len(parts) == len(schema.primary) else record["PhysicalId"]
         if path[-1].endswith("Name") and part.startswith("arn:"):
@@ -399,6 +399,8 @@ def create(data: dict[str, Any]) -> dict[str, Any]:
         recent.refuse_recent_resource(desired)
         _refuse_unfinished_resource(schema, desired)
         _refuse_existing(schema, desired)
+        if schema.type_name == "AWS::EC2::Instance" and iam.is_new_profile(desired.get("IamInstanceProfile")):
+            del desired["IamInstanceProfile"]
         logical_id = "R" + uuid.uuid4().hex[:12]
         physical_id, attributes = _create_with_provisioner(schema, logical_id, desired)
         record = {"TypeName": schema.type_name, "PhysicalId": physical_id, "LogicalId": logical_id,
@@ -450,8 +452,15 @@ def update(data: dict[str, Any]) -> dict[str, Any]:
         if schema.type_name == "AWS::Lambda::Function" and not desired.get("Code"):
             desired["Code"] = old.get("Code", {})  # An update without `Code` keeps the code of the function.
         resource_types.keep_hidden_values(schema, old, desired)
+        echoes.check_update(schema.type_name, old, desired)
         attributes = _update_with_provisioner(schema, record, old, desired)
-        _save_record({**record, "DesiredState": desired, "Attributes": {**record["Attributes"], **attributes}})
+        record = {**record, "DesiredState": desired, "Attributes": {**record["Attributes"], **attributes}}
+        if schema.type_name == "AWS::Route53::RecordSet":  # Its type is a part of its identifier.
+            _delete_record(schema.type_name, identifier)
+            record["Identifier"] = schema.identifier(_stored_model(schema, record))
+            if record["Identifier"] != identifier:
+                _delete_with_provisioner(schema, record, identifier, old)
+        _save_record(record)
         return identifier, _read_or_empty(schema, identifier)
 
     return _submit("UPDATE", schema, data, identifier, work)

@@ -733,10 +733,20 @@ _ACTIONS: dict[str, Callable[[Data], Data]] = {
 }
 
 
+def _registry(action: Callable[[Data], Data], data: Data) -> str:
+    """Returns the account whose registry answers. Another one only lets those pull whom a repository's policy names."""
+    own, wanted = responses.get_account_id(), data.get("registryId")
+    if wanted and action in (_ACTIONS["BatchGetImage"], _get_download_url):
+        with responses.request_scope(wanted, responses.get_region()):
+            if own in str(ecr._repo_policies.get(data.get("repositoryName"), "")):
+                return wanted
+    return own
+
+
 def _call(action: Callable[[Data], Data], body: bytes) -> Answer:
     data = json.loads(body or b"{}")
     try:
-        with _lock:
+        with _lock, responses.request_scope(_registry(action, data), responses.get_region()):
             return responses.json_response(action(data))
     except EcrError as error:
         return responses.error_response_json(error.code, str(error), 400, error.members)

@@ -12,7 +12,7 @@ from typing import Any
 from jsonata import Jsonata
 from jsonata.jexception import JException
 
-# How many nodes of its syntax tree an expression may evaluate. The emulator needs about a second for them.
+# How many nodes of its syntax tree an expression may evaluate. The emulator needs one to three seconds for them.
 MOST_STEPS = 200_000
 
 

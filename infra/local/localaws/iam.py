@@ -30,6 +30,8 @@ Role = dict[str, Any]
 #: What other services may still see of the roles that were changed lately. For each account and name, it has the times
 #: of the changes, and the role before each of them, or None if the role did not exist.
 _former: dict[tuple[str, str], list[tuple[float, Role | None]]] = {}
+#: When each instance profile got its role.
+_profiles: dict[str | None, float] = {}
 #: Matches the ARN of a role, with its account and its name as groups.
 _ROLE_ARN = re.compile(r"(arn:aws:iam::(\d{12}):role/(?:[\w+=,.@-]+/)*([\w+=,.@-]+))")
 _CHANGES = ("CreateRole", "DeleteRole", "UpdateAssumeRolePolicy", "PutRolePolicy", "DeleteRolePolicy",
@@ -121,6 +123,14 @@ def new_role_in(value: Any) -> str | None:
     return None
 
 
+def is_new_profile(name: str | None) -> bool:
+    """Returns whether EC2 does not know the role of an instance profile yet. An instance then starts without it.
+
+    Source: Amazon EC2 User Guide, "IAM roles for Amazon EC2", on the time that a new profile needs.
+    """
+    return time.time() < _profiles.get(name, 0) + admin.settings.iam_delay
+
+
 def _role_policies(name: str, account: str) -> list[Any]:
     """Returns the statements of the policies of a role that are in effect."""
     from ministack.core import iam_evaluator
@@ -144,6 +154,13 @@ def _delay_changes() -> None:
 
     for action in _CHANGES:
         iam._IAM_HANDLERS[action] = delayed(iam._IAM_HANDLERS[action])
+    add_role = iam._IAM_HANDLERS["AddRoleToInstanceProfile"]
+
+    def add_role_to_profile(parameters: Any) -> Any:
+        _profiles[iam._p(parameters, "InstanceProfileName")] = time.time()
+        return add_role(parameters)
+
+    iam._IAM_HANDLERS["AddRoleToInstanceProfile"] = add_role_to_profile
     iam_evaluator._gather_role_policies = _role_policies
     original_reset = iam.reset
 
@@ -201,7 +218,8 @@ def install() -> None:
                              query_params: dict[str, Any], region: str, account_id: str) -> str:
         name = _named_resource(service, body) if service in ("codebuild", "ecr", "logs", "ssm") else None
         if name:
-            return f"arn:aws:{service}:{region}:{account_id}:{name}"
+            registry = json.loads(body).get("registryId") if service == "ecr" else None
+            return f"arn:aws:{service}:{region}:{registry or account_id}:{name}"
         return original(service, method, path, headers, body, query_params, region, account_id)
 
     iam_actions.extract_resource_arn = extract_resource_arn

@@ -6,6 +6,7 @@
 - A page has at most 1,000 entries.
 - For some time after versioning was enabled for the first time, new objects are missing when they are read first, and
   some conditional writes fail once.
+- `aws:kms` without a key means the key that AWS manages for S3.
 - Policies can use `s3:ResourceAccount` and `aws:ResourceAccount`. `aws:SecureTransport` is always true.
 """
 
@@ -128,6 +129,15 @@ def install() -> None:
         return _resource_account(key, context) or resolve(key, context)
 
     iam_evaluator._resolve_condition_key = resolve_condition_key
+
+    encryption = s3._resolve_sse_write_headers
+
+    def with_managed_key(headers: dict[str, str], bucket: str) -> Any:
+        if headers.get("x-amz-server-side-encryption") == "aws:kms":
+            headers = {"x-amz-server-side-encryption-aws-kms-key-id": "alias/aws/s3", **headers}
+        return encryption(headers, bucket)
+
+    s3._resolve_sse_write_headers = with_managed_key
 
     original, copy, list_versions = s3.handle_request, s3._copy_object, s3._list_object_versions
 

@@ -21,6 +21,9 @@ _MISSING = object()
 _TYPE_NAMES = {"string": "String", "integer": "Integer", "number": "Number", "boolean": "Boolean",
                "object": "JSONObject", "array": "JSONArray", "null": "Null"}
 
+#: The parts of identifiers that are empty if a resource lacks them.
+OPTIONAL_PARTS = [("SetIdentifier",)]
+
 
 def _root() -> Path:
     spec = importlib.util.find_spec("cfnlint")
@@ -146,9 +149,9 @@ class Schema:
         parts = []
         for path in self.primary:
             value = next(values_at(model, path), None)
-            if value is None:
+            if value is None and path not in OPTIONAL_PARTS:
                 return None
-            parts.append(str(value))
+            parts.append("" if value is None else str(value))
         return "|".join(parts)
 
     def identifier_parts(self, identifier: str) -> dict[str, str]:

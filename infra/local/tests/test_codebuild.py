@@ -34,7 +34,7 @@ phases:
   pre_build:
     commands:
       - aws ecr get-login-password | docker login --username AWS --password-stdin "$REGISTRY"
-      - docker buildx create --use --name images --driver docker-container
+      - docker buildx create --driver-opt image=public.ecr.aws/vend/moby/buildkit --use --name images --driver docker-container
   build:
     commands:
       - python3 -c 'import json, os; os.execvp("docker", json.loads(os.environ["ARGUMENTS"]))'

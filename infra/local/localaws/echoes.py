@@ -1,0 +1,60 @@
+"""Values that Cloud Control returns with a read and refuses in an update, and values that an update keeps.
+
+Source: `src/revert` of go-to-k/cdk-real-drift, which has met each of them in a real account.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from .provisioners import Refused
+
+Model = dict[str, Any]
+
+#: Properties that keep their value if an update lacks them. AWS has about a hundred.
+_KEPT = {"AWS::ECR::Repository": ("ImageTagMutability",), "AWS::Kinesis::Stream": ("RetentionPeriodHours",)}
+_RUNTIME_FEATURES = ("EKS_RUNTIME_MONITORING", "RUNTIME_MONITORING")
+
+
+def add(type_name: str, model: Model) -> None:
+    """Adds what a read returns beside the desired state."""
+    if type_name == "AWS::ApiGatewayV2::Stage" and model.get("AutoDeploy"):
+        model.setdefault("DeploymentId", "1axai8")
+    elif type_name == "AWS::Glue::Job" and "WorkerType" in model:
+        model.update(MaxCapacity=model.get("NumberOfWorkers", 10), AllocatedCapacity=model.get("NumberOfWorkers", 10))
+    elif type_name == "AWS::OpenSearchService::Domain":
+        model.setdefault("AdvancedOptions", {}).setdefault("override_main_response_version", "false")
+    elif type_name == "AWS::ElasticLoadBalancingV2::ListenerRule":
+        for condition in model.get("Conditions", []):
+            if "PathPatternConfig" in condition:
+                condition["Values"] = condition["PathPatternConfig"].get("Values", [])
+    elif type_name == "AWS::GuardDuty::Detector":
+        model.setdefault("DataSources", {"S3Logs": {"Enable": True}})
+        model.setdefault("Features", [{"Name": name, "Status": "DISABLED"} for name in _RUNTIME_FEATURES])
+
+
+def _refusal(type_name: str, model: Model) -> str | None:
+    if type_name == "AWS::ApiGatewayV2::Stage" and model.get("AutoDeploy") and "DeploymentId" in model:
+        return "A stage that deploys by itself accepts no deployment."
+    if type_name == "AWS::Glue::Job" and "WorkerType" in model and {"AllocatedCapacity", "MaxCapacity"} & model.keys():
+        return "A job with a type of workers accepts no capacity."
+    if "override_main_response_version" in model.get("AdvancedOptions", {}):
+        return "The advanced option override_main_response_version is not recognized."
+    if type_name == "AWS::ElasticLoadBalancingV2::ListenerRule" and any(
+            {"Values", "PathPatternConfig"} <= condition.keys() for condition in model.get("Conditions", [])):
+        return "A condition accepts its values in one form."
+    if type_name == "AWS::GuardDuty::Detector" and "Features" in model:
+        names = {feature["Name"] for feature in model["Features"]}
+        if "DataSources" in model or names >= set(_RUNTIME_FEATURES):
+            return "A detector accepts each feature in one form."
+    return None
+
+
+def check_update(type_name: str, old: Model, desired: Model) -> None:
+    """Refuses an update that repeats such a value, and gives it the values that stay."""
+    refusal = _refusal(type_name, desired)
+    if refusal is not None:
+        raise Refused("InvalidRequest", refusal)
+    for name in _KEPT.get(type_name, ()):
+        if name in old:
+            desired.setdefault(name, old[name])
