@@ -14,15 +14,9 @@ permissions:
 jobs:
   functions:
     runs-on: ubuntu-24.04-arm
-    # The functions run on Amazon Linux 2023, which has an older glibc than the runners.
-    container: amazonlinux:2023
     timeout-minutes: 60
     steps:
-      - run: dnf install -y gcc git gzip python3 tar
       - uses: actions/checkout@v4
-      - run: |
-          curl --fail --silent --show-error https://sh.rustup.rs | sh -s -- -y --default-toolchain none
-          echo "$HOME/.cargo/bin" >> "$GITHUB_PATH"
       - run: cargo xtask package
       - uses: actions/upload-artifact@v4
         with:
@@ -46,23 +40,16 @@ jobs:
         shell: bash
     steps:
       - uses: actions/checkout@v4
-      - run: cargo build --profile command --locked --package cdkd-client --bin cdkdctl
       - uses: actions/download-artifact@v4
         with:
           name: package
-          path: cdkdctl/package
-      - name: make the archive
-        env:
-          SYSTEM: ${{ matrix.system }}
-        run: |
-          cp target/command/cdkdctl* cdkdctl/
-          rm -f cdkdctl/*.d cdkdctl/*.pdb
-          ./cdkdctl/cdkdctl --version
-          tar -czf "cdkdctl-$SYSTEM.tar.gz" cdkdctl
+          path: target/package
+      - run: cargo xtask package --archive --reuse
+      - run: target/archive/cdkdctl/cdkdctl --version
       - uses: actions/upload-artifact@v4
         with:
           name: cdkdctl-${{ matrix.system }}
-          path: cdkdctl-*.tar.gz
+          path: target/cdkdctl-*.tar.gz
 
   publish:
     if: github.ref_type == 'tag'

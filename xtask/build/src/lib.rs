@@ -1,7 +1,9 @@
 //! Builds the programs of this workspace, the package that an account installs, and the Python environment of the emulator,
 //! and runs the tests.
 
+mod archive;
 pub mod check;
+mod lambda;
 mod package;
 pub mod package_command;
 pub mod test_command;
@@ -10,6 +12,8 @@ pub mod workspace;
 use std::io;
 use std::path::Path;
 
+pub use archive::release_archive;
+pub use lambda::Architecture;
 pub use package::{BUILT_PROGRAMS, FUNCTIONS, Package, build_tool, local_program};
 
 type Result<T, E = String> = std::result::Result<T, E>;

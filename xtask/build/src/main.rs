@@ -5,8 +5,8 @@
 
 use std::env;
 use std::ffi::OsString;
-use std::os::unix::process::CommandExt as _;
-use std::process::ExitCode;
+use std::io;
+use std::process::{Command, ExitCode};
 
 use cdkd_build::{package_command, test_command, workspace};
 
@@ -27,5 +27,15 @@ fn become_xtask(arguments: &[OsString]) -> String {
     let mut cargo = workspace::cargo();
     // Paths among the arguments are relative to the caller's folder.
     cargo.current_dir(".").args(["run", "--manifest-path"]).arg(workspace::root().join("Cargo.toml"));
-    format!("cargo: {}", cargo.args(["--bin", "xtask", "--"]).args(arguments).exec())
+    format!("cargo: {}", exec(cargo.args(["--bin", "xtask", "--"]).args(arguments)))
+}
+
+#[cfg(unix)]
+fn exec(command: &mut Command) -> io::Error {
+    std::os::unix::process::CommandExt::exec(command)
+}
+
+#[cfg(not(unix))]
+fn exec(_: &mut Command) -> io::Error {
+    io::Error::other("only `cargo xtask package` works on this system")
 }

@@ -9,7 +9,7 @@ use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use crate::workspace;
-use crate::{Result, at};
+use crate::{Architecture, Result, at};
 use cdkd_archive::Archive;
 
 /// The functions by the names of their crates. In AWS they are called `cdkd-{name}`.
@@ -36,17 +36,13 @@ const MACHINES: [&str; 4] = ["deploy", "destroy", "drift", "scrub"];
 /// already. Tests then do not wait for cargo while it builds something else.
 pub const BUILT_PROGRAMS: &str = "CDKD_BUILT_PROGRAMS";
 
-/// The version of glibc that `provided.al2023` has.
-const GLIBC: (u32, u32) = (2, 34);
-
 /// The files by name, and the template.
 #[derive(Clone, Debug)]
 pub struct Package {
     pub files: BTreeMap<String, Vec<u8>>,
     pub template: String,
     fingerprint: String,
-    /// The architecture of the functions, as Lambda calls it.
-    architecture: &'static str,
+    architecture: Architecture,
 }
 
 impl Package {
@@ -58,32 +54,26 @@ impl Package {
         let quoted = binary.to_string_lossy().replace('\'', r"'\''");
         // With the time in it, each build is new code for an installation.
         let archive = archive(format!("#!/bin/sh\n# {built:?}\nexec '{quoted}'\n").into_bytes())?;
-        Self::of(None, FUNCTIONS.map(|name| (name, archive.clone())))
+        Self::of(Architecture::OF_HOST, FUNCTIONS.map(|name| (name, archive.clone())))
     }
 
-    /// Builds the package for an account, with one small binary for each function. `target` is the triple of
-    /// the architecture. By default it is that of the host.
-    pub fn release(target: Option<&str>) -> Result<Self> {
-        let mut arguments = vec!["--release"];
-        arguments.extend(FUNCTIONS.iter().flat_map(|name| ["--package", name, "--bin", name]));
-        arguments.extend(target.iter().flat_map(|triple| ["--target", triple]));
-        let built = build(&arguments)?;
-        let mut archives = Vec::new();
-        for name in FUNCTIONS {
-            let binary = built.get(name).ok_or_else(|| format!("cargo built no `{name}`"))?;
-            let content = fs::read(binary).map_err(at(binary))?;
-            if let Some((major, minor)) = newest_glibc(&content).filter(|found| *found > GLIBC) {
-                let (most, more) = GLIBC;
-                return Err(format!(
-                    "`{name}` needs GLIBC_{major}.{minor}, the runtime has {most}.{more}: build on an older system"
-                ));
-            }
-            archives.push((name, archive(content)?));
-        }
-        Self::of(target, archives)
+    /// Builds the package for an account, with one small binary for each function.
+    pub fn release(architecture: Architecture) -> Result<Self> {
+        let built = architecture.build(&FUNCTIONS)?;
+        let pack = |name: &'static str| {
+            let program =
+                built.iter().find(|it| it.name == name).ok_or_else(|| format!("cargo built no `{name}`"))?;
+            let content = fs::read(&program.path).map_err(at(&program.path))?;
+            architecture.check(&content).map_err(|why| format!("Lambda cannot start `{name}`: {why}"))?;
+            Ok((name, archive(content)?))
+        };
+        Self::of(architecture, FUNCTIONS.into_iter().map(pack).collect::<Result<Vec<_>>>()?)
     }
 
-    fn of(target: Option<&str>, archives: impl IntoIterator<Item = (&'static str, Vec<u8>)>) -> Result<Self> {
+    fn of(
+        architecture: Architecture,
+        archives: impl IntoIterator<Item = (&'static str, Vec<u8>)>,
+    ) -> Result<Self> {
         let mut files: BTreeMap<String, Vec<u8>> =
             archives.into_iter().map(|(name, archive)| (format!("cdkd-{name}.zip"), archive)).collect();
         for name in MACHINES {
@@ -92,8 +82,6 @@ impl Package {
         }
         let path = workspace::root().join("infra/template.yaml");
         let template = fs::read_to_string(&path).map_err(at(&path))?;
-        let is_arm = target.map_or(cfg!(target_arch = "aarch64"), |triple| triple.starts_with("aarch64"));
-        let architecture = if is_arm { "arm64" } else { "x86_64" };
         Ok(Self { fingerprint: Self::fingerprint_of(&files, &template), files, template, architecture })
     }
 
@@ -117,7 +105,7 @@ impl Package {
         fs::create_dir_all(folder).map_err(at(folder))?;
         let description = json!({
             "version": env!("CARGO_PKG_VERSION"),
-            "architecture": self.architecture,
+            "architecture": self.architecture.name,
             "fingerprint": self.fingerprint,
         });
         let description = format!("{description:#}\n");
@@ -180,18 +168,6 @@ fn build(arguments: &[&str]) -> Result<BTreeMap<String, PathBuf>> {
     Ok(built.into_iter().map(|executable| (executable.name, executable.path)).collect())
 }
 
-/// Returns the newest version of glibc that a binary requires.
-fn newest_glibc(binary: &[u8]) -> Option<(u32, u32)> {
-    const MARK: &[u8] = b"GLIBC_";
-    let versions = memchr::memmem::find_iter(binary, MARK).filter_map(|at| {
-        let rest = &binary[at + MARK.len()..];
-        let end = rest.iter().position(|byte| !byte.is_ascii_digit() && *byte != b'.')?;
-        let mut numbers = std::str::from_utf8(&rest[..end]).ok()?.split('.').map(str::parse);
-        Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
-    });
-    versions.max()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -224,11 +200,5 @@ mod tests {
         for command in commands {
             assert!(command.contains("--s3-bucket"), "{command}");
         }
-    }
-
-    #[test]
-    fn the_newest_glibc_is_compared_by_number() {
-        assert_eq!(newest_glibc(b"\0GLIBC_2.9\0GLIBC_2.34\0GLIBC_2.2.5\0GLIBC_PRIVATE\0"), Some((2, 34)));
-        assert_eq!(newest_glibc(b"static"), None);
     }
 }

@@ -3,11 +3,11 @@
 #![allow(clippy::print_stdout, reason = "a command line tool talks to its terminal")]
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use lexopt::prelude::*;
 
-use crate::{Package, workspace};
+use crate::{Architecture, Package, release_archive, workspace};
 
 const HELP: &str = "\
 Usage: cargo xtask package [OPTIONS]
@@ -15,14 +15,19 @@ Usage: cargo xtask package [OPTIONS]
 Options:
       --release          One binary per function, for an account (the default)
       --local            Functions that start the development build in this checkout, for the emulator
-      --target <TRIPLE>  What to build for, such as aarch64-unknown-linux-gnu; by default this machine
+      --target <TRIPLE>  aarch64-unknown-linux-gnu or x86_64-unknown-linux-gnu; by default the processor of this machine
       --out <DIR>        Folder to write to [default: target/package]
+      --archive          Also builds `cdkdctl`, and packs both into the archive of a release
+      --reuse            Packs the functions that the folder has already
   -h, --help             Print help";
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are the flags of a command")]
 struct Arguments {
     help: bool,
     local: bool,
+    archive: bool,
+    reuse: bool,
     target: Option<String>,
     out: Option<PathBuf>,
 }
@@ -35,14 +40,16 @@ impl Arguments {
             match option {
                 Long("release") => release = true,
                 Long("local") => arguments.local = true,
+                Long("archive") => arguments.archive = true,
+                Long("reuse") => (arguments.archive, arguments.reuse) = (true, true),
                 Long("target") => arguments.target = Some(parser.value()?.string()?),
                 Long("out") => arguments.out = Some(parser.value()?.into()),
                 Long("help") | Short('h') => arguments.help = true,
                 _ => return Err(option.unexpected()),
             }
         }
-        if arguments.local && (release || arguments.target.is_some()) {
-            return Err("`--local` cannot be used with `--release` or `--target`".into());
+        if arguments.local && (release || arguments.archive || arguments.target.is_some()) {
+            return Err("`--local` cannot be used with `--release`, `--archive` or `--target`".into());
         }
         Ok(arguments)
     }
@@ -55,10 +62,20 @@ pub fn run(options: &[OsString]) -> Result<(), String> {
         println!("{HELP}");
         return Ok(());
     }
-    let package =
-        if arguments.local { Package::local()? } else { Package::release(arguments.target.as_deref())? };
     let out = workspace::root().join(arguments.out.unwrap_or_else(|| "target/package".into()));
-    package.write(&out)?;
+    if !arguments.reuse {
+        let architecture =
+            arguments.target.as_deref().map_or(Ok(Architecture::OF_HOST), Architecture::of_triple)?;
+        write(&if arguments.local { Package::local()? } else { Package::release(architecture)? }, &out)?;
+    }
+    if arguments.archive {
+        println!("{}", release_archive(&out)?.display());
+    }
+    Ok(())
+}
+
+fn write(package: &Package, out: &Path) -> Result<(), String> {
+    package.write(out)?;
     for (name, content) in &package.files {
         println!("{name:24}{:>10} KB", content.len().div_ceil(1000));
     }

@@ -182,7 +182,7 @@ fn run_python(name: Option<&str>) -> Result<Vec<Outcome>, String> {
     let templates = tool(
         "templates",
         "cfn-lint",
-        &["infra/template.yaml", "infra/events.yaml", "infra/reader-role.yaml"],
+        &["infra/template.yaml", "infra/events.yaml", "infra/reader-role.yaml", "--regions", "ALL_REGIONS"],
     );
     let mut machines = tool("state machines", "statelint", &[]);
     for machine in ["deploy", "destroy", "drift", "scrub"] {

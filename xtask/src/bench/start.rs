@@ -27,7 +27,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Builds the release package, or finds it built, and measures it.
 pub fn measure() -> Result<Vec<Row>, String> {
-    let package = Package::release(None)?;
+    let package = Package::release(cdkd_build::Architecture::OF_HOST)?;
     let mut rows = Vec::new();
     for name in FUNCTIONS {
         let binary = cargo_target().join("release").join(name);

@@ -1,0 +1,23 @@
+//! The archive of a release: `cdkdctl` for this system, and the package beside it.
+
+use std::env::consts::{ARCH, EXE_SUFFIX, OS};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::{Result, at, workspace};
+
+/// Builds `cdkdctl`, and packs it with the package in a folder. Returns the path of the archive.
+pub fn release_archive(package: &Path) -> Result<PathBuf> {
+    let files = cdkd_archive::Archive::of_folder(package)?;
+    let mut cargo = workspace::cargo();
+    cargo.args(["build", "--profile=command", "--locked", "--package=cdkd-client", "--bin=cdkdctl"]);
+    let program = workspace::executables(&mut cargo)?.pop().ok_or("cargo built no `cdkdctl`")?.path;
+    let stage = workspace::target().join("archive");
+    let _earlier = fs::remove_dir_all(&stage);
+    files.unpack(&stage.join("cdkdctl/package"))?;
+    fs::copy(&program, stage.join(format!("cdkdctl/cdkdctl{EXE_SUFFIX}"))).map_err(at(&program))?;
+    let name = format!("cdkdctl-{OS}-{}.tar.gz", if ARCH == "aarch64" { "arm64" } else { ARCH });
+    workspace::run(Command::new("tar").args(["-czf", &format!("../{name}"), "cdkdctl"]).current_dir(stage))?;
+    Ok(workspace::target().join(name))
+}
