@@ -16,11 +16,26 @@ Parameters:
     Type: String
     Description: Region in which cdkd is installed
     AllowedPattern: "[a-z]{2}(-[a-z]+)+-[0-9]+"
+  RolesBoundary:
+    Type: String
+    Default: ""
+    Description: ARN of the permissions boundary of the role; empty means none
+  RolePath:
+    Type: String
+    Default: /
+    AllowedPattern: "^/([!-~]+/)?$"
+    Description: Path of the role, such as /platform/
+
+Conditions:
+  HasRolesBoundary: !Not [!Equals [!Ref RolesBoundary, ""]]
+  HasRolePath: !Not [!Equals [!Ref RolePath, /]]
 
 Resources:
   Forwarder:
     Type: AWS::IAM::Role
     Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
+      PermissionsBoundary: !If [HasRolesBoundary, !Ref RolesBoundary, !Ref AWS::NoValue]
       Description: Forwards events about the state records of cdkd to the region in which it is installed
       AssumeRolePolicyDocument:
         Version: "2012-10-17"

@@ -16,11 +16,26 @@ Parameters:
       Name of the role; if it is not the default, the installations in the other accounts have to list the ARN of the
       role in their parameter ReaderRoles
     AllowedPattern: "[\\w+=,.@-]{1,64}"
+  RolesBoundary:
+    Type: String
+    Default: ""
+    Description: ARN of the permissions boundary of the role; empty means none
+  RolePath:
+    Type: String
+    Default: /
+    AllowedPattern: "^/([!-~]+/)?$"
+    Description: Path of the role, such as /platform/
+
+Conditions:
+  HasRolesBoundary: !Not [!Equals [!Ref RolesBoundary, ""]]
+  HasRolePath: !Not [!Equals [!Ref RolePath, /]]
 
 Resources:
   Reader:
     Type: AWS::IAM::Role
     Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
+      PermissionsBoundary: !If [HasRolesBoundary, !Ref RolesBoundary, !Ref AWS::NoValue]
       RoleName: !Ref RoleName
       Description: Lets stacks of other accounts read the state records of cdkd
       AssumeRolePolicyDocument:

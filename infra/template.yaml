@@ -10,8 +10,10 @@ Metadata:
         Parameters: [StateBucket, StatePrefix]
       - Label: {default: Permissions to create resources}
         Parameters: [ExecPolicies, ExecRoleName, PermissionsBoundary, ServiceCalls]
+      - Label: {default: Guardrails of the account}
+        Parameters: [RolesBoundary, RolePath, WriteBucketDefaults]
       - Label: {default: Assets}
-        Parameters: [AssetStorage, ImageBuilds, GarbageSchedule]
+        Parameters: [AssetStorage, ImageBuilds, BuildKitImage, GarbageSchedule]
       - Label: {default: Other accounts}
         Parameters: [ReaderRoles]
       - Label: {default: Functions}
@@ -64,7 +66,26 @@ Parameters:
   PermissionsBoundary:
     Type: String
     Default: ""
-    Description: ARN of the permissions boundary of cdkd-exec; empty means none
+    Description: ARN of the permissions boundary of cdkd-exec; empty means RolesBoundary
+  RolesBoundary:
+    Type: String
+    Default: ""
+    Description: ARN of the permissions boundary of all roles of the installation; empty means none
+  RolePath:
+    Type: String
+    Default: /
+    AllowedPattern: "^/([!-~]+/)?$"
+    Description: >-
+      Path of all roles of the installation, such as /platform/. CloudFormation replaces a role whose path changes, so an
+      existing installation also needs another ExecRoleName
+  WriteBucketDefaults:
+    Type: String
+    Default: "on"
+    AllowedValues: ["on", "off"]
+    Description: >-
+      Whether the template sets the encryption, the block of public access and the ownership that S3 gives new buckets by
+      itself. Service control policies often deny these calls. Choose off only for a first installation, because an update
+      to off deletes the settings
   ServiceCalls:
     Type: String
     Default: "on"
@@ -121,7 +142,13 @@ Parameters:
     Default: "on"
     AllowedValues: ["on", "off"]
     Description: >-
-      Whether container images of which an assembly has only the Dockerfile are built in this account, with CodeBuild
+      Whether container images of which an assembly has only the Dockerfile are built in this account, with CodeBuild;
+      ap-east-2, ca-west-1 and mx-central-1 have none
+  BuildKitImage:
+    Type: String
+    Default: public.ecr.aws/vend/moby/buildkit:buildx-stable-1
+    AllowedPattern: "^[A-Za-z0-9][A-Za-z0-9._/:@-]+$"
+    Description: Image of BuildKit, which builds container images; a copy in this account's ECR needs no access to the internet
   SweepSchedule:
     Type: String
     Default: rate(15 minutes)
@@ -170,7 +197,14 @@ Conditions:
   HasPermissionsBoundary: !Not [!Equals [!Ref PermissionsBoundary, ""]]
   HasScrubSchedule: !Not [!Equals [!Ref ScrubSchedule, "off"]]
   HasDriftSchedule: !Not [!Equals [!Ref DriftSchedule, "off"]]
-  BuildsImages: !Equals [!Ref ImageBuilds, "on"]
+  HasRolesBoundary: !Not [!Equals [!Ref RolesBoundary, ""]]
+  HasRolePath: !Not [!Equals [!Ref RolePath, /]]
+  WritesBucketDefaults: !Equals [!Ref WriteBucketDefaults, "on"]
+  BuildsImages: !And
+    - !Equals [!Ref ImageBuilds, "on"]
+    - !Not [!Equals [!Ref AWS::Region, ap-east-2]]
+    - !Not [!Equals [!Ref AWS::Region, ca-west-1]]
+    - !Not [!Equals [!Ref AWS::Region, mx-central-1]]
   HasGarbageSchedule: !Not [!Equals [!Ref GarbageSchedule, "off"]]
   HasAlarmTopic: !Not [!Equals [!Ref AlarmTopic, ""]]
 
@@ -182,16 +216,18 @@ Resources:
     UpdateReplacePolicy: Delete
     Properties:
       BucketName: !Sub "cdkd-uploads-${AWS::AccountId}-${AWS::Region}"
-      BucketEncryption:
-        ServerSideEncryptionConfiguration:
-          - ServerSideEncryptionByDefault: {SSEAlgorithm: AES256}
-      PublicAccessBlockConfiguration:
-        BlockPublicAcls: true
-        BlockPublicPolicy: true
-        IgnorePublicAcls: true
-        RestrictPublicBuckets: true
-      OwnershipControls:
-        Rules: [{ObjectOwnership: BucketOwnerEnforced}]
+      BucketEncryption: !If
+        - WritesBucketDefaults
+        - ServerSideEncryptionConfiguration: [{ServerSideEncryptionByDefault: {SSEAlgorithm: AES256}}]
+        - !Ref AWS::NoValue
+      PublicAccessBlockConfiguration: !If
+        - WritesBucketDefaults
+        - {BlockPublicAcls: true, BlockPublicPolicy: true, IgnorePublicAcls: true, RestrictPublicBuckets: true}
+        - !Ref AWS::NoValue
+      OwnershipControls: !If
+        - WritesBucketDefaults
+        - Rules: [{ObjectOwnership: BucketOwnerEnforced}]
+        - !Ref AWS::NoValue
       LifecycleConfiguration:
         Rules:
           - Id: uploads
@@ -224,16 +260,18 @@ Resources:
     UpdateReplacePolicy: Delete
     Properties:
       BucketName: !Sub "cdkd-runs-${AWS::AccountId}-${AWS::Region}"
-      BucketEncryption:
-        ServerSideEncryptionConfiguration:
-          - ServerSideEncryptionByDefault: {SSEAlgorithm: AES256}
-      PublicAccessBlockConfiguration:
-        BlockPublicAcls: true
-        BlockPublicPolicy: true
-        IgnorePublicAcls: true
-        RestrictPublicBuckets: true
-      OwnershipControls:
-        Rules: [{ObjectOwnership: BucketOwnerEnforced}]
+      BucketEncryption: !If
+        - WritesBucketDefaults
+        - ServerSideEncryptionConfiguration: [{ServerSideEncryptionByDefault: {SSEAlgorithm: AES256}}]
+        - !Ref AWS::NoValue
+      PublicAccessBlockConfiguration: !If
+        - WritesBucketDefaults
+        - {BlockPublicAcls: true, BlockPublicPolicy: true, IgnorePublicAcls: true, RestrictPublicBuckets: true}
+        - !Ref AWS::NoValue
+      OwnershipControls: !If
+        - WritesBucketDefaults
+        - Rules: [{ObjectOwnership: BucketOwnerEnforced}]
+        - !Ref AWS::NoValue
       LifecycleConfiguration:
         Rules:
           - Id: parts
@@ -309,6 +347,7 @@ Resources:
   ExecRole:
     Type: AWS::IAM::Role
     Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
       RoleName: !Ref ExecRoleName
       Description: Creates, updates and deletes the resources of stacks that cdkd deploys
       AssumeRolePolicyDocument:
@@ -323,12 +362,16 @@ Resources:
         - DefaultExecPolicies
         - [!Sub "arn:${AWS::Partition}:iam::aws:policy/AdministratorAccess"]
         - !Ref ExecPolicies
-      PermissionsBoundary: !If [HasPermissionsBoundary, !Ref PermissionsBoundary, !Ref AWS::NoValue]
+      PermissionsBoundary: !If
+        - HasPermissionsBoundary
+        - !Ref PermissionsBoundary
+        - !If [HasRolesBoundary, !Ref RolesBoundary, !Ref AWS::NoValue]
 
   # Buckets and topics may be encrypted with keys whose policies leave the decision to IAM.
   EncryptionPolicy:
     Type: AWS::IAM::ManagedPolicy
     Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
       Description: Lets the functions of cdkd use buckets and topics that are encrypted with other keys than those of AWS
       Roles:
         - !Ref BootstrapRole
@@ -351,7 +394,8 @@ Resources:
             Action: [kms:Decrypt, kms:GenerateDataKey]
             Resource: !Sub "arn:${AWS::Partition}:kms:*:*:key/*"
             Condition:
-              StringLike: {kms:ViaService: [!Sub "s3.*.${AWS::URLSuffix}", !Sub "sns.*.${AWS::URLSuffix}"]}
+              # These names end with `amazonaws.com` in all partitions (AWS KMS Developer Guide, "kms:ViaService").
+              StringLike: {kms:ViaService: ["s3.*.amazonaws.com", "sns.*.amazonaws.com"]}
 
   # ---- bootstrap: creates, describes and deletes the state bucket and asset storage. Only people invoke it.
 
@@ -366,6 +410,8 @@ Resources:
   BootstrapRole:
     Type: AWS::IAM::Role
     Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
+      PermissionsBoundary: !If [HasRolesBoundary, !Ref RolesBoundary, !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
         Statement:
@@ -516,6 +562,8 @@ Resources:
   ReadAssemblyRole:
     Type: AWS::IAM::Role
     Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
+      PermissionsBoundary: !If [HasRolesBoundary, !Ref RolesBoundary, !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
         Statement:
@@ -562,6 +610,8 @@ Resources:
                   # For types that only the registry of the account has.
                   - cloudformation:DescribeType
                   - ec2:DescribeAddresses
+                  - ec2:DescribeSecurityGroups
+                  - ec2:DescribeVpcs
                 Resource: "*"
               # For `Fn::GetAZs`.
               - Sid: Zones
@@ -621,6 +671,8 @@ Resources:
   RewriteTemplateRole:
     Type: AWS::IAM::Role
     Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
+      PermissionsBoundary: !If [HasRolesBoundary, !Ref RolesBoundary, !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
         Statement:
@@ -712,6 +764,8 @@ Resources:
   AdoptRole:
     Type: AWS::IAM::Role
     Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
+      PermissionsBoundary: !If [HasRolesBoundary, !Ref RolesBoundary, !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
         Statement:
@@ -808,6 +862,8 @@ Resources:
   PublishAssetsRole:
     Type: AWS::IAM::Role
     Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
+      PermissionsBoundary: !If [HasRolesBoundary, !Ref RolesBoundary, !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
         Statement:
@@ -944,16 +1000,44 @@ Resources:
       # the secrets of the build.
       Source:
         Type: NO_SOURCE
-        BuildSpec: |
+        BuildSpec: !Sub |
           version: 0.2
           phases:
             pre_build:
               commands:
-                - >-
-                  for registry in $CDKD_REGISTRIES; do
-                  aws ecr get-login-password --region "$(echo "$registry" | cut -d . -f 4)" |
-                  docker login --username AWS --password-stdin "$registry" || exit 1; done
-                - docker buildx create --use --name cdkd --driver docker-container
+                - |
+                  python3 - <<'END'
+                  import json, os, pathlib, re, shutil, string, subprocess
+
+                  # The zip has links and empty folders as files below this folder.
+                  restore = pathlib.Path(".cdkd-restore")
+                  for kind in ("folders", "links"):
+                      for entry in filter(pathlib.Path.is_file, restore.glob(kind + "/**/*")):
+                          path = entry.relative_to(restore / kind)
+                          os.makedirs(path if kind == "folders" else path.parent, exist_ok=True)
+                          if kind == "links":
+                              os.symlink(entry.read_bytes(), path)
+                  shutil.rmtree(restore, ignore_errors=True)
+
+                  # Base images may be in the registries of other accounts, and arguments may have parts of their names.
+                  arguments = json.loads(os.environ["CDKD_ARGUMENTS"])
+                  options = list(zip(arguments, arguments[1:]))
+                  file = pathlib.Path(dict(options).get("--file", "Dockerfile"))
+                  text = file.read_text(errors="replace") if file.is_file() else ""
+                  values = dict(re.findall(r"""(?im)^\s*ARG\s+(\w+)=["']?([^"'\s]*)""", text))
+                  values.update(value.partition("=")[::2] for name, value in options if name == "--build-arg")
+                  text = " ".join([text, *arguments, "${BuildKitImage}"])
+                  for _ in range(3):
+                      text = string.Template(text).safe_substitute(values)
+                  needed = os.environ["CDKD_REGISTRIES"].split()
+                  named = re.findall(r"\d{12}\.dkr\.ecr\.[a-z0-9-]+\.amazonaws\.com(?:\.cn)?", text)
+                  for registry in dict.fromkeys(needed + named):
+                      ask = ["aws", "ecr", "get-login-password", "--region", registry.split(".")[3]]
+                      password = subprocess.run(ask, stdout=subprocess.PIPE).stdout
+                      login = ["docker", "login", "--username", "AWS", "--password-stdin", registry]
+                      subprocess.run(login, input=password, check=registry in needed)
+                  END
+                - docker buildx create --use --name cdkd --driver docker-container --driver-opt image=${BuildKitImage}
             build:
               commands:
                 - >-
@@ -987,6 +1071,8 @@ Resources:
     Type: AWS::IAM::Role
     Condition: BuildsImages
     Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
+      PermissionsBoundary: !If [HasRolesBoundary, !Ref RolesBoundary, !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
         Statement:
@@ -1006,13 +1092,14 @@ Resources:
                 Effect: Allow
                 Action: [s3:GetObject, s3:GetObjectVersion]
                 Resource: !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}/builds/*"
-              # Apps name the repositories of their base images.
+              # Apps name the repositories of their base images. Those of other accounts also have to allow it.
+              - Sid: BaseImages
+                Effect: Allow
+                Action: [ecr:BatchGetImage, ecr:BatchCheckLayerAvailability, ecr:GetDownloadUrlForLayer]
+                Resource: !Sub "arn:${AWS::Partition}:ecr:*:*:repository/*"
               - Sid: Images
                 Effect: Allow
                 Action:
-                  - ecr:BatchGetImage
-                  - ecr:BatchCheckLayerAvailability
-                  - ecr:GetDownloadUrlForLayer
                   - ecr:InitiateLayerUpload
                   - ecr:UploadLayerPart
                   - ecr:CompleteLayerUpload
@@ -1032,7 +1119,7 @@ Resources:
                 Action: kms:Decrypt
                 Resource: !Sub "arn:${AWS::Partition}:kms:*:${AWS::AccountId}:key/*"
                 Condition:
-                  StringLike: {kms:ViaService: !Sub "secretsmanager.*.${AWS::URLSuffix}"}
+                  StringLike: {kms:ViaService: "secretsmanager.*.amazonaws.com"}
 
   # ---- save-state: locks stacks, writes their state records and outputs, and unlocks them.
 
@@ -1047,6 +1134,8 @@ Resources:
   SaveStateRole:
     Type: AWS::IAM::Role
     Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
+      PermissionsBoundary: !If [HasRolesBoundary, !Ref RolesBoundary, !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
         Statement:
@@ -1205,6 +1294,8 @@ Resources:
   ResolveRole:
     Type: AWS::IAM::Role
     Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
+      PermissionsBoundary: !If [HasRolesBoundary, !Ref RolesBoundary, !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
         Statement:
@@ -1330,6 +1421,8 @@ Resources:
   ProvisionRole:
     Type: AWS::IAM::Role
     Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
+      PermissionsBoundary: !If [HasRolesBoundary, !Ref RolesBoundary, !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
         Statement:
@@ -1394,8 +1487,8 @@ Resources:
                 Condition:
                   StringLike:
                     kms:ViaService:
-                      - !Sub "secretsmanager.*.${AWS::URLSuffix}"
-                      - !Sub "ssm.*.${AWS::URLSuffix}"
+                      - "secretsmanager.*.amazonaws.com"
+                      - "ssm.*.amazonaws.com"
               # Stores the `NoEcho` data of custom resources until the execution ends.
               - Sid: Confidence
                 Effect: Allow
@@ -1417,6 +1510,7 @@ Resources:
                   - cloudformation:DeleteResource
                   - cloudformation:GetResourceRequestStatus
                   - cloudformation:ListResourceRequests
+                  - cloudformation:ListResources
                   - cloudformation:DescribeType
                 Resource: "*"
               # CloudFormation makes the resources that Cloud Control does not support.
@@ -1456,13 +1550,11 @@ Resources:
       PolicyDocument:
         Version: "2012-10-17"
         Statement:
-          # Cloud Control acts with this role.
+          # Cloud Control acts with this role. Its trust policy says which service may get it.
           - Sid: PassExecRole
             Effect: Allow
             Action: iam:PassRole
             Resource: !GetAtt ExecRole.Arn
-            Condition:
-              StringEquals: {iam:PassedToService: cloudformation.amazonaws.com}
           # So does the function, where it calls services itself.
           - Sid: AssumeExecRole
             Effect: Allow
@@ -1501,6 +1593,8 @@ Resources:
   MachineRole:
     Type: AWS::IAM::Role
     Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
+      PermissionsBoundary: !If [HasRolesBoundary, !Ref RolesBoundary, !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
         Statement:
@@ -1551,6 +1645,7 @@ Resources:
         Bucket: !Ref ArtifactBucket
         Key: !Sub "${ArtifactPrefix}deploy.asl.json"
       DefinitionSubstitutions:
+        Partition: !Ref AWS::Partition
         ReadAssemblyFunction: !GetAtt ReadAssemblyFunction.Arn
         RewriteTemplateFunction: !GetAtt RewriteTemplateFunction.Arn
         AdoptFunction: !GetAtt AdoptFunction.Arn
@@ -1571,6 +1666,7 @@ Resources:
         Bucket: !Ref ArtifactBucket
         Key: !Sub "${ArtifactPrefix}destroy.asl.json"
       DefinitionSubstitutions:
+        Partition: !Ref AWS::Partition
         SaveStateFunction: !GetAtt SaveStateFunction.Arn
         ResolveFunction: !GetAtt ResolveFunction.Arn
         ProvisionFunction: !GetAtt ProvisionFunction.Arn
@@ -1587,6 +1683,7 @@ Resources:
         Bucket: !Ref ArtifactBucket
         Key: !Sub "${ArtifactPrefix}drift.asl.json"
       DefinitionSubstitutions:
+        Partition: !Ref AWS::Partition
         DriftFunction: !GetAtt DriftFunction.Arn
 
   ScrubMachine:
@@ -1601,6 +1698,7 @@ Resources:
         Bucket: !Ref ArtifactBucket
         Key: !Sub "${ArtifactPrefix}scrub.asl.json"
       DefinitionSubstitutions:
+        Partition: !Ref AWS::Partition
         ScrubFunction: !GetAtt ScrubFunction.Arn
 
   # ---- Cleaning up after executions that were stopped, timed out, or failed where no `Catch` applies
@@ -1801,6 +1899,8 @@ Resources:
   RebuildIndexRole:
     Type: AWS::IAM::Role
     Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
+      PermissionsBoundary: !If [HasRolesBoundary, !Ref RolesBoundary, !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
         Statement:
@@ -1950,6 +2050,8 @@ Resources:
   DriftRole:
     Type: AWS::IAM::Role
     Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
+      PermissionsBoundary: !If [HasRolesBoundary, !Ref RolesBoundary, !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
         Statement:
@@ -1998,14 +2100,12 @@ Resources:
               # cannot change a resource.
               - Sid: CloudControl
                 Effect: Allow
-                Action: cloudformation:GetResource
+                Action: [cloudformation:GetResource, cloudformation:ListResources]
                 Resource: "*"
               - Sid: PassExecRole
                 Effect: Allow
                 Action: iam:PassRole
                 Resource: !GetAtt ExecRole.Arn
-                Condition:
-                  StringEquals: {iam:PassedToService: cloudformation.amazonaws.com}
               # What Cloud Control does not find.
               - Sid: Services
                 Effect: Allow
@@ -2072,6 +2172,8 @@ Resources:
     Type: AWS::IAM::Role
     Condition: HasDriftSchedule
     Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
+      PermissionsBoundary: !If [HasRolesBoundary, !Ref RolesBoundary, !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
         Statement:
@@ -2113,6 +2215,8 @@ Resources:
   ScrubRole:
     Type: AWS::IAM::Role
     Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
+      PermissionsBoundary: !If [HasRolesBoundary, !Ref RolesBoundary, !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
         Statement:
@@ -2182,8 +2286,8 @@ Resources:
                 Condition:
                   StringLike:
                     kms:ViaService:
-                      - !Sub "secretsmanager.*.${AWS::URLSuffix}"
-                      - !Sub "ssm.*.${AWS::URLSuffix}"
+                      - "secretsmanager.*.amazonaws.com"
+                      - "ssm.*.amazonaws.com"
               # Finds out whether the execution that holds a lock, or that uses a document, still runs.
               - Sid: Executions
                 Effect: Allow
@@ -2269,6 +2373,8 @@ Resources:
     Type: AWS::IAM::Role
     Condition: HasScrubSchedule
     Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
+      PermissionsBoundary: !If [HasRolesBoundary, !Ref RolesBoundary, !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
         Statement:
@@ -2310,6 +2416,8 @@ Resources:
   CollectGarbageRole:
     Type: AWS::IAM::Role
     Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
+      PermissionsBoundary: !If [HasRolesBoundary, !Ref RolesBoundary, !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
         Statement:
@@ -2449,6 +2557,8 @@ Resources:
   StrongRefScanRole:
     Type: AWS::IAM::Role
     Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
+      PermissionsBoundary: !If [HasRolesBoundary, !Ref RolesBoundary, !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
         Statement:

@@ -6,7 +6,7 @@ defaults:
     Output: {}
     Next: below
   Task:
-    Resource: arn:aws:states:::lambda:invoke
+    Resource: arn:${Partition}:states:::lambda:invoke
     TimeoutSeconds: 900
     Output: {}
     Retry:

@@ -1,28 +1,33 @@
 //! `cargo xtask schemas` makes the table of resource types from the public resource schemas.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
-use cdkd_core::schema::TypeSchema;
+use cdkd_build::workspace;
+use cdkd_core::schema::{PropertyPath, TypeSchema};
 use cdkd_core::template::cloudformation_only::APPLICATION;
 use serde_json::Value;
 
-/// Writes `shared/core/src/schema/types.txt` from the schemas that come with cfn-lint. `infra/local/requirements.txt`
-/// pins the version of cfn-lint, and the Python environment with it is created if it does not exist.
+/// The version of the npm package `@aws-cdk/aws-service-spec`.
+const SPECIFICATION: &str = "0.1.239";
+
+/// Writes `shared/core/src/schema/types.txt` from the schemas that come with cfn-lint, and from CDK's specification of the
+/// types. `infra/local/requirements.txt` pins the version of cfn-lint.
 pub fn run() -> Result<(), String> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().ok_or("xtask has no parent folder")?;
-    let environment = root.join("target/venv");
-    if !environment.exists() {
-        execute(Command::new("python3").args(["-m", "venv"]).arg(&environment))?;
-        let requirements = root.join("infra/local/requirements.txt");
-        execute(Command::new(environment.join("bin/pip")).args(["install", "-q", "-r"]).arg(requirements))?;
-    }
-    let packages = site_packages(&environment)?;
+    let (root, python) = (workspace::root(), workspace::python()?);
+    let packages = site_packages(&workspace::target().join("venv"))?;
     let version = cfn_lint_version(&packages)?;
     let schemas = packages.join("cfnlint/data/schemas");
     let stamp = read_json(&schemas.join("version.json"))?;
     let date = stamp.get("schema_date").and_then(Value::as_str).unwrap_or("unknown");
+
+    let mut script = Command::new(python);
+    script.arg(root.join("xtask/type_facts.py")).arg(schemas.join("resources")).arg(SPECIFICATION);
+    let facts = script.stderr(Stdio::inherit()).output().map_err(|error| format!("python: {error}"))?;
+    let facts: Value =
+        serde_json::from_slice(&facts.stdout).map_err(|_| "`xtask/type_facts.py` has failed")?;
 
     let mut types: Vec<TypeSchema> = Vec::new();
     for path in entries(&schemas.join("resources"))? {
@@ -31,8 +36,10 @@ pub fn run() -> Result<(), String> {
         }
         let mut document = read_json(&path)?;
         close(&mut document)?;
-        let schema = TypeSchema::from_schema_alone(&document)
+        let mut schema = TypeSchema::from_schema_alone(&document)
             .ok_or_else(|| format!("{} is no resource schema", path.display()))?;
+        let more = &facts[&schema.type_name];
+        complete(&mut schema, more);
         // The others are macros: each becomes several resources, which the rest of the template may name.
         if !schema.type_name.starts_with("AWS::Serverless::") || schema.type_name == APPLICATION {
             types.push(schema);
@@ -43,7 +50,8 @@ pub fn run() -> Result<(), String> {
     let mut table = format!(
         "# CloudFormation resource types, made by `cargo xtask schemas`; do not edit.\n\
          # Source: the resource schemas in cfn-lint {version} (data of {date}), cfnlint/data/schemas/resources.\n\
-         # Copyright Amazon.com, Inc. or its affiliates. SPDX-License-Identifier: MIT-0\n"
+         # Copyright Amazon.com, Inc. or its affiliates. SPDX-License-Identifier: MIT-0\n\
+         # `ref` and `attributes`: @aws-cdk/aws-service-spec {SPECIFICATION}, by the same holder, Apache-2.0.\n"
     );
     for schema in &types {
         let line = schema.to_string();
@@ -67,6 +75,33 @@ pub fn run() -> Result<(), String> {
         table.len() / 1000,
     );
     Ok(())
+}
+
+/// Adds what `xtask/type_facts.py` says about a type. CloudFormation itself tells `Ref` and the attributes of the types that
+/// Cloud Control lacks.
+fn complete(schema: &mut TypeSchema, facts: &Value) {
+    let texts = |name: &str| facts[name].as_array().into_iter().flatten().filter_map(Value::as_str);
+    if let Some(tagging) = &mut schema.tagging {
+        tagging.accepts_marks = facts["acceptsMarks"] == true;
+        let most = facts["mostTags"].as_u64().and_then(|most| usize::try_from(most).ok());
+        tagging.most = tagging.most.min(most.unwrap_or(usize::MAX));
+    }
+    if !schema.provisionable() {
+        return;
+    }
+    let identifier: Vec<String> = schema.primary_identifier.iter().map(ToString::to_string).collect();
+    // Where the identifier has one part, the package also names inputs that only tend to equal it, such as the `UserName` of an
+    // `ElastiCache` user.
+    if let [referred] = texts("reference").collect::<Vec<_>>()[..]
+        && identifier != [referred]
+        && (identifier.len() > 1 || schema.read_only.iter().any(|path| path.top() == referred))
+    {
+        schema.reference = Some(referred.to_owned());
+    }
+    let kept = schema.read_only.iter().chain(&schema.primary_identifier);
+    let kept: BTreeSet<&str> = kept.map(PropertyPath::top).collect();
+    let documented: BTreeSet<&str> = texts("attributes").filter_map(|name| name.split('.').next()).collect();
+    schema.more_attributes = documented.difference(&kept).map(|name| (*name).to_owned()).collect();
 }
 
 /// Properties that take only text, although their schema in cfn-lint leaves the type open.
@@ -108,15 +143,6 @@ fn cfn_lint_version(packages: &Path) -> Result<String, String> {
 fn read_json(path: &Path) -> Result<Value, String> {
     let text = fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
     serde_json::from_slice(&text).map_err(|error| format!("{}: {error}", path.display()))
-}
-
-fn execute(command: &mut Command) -> Result<(), String> {
-    let name = command.get_program().to_string_lossy().into_owned();
-    match command.status() {
-        Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(format!("`{name}` ended with {status}")),
-        Err(error) => Err(format!("`{name}` did not start: {error}")),
-    }
 }
 
 fn entries(folder: &Path) -> Result<Vec<PathBuf>, String> {

@@ -293,7 +293,8 @@ impl Expressions {
     /// Returns the value after each text with a `$` in it was turned into JSONata.
     fn evaluate(&self, value: &Value, variables: &Names) -> Result<Value, String> {
         Ok(match value {
-            Value::String(source) if source.contains('$') => {
+            // CloudFormation fills in the placeholders of an ARN.
+            Value::String(source) if source.contains('$') && !source.starts_with("arn:") => {
                 let jsonata = self.insert(source)?.split_whitespace().collect::<Vec<_>>().join(" ");
                 if let Some(name) = unknown(&jsonata, variables) {
                     return Err(format!("`${name}` is neither a variable nor an expression"));

@@ -198,7 +198,8 @@ fn the_template_fills_in_every_function() {
                 state["Arguments"]["FunctionName"].as_str()?.strip_prefix("${")?.strip_suffix('}')
             })
             .collect();
-        assert_eq!(given, used, "{machine}");
+        assert_eq!(given, &used | &["Partition"].into(), "{machine}");
+        assert!(!states.iter().any(|(_, state)| state.to_string().contains("arn:aws:")), "{machine}");
         let (_, policy) = template.split_once("PolicyName: cdkd-machines\n").unwrap();
         let (policy, _) = policy.split_once("\n\n").unwrap();
         for function in used {

@@ -109,7 +109,9 @@ impl<'a> Builds<'a> {
             key: folder_key(self.publishing.invocation, image),
             role_account: None,
         };
-        let job = plan::job(self.publishing.source, &folder, self.execution)?;
+        let job = plan::job(self.publishing.source, &folder, self.execution, |tree, folder| {
+            Ok(tree.context_below(folder))
+        })?;
         let permit = self
             .folders
             .acquire()

@@ -5,7 +5,7 @@ use cdkd_core::assembly::zip::{Method, check_method};
 use cdkd_core::assets::archive::{self, Content, Item, UNKNOWN_MODE};
 use cdkd_core::assets::collect::File;
 use cdkd_core::assets::published::{AssetToPublish, is_content_addressed};
-use cdkd_core::assets::tree::FileTreeEntry;
+use cdkd_core::assets::tree::{FileTree, FileTreeEntry};
 use cdkd_core::{Code, Error, Result};
 
 use crate::sink::MAX_OBJECT;
@@ -33,13 +33,14 @@ pub(crate) enum Body<'a> {
 impl Publishing<'_> {
     /// Plans all files. Those that the assembly lacks, or that are too large, fail.
     pub(crate) fn plan<'f>(&'f self, files: &'f [File], execution: &str) -> Vec<Job<'f>> {
-        let jobs = files.iter().filter_map(|file| match job(self.source, file, execution) {
-            Ok(job) => Some(job),
-            Err(error) => {
-                self.fail(address(file), error.detail("asset", file.name.as_str()));
-                None
-            }
-        });
+        let jobs =
+            files.iter().filter_map(|file| match job(self.source, file, execution, FileTree::files_below) {
+                Ok(job) => Some(job),
+                Err(error) => {
+                    self.fail(address(file), error.detail("asset", file.name.as_str()));
+                    None
+                }
+            });
         jobs.collect()
     }
 }
@@ -48,7 +49,13 @@ pub(crate) fn address(file: &File) -> Address {
     Address { storage: file.bucket.clone(), name: file.key.clone() }
 }
 
-pub(crate) fn job<'a>(source: &'a Source, file: &'a File, execution: &str) -> Result<Job<'a>> {
+/// Plans a file. If it is an archive, `files_of` lists the files of its folder.
+pub(crate) fn job<'a>(
+    source: &'a Source,
+    file: &'a File,
+    execution: &str,
+    files_of: impl FnOnce(&'a FileTree<SourceFile>, &str) -> Result<Vec<(String, &'a SourceFile)>>,
+) -> Result<Job<'a>> {
     let fault = |what: &str| {
         Error::new(
             Code::InvalidAssembly,
@@ -75,7 +82,7 @@ pub(crate) fn job<'a>(source: &'a Source, file: &'a File, execution: &str) -> Re
             (Body::File(held), held.size())
         }
         (FileTreeEntry::Folder(folder), Packaging::Zip) => {
-            let files = source.tree.files_below(&folder)?;
+            let files = files_of(&source.tree, &folder)?;
             let items: Vec<_> = files.into_iter().map(item).collect::<Result<_>>()?;
             wanted.size = archive::size(&items)?;
             if wanted.size.is_none() {

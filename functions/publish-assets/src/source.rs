@@ -102,16 +102,19 @@ async fn zip(
     // All entries share the object, because there may be a hundred thousand.
     let whole = Rc::new(Object { key: key.to_owned(), etag: object.etag.clone() });
     let (mut tree, mut links) = (FileTree::default(), Vec::new());
-    for entry in index.entries() {
+    for entry in index.entries().chain(index.folders()) {
         let (offset, len) = index.entry_range(entry);
+        let held = SourceFile { object: Rc::clone(&whole), offset, len, entry: Some(entry.clone()) };
         if entry.link {
             // The content of a link is a path.
             if entry.size > MAX_LINK {
                 return Err(damaged(entry, "is a link with more content than a path has"));
             }
             links.push((entry, (offset, len)));
+        }
+        if entry.link || entry.path.ends_with('/') {
+            tree.entry(entry.path.clone(), held);
         } else {
-            let held = SourceFile { object: Rc::clone(&whole), offset, len, entry: Some(entry.clone()) };
             tree.file(entry.path.clone(), held);
         }
     }

@@ -63,6 +63,12 @@ impl Failure {
             || is_throttled(&self.code)
     }
 
+    /// Whether the caller lacks a permission. Services with a JSON protocol say so with the status 400.
+    pub fn denied(&self) -> bool {
+        let codes = ["AccessDenied", "AuthorizationError", "UnauthorizedOperation"];
+        matches!(self.status, Some(401 | 403)) || codes.iter().any(|code| self.code.contains(code))
+    }
+
     /// Whether it is unknown if the request had an effect. This is so if there was no answer, if the answer
     /// cannot be read, or if the service had an error of its own.
     pub fn unknown(&self) -> bool {
@@ -82,7 +88,7 @@ impl Failure {
             Error::new(Code::Throttled, what)
         } else if self.unknown() {
             Error::new(Code::ServiceUnavailable, what)
-        } else if matches!(self.status, Some(401 | 403)) {
+        } else if self.denied() {
             Error::new(Code::AccessDenied, what).hint(
                 "grant the permission to the role of the function that `details.function` or the log names",
             )
@@ -93,7 +99,8 @@ impl Failure {
     }
 }
 
-fn chain(error: &dyn std::error::Error) -> String {
+/// Returns the texts of an error and of its causes.
+pub fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(inner) = source {
@@ -118,6 +125,7 @@ mod tests {
             (failure(Some(503), "SlowDown"), Code::Throttled),
             (failure(Some(400), "ThrottlingException"), Code::Throttled),
             (failure(Some(403), "AccessDenied"), Code::AccessDenied),
+            (failure(Some(400), "AccessDeniedException"), Code::AccessDenied),
             (failure(Some(400), "ValidationError"), Code::ProvisioningFailed),
         ];
         for (failure, code) in table {

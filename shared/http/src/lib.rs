@@ -24,7 +24,7 @@ use aws_smithy_types::error::ErrorMetadata;
 use cdkd_core::name::Region;
 use serde_json::Value;
 
-pub use failure::Failure;
+pub use failure::{Failure, chain};
 
 /// A request before it is signed.
 #[derive(Debug)]

@@ -11,4 +11,5 @@ mod plan_bounds;
 pub(crate) mod resources;
 mod rollback;
 pub(crate) mod runs;
+mod services_of_aws;
 mod success;

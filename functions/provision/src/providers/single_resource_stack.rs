@@ -264,7 +264,15 @@ impl<'s> StackProvider<'s> {
                 Err(refused) if refused.may_pass() => return Err(refused),
                 answer => answer.ok().flatten().unwrap_or_default(),
             };
-            let mut read = attributes(&schema, &self.context.secrets.model(&model, type_name));
+            let model = self.context.secrets.model(&model, type_name);
+            let mut read = attributes(&schema, &model);
+            // Nobody reads such a resource later, when a template asks for one of these.
+            read.extend(
+                schema
+                    .more_attributes
+                    .iter()
+                    .filter_map(|name| Some((name.clone(), model.get(name)?.clone()))),
+            );
             if !schema::is_listed(type_name) {
                 // Nobody has reviewed which of them are secrets.
                 read.iter_mut().for_each(|(name, value)| schema::mask_secrets(name, value));

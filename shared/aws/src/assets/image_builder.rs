@@ -81,7 +81,8 @@ impl ImageBuilder {
 
     /// Returns the latest builds, at most a hundred.
     pub async fn latest(&self) -> Result<Vec<Build>> {
-        let listed = json!({"projectName": self.project, "sortOrder": "DESCENDING"});
+        // The newest come first. With `sortOrder`, CodeBuild refuses a project that has had more than a hundred.
+        let listed = json!({"projectName": self.project});
         let ids = self.call("ListBuildsForProject", &listed).await?["ids"].take();
         if ids.as_array().is_none_or(Vec::is_empty) {
             return Ok(Vec::new());

@@ -16,6 +16,7 @@ use aws_config::retry::RetryConfig;
 use aws_config::timeout::TimeoutConfig;
 use aws_config::{BehaviorVersion, SdkConfig};
 use aws_sdk_s3::config::SharedCredentialsProvider;
+use aws_smithy_async::rt::sleep::TokioSleep;
 use aws_smithy_http_client::Builder;
 use aws_smithy_http_client::tls::{Provider, rustls_provider::CryptoMode};
 use aws_smithy_types::retry::ReconnectMode;
@@ -194,6 +195,7 @@ pub fn connect() -> Result<(Rc<Aws>, Rc<Settings>)> {
     let mut config = SdkConfig::builder()
         .behavior_version(BehaviorVersion::v2026_01_12())
         .http_client(http)
+        .sleep_impl(TokioSleep::new())
         .region(aws_config::Region::new(settings.region.to_string()))
         .credentials_provider(SharedCredentialsProvider::new(credentials))
         // The connections of a function that was frozen are dead. So connecting and each attempt have short

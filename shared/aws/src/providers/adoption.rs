@@ -24,6 +24,7 @@ use cdkd_core::assembly::description::StackDescription;
 use cdkd_core::name::Region;
 use cdkd_core::resource_types::facts;
 use cdkd_core::run::Run;
+use cdkd_core::schema::secret_identifier::concealed;
 use cdkd_core::state::tree::NESTED;
 use cdkd_core::template::cloudformation_only::find_resource_with_macro;
 use cdkd_core::template::for_cloudformation::{is_retained, retained};
@@ -71,14 +72,13 @@ impl Invocation {
             return Err(Error::new(Code::CannotAdopt, message).hint(hint));
         }
         let mut found = open(client, stack).await?;
-        let mut addresses = Vec::new();
-        elastic_ips(&mut found, &mut |address| addresses.push(address.clone()));
-        if !addresses.is_empty() {
-            // Their physical id is the public address, and Cloud Control also needs the allocation.
-            let known = self.allocations(region).await?;
-            elastic_ips(&mut found, &mut |address| {
-                if let Some(allocation) = known.get(address) {
-                    *address = format!("{address}|{allocation}");
+        let mut incomplete = false;
+        incomplete_ids(&mut found, &mut |_| incomplete = true);
+        if incomplete {
+            let known = self.complete_ids(region).await?;
+            incomplete_ids(&mut found, &mut |id| {
+                if let Some(complete) = known.get(id) {
+                    id.clone_from(complete);
                 }
             });
         }
@@ -104,14 +104,30 @@ impl Invocation {
         Ok(status.is_some_and(|status| !has_none.contains(&status)))
     }
 
-    /// Returns the allocations of all Elastic IP addresses in a region, by address.
-    async fn allocations(&self, region: &Region) -> Result<BTreeMap<String, String>> {
-        let path = ["addressesSet", "item"];
-        let found = ec2::describe(&self.aws.config, region, "DescribeAddresses", &[], &path).await?;
-        let pairs = found
-            .into_iter()
-            .filter_map(|mut address| Some((address.remove("publicIp")?, address.remove("allocationId")?)));
-        Ok(pairs.collect())
+    /// Returns the identifiers of the Elastic IP addresses in a region by their addresses, and those of the security groups of
+    /// the default VPC by their names.
+    async fn complete_ids(&self, region: &Region) -> Result<BTreeMap<String, String>> {
+        let describe = async |action: &str, list: &str, filter: &[&str]| {
+            let names = ["Filter.1.Name", "Filter.1.Value.1"].map(str::to_owned);
+            let filter: Vec<_> = names.into_iter().zip(filter.iter().copied()).collect();
+            ec2::describe(&self.aws.config, region, action, &filter, &[list, "item"]).await
+        };
+        let mut ids = BTreeMap::new();
+        for address in describe("DescribeAddresses", "addressesSet", &[]).await? {
+            let pair = address.get("publicIp").zip(address.get("allocationId"));
+            ids.extend(pair.map(|(ip, allocation)| (ip.clone(), format!("{ip}|{allocation}"))));
+        }
+        let vpcs = describe("DescribeVpcs", "vpcSet", &["is-default", "true"]).await?;
+        for vpc in vpcs
+            .iter()
+            .filter(|vpc| vpc.get("isDefault").is_some_and(|it| it == "true"))
+            .filter_map(|vpc| vpc.get("vpcId"))
+        {
+            for group in describe("DescribeSecurityGroups", "securityGroupInfo", &["vpc-id", vpc]).await? {
+                ids.extend(group.get("groupName").cloned().zip(group.get("groupId").cloned()));
+            }
+        }
+        Ok(ids)
     }
 
     /// Returns the names of the stacks of CloudFormation that import any of these exports.
@@ -403,15 +419,15 @@ fn changed_properties(change: &ResourceChange) -> Vec<String> {
     names.into_iter().map(|name| format!("{id}.{name}")).collect()
 }
 
-/// Visits the physical ids of the Elastic IP addresses in a stack and its nested stacks.
-fn elastic_ips(stack: &mut StackDescription, visit: &mut dyn FnMut(&mut String)) {
+/// Visits the physical ids in a stack and its nested stacks of which only EC2 can make identifiers for Cloud Control.
+fn incomplete_ids(stack: &mut StackDescription, visit: &mut dyn FnMut(&mut String)) {
     for (logical_id, physical_id) in &mut stack.resources {
         let type_name = stack.template["Resources"][logical_id.as_str()]["Type"].as_str();
-        if facts(type_name.unwrap_or_default()).needs_allocation_id {
+        if facts(type_name.unwrap_or_default()).needs_lookup.is_some_and(|needs| needs(physical_id)) {
             visit(physical_id);
         }
     }
-    stack.nested.values_mut().for_each(|nested| elastic_ips(nested, visit));
+    stack.nested.values_mut().for_each(|nested| incomplete_ids(nested, visit));
 }
 
 /// How far CloudFormation is with what it has to do to a stack.
@@ -465,7 +481,10 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
             resources: listed
                 .iter()
                 .filter_map(|it| {
-                    Some((it.logical_resource_id()?.to_owned(), it.physical_resource_id()?.to_owned()))
+                    Some((
+                        it.logical_resource_id()?.to_owned(),
+                        concealed(it.resource_type()?, it.physical_resource_id()?),
+                    ))
                 })
                 .collect(),
             last_update: updated_at(&stack),
@@ -554,7 +573,7 @@ mod tests {
         };
         let mut parent = stack("AWS::EC2::VPC");
         parent.nested.insert("Child".to_owned(), stack("AWS::EC2::EIP"));
-        elastic_ips(&mut parent, &mut |address| address.push_str("|eipalloc-1"));
+        incomplete_ids(&mut parent, &mut |address| address.push_str("|eipalloc-1"));
         let ids = parent.adopted().resources.into_iter().collect::<Vec<_>>();
         let id = |path: &str, physical_id: &str| (path.to_owned(), physical_id.to_owned());
         assert_eq!(ids, [id("A", "AWS::EC2::VPC"), id("Child~A", "AWS::EC2::EIP|eipalloc-1")]);

@@ -13,17 +13,19 @@ use aws_sdk_cloudcontrol::types::{Operation, OperationStatus, ProgressEvent, Res
 use cdkd_core::json::{self, Fault};
 use cdkd_core::name::Region;
 use cdkd_core::protocol::step::{Answer, Progress, Refused, Status};
+use cdkd_core::schema::secret_identifier::concealed;
 use cdkd_core::{Code, Error};
 use serde_json::Value;
 
 use crate::clients::failure::Failure;
+use crate::providers::secret_identifiers::{concealed_in, refused_for};
 use crate::secrets::plaintext::Plaintext;
 
 /// The client of Cloud Control in one region. Cloud Control acts with the role `cdkd-exec`.
 pub struct CloudControl {
     once: Client,
-    patient: Client,
-    role: Option<String>,
+    pub(super) patient: Client,
+    pub(super) role: Option<String>,
     pub(crate) config: SdkConfig,
 }
 
@@ -70,6 +72,7 @@ impl CloudControl {
         patch: &Plaintext,
         client_token: &str,
     ) -> Answer<Progress> {
+        let identifier = &self.revealed(type_name, identifier).await?;
         let answer = self
             .once
             .update_resource()
@@ -82,14 +85,13 @@ impl CloudControl {
             .await;
         match answer {
             Ok(answer) => Ok(progress(answer.progress_event)),
-            Err(error) => {
-                Err(refused(&Failure::of(&error), &format!("update `{identifier}` of type {type_name}")))
-            }
+            Err(error) => Err(refused_for(Failure::of(&error), "update", type_name, identifier)),
         }
     }
 
     /// Starts to delete a resource.
     pub async fn delete(&self, type_name: &str, identifier: &str, client_token: &str) -> Answer<Progress> {
+        let identifier = &self.revealed(type_name, identifier).await?;
         let answer = self
             .once
             .delete_resource()
@@ -101,9 +103,7 @@ impl CloudControl {
             .await;
         match answer {
             Ok(answer) => Ok(progress(answer.progress_event)),
-            Err(error) => {
-                Err(refused(&Failure::of(&error), &format!("delete `{identifier}` of type {type_name}")))
-            }
+            Err(error) => Err(refused_for(Failure::of(&error), "delete", type_name, identifier)),
         }
     }
 
@@ -138,7 +138,10 @@ impl CloudControl {
             for event in page.resource_request_status_summaries.unwrap_or_default() {
                 let at = event.event_time.and_then(|time| time.to_millis().ok()).unwrap_or(i64::MAX);
                 let fits = event.type_name.as_deref() == Some(type_name)
-                    && event.identifier.as_deref() == Some(identifier)
+                    && event
+                        .identifier
+                        .as_deref()
+                        .is_some_and(|it| concealed(type_name, it) == concealed(type_name, identifier))
                     && at >= since;
                 if fits && newest.as_ref().is_none_or(|(known, _)| at > *known) {
                     newest = Some((at, event));
@@ -150,11 +153,15 @@ impl CloudControl {
 
     /// Reads the model of a resource. Returns `None` if the resource does not exist.
     pub async fn read(&self, type_name: &str, identifier: &str) -> Answer<Option<Value>> {
+        let revealed = match self.revealed(type_name, identifier).await {
+            Err(refused) if refused.code == "ResourceNotFoundException" => return Ok(None),
+            revealed => revealed?,
+        };
         let answer = self
             .patient
             .get_resource()
             .type_name(type_name)
-            .identifier(identifier)
+            .identifier(&revealed)
             .set_role_arn(self.role.clone())
             .send()
             .await;
@@ -180,7 +187,7 @@ impl CloudControl {
                 if failure.code == "ResourceNotFoundException" {
                     return Ok(None);
                 }
-                Err(refused(&failure, &format!("read `{identifier}` of type {type_name}")))
+                Err(refused_for(failure, "read", type_name, &revealed))
             }
         }
     }
@@ -197,20 +204,22 @@ fn progress(event: Option<ProgressEvent>) -> Progress {
             retry_after: None,
         };
     };
+    let (type_name, identifier) = (event.type_name.unwrap_or_default(), event.identifier);
+    let conceal = |text: &str| concealed_in(text, &type_name, identifier.as_deref().unwrap_or_default());
     let status = match event.operation_status {
         Some(OperationStatus::Success) => Status::Success,
         Some(OperationStatus::Failed | OperationStatus::CancelComplete) => Status::Failed {
             code: event
                 .error_code
                 .map_or_else(|| "GeneralServiceException".into(), |code| code.as_str().to_owned()),
-            message: event.status_message.unwrap_or_default(),
+            message: conceal(&event.status_message.unwrap_or_default()),
         },
         _ => Status::InProgress,
     };
     Progress {
         request_token: event.request_token.unwrap_or_default(),
         status,
-        identifier: event.identifier,
+        identifier: identifier.as_deref().map(conceal),
         // A model that cannot be parsed is left out. The resource is then read separately, which reports the
         // error.
         model: event.resource_model.and_then(|text| model(&text).ok()),

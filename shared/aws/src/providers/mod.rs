@@ -7,5 +7,6 @@ pub mod custom;
 pub mod deletes;
 pub mod live;
 pub mod schedules;
+mod secret_identifiers;
 pub mod service_apis;
 pub mod single_resource_stacks;

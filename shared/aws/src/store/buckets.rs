@@ -99,7 +99,8 @@ impl<'a> Bucket<'a> {
         if created && self.purpose == Purpose::Assets {
             self.tag().await?;
         }
-        let missing = if created || force { self.all() } else { self.missing().await? };
+        // Service control policies often deny the calls for the settings that S3 gives a new bucket by itself.
+        let missing = if force { self.all() } else { self.missing().await? };
         for setting in &missing {
             match setting {
                 Setting::Access => self.block_access().await?,
@@ -121,13 +122,11 @@ impl<'a> Bucket<'a> {
 
     async fn missing(&self) -> Result<Vec<Setting>> {
         let found = self.settings().await?;
-        // S3 itself encrypts new buckets, but without a bucket key.
-        let is_default = found.algorithm.as_deref().is_none_or(|it| it == "AES256" && !found.bucket_key);
         let mut missing = self.all();
         missing.retain(|setting| match setting {
             Setting::Access => found.access.is_none(),
             Setting::Versioning => found.versioning.is_none(),
-            Setting::Encryption => is_default,
+            Setting::Encryption => found.algorithm.is_none(),
             Setting::Policy => found.policy.is_none(),
         });
         Ok(missing)

@@ -85,6 +85,8 @@ pub struct ZipEntry {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ZipIndex {
     entries: BTreeMap<String, ZipEntry>,
+    /// The entries of directories, whose paths end with a slash.
+    folders: Vec<ZipEntry>,
     /// The offset of the central directory. All files lie before it.
     directory_offset: u64,
 }
@@ -95,9 +97,14 @@ impl ZipIndex {
         self.entries.get(path)
     }
 
-    /// Returns all entries, sorted by their paths. Directories have no entries.
+    /// Returns all entries, sorted by their paths, without those of directories.
     pub fn entries(&self) -> impl Iterator<Item = &ZipEntry> {
         self.entries.values()
+    }
+
+    /// Returns the entries of directories. Only the context of an image build needs them.
+    pub fn folders(&self) -> &[ZipEntry] {
+        &self.folders
     }
 
     /// Returns the entry of a document, which the caller may then fetch. Fails with `UnsafeAssemblyPath` if
@@ -158,7 +165,7 @@ pub fn locate_end(tail: &[u8], object_size: u64) -> Result<DirectoryRange> {
 /// or the only folder there.
 pub fn read_directory(tail: &[u8], object_size: u64) -> Result<ZipIndex> {
     let archive = locate_archive(tail, object_size)?;
-    let mut index = ZipIndex { entries: BTreeMap::new(), directory_offset: archive.directory_offset() };
+    let mut index = ZipIndex { directory_offset: archive.directory_offset(), ..ZipIndex::default() };
     let mut buffer = vec![0; MAX_CENTRAL_DIRECTORY_RECORD_SIZE];
     let mut records = archive.entries(&mut buffer);
     let mut entry_count = 0;
@@ -176,9 +183,6 @@ pub fn read_directory(tail: &[u8], object_size: u64) -> Result<ZipIndex> {
             continue;
         }
         let canonical_path = canonical(path.as_bytes())?;
-        if record.is_dir() {
-            continue;
-        }
         let method = match record.compression_method() {
             _ if record.flags().is_encrypted() => Method::Other(record.compression_method().as_u16()),
             CompressionMethod::STORE => Method::Stored,
@@ -196,6 +200,10 @@ pub fn read_directory(tail: &[u8], object_size: u64) -> Result<ZipIndex> {
             link: mode.is_symlink(),
             path_length: path.as_bytes().len() as u64,
         };
+        if record.is_dir() {
+            index.folders.push(ZipEntry { path: format!("{canonical_path}/"), ..entry });
+            continue;
+        }
         if entry.offset.saturating_add(entry.compressed_size) > index.directory_offset {
             return Err(invalid_zip("an entry overlaps its central directory").detail("path", canonical_path));
         }
@@ -329,15 +337,10 @@ fn without_top_folder(index: ZipIndex) -> ZipIndex {
     if !inside || !index.entries.contains_key(&format!("{top}manifest.json")) {
         return index;
     }
-    let entries = index
-        .entries
-        .into_values()
-        .map(|mut entry| {
-            entry.path.drain(..top.len());
-            (entry.path.clone(), entry)
-        })
-        .collect();
-    ZipIndex { entries, directory_offset: index.directory_offset }
+    let below = |entry: ZipEntry| Some(ZipEntry { path: entry.path.strip_prefix(&top)?.to_owned(), ..entry });
+    let entries =
+        index.entries.into_values().filter_map(below).map(|entry| (entry.path.clone(), entry)).collect();
+    ZipIndex { entries, folders: index.folders.into_iter().filter_map(below).collect(), ..index }
 }
 
 /// Finds the end record in the last bytes of an object.

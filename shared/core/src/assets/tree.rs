@@ -2,7 +2,7 @@
 //!
 //! As in `cdk-assets`, the archive of an asset contains only files. A link is replaced by the file to which
 //! it leads, or by all files of the folder to which it leads. A link may lead to any place in the assembly,
-//! but not out of it.
+//! but not out of it. The context of an image build keeps its links and empty folders, as Docker does.
 
 use std::collections::BTreeMap;
 
@@ -25,6 +25,8 @@ enum Node<T> {
 #[derive(Clone, Debug)]
 pub struct FileTree<T> {
     nodes: BTreeMap<String, Node<T>>,
+    /// The links and folders themselves. The path of a folder ends with a slash.
+    entries: BTreeMap<String, T>,
 }
 
 /// The object to which a path leads after links have been followed.
@@ -38,7 +40,7 @@ pub enum FileTreeEntry<'a, T> {
 
 impl<T> Default for FileTree<T> {
     fn default() -> Self {
-        Self { nodes: BTreeMap::new() }
+        Self { nodes: BTreeMap::new(), entries: BTreeMap::new() }
     }
 }
 
@@ -51,6 +53,11 @@ impl<T> FileTree<T> {
     /// Adds a symbolic link. `path` is canonical, and `content` is the target as the link has it.
     pub fn link(&mut self, path: String, content: Vec<u8>) {
         self.nodes.insert(path, Node::Link(content));
+    }
+
+    /// Adds the entry of a link, whose content is the target, or the empty one of a folder, whose path ends with a slash.
+    pub fn entry(&mut self, path: String, entry: T) {
+        self.entries.insert(path, entry);
     }
 
     /// The number of files and links.
@@ -111,6 +118,31 @@ impl<T> FileTree<T> {
         let mut found = BTreeMap::new();
         self.collect_files(folder, "", &mut vec![folder.to_owned()], &mut found)?;
         Ok(found.into_iter().collect())
+    }
+
+    /// Returns the files of the context of an image build. No link is followed.
+    ///
+    /// CodeBuild does not promise to unpack links and empty folders. So they are files below `.cdkd-restore`, from which the
+    /// commands of the build in `infra/template.yaml` make them again.
+    pub fn context_below(&self, folder: &str) -> Vec<(String, &T)> {
+        let below = if folder.is_empty() { String::new() } else { format!("{folder}/") };
+        let files = self.nodes.iter().filter_map(|(path, node)| match node {
+            Node::File(file) => Some((path.strip_prefix(&below)?.to_owned(), file)),
+            Node::Link(_) => None,
+        });
+        let is_empty = |folder: &str| {
+            let mut inside = self.entries.range(format!("{folder}/")..).skip(1);
+            !self.is_folder(folder) && inside.next().is_none_or(|(path, _)| !within(path, folder))
+        };
+        let others = self.entries.iter().filter_map(|(path, entry)| {
+            let name = path.strip_prefix(&below)?;
+            let name = match path.strip_suffix('/') {
+                Some(folder) => format!("folders/{}", name.strip_suffix('/').filter(|_| is_empty(folder))?),
+                None => format!("links/{name}"),
+            };
+            Some((format!(".cdkd-restore/{name}"), entry))
+        });
+        files.chain(others).collect()
     }
 
     fn collect_files<'a>(

@@ -17,6 +17,7 @@ use crate::plan::provider::keeper;
 use crate::plan::{self, Operation, Plan, Recorded, RequiredChange, Step, identity};
 use crate::protocol::call::{End, attributes};
 use crate::protocol::step::Fault;
+use crate::resource_types::facts;
 use crate::run::apply::Work;
 use crate::schema;
 use crate::secrets::placeholders::SecretPlaceholders;
@@ -71,6 +72,11 @@ impl Deploy<'_> {
         let Some(mut target) = target? else { return Ok(StepEnd::TooEarly) };
         if was_denied {
             target = self.replaceable(step, &target).await?;
+        }
+        let starts_instances = facts(target.type_name()).starts_instances;
+        let is_changed = matches!(step.operation, Operation::Create | Operation::Replace | Operation::Update);
+        if starts_instances && is_changed && target.has_new_permissions {
+            engine.wait_for_permissions().await;
         }
         let mut wanted = identity::described(target.type_name(), &target.desired);
         wanted.extend(engine.row(logical_id).iter().flat_map(|row| identity::embedded(row, &target.desired)));
@@ -321,9 +327,10 @@ impl Deploy<'_> {
             let live = engine.live_model(&row, &engine.identifier(&row)).await?;
             let (Some(live), Some(schema)) = (live, schema::lookup(row.resource_type())) else { continue };
             let mut told = attributes(&schema, &live);
-            // By now, an empty list is the answer.
+            // By now, an empty list is the answer. Attributes that are also properties are kept only if they are needed.
             let top = name.split('.').next().unwrap_or_default();
-            if let Some(value) = live.get(top).filter(|value| **value == json!([])) {
+            if let Some(value) = live.get(top).filter(|value| **value == json!([]) || !told.contains_key(top))
+            {
                 told.insert(top.to_owned(), value.clone());
             }
             let Some(mut row) = engine.row(&logical_id) else { continue };

@@ -94,10 +94,10 @@ impl Engine<'_> {
         let sets_list =
             plan::changes_shared_list(target.type_name(), &own) || plan::changes_tags(&target.schema, &own);
         if provider == ProviderKind::CloudControl
-            && sets_list
+            && (sets_list || plan::has_refused_echoes(target.type_name()))
             && let Some(live) = self.live_model(row, &identifier).await?
         {
-            self.keep_additions(target, row, &live, &mut patch)?;
+            self.fit_to_model(target, row, &live, &mut patch)?;
         }
         let error = match self.call(self.patch_request(target, row, &patch, &then), Some(row)).await {
             // The reason may be the model to which AWS has applied the patch (rules P21, P24).
@@ -112,7 +112,7 @@ impl Engine<'_> {
         let Some(live) = self.live_model(row, &identifier).await? else { return Err(error) };
         let mut complete = plan::complete_patch(&target.schema, &live, &target.body, &own);
         target.drop_unknown_secrets(row, &mut complete);
-        self.keep_additions(target, row, &live, &mut complete)?;
+        self.fit_to_model(target, row, &live, &mut complete)?;
         if complete == patch {
             return Err(error);
         }
@@ -125,14 +125,15 @@ impl Engine<'_> {
         self.call(self.patch_request(target, &row, &complete, &then), Some(&row)).await
     }
 
-    /// Keeps in a patch the tags and list items that the template has not set.
-    fn keep_additions(
+    /// Keeps in a patch the tags and list items that the template has not set, and drops the values that AWS would refuse.
+    fn fit_to_model(
         &self,
         target: &Target<'_>,
         row: &Row,
         live: &Value,
         patch: &mut Vec<Value>,
     ) -> Result<()> {
+        plan::drop_refused_echoes(target.type_name(), live, &target.body, patch);
         if self.keeps(Safeguard::KeepForeignTags) {
             plan::keep_tags_of_others(&target.schema, (&self.record(), row), live, patch)?;
         }
@@ -151,6 +152,12 @@ impl Engine<'_> {
         self.ask_handler(target, Some(row), after, vec![superseded(target, row)]).await
     }
 
+    /// Waits until all of AWS knows the roles and policies that this run has changed.
+    pub(super) async fn wait_for_permissions(&self) {
+        let left = self.permissions_changed.get() + self.settings.permission_delay - self.host.now();
+        self.pause(u64::try_from(left).unwrap_or(0), false).await;
+    }
+
     /// Asks the handler of a custom resource to create it, or to update it if there is a row `before`.
     pub(super) async fn ask_handler(
         &self,
@@ -162,8 +169,7 @@ impl Engine<'_> {
         if target.has_new_permissions {
             // A handler that is called before all services know its permissions may fail, and nobody can tell whether it may be
             // called again (rule P25).
-            let left = self.permissions_changed.get() + self.settings.permission_delay - self.host.now();
-            self.pause(u64::try_from(left).unwrap_or(0), false).await;
+            self.wait_for_permissions().await;
         }
         let old = match before {
             Some(before) => Some(self.host.readable(custom::written(&before.last_sent())).await?),

@@ -198,7 +198,13 @@ fn warning_about_kept_values(step: &Step) -> Option<String> {
         .as_ref()
         .filter(|_| step.operation == Operation::Update && step.provisioner == Provisioner::CloudControl)?;
     let kept = super::kept_by_aws(&schema::lookup(&step.type_name)?, &before.properties(), &step.desired);
-    (!kept.is_empty()).then(|| format!("AWS keeps what `{}` had in {}, because no update can remove a write-only property; set the value that you want", step.id, kept.join(", ")))
+    (!kept.is_empty()).then(|| {
+        format!(
+            "AWS keeps what `{}` had in {}, because no update resets it; set the value that you want",
+            step.id,
+            kept.join(", ")
+        )
+    })
 }
 
 fn place(key: &RecordKey, logical_id: &str) -> TemplateLocation {

@@ -8,7 +8,7 @@ use super::live::compare::is_nothing;
 use super::live::owners::without_recorded;
 use crate::error::{Code, Error, Result};
 use crate::resource_types::facts;
-use crate::schema::{PropertyPath, TypeSchema, changed, does_harm_again, patched, same};
+use crate::schema::{PropertyPath, Reset, TypeSchema, changed, does_harm_again, patched, reset, same};
 use crate::services;
 use crate::state::{Record, Row, RowView};
 use crate::value::{MASK, Node};
@@ -123,12 +123,13 @@ fn set_apart(value: &mut Value) {
 fn minted_anew(before: &Node, desired: &Node) -> Vec<String> {
     fn anew(before: Option<&Node>, desired: &Node) -> bool {
         match (before, desired) {
-            (Some(Node::Text(before)), Node::Text(desired)) => desired.secrets().any(|secret| {
+            (Some(Node::Text(before)), Node::Text(desired)) => {
                 // A mask without a note comes from another tool. Nobody can tell which secret it was, so it
                 // is taken to be the same.
-                secret.minted.is_some()
-                    && before.secrets().any(|known| known.minted.is_some() && known.minted != secret.minted)
-            }),
+                before.secrets().zip(desired.secrets()).any(|(known, secret)| {
+                    known.minted.is_some() && secret.minted.is_some() && known.minted != secret.minted
+                })
+            }
             (Some(Node::List(before)), Node::List(desired)) => {
                 desired.iter().enumerate().any(|(index, item)| anew(before.get(index), item))
             }
@@ -147,7 +148,7 @@ fn minted_anew(before: &Node, desired: &Node) -> Vec<String> {
 ///
 /// Whole properties are set with `add`, which also replaces. Write-only properties are sent again whatever
 /// has changed, because the model that the patch is applied to does not contain them (rule P5). For the same
-/// reason, a write-only property that is gone is not removed.
+/// reason, a write-only property that is gone is not removed. One that AWS would keep is [`reset`].
 pub fn patch(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<Value> {
     let changed = changed(before, desired);
     if changed.is_empty() {
@@ -171,19 +172,18 @@ pub fn patch(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<Value>
         }
     }
     for key in changed.iter().filter(|key| !wanted.contains_key(*key)) {
-        let hidden = schema.is_write_only(&PropertyPath::new([key.as_str()]));
-        if !hidden {
+        if let Some(Reset::To(default)) = reset(&schema.type_name, key, desired) {
+            operations.push(json!({ "op": "add", "path": pointer(key), "value": default }));
+        } else if !schema.is_write_only(&PropertyPath::new([key.as_str()])) {
             operations.push(json!({ "op": "remove", "path": pointer(key) }));
-        } else if let Some(reset) = facts(&schema.type_name).reset(key) {
-            operations.push(json!({ "op": "add", "path": pointer(key), "value": reset }));
         }
     }
     send_whole_definition(&schema.type_name, wanted, &mut operations);
     operations
 }
 
-/// Returns the write-only properties that are removed, and that no [`patch`] resets. A part of a property counts unless another
-/// write-only part takes its place, as one form of a function's code does for another.
+/// Returns the properties that are removed, and that no [`patch`] resets. A write-only part of a property counts unless another
+/// such part takes its place, as one form of a function's code does for another.
 pub fn kept_by_aws(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
     let is_set = |path: &PropertyPath| path.first(desired).is_some();
     let is_kept = |path: &&PropertyPath| {
@@ -192,9 +192,11 @@ pub fn kept_by_aws(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<
         path.first(before).is_some()
             && !has_successor
             && !(is_part && (desired.get(path.top()).is_none() || path.segments().iter().any(|it| it == "*")))
-            && facts(&schema.type_name).reset(path.top()).is_none()
+            && reset(&schema.type_name, path.top(), desired).is_none()
     };
-    schema.write_only.iter().filter(is_kept).map(ToString::to_string).collect()
+    let removed = changed(before, desired).into_iter().filter(|name| desired.get(name).is_none());
+    let never_reset = removed.filter(|name| reset(&schema.type_name, name, desired) == Some(Reset::Never));
+    schema.write_only.iter().filter(is_kept).map(ToString::to_string).chain(never_reset).collect()
 }
 
 /// Returns the value of a property without the parts that only a create can set and no read returns. The model to which AWS
@@ -341,7 +343,7 @@ fn keep(path: &PropertyPath, from: &Value, to: &mut Value) {
     }
 }
 
-fn pointer(key: &str) -> String {
+pub(super) fn pointer(key: &str) -> String {
     format!("/{}", key.replace('~', "~0").replace('/', "~1"))
 }
 
@@ -679,6 +681,14 @@ mod tests {
         assert_eq!(minted_anew(&minted("a"), &minted("b")), ["Env"]);
         assert_eq!(minted_anew(&minted("a"), &minted("a")), [""; 0]);
         assert_eq!(minted_anew(&masked, &minted("b")), [""; 0]);
+        let both = |identifiers: [&str; 2]| {
+            let secrets = identifiers.map(
+                |it| json!({"secret": "***", "minted": {"type": "T", "identifier": it, "attribute": "A"}}),
+            );
+            Node::from_document(&json!({"Env": {"$text": secrets}})).unwrap()
+        };
+        assert_eq!(minted_anew(&both(["a", "b"]), &both(["a", "b"])), [""; 0]);
+        assert_eq!(minted_anew(&both(["a", "b"]), &both(["b", "a"])), ["Env"]);
     }
 
     #[test]

@@ -6,6 +6,7 @@ mod build;
 pub mod custom;
 mod diff;
 mod early;
+mod echoes;
 mod foresight;
 pub mod identity;
 pub mod live;
@@ -35,6 +36,7 @@ pub use diff::{
     keep_items_of_others, kept_by_aws, patch, shared_lists, updatable,
 };
 pub use early::{early_needs, is_usable_early, settle_later};
+pub use echoes::{drop_refused_echoes, has_refused_echoes};
 pub use foresight::{PlannedResources, has_to_be_read};
 pub use nested::{dependents_to_undo, new_stack_id};
 pub use order::{dependencies_first, typical_seconds, weights};

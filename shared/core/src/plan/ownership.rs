@@ -98,7 +98,9 @@ pub fn has_generated_id(row: &Row) -> bool {
 
 /// Whether a create gives resources of a type their [marks](plan::mark).
 pub fn can_be_marked(schema: &TypeSchema) -> bool {
-    schema.tagging.as_ref().is_some_and(|tagging| tagging.on_create && tagging.property.segments().len() == 1)
+    schema.tagging.as_ref().is_some_and(|tagging| {
+        tagging.on_create && tagging.accepts_marks && tagging.property.segments().len() == 1
+    })
 }
 
 /// Says whose a resource is, if its tags tell. Those of a resource that cdkd has not created may name an earlier owner.

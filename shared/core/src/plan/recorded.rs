@@ -47,13 +47,29 @@ pub(super) fn reference(row: RowView<'_>) -> Node {
     if schema::is_expanded(type_name) {
         return Node::text(row.physical_id());
     }
+    // `Ref` is as secret as the attribute that it returns.
+    if let Some(name) =
+        facts(type_name).reference.filter(|name| schema::minted_secrets(type_name).contains(name))
+        && let Ok(secret) = attribute("", row, name)
+    {
+        return secret;
+    }
+    let model = || {
+        let mut model = if schema::refers_by_property(type_name) { row.model() } else { Value::Null };
+        // It counts whether the template sets the property, and not whether it was read as an attribute.
+        if let (Some((name, _)), Some(model)) = (facts(type_name).reference_without, model.as_object_mut()) {
+            model.retain(|known, _| {
+                known != name || row.properties().is_some_and(|it| it.get(name).is_some())
+            });
+        }
+        model
+    };
     if row.text("provisionedBy") != Some("cc-api") {
         let identifier = tool_identifier(row);
-        let referred = identifier.map(|identifier| schema::reference(type_name, &identifier, &row.model()));
+        let referred = identifier.map(|identifier| schema::reference(type_name, &identifier, &model()));
         return Node::text(referred.unwrap_or_else(|| row.physical_id().to_owned()));
     }
-    let model = if schema::refers_by_property(type_name) { row.model() } else { Value::Null };
-    Node::text(schema::reference(type_name, row.physical_id(), &model))
+    Node::text(schema::reference(type_name, row.physical_id(), &model()))
 }
 
 /// Returns the value of `Fn::GetAtt`. A value that comes from AWS is plain text (rule S15). If a secret is
@@ -99,17 +115,19 @@ pub(super) fn attribute(logical_id: &str, row: RowView<'_>, name: &str) -> Resul
     Err(error)
 }
 
-/// Whether AWS can tell an attribute that a row lacks. The command line tool does not record all of them.
+/// Whether AWS can tell an attribute that a row lacks. The command line tool does not record all of them, and cdkd reads those
+/// that are also properties only when a template asks for them.
 pub(super) fn can_be_read(row: RowView<'_>, name: &str) -> bool {
-    let type_name = row.resource_type();
+    let top = name.split('.').next().unwrap_or_default();
+    let may_be_missing = row.text("provisionedBy") != Some("cc-api") || name == ADDED_LATER;
     let is_listed = |schema: schema::TypeSchema| {
-        let top = name.split('.').next().unwrap_or_default();
-        schema.provisionable() && names_of_attributes(&schema).any(|known| known == top)
+        let is_kept = names_of_attributes(&schema).any(|known| known == top);
+        schema.provisionable()
+            && (is_kept && may_be_missing || schema.more_attributes.iter().any(|known| known == top))
     };
-    (row.text("provisionedBy") != Some("cc-api") || name == ADDED_LATER)
-        && row.own(STACK).is_none()
+    row.own(STACK).is_none()
         && !row.is_unfinished()
-        && schema::lookup(type_name).is_some_and(is_listed)
+        && schema::lookup(row.resource_type()).is_some_and(is_listed)
 }
 
 /// Returns the attributes for which an evaluation has asked in vain although AWS can tell them, with the ids of their resources.
@@ -238,6 +256,15 @@ pub fn located(identifier: &str, (account, region): (&Account, &Region)) -> Stri
 /// Cloud Control, its row has the physical id of CloudFormation or of the command line tool, which may differ from the identifier.
 /// Rows before version 7 do not say how it was created.
 pub fn identifiers(row: &Row) -> Vec<(String, String)> {
+    let properties = row.view().properties().unwrap_or(&Value::Null);
+    let current = |(type_name, identifier): (String, String)| {
+        let identifier = schema::identifier_after_update(&type_name, identifier, properties);
+        (type_name, identifier)
+    };
+    identifiers_on_record(row).into_iter().map(current).collect()
+}
+
+fn identifiers_on_record(row: &Row) -> Vec<(String, String)> {
     if row.own("parts").is_none()
         && let Some(parts) = schema::expand(row.resource_type(), &row.properties())
     {

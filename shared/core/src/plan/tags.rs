@@ -4,6 +4,7 @@
 use serde_json::{Map, Value, json};
 
 use super::diff::is_reverted;
+use super::ownership::can_be_marked;
 use crate::error::{Code, Error, Result};
 use crate::schema::{TagShape, TypeSchema, patched};
 use crate::services::MARK;
@@ -28,7 +29,7 @@ pub fn mark(schema: &TypeSchema, mut properties: Value, stack: &str, logical_id:
     placeholders.insert("cdkd:stack".into(), json!(stack));
     placeholders.insert("cdkd:logical-id".into(), json!(logical_id.replace('~', "/")));
     placeholders.insert(MARK.into(), json!(token));
-    if schema.tagging.as_ref().is_some_and(|tagging| tagging.on_create) {
+    if can_be_marked(schema) {
         merge(schema, &mut properties, &placeholders, true);
     }
     properties
@@ -122,7 +123,7 @@ pub fn keep_tags_of_others(
 }
 
 /// Adds the tags that the properties do not have yet. With `all`, either all of them are added or none,
-/// because AWS allows 50 tags on a resource.
+/// because a resource may have only so many.
 fn merge(schema: &TypeSchema, properties: &mut Value, tags: &Map<String, Value>, all: bool) {
     let Some(tagging) = &schema.tagging else { return };
     let [property] = tagging.property.segments() else { return };
@@ -131,7 +132,7 @@ fn merge(schema: &TypeSchema, properties: &mut Value, tags: &Map<String, Value>,
         TagShape::Map => {
             let known = properties.entry(property.clone()).or_insert_with(|| json!({}));
             if let Some(known) = known.as_object_mut() {
-                if all && known.len() + tags.len() > 50 {
+                if all && known.len() + tags.len() > tagging.most {
                     return;
                 }
                 for (key, value) in tags {
@@ -142,7 +143,7 @@ fn merge(schema: &TypeSchema, properties: &mut Value, tags: &Map<String, Value>,
         TagShape::List | TagShape::PropagatingList => {
             let known = properties.entry(property.clone()).or_insert_with(|| json!([]));
             if let Some(known) = known.as_array_mut() {
-                if all && known.len() + tags.len() > 50 {
+                if all && known.len() + tags.len() > tagging.most {
                     return;
                 }
                 for (key, value) in tags {
@@ -206,5 +207,10 @@ mod tests {
         let full: Vec<Value> = (0..49).map(|n| json!({"Key": n.to_string(), "Value": "v"})).collect();
         let unmarked = mark(&schema, json!({ "Tags": full }), "Web", "Queue", "t");
         assert_eq!(unmarked["Tags"].as_array().unwrap().len(), 49);
+        // The first type allows no colon in a key, and the second only ten tags.
+        for (type_name, own) in [("AWS::SSO::Application", &full[..0]), ("AWS::Glue::Schema", &full[..8])] {
+            let properties = json!({ "Tags": own });
+            assert_eq!(mark(&lookup(type_name).unwrap(), properties.clone(), "Web", "R", "t"), properties);
+        }
     }
 }

@@ -2,11 +2,12 @@
 
 use serde_json::Value;
 
-use super::{DeleteAction, Naming, ORDINARY, ServiceDelete, ToolId, TypeFacts};
+use super::{DeleteAction, Naming, ORDINARY, ServiceDelete, ToolId, TypeFacts, echoes};
 use crate::json::scalar;
 use crate::resource_types::Service;
 
 pub(super) const TYPES: &[TypeFacts] = &[
+    TypeFacts { name: "AWS::DataBrew::Recipe", changes_case_of_names: true, ..ORDINARY },
     TypeFacts { name: "AWS::DataPipeline::Pipeline", attribute_aliases: &[("Id", "PipelineId")], ..ORDINARY },
     TypeFacts {
         name: "AWS::Elasticsearch::Domain",
@@ -37,7 +38,12 @@ pub(super) const TYPES: &[TypeFacts] = &[
         ..ORDINARY
     },
     TypeFacts { name: "AWS::Glue::Integration", reference: Some("IntegrationArn"), ..ORDINARY },
-    TypeFacts { name: "AWS::Glue::Job", naming: Naming::AnyCase("Name", 255), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::Glue::Job",
+        drop_refused_echoes: Some(echoes::of_job),
+        naming: Naming::AnyCase("Name", 255),
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::Glue::Table",
         // The template has the name a second time, in `DatabaseInput` or `TableInput`.
@@ -50,11 +56,14 @@ pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts { name: "AWS::Glue::Workflow", naming: Naming::AnyCase("Name", 255), ..ORDINARY },
     TypeFacts {
         name: "AWS::KinesisFirehose::DeliveryStream",
+        // It needs a part that only a create may have.
+        not_sent_again: &["IcebergDestinationConfiguration"],
         filled_by_aws: &["ExtendedS3DestinationConfiguration"],
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::OpenSearchService::Domain",
+        drop_refused_echoes: Some(echoes::of_domain),
         naming: Naming::LowerCase("DomainName", 28),
         update_policies: &["EnableVersionUpgrade"],
         ..ORDINARY

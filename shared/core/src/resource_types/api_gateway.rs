@@ -1,6 +1,6 @@
 //! What is special about the types of API Gateway.
 
-use super::{Naming, ORDINARY, TypeFacts};
+use super::{Naming, ORDINARY, TypeFacts, echoes};
 
 pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {
@@ -9,53 +9,14 @@ pub(super) const TYPES: &[TypeFacts] = &[
         minted_secrets: &["Value"],
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::ApiGateway::Authorizer", reference: Some("AuthorizerId"), ..ORDINARY },
-    TypeFacts { name: "AWS::ApiGateway::Deployment", reference: Some("DeploymentId"), ..ORDINARY },
-    TypeFacts {
-        name: "AWS::ApiGateway::DocumentationPart",
-        reference: Some("DocumentationPartId"),
-        ..ORDINARY
-    },
-    TypeFacts {
-        name: "AWS::ApiGateway::DocumentationVersion",
-        reference: Some("DocumentationVersion"),
-        ..ORDINARY
-    },
-    TypeFacts { name: "AWS::ApiGateway::Model", reference: Some("Name"), ..ORDINARY },
-    TypeFacts {
-        name: "AWS::ApiGateway::RequestValidator",
-        reference: Some("RequestValidatorId"),
-        ..ORDINARY
-    },
-    TypeFacts { name: "AWS::ApiGateway::Resource", reference: Some("ResourceId"), ..ORDINARY },
+    TypeFacts { name: "AWS::ApiGateway::BasePathMapping", empty_identifier_part: "(none)", ..ORDINARY },
     TypeFacts {
         name: "AWS::ApiGateway::Stage",
         // The name is a part of the URL.
         naming: Naming::Never,
-        reference: Some("StageName"),
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::ApiGatewayV2::ApiMapping", reference: Some("ApiMappingId"), ..ORDINARY },
-    TypeFacts { name: "AWS::ApiGatewayV2::Authorizer", reference: Some("AuthorizerId"), ..ORDINARY },
-    TypeFacts { name: "AWS::ApiGatewayV2::Deployment", reference: Some("DeploymentId"), ..ORDINARY },
-    TypeFacts {
-        name: "AWS::ApiGatewayV2::Integration",
-        reference: Some("IntegrationId"),
-        only_stores_names: true,
-        ..ORDINARY
-    },
-    TypeFacts {
-        name: "AWS::ApiGatewayV2::IntegrationResponse",
-        reference: Some("IntegrationResponseId"),
-        ..ORDINARY
-    },
-    TypeFacts { name: "AWS::ApiGatewayV2::Model", reference: Some("ModelId"), ..ORDINARY },
-    TypeFacts {
-        name: "AWS::ApiGatewayV2::Route",
-        reference: Some("RouteId"),
-        only_stores_names: true,
-        ..ORDINARY
-    },
-    TypeFacts { name: "AWS::ApiGatewayV2::RouteResponse", reference: Some("RouteResponseId"), ..ORDINARY },
-    TypeFacts { name: "AWS::ApiGatewayV2::Stage", reference: Some("StageName"), ..ORDINARY },
+    TypeFacts { name: "AWS::ApiGatewayV2::Integration", only_stores_names: true, ..ORDINARY },
+    TypeFacts { name: "AWS::ApiGatewayV2::Route", only_stores_names: true, ..ORDINARY },
+    TypeFacts { name: "AWS::ApiGatewayV2::Stage", drop_refused_echoes: Some(echoes::of_stage), ..ORDINARY },
 ];

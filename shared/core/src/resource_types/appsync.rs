@@ -7,7 +7,12 @@ pub(super) const TYPES: &[TypeFacts] = &[
         name: "AWS::AppSync::ApiKey",
         reference: Some("Arn"),
         missing_identifier_part: Some(|reference, _| Some(("ApiKeyId", reference.rsplit_once('/')?.1))),
-        minted_secrets: &["ApiKey"],
+        // The id of a key is the key itself.
+        minted_secrets: &["ApiKey", "ApiKeyId", "Arn"],
+        parent_of_credential: Some("ApiId"),
+        physical_id_is_identifier: true,
+        // An import would need the key in plain text.
+        is_created_once: true,
         ..ORDINARY
     },
     TypeFacts {

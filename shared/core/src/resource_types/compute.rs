@@ -25,6 +25,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
     },
     TypeFacts {
         name: "AWS::AutoScaling::AutoScalingGroup",
+        starts_instances: true,
         naming: Naming::AnyCase("AutoScalingGroupName", 255),
         changed_by_aws: &["DesiredCapacity"],
         update_policies: &["AutoScalingReplacingUpdate", "AutoScalingRollingUpdate"],
@@ -52,7 +53,6 @@ pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::Batch::JobDefinition",
         naming: Naming::AnyCase("JobDefinitionName", 128),
-        reference: Some("JobDefinitionArn"),
         missing_identifier_part: Some(|reference, _| {
             Some(("JobDefinitionName", reference.rsplit_once('/')?.1.split(':').next()?))
         }),

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{DeleteAction, Naming, ORDINARY, ServiceDelete, TypeFacts};
+use super::{DeleteAction, Naming, ORDINARY, ServiceDelete, TypeFacts, echoes};
 use crate::resource_types::Service;
 
 pub(super) const TYPES: &[TypeFacts] = &[
@@ -33,8 +33,8 @@ pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts { name: "AWS::ECS::Cluster", naming: Naming::AnyCase("ClusterName", 255), ..ORDINARY },
     TypeFacts {
         name: "AWS::ECS::Service",
+        drop_refused_echoes: Some(echoes::of_service),
         naming: Naming::AnyCase("ServiceName", 255),
-        reference: Some("ServiceArn"),
         typical_seconds: 62,
         changed_by_aws: &["DesiredCount", "TaskDefinition"],
         ..ORDINARY

@@ -18,11 +18,6 @@ pub(super) const TYPES: &[TypeFacts] = &[
         ..ORDINARY
     },
     TypeFacts {
-        name: "AWS::CodeDeploy::DeploymentGroup",
-        reference: Some("DeploymentGroupName"),
-        ..ORDINARY
-    },
-    TypeFacts {
         name: "AWS::CodePipeline::Pipeline",
         naming: Naming::AnyCase("Name", 100),
         warning: Some(warning_about_pipeline),

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Grant, ListedResources, Naming, ORDINARY, ServiceDelete, ToolId, TypeFacts};
+use super::{Grant, ListedResources, Naming, ORDINARY, Properties, ServiceDelete, ToolId, TypeFacts, echoes};
 
 pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {
@@ -10,9 +10,11 @@ pub(super) const TYPES: &[TypeFacts] = &[
         more_attributes: &["AssociationId"],
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::EC2::EIP", reference: Some("PublicIp"), needs_allocation_id: true, ..ORDINARY },
+    TypeFacts { name: "AWS::EC2::EC2Fleet", starts_instances: true, ..ORDINARY },
+    TypeFacts { name: "AWS::EC2::EIP", needs_lookup: Some(|id| !id.contains('|')), ..ORDINARY },
     TypeFacts {
         name: "AWS::EC2::Instance",
+        starts_instances: true,
         typical_seconds: 15,
         extended_by_aws: &["BlockDeviceMappings", "Volumes"],
         may_wait_for_signals: true,
@@ -36,6 +38,10 @@ pub(super) const TYPES: &[TypeFacts] = &[
     },
     TypeFacts {
         name: "AWS::EC2::SecurityGroup",
+        reference_without: Some(("VpcId", "GroupName")),
+        needs_lookup: Some(|id| !id.starts_with("sg-")),
+        tool_id: Some(ToolId::Whole(|id| id.starts_with("sg-").then(|| id.to_owned()))),
+        always_returned: Properties::Only(&["SecurityGroupEgress", "SecurityGroupIngress"]),
         is_released_late: true,
         name_scope: &["VpcId"],
         naming: Naming::AnyCase("GroupName", 255),
@@ -64,8 +70,21 @@ pub(super) const TYPES: &[TypeFacts] = &[
         service_delete: Some(ServiceDelete::Rule),
         ..ORDINARY
     },
+    TypeFacts { name: "AWS::EC2::SpotFleet", starts_instances: true, ..ORDINARY },
     TypeFacts { name: "AWS::EC2::Subnet", is_released_late: true, ..ORDINARY },
-    TypeFacts { name: "AWS::EC2::Volume", service_delete: Some(ServiceDelete::Volume), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::EC2::TransitGatewayRouteTablePropagation",
+        reference_of_identifier: Some(|id| {
+            id.split_once('|').map(|(table, attachment)| format!("{attachment}_{table}"))
+        }),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::EC2::Volume",
+        drop_refused_echoes: Some(echoes::of_volume),
+        service_delete: Some(ServiceDelete::Volume),
+        ..ORDINARY
+    },
     TypeFacts { name: "AWS::EC2::VPCCidrBlock", reference: Some("Id"), ..ORDINARY },
     TypeFacts {
         name: "AWS::EC2::VPCGatewayAttachment",

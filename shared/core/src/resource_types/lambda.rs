@@ -13,7 +13,6 @@ pub(super) const TYPES: &[TypeFacts] = &[
     },
     TypeFacts {
         name: "AWS::Lambda::Function",
-        resets: &[("SnapStart", r#"{"ApplyOn": "None"}"#)],
         naming: Naming::AnyCase("FunctionName", 64),
         typical_seconds: 8,
         // A pending function refuses calls, versions and aliases, but not these (AWS Lambda Developer Guide,

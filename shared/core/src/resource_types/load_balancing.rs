@@ -1,6 +1,6 @@
 //! What is special about the types of Elastic Load Balancing.
 
-use super::{Naming, ORDINARY, TypeFacts};
+use super::{Naming, ORDINARY, TypeFacts, echoes};
 
 pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {
@@ -12,6 +12,11 @@ pub(super) const TYPES: &[TypeFacts] = &[
         name: "AWS::ElasticLoadBalancingV2::Listener",
         filled_by_aws: &["ListenerAttributes"],
         changed_by_aws: &["DefaultActions"],
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::ElasticLoadBalancingV2::ListenerRule",
+        drop_refused_echoes: Some(echoes::of_listener_rule),
         ..ORDINARY
     },
     TypeFacts {
@@ -30,6 +35,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
     },
     TypeFacts {
         name: "AWS::ElasticLoadBalancingV2::TargetGroup",
+        drop_refused_echoes: Some(echoes::of_target_group),
         naming: Naming::AnyCase("Name", 32),
         typical_seconds: 17,
         filled_by_aws: &["TargetGroupAttributes"],

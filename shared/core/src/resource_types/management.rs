@@ -5,18 +5,7 @@ use serde_json::Value;
 use super::{Naming, ORDINARY, TypeFacts};
 
 pub(super) const TYPES: &[TypeFacts] = &[
-    TypeFacts {
-        name: "AWS::AppConfig::ConfigurationProfile",
-        reference: Some("ConfigurationProfileId"),
-        ..ORDINARY
-    },
     TypeFacts { name: "AWS::AppConfig::Deployment", reference: Some("DeploymentNumber"), ..ORDINARY },
-    TypeFacts { name: "AWS::AppConfig::Environment", reference: Some("EnvironmentId"), ..ORDINARY },
-    TypeFacts {
-        name: "AWS::AppConfig::HostedConfigurationVersion",
-        reference: Some("VersionNumber"),
-        ..ORDINARY
-    },
     TypeFacts {
         name: "AWS::CE::CostCategory",
         // AWS adds their type to the rules.
@@ -42,11 +31,8 @@ pub(super) const TYPES: &[TypeFacts] = &[
         needs_write_only_again: true,
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::SSM::MaintenanceWindowTarget", reference: Some("WindowTargetId"), ..ORDINARY },
-    TypeFacts { name: "AWS::SSM::MaintenanceWindowTask", reference: Some("WindowTaskId"), ..ORDINARY },
     TypeFacts {
         name: "AWS::SSM::Parameter",
-        resets: &[("AllowedPattern", r#""""#), ("Description", r#""""#)],
         naming: Naming::AnyCase("Name", 1011),
         reserved_prefixes: &["aws", "ssm"],
         only_stores_names: true,

@@ -30,8 +30,14 @@ pub(super) const TYPES: &[TypeFacts] = &[
         also_create_only: &["GroupName"],
         ..ORDINARY
     },
+    TypeFacts { name: "AWS::SES::ConfigurationSetEventDestination", reference: Some("Id"), ..ORDINARY },
     TypeFacts { name: "AWS::SES::ConfigurationSet", naming: Naming::AnyCase("Name", 64), ..ORDINARY },
-    TypeFacts { name: "AWS::SES::ReceiptRule", reference: Some("RuleName"), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::SES::ReceiptRule",
+        attribute_aliases: &[("Id", "RuleName")],
+        reference: Some("RuleName"),
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::SNS::Subscription",
         is_attachment: true,

@@ -20,6 +20,7 @@ mod containers;
 mod databases;
 mod developer_tools;
 mod ec2;
+mod echoes;
 mod iam;
 mod lambda;
 mod load_balancing;
@@ -87,8 +88,6 @@ pub struct TypeFacts {
     /// stack may stand for it.
     pub is_attachment: bool,
     pub embedded: Option<Embedded>,
-    /// Write-only properties, each with the JSON that resets it. No patch can remove them, because the model lacks them.
-    pub resets: &'static [(&'static str, &'static str)],
     /// Whether AWS releases a resource only some time after the delete of what has used it, such as a function with its network
     /// interfaces (rule P27).
     pub is_released_late: bool,
@@ -104,17 +103,23 @@ pub struct TypeFacts {
     pub reserved_prefixes: &'static [&'static str],
 
     // These facts say how a resource is referred to.
-    /// The property that `Ref` returns, if that is not the identifier. It comes from the section "Return
-    /// values" of the type in the CloudFormation Template Reference. For some types this section names a
-    /// string that CloudFormation generates (`AWS::ApiGateway::Method`, `AWS::EC2::Route`). No API accepts
-    /// such a string, so cdkd uses the identifier instead.
+    /// The property that `Ref` returns, if that is not the identifier and the table of types lacks it. It comes from the
+    /// section "Return values" of the type in the CloudFormation Template Reference.
     pub reference: Option<&'static str>,
+    /// A property without which `Ref` returns another one, and that other one.
+    pub reference_without: Option<(&'static str, &'static str)>,
+    /// What the identifier has in the place of an empty part.
+    pub empty_identifier_part: &'static str,
     /// Computes what `Ref` returns from the identifier, if no property has it.
     pub reference_of_identifier: Option<fn(&str) -> Option<String>>,
     /// The reverse of [`Self::reference_of_identifier`].
     pub identifier_of_reference: Option<fn(&Account, &Region, &str) -> String>,
     /// Finds a part of the identifier that neither the template has nor the physical id as a whole.
     pub missing_identifier_part: Option<IdentifierPart>,
+    /// The parts of the identifier that an update changes. The physical id on record stays, and the properties have them.
+    pub changing_identifier: &'static [&'static str],
+    /// If the identifier ends with a credential, the property that is its other part: see [`crate::schema::secret_identifier`].
+    pub parent_of_credential: Option<&'static str>,
     /// The attributes that have another name in `Fn::GetAtt` than in the schema, each with its path in the
     /// schema.
     pub attribute_aliases: &'static [(&'static str, &'static str)],
@@ -150,6 +155,8 @@ pub struct TypeFacts {
     /// Whether a resource does its work while AWS still spreads it, so that a run does not wait for the end
     /// of its create (rule P31).
     pub settles_later: bool,
+    /// Whether a resource starts instances. One that starts before EC2 knows the role of its profile gets no credentials.
+    pub starts_instances: bool,
     /// The property with the name under which other stacks can read a resource from Parameter Store.
     pub parameter_name: Option<&'static str>,
     /// Whether a resource adds a type to the registry of the account.
@@ -158,6 +165,8 @@ pub struct TypeFacts {
     // These facts say how a resource is updated.
     /// Properties whose change needs a new resource, although the schema does not say so.
     pub also_create_only: &'static [&'static str],
+    /// Takes the values out of a model that the service returns with a read and refuses in an update.
+    pub drop_refused_echoes: Option<fn(&mut Value, &Value)>,
     /// Write-only properties that an update contains only if they have changed.
     pub not_sent_again: &'static [&'static str],
     /// Write-only properties that AWS carries out whenever it gets them.
@@ -200,6 +209,8 @@ pub struct TypeFacts {
     pub always_returned: Properties,
     /// Whether AWS adds something to documents that are texts. It returns those of most types unchanged.
     pub adds_to_documents: bool,
+    /// Whether AWS returns names that people have chosen in another case.
+    pub changes_case_of_names: bool,
     /// Lists in which AWS returns items that are resources of their own.
     pub listed_resources: &'static [ListedResources],
 
@@ -232,9 +243,9 @@ pub struct TypeFacts {
     pub tool_id: Option<ToolId>,
     /// Makes the ARN that Cloud Control wants, for rows in which the command line tool has not recorded it.
     pub unrecorded_arn: Option<UnrecordedArn>,
-    /// Whether the physical id is a public address, beside which Cloud Control needs the id of its
-    /// allocation.
-    pub needs_allocation_id: bool,
+    /// Whether only EC2 can tell the identifier for a physical id of CloudFormation, such as a public address or the name of a
+    /// security group.
+    pub needs_lookup: Option<fn(&str) -> bool>,
     /// Whether CloudFormation can neither import a resource nor create it again beside the existing one.
     pub is_created_once: bool,
     /// For a type that only its service can make, the property without which CloudFormation can create a
@@ -252,16 +263,19 @@ const ORDINARY: TypeFacts = TypeFacts {
     scope_outside_identifier: None,
     is_attachment: false,
     embedded: None,
-    resets: &[],
     is_released_late: false,
     naming: Naming::BySchema,
     name_suffix: None,
     named_otherwise_by: &[],
     reserved_prefixes: &[],
     reference: None,
+    reference_without: None,
+    empty_identifier_part: "",
     reference_of_identifier: None,
     identifier_of_reference: None,
     missing_identifier_part: None,
+    changing_identifier: &[],
+    parent_of_credential: None,
     attribute_aliases: &[],
     minted_secrets: &[],
     versions: &[],
@@ -275,9 +289,11 @@ const ORDINARY: TypeFacts = TypeFacts {
     only_stores_names: false,
     usable_early_by: None,
     settles_later: false,
+    starts_instances: false,
     parameter_name: None,
     changes_registry: false,
     also_create_only: &[],
+    drop_refused_echoes: None,
     not_sent_again: &[],
     carried_out_again: &[],
     needs_write_only_again: false,
@@ -295,6 +311,7 @@ const ORDINARY: TypeFacts = TypeFacts {
     changed_by_aws: &[],
     always_returned: Properties::Only(&[]),
     adds_to_documents: false,
+    changes_case_of_names: false,
     listed_resources: &[],
     update_policies: &[],
     acts_on_any_policy: false,
@@ -308,7 +325,7 @@ const ORDINARY: TypeFacts = TypeFacts {
     physical_id_is_identifier: false,
     tool_id: None,
     unrecorded_arn: None,
-    needs_allocation_id: false,
+    needs_lookup: None,
     is_created_once: false,
     coexists_without: None,
     inline_policy_of: None,
@@ -336,10 +353,5 @@ impl TypeFacts {
     pub fn hidden_scope(&self, properties: &Value) -> Option<String> {
         let (property, visible) = self.scope_outside_identifier?;
         properties[property].as_str().filter(|scope| *scope != visible).map(str::to_owned)
-    }
-
-    /// Returns the value that resets a write-only property.
-    pub fn reset(&self, property: &str) -> Option<Value> {
-        serde_json::from_str(self.resets.iter().find(|(name, _)| *name == property)?.1).ok()
     }
 }

@@ -35,12 +35,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         always_returned: Properties::All,
         ..ORDINARY
     },
-    TypeFacts {
-        name: "AWS::Logs::LogStream",
-        naming: Naming::AnyCase("LogStreamName", 512),
-        reference: Some("LogStreamName"),
-        ..ORDINARY
-    },
+    TypeFacts { name: "AWS::Logs::LogStream", naming: Naming::AnyCase("LogStreamName", 512), ..ORDINARY },
     TypeFacts {
         name: "AWS::Logs::MetricFilter",
         naming: Naming::AnyCase("FilterName", 512),
@@ -50,7 +45,6 @@ pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::Logs::SubscriptionFilter",
         naming: Naming::AnyCase("FilterName", 512),
-        reference: Some("FilterName"),
         ..ORDINARY
     },
 ];

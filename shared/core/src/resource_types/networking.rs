@@ -25,7 +25,8 @@ pub(super) const TYPES: &[TypeFacts] = &[
     },
     TypeFacts {
         name: "AWS::Route53::RecordSet",
-        reference: Some("Name"),
+        reference_of_identifier: Some(|id| Some(id.split('|').next()?.trim_end_matches('.').to_owned())),
+        changing_identifier: &["SetIdentifier", "Type"],
         missing_identifier_part: Some(|_, _| Some(("SetIdentifier", ""))),
         // An update would add a record with the new name, and leave the old one.
         also_create_only: &["Name"],

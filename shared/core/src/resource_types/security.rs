@@ -1,6 +1,6 @@
 //! What is special about the types of the services for keys, secrets, directories and protection.
 
-use super::{Naming, ORDINARY, ToolId, TypeFacts};
+use super::{Naming, ORDINARY, ToolId, TypeFacts, echoes};
 
 pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {
@@ -14,10 +14,16 @@ pub(super) const TYPES: &[TypeFacts] = &[
         attribute_aliases: &[("Id", "DirectoryId")],
         ..ORDINARY
     },
+    TypeFacts {
+        name: "AWS::GuardDuty::Detector",
+        drop_refused_echoes: Some(echoes::of_detector),
+        ..ORDINARY
+    },
     TypeFacts { name: "AWS::GuardDuty::Filter", reference: Some("Name"), ..ORDINARY },
     TypeFacts { name: "AWS::GuardDuty::IPSet", reference: Some("Id"), ..ORDINARY },
     TypeFacts { name: "AWS::GuardDuty::Master", reference: Some("MasterId"), ..ORDINARY },
     TypeFacts { name: "AWS::GuardDuty::Member", reference: Some("MemberId"), ..ORDINARY },
+    TypeFacts { name: "AWS::GuardDuty::PublishingDestination", reference: Some("Id"), ..ORDINARY },
     TypeFacts { name: "AWS::GuardDuty::ThreatIntelSet", reference: Some("Id"), ..ORDINARY },
     TypeFacts {
         name: "AWS::IdentityStore::User",
@@ -26,12 +32,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         ..ORDINARY
     },
     TypeFacts { name: "AWS::KMS::Alias", is_attachment: true, ..ORDINARY },
-    TypeFacts {
-        name: "AWS::KMS::Key",
-        resets: &[("RotationPeriodInDays", "365")],
-        typical_seconds: 15,
-        ..ORDINARY
-    },
+    TypeFacts { name: "AWS::KMS::Key", typical_seconds: 15, ..ORDINARY },
     TypeFacts {
         name: "AWS::SecretsManager::RotationSchedule",
         needed_macro: Some(("HostedRotationLambda", "AWS::SecretsManager-")),

@@ -33,6 +33,7 @@ fn named(facts: &TypeFacts) -> Vec<(&'static str, Vec<&'static str>)> {
         facts.name_scope,
         facts.named_otherwise_by,
         facts.minted_secrets,
+        facts.changing_identifier,
         facts.also_create_only,
         facts.not_sent_again,
         facts.carried_out_again,
@@ -44,12 +45,15 @@ fn named(facts: &TypeFacts) -> Vec<(&'static str, Vec<&'static str>)> {
         facts.more_attributes,
     ]
     .concat();
-    own.extend([facts.reference, facts.parameter_name, facts.coexists_without].into_iter().flatten());
     own.extend(
-        facts.resets.iter().chain(&facts.scope_outside_identifier).chain(&facts.needed_macro).map(|it| it.0),
+        [facts.reference, facts.parent_of_credential, facts.parameter_name, facts.coexists_without]
+            .into_iter()
+            .flatten(),
     );
+    own.extend(facts.scope_outside_identifier.iter().chain(&facts.needed_macro).map(|it| it.0));
     own.extend(facts.attribute_aliases.iter().chain(&facts.definition).map(|it| it.1));
     own.extend(facts.versions.iter().filter(|name| **name != "Ref"));
+    own.extend(facts.reference_without.into_iter().flat_map(<[_; 2]>::from));
     own.extend(facts.name_suffix.map(|suffix| suffix.when));
     if let Naming::AnyCase(property, _) | Naming::LowerCase(property, _) = facts.naming {
         own.push(property);

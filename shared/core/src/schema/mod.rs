@@ -23,6 +23,8 @@ mod expand;
 mod name;
 mod path;
 mod reference;
+mod resets;
+pub mod secret_identifier;
 mod shape;
 mod table;
 mod tags;
@@ -33,10 +35,11 @@ pub use expand::{ExpandedPart, expand, expanded_reference, is_custom, is_expande
 pub use name::{NameRule, NameSeed, physical_name};
 pub use path::{PropertyPath, same};
 pub use reference::{
-    ADDED_LATER, DefaultDeletion, attribute, default_deletion_policy, identifier, identifier_of_reference,
-    identifier_with, is_compound_identifier, minted_secrets, names_minted_secrets, names_of_attributes,
-    reference, refers_by_property,
+    ADDED_LATER, DefaultDeletion, attribute, default_deletion_policy, identifier, identifier_after_update,
+    identifier_of_reference, identifier_with, is_compound_identifier, minted_secrets, names_minted_secrets,
+    names_of_attributes, reference, refers_by_property,
 };
+pub use resets::{Reset, reset};
 pub use shape::Shapes;
 use table::Entry;
 pub use table::type_names;
@@ -99,6 +102,11 @@ pub struct TypeSchema {
     pub primary_identifier: Vec<PropertyPath>,
     /// Other sets of properties that identify the resource.
     pub additional_identifiers: Vec<Vec<PropertyPath>>,
+    /// The property that `Ref` returns, if that is not the identifier.
+    pub reference: Option<String>,
+    /// The documented attributes that are neither read-only nor a part of the identifier. Most are also properties, which AWS
+    /// chooses if a template leaves them out.
+    pub more_attributes: Vec<String>,
     /// Properties that a create needs.
     pub required: Vec<String>,
     /// Whether a replacement has to delete the old resource first, because the two cannot exist at the same
@@ -170,7 +178,9 @@ fn mask(name: &str, is_inside: bool, value: &mut Value) {
 impl TypeSchema {
     fn apply_facts(&mut self) {
         name::apply_reviewed_rules(self);
-        let also = facts(&self.type_name).also_create_only.iter();
+        let facts = facts(&self.type_name);
+        self.reference = facts.reference.map(str::to_owned).or(self.reference.take());
+        let also = facts.also_create_only.iter();
         self.create_only.extend(also.map(|property| PropertyPath::new([(*property).to_owned()])));
     }
 
@@ -218,6 +228,7 @@ impl TypeSchema {
             tagging: Tagging::from_schema(schema),
             name: NameRule::from_schema(&type_name, schema),
             type_name,
+            ..Self::default()
         })
     }
 
@@ -271,7 +282,9 @@ impl TypeSchema {
         let tops = paths.into_iter().flatten().chain(self.additional_identifiers.iter().flatten());
         let tops = tops.filter_map(|path| path.segments().first()).map(String::as_str);
         let members = self.shapes.members();
-        tops.chain(self.required.iter().map(String::as_str)).chain(members).collect()
+        tops.chain(self.required.iter().chain(&self.more_attributes).map(String::as_str))
+            .chain(members)
+            .collect()
     }
 
     /// Whether only AWS sets the value at this path.
@@ -342,6 +355,8 @@ impl TypeSchema {
                 "maybe-create-only" => schema.conditional_create_only = split_paths(value),
                 "read-only" => schema.read_only = split_paths(value),
                 "write-only" => schema.write_only = split_paths(value),
+                "ref" => schema.reference = Some(value.to_owned()),
+                "attributes" => schema.more_attributes = value.split(',').map(str::to_owned).collect(),
                 "required" => schema.required = value.split(',').map(str::to_owned).collect(),
                 "delete-first" => schema.delete_then_create = true,
                 "tags" => schema.tagging = Tagging::parse_field(value),
@@ -370,9 +385,9 @@ impl fmt::Display for TypeSchema {
         write_paths(f, "maybe-create-only", &self.conditional_create_only)?;
         write_paths(f, "read-only", &self.read_only)?;
         write_paths(f, "write-only", &self.write_only)?;
-        if !self.required.is_empty() {
-            write!(f, " required={}", self.required.join(","))?;
-        }
+        write_paths(f, "ref", self.reference.as_slice())?;
+        write_paths(f, "attributes", &self.more_attributes)?;
+        write_paths(f, "required", &self.required)?;
         if self.delete_then_create {
             f.write_str(" delete-first")?;
         }
@@ -389,7 +404,7 @@ impl fmt::Display for TypeSchema {
     }
 }
 
-fn write_paths(f: &mut fmt::Formatter<'_>, key: &str, paths: &[PropertyPath]) -> fmt::Result {
+fn write_paths(f: &mut fmt::Formatter<'_>, key: &str, paths: &[impl ToString]) -> fmt::Result {
     if paths.is_empty() {
         return Ok(());
     }

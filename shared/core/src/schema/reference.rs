@@ -4,6 +4,7 @@
 use serde_json::Value;
 
 use super::path::PropertyPath;
+use super::table::Entry;
 use super::{TypeSchema, lookup};
 use crate::json::scalar;
 use crate::name::{Account, Region};
@@ -12,13 +13,19 @@ use crate::resource_types::{self, facts};
 /// Returns the identifier of a resource for Cloud Control: the values of the primary identifier, joined by
 /// `|`. Returns `None` if one of them is missing or not a scalar.
 pub fn identifier(schema: &TypeSchema, model: &Value) -> Option<String> {
-    let parts: Option<Vec<String>> =
-        schema.primary_identifier.iter().map(|path| path.first(model).and_then(scalar)).collect();
+    let or_empty = |part: String| {
+        if part.is_empty() { facts(&schema.type_name).empty_identifier_part.to_owned() } else { part }
+    };
+    let parts: Option<Vec<String>> = schema
+        .primary_identifier
+        .iter()
+        .map(|path| path.first(model).and_then(scalar).map(or_empty))
+        .collect();
     parts.filter(|parts| !parts.is_empty()).map(|parts| parts.join("|"))
 }
 
 /// Returns what `Ref` gives for a resource that was created through Cloud Control. For most types this is the
-/// identifier. The others say so in their [`facts`].
+/// identifier. For the others, the table of types or their [`facts`] say what it is.
 ///
 /// `model` has the properties and attributes of the resource. It is used if the identifier does not contain
 /// the value. A resource that CloudFormation itself created does not need this function, because its physical
@@ -27,7 +34,8 @@ pub fn reference(type_name: &str, identifier: &str, model: &Value) -> String {
     if let Some(reference_of) = facts(type_name).reference_of_identifier {
         return reference_of(identifier).unwrap_or_else(|| identifier.to_owned());
     }
-    let Some(property) = facts(type_name).reference else {
+    let other = facts(type_name).reference_without.filter(|(missing, _)| model.get(missing).is_none());
+    let Some(property) = other.map(|(_, property)| property).or_else(|| referred_property(type_name)) else {
         return identifier.to_owned();
     };
     identifier_part(type_name, identifier, property)
@@ -56,18 +64,23 @@ pub fn identifier_with(schema: &TypeSchema, reference: &str, model: &Value) -> O
     if is_compound_identifier(schema, reference, model) {
         return Some(reference.to_owned());
     }
-    let listed = facts(type_name).reference;
-    let only = match schema.primary_identifier.as_slice() {
-        [only] => Some(only.top()),
-        _ => None,
-    };
     let part = facts(type_name).missing_identifier_part.and_then(|find| find(reference, model));
     let mut model = model.clone();
-    if let (Some(property), Some(model)) = (listed.or(only), model.as_object_mut()) {
-        model.insert(property.to_owned(), reference.into());
-    }
     if let (Some((name, value)), Some(model)) = (part, model.as_object_mut()) {
         model.entry(name).or_insert(value.into());
+    }
+    // The physical id may have another form than the properties, such as a domain name without its last dot.
+    if let Some(whole) =
+        identifier(schema, &model).filter(|it| self::reference(type_name, it, &model) == reference)
+    {
+        return Some(whole);
+    }
+    // A template has all parts but the one that AWS generates.
+    let names = &schema.primary_identifier;
+    let own: Vec<_> = names.iter().filter(|name| names.len() == 1 || schema.is_read_only(name)).collect();
+    let only = if let [only] = own[..] { Some(only.top()) } else { None };
+    if let (Some(property), Some(model)) = (schema.reference.as_deref().or(only), model.as_object_mut()) {
+        model.insert(property.to_owned(), reference.into());
     }
     // The model of a plan does not have all values yet.
     let is_whole = || schema.primary_identifier.len() == reference.split('|').count();
@@ -86,7 +99,34 @@ pub fn is_compound_identifier(schema: &TypeSchema, id: &str, model: &Value) -> b
 
 /// Whether [`reference()`] may need the model for this type.
 pub fn refers_by_property(type_name: &str) -> bool {
-    facts(type_name).reference.is_some()
+    referred_property(type_name).is_some() || facts(type_name).reference_without.is_some()
+}
+
+fn referred_property(type_name: &str) -> Option<&'static str> {
+    Entry::find(type_name)?.schema()?.reference.as_deref()
+}
+
+/// Returns the identifier that a resource has now, if it was created with this one and has these properties.
+pub fn identifier_after_update(type_name: &str, identifier: String, properties: &Value) -> String {
+    let changing = facts(type_name).changing_identifier;
+    if changing.is_empty() {
+        return identifier;
+    }
+    let TypeSchema { primary_identifier: names, required, .. } = lookup(type_name).unwrap_or_default();
+    // A row of another tool may lack its properties.
+    if required.iter().any(|name| properties.get(name).is_none()) {
+        return identifier;
+    }
+    // Only the last part can have the separator.
+    let parts = names.iter().zip(identifier.splitn(names.len(), '|')).map(|(name, part)| {
+        if changing.contains(&name.top()) {
+            scalar(&properties[name.top()]).unwrap_or_default()
+        } else {
+            part.to_owned()
+        }
+    });
+    let parts: Vec<String> = parts.collect();
+    if parts.len() == names.len() { parts.join("|") } else { identifier }
 }
 
 /// Returns the value of a property in a compound identifier. Returns `None` if the identifier does not
@@ -267,6 +307,22 @@ mod tests {
         ] {
             assert_eq!(reference(type_name, identifier, &model), want, "{type_name} {identifier}");
         }
+    }
+
+    #[test]
+    fn only_reviewed_types_have_an_identifier_that_an_update_changes() {
+        for schema in super::super::type_names().filter_map(lookup).filter(TypeSchema::mutable) {
+            let is_fixed = |path: &&PropertyPath| schema.is_create_only(path) || schema.is_read_only(path);
+            let mut changing: Vec<_> =
+                schema.primary_identifier.iter().filter(|it| !is_fixed(it)).map(PropertyPath::top).collect();
+            changing.sort_unstable();
+            assert_eq!(changing, facts(&schema.type_name).changing_identifier, "{}", schema.type_name);
+        }
+        let weighted = json!({ "Name": "other form.", "Type": "AAAA", "SetIdentifier": "blue" });
+        assert_eq!(
+            identifier_after_update("AWS::Route53::RecordSet", "a|Z|A|".into(), &weighted),
+            "a|Z|AAAA|blue"
+        );
     }
 
     /// What `Ref` returns has to be a part of the identifier, or an attribute.

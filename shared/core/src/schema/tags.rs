@@ -40,7 +40,14 @@ pub struct Tagging {
     pub on_create: bool,
     /// Whether an update may change the tags without replacing the resource.
     pub updatable: bool,
+    /// Whether the patterns of keys and values allow the tags with which cdkd marks a resource.
+    pub accepts_marks: bool,
+    /// How many tags a resource may have.
+    pub most: usize,
 }
+
+/// How many tags most types allow (Tagging AWS Resources User Guide, "Tag naming limits and requirements").
+const MOST_TAGS: usize = 50;
 
 impl Tagging {
     /// Reads `tagging`, and the older `taggable`, from a schema. A type has its tags in `Tags` unless the
@@ -59,7 +66,14 @@ impl Tagging {
             node = resolve(schema, node)?.get("properties")?.get(segment)?;
         }
         let shape = tag_shape(schema, resolve(schema, node)?)?;
-        Some(Self { property, shape, on_create: flag("tagOnCreate"), updatable: flag("tagUpdatable") })
+        Some(Self {
+            property,
+            shape,
+            on_create: flag("tagOnCreate"),
+            updatable: flag("tagUpdatable"),
+            accepts_marks: true,
+            most: MOST_TAGS,
+        })
     }
 
     /// Reads the text that [`fmt::Display`] writes.
@@ -74,17 +88,21 @@ impl Tagging {
             shape,
             on_create: rest.contains(&"create"),
             updatable: rest.contains(&"update"),
+            accepts_marks: !rest.contains(&"unmarked"),
+            most: rest.iter().find_map(|word| word.parse().ok()).unwrap_or(MOST_TAGS),
         })
     }
 }
 
-/// Writes the tags for the table, such as `Tags:list:create:update`: the property, the shape, and the
-/// operations that may set tags.
+/// Writes the tags for the table, such as `Tags:list:create:update`: the property, the shape, the
+/// operations that may set tags, and unusual limits.
 impl fmt::Display for Tagging {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.property, self.shape.word())?;
         f.write_str(if self.on_create { ":create" } else { "" })?;
-        f.write_str(if self.updatable { ":update" } else { "" })
+        f.write_str(if self.updatable { ":update" } else { "" })?;
+        f.write_str(if self.accepts_marks { "" } else { ":unmarked" })?;
+        if self.most == MOST_TAGS { Ok(()) } else { write!(f, ":{}", self.most) }
     }
 }
 

@@ -97,6 +97,11 @@ impl<'c> Cleaner<'c> {
         Some(secret)
     }
 
+    /// Notes a plaintext that the caller has removed.
+    pub fn removed(&mut self, secret: &Secret) {
+        self.found(secret, Vec::new(), None);
+    }
+
     fn found(&mut self, secret: &Secret, numbers: Vec<usize>, stays: Option<Obstacle>) {
         // A key may have the plaintext of a secret, and the place becomes a part of the report.
         let place = self.redactor.text(&self.path.join("."));

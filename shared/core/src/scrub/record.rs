@@ -14,6 +14,7 @@ use super::cleaner::{Cleaner, Field, Finding, Obstacle};
 use super::template::{Wanted, may_have_secrets};
 use crate::name::{RecordKey, Region};
 use crate::references::extract::digest;
+use crate::schema::secret_identifier::{SecretIdentifier, conceal_all, concealed};
 use crate::schema::{self, TypeSchema};
 use crate::secrets::dynamic_reference::{DynamicReference, find_all};
 use crate::secrets::placeholders::{SecretNotes, SecretPlaceholders, lift};
@@ -63,6 +64,12 @@ pub fn generated_secrets(record: &Map<String, Value>) -> Vec<(Secret, Zeroizing<
         let attributes = value["resourceType"].as_str().map(schema::minted_secrets).unwrap_or_default();
         // Only few types have such secrets, and a row is a copy.
         let Some(row) = (!attributes.is_empty()).then(|| Row::from_value(value)).flatten() else { continue };
+        let identifier = row.view().identifier();
+        if let Some(plain) =
+            SecretIdentifier::parse(row.resource_type(), identifier).and_then(SecretIdentifier::credential)
+        {
+            found.push((credential_in(row.resource_type(), identifier), Zeroizing::new(plain.to_owned())));
+        }
         for attribute in attributes {
             for field in ["attributes", "observedProperties"] {
                 let told = schema::attribute(row.resource_type(), &value[field], attribute);
@@ -70,17 +77,26 @@ pub fn generated_secrets(record: &Map<String, Value>) -> Vec<(Secret, Zeroizing<
                 if plain.is_empty() || plain.contains(MASK) || !find_all(plain).is_empty() {
                     continue;
                 }
-                let minted = GeneratedSecret {
-                    type_name: row.resource_type().to_owned(),
-                    identifier: row.view().identifier().to_owned(),
-                    attribute: (*attribute).to_owned(),
-                };
-                let secret = Secret { token: MASK.to_owned(), minted: Some(minted), ..Secret::default() };
+                let secret = generated(row.resource_type(), identifier, attribute);
                 found.push((secret, Zeroizing::new(plain.to_owned())));
             }
         }
     }
     found
+}
+
+fn generated(type_name: &str, identifier: &str, attribute: &str) -> Secret {
+    let minted = GeneratedSecret {
+        type_name: type_name.to_owned(),
+        identifier: concealed(type_name, identifier),
+        attribute: attribute.to_owned(),
+    };
+    Secret { token: MASK.to_owned(), minted: Some(minted), ..Secret::default() }
+}
+
+/// Returns the secret with which an identifier ends. It is the first that AWS generates for the type.
+fn credential_in(type_name: &str, identifier: &str) -> Secret {
+    generated(type_name, identifier, schema::minted_secrets(type_name).first().unwrap_or(&""))
 }
 
 /// Returns the references to secrets in a record, which the caller has to read. Each is in the account and region of the
@@ -134,12 +150,15 @@ pub fn clean(
     let mut work = Work { cleaner: Cleaner::new(redactor, lost), wanted };
     let mut cleaned = Map::new();
     let mut notes = record.get("outputTexts").and_then(Value::as_object).cloned().unwrap_or_default();
+    notes.values_mut().for_each(|note| conceal_all(note, &mut |_, _| {}));
     for (name, value) in record {
-        let value = if STRUCTURE.contains(&name.as_str()) || name == "outputTexts" {
-            value.clone()
-        } else {
-            work.field(name, value, &mut notes)
-        };
+        let mut value = value.clone();
+        work.at(name, |work| {
+            conceal_all(&mut value, &mut |type_name, id| work.cleaner.removed(&credential_in(type_name, id)));
+        });
+        if !STRUCTURE.contains(&name.as_str()) && name != "outputTexts" {
+            value = work.field(name, &value, &mut notes);
+        }
         cleaned.insert(name.clone(), value);
     }
     if notes.is_empty() {

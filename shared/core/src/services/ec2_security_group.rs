@@ -191,9 +191,11 @@ fn allow(calls: &mut Calls<'_>, action: &'static str, id: &str, permissions: &[V
     calls.remove((Ec2, action), input, known)
 }
 
-/// Converts the rules of a template.
+/// Converts the rules of a template. EC2 refuses a request that has a rule twice, so only the first counts.
 fn permissions(rules: &[Value]) -> Step<Vec<Value>> {
-    rules.iter().map(permission).collect()
+    let is_first =
+        |(at, rule): &(usize, &Value)| !rules[..*at].iter().any(|earlier| is_same_rule(earlier, rule));
+    rules.iter().enumerate().filter(is_first).map(|(_, rule)| permission(rule)).collect()
 }
 
 pub(super) fn permission(rule: &Value) -> Step<Value> {

@@ -72,10 +72,14 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         put(calls, &rule, false)?;
     }
     let (new, old) = change.items("Targets");
-    put_targets(calls, &rule, new)?;
     let kept = items(change.desired, "Targets");
     let gone = old.iter().map(|old| &old["Id"]).filter(|id| kept.iter().all(|kept| kept["Id"] != **id));
-    remove_targets(calls, (bus, name), &gone.cloned().collect::<Vec<_>>())
+    let gone: Vec<Value> = gone.cloned().collect();
+    // New targets come before old ones go, so that no event is lost, as far as the rule has room for both.
+    let (first, last) = gone.split_at((kept.len() + gone.len()).saturating_sub(MOST_TARGETS).min(gone.len()));
+    remove_targets(calls, (bus, name), first)?;
+    put_targets(calls, &rule, new)?;
+    remove_targets(calls, (bus, name), last)
 }
 
 fn delete(calls: &mut Calls<'_>, arn: &str) -> Step<()> {
@@ -89,6 +93,9 @@ fn delete(calls: &mut Calls<'_>, arn: &str) -> Step<()> {
     remove_targets(calls, (bus, name), &ids)?;
     calls.remove((Events, "DeleteRule"), json!({ "EventBusName": bus, "Name": name }), &[GONE])
 }
+
+/// How many targets a rule may have (Amazon EventBridge User Guide, "Quotas").
+const MOST_TARGETS: usize = 5;
 
 const GONE: &str = "ResourceNotFoundException";
 

@@ -51,7 +51,7 @@ impl Machines {
                 ("Scrub", "scrub"),
             ]
             .into_iter()
-            .fold(definition.to_owned(), |text, (placeholder, function)| {
+            .fold(definition.replace("${Partition}", "aws"), |text, (placeholder, function)| {
                 text.replace(&format!("${{{placeholder}Function}}"), &format!("stub-{function}"))
             });
             let request = json!({"name": format!("cdkd-{name}"), "definition": definition, "roleArn": ROLE});

@@ -263,11 +263,20 @@ impl Comparison<'_> {
         now: &Map<String, Value>,
         found: &mut Found,
     ) {
+        if !place.path.is_empty() && is_other_choice(before, now) {
+            return self.report(place, Some(&before.clone().into()), Some(&now.clone().into()), found);
+        }
         let is_complete = self.is_exact
             || place.in_document
             || self.schema.shapes.has_free_names(&place.path) == Some(true);
+        let ignores_case = facts(&self.schema.type_name).changes_case_of_names;
+        let member = |members, name: &str| {
+            let in_other_case =
+                || Map::iter(members).find(|(other, _)| ignores_case && other.eq_ignore_ascii_case(name));
+            Map::get(members, name).or_else(|| Some(in_other_case()?.1))
+        };
         for (name, value) in before {
-            match now.get(name) {
+            match member(now, name) {
                 Some(now) => self.compare(&place.member(name), value, now, found),
                 None if is_complete || self.is_gone(place, name, value) => {
                     self.add(&place.member(name), Some(value), None, found);
@@ -275,7 +284,7 @@ impl Comparison<'_> {
                 None => {}
             }
         }
-        for (name, value) in now.iter().filter(|(name, _)| is_complete && !before.contains_key(*name)) {
+        for (name, value) in now.iter().filter(|(name, _)| is_complete && member(before, name).is_none()) {
             self.add(&place.member(name), None, Some(value), found);
         }
     }
@@ -323,11 +332,22 @@ impl Comparison<'_> {
         if is_own || [before, now].into_iter().flatten().all(is_nothing) {
             return;
         }
+        self.report(place, before, now, found);
+    }
+
+    fn report(&self, place: &Place, before: Option<&Value>, now: Option<&Value>, found: &mut Found) {
         let has_secret = |path: &[String]| is_secret(self.deployed, path);
         let now = now.map(|now| shown(self.schema, &mut place.path.clone(), now, &has_secret));
         let difference = Difference { property: place.name.clone(), before: before.cloned(), now };
         found.push((place.clone(), difference));
     }
+}
+
+/// Whether both objects choose one of several alternatives by its name, such as `{"Block": {}}`, and not the same one.
+fn is_other_choice(before: &Map<String, Value>, now: &Map<String, Value>) -> bool {
+    let is_choice =
+        |members: &Map<String, Value>| members.len() == 1 && members.values().all(Value::is_object);
+    is_choice(before) && is_choice(now) && before.keys().ne(now.keys())
 }
 
 /// Whether a value says nothing. Services differ in whether they return such values.
@@ -487,6 +507,18 @@ mod tests {
                 json!({"DefinitionString": "{\"States\": {\"A\": {\"Type\": \"Task\", \"TimeoutSeconds\": 5}}}"}),
                 json!({"DefinitionString": "{\"States\": {\"A\": {\"Type\": \"Task\"}}}"}),
                 "DefinitionString.States.A.TimeoutSeconds: 5 → -",
+            ),
+            (
+                "AWS::WAFv2::WebACL",
+                json!({"DefaultAction": {"Block": {}}}),
+                json!({"DefaultAction": {"Allow": {}}}),
+                r#"DefaultAction: {"Block":{}} → {"Allow":{}}"#,
+            ),
+            (
+                "AWS::EC2::SecurityGroup",
+                json!({"SecurityGroupIngress": [{"FromPort": 22}]}),
+                json!({}),
+                r#"SecurityGroupIngress: [{"FromPort":22}] → -"#,
             ),
             (
                 "AWS::Logs::LogGroup",

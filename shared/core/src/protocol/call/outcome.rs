@@ -7,6 +7,7 @@ use crate::plan::provider::ProviderKind;
 use crate::plan::single_resource_stack;
 use crate::protocol::journal::{Change, Intent};
 use crate::protocol::step::Fault;
+use crate::resource_types::facts;
 use crate::schema;
 use crate::services::Operation;
 use crate::state::{self, PendingDelete, Row, STACK};
@@ -48,7 +49,9 @@ pub fn completed(intent: &Intent, identifier: &str, attributes: Option<&Map<Stri
 /// Returns the physical id of a resource with this identifier, in the form that its row says.
 fn physical_id(row: &Row, identifier: &str) -> String {
     let type_name = row.resource_type();
-    if row.text("provisionedBy") == Some("sdk") && !schema::is_custom(type_name) {
+    // A name that `Ref` returns only without a certain property would not tell which resource it is.
+    let is_reference = !schema::is_custom(type_name) && facts(type_name).reference_without.is_none();
+    if row.text("provisionedBy") == Some("sdk") && is_reference {
         schema::reference(type_name, identifier, &row.model())
     } else {
         identifier.to_owned()

@@ -114,6 +114,9 @@ const CONFLICTS: &[&str] = &[
     "conflicting conditional operation",
     "conflicting operation is currently in progress",
     "currently being altered",
+    // SQS holds the name of a deleted queue for a minute.
+    "queuedeletedrecently",
+    "after deleting a queue",
 ];
 
 /// What AWS says about a resource that it does not find.
@@ -311,6 +314,7 @@ mod tests {
                 Again::Conflict,
             ),
             ("ResourceConflict", "Resource of type 'T' with identifier 'i' already exists.", Again::No),
+            ("InvalidRequest", "AWS.SimpleQueueService.QueueDeletedRecently: wait", Again::Conflict),
             ("InvalidRequest", "bad", Again::No),
             ("AlreadyExists", "", Again::No),
         ];

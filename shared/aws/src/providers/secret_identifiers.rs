@@ -1,0 +1,57 @@
+//! Translates between the identifiers on record and those of Cloud Control, for types whose identifier has a credential.
+
+use cdkd_core::protocol::step::{Answer, Refused};
+use cdkd_core::schema::secret_identifier::SecretIdentifier;
+use serde_json::json;
+
+use crate::clients::failure::Failure;
+use crate::providers::cloud_control::{CloudControl, refused};
+
+impl CloudControl {
+    /// Returns the identifier that Cloud Control knows. It must be neither stored nor told.
+    ///
+    /// Fails with `ResourceNotFoundException` if no resource has the digest.
+    pub(super) async fn revealed(&self, type_name: &str, identifier: &str) -> Answer<String> {
+        let Some(wanted) = SecretIdentifier::parse(type_name, identifier) else {
+            return Ok(identifier.to_owned());
+        };
+        if let Some(plain) = wanted.plain() {
+            return Ok(plain);
+        }
+        let doing = format!("look for `{identifier}` of type {type_name}");
+        let (property, parent) = wanted.parent;
+        let list = self.patient.list_resources().type_name(type_name).set_role_arn(self.role.clone());
+        let mut pages = list.resource_model(json!({ property: parent }).to_string()).into_paginator().send();
+        while let Some(page) = pages.next().await {
+            // A list changes nothing, but without its answer the call has to be tried again.
+            let page = page.map_err(|error| refused(&Failure::of(&error), &doing))?;
+            let listed = page.resource_descriptions().iter().filter_map(|it| it.identifier());
+            let mut listed = listed.filter_map(|listed| SecretIdentifier::parse(type_name, listed));
+            if let Some(plain) = listed.find(|listed| listed.is(wanted)).and_then(SecretIdentifier::plain) {
+                return Ok(plain);
+            }
+        }
+        let (code, message) = ("ResourceNotFoundException".to_owned(), "it does not exist".to_owned());
+        Err(refused(&Failure { status: Some(404), code, message }, &doing))
+    }
+}
+
+/// Returns a text without the credential of an identifier.
+pub(super) fn concealed_in(text: &str, type_name: &str, identifier: &str) -> String {
+    SecretIdentifier::parse(type_name, identifier).map_or_else(|| text.to_owned(), |it| it.conceal(text))
+}
+
+/// Returns the refusal of a call about a resource, without the credential of its identifier.
+#[expect(clippy::unnecessary_box_returns, reason = "it is the error of a result, which is small without it")]
+pub(super) fn refused_for(
+    mut failure: Failure,
+    verb: &str,
+    type_name: &str,
+    identifier: &str,
+) -> Box<Refused> {
+    failure.message = concealed_in(&failure.message, type_name, identifier);
+    refused(
+        &failure,
+        &concealed_in(&format!("{verb} `{identifier}` of type {type_name}"), type_name, identifier),
+    )
+}

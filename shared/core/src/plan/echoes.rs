@@ -1,0 +1,97 @@
+//! Cloud Control applies a patch to the model that it has read, and sends all of the result to the service. Some services
+//! refuse values that they have returned themselves.
+
+use serde_json::{Value, json};
+
+use super::diff::pointer;
+use crate::resource_types::facts;
+use crate::schema::{changed, patched};
+use crate::services;
+use crate::value::MASK;
+
+/// Whether a patch for this type depends on the model that AWS has.
+pub fn has_refused_echoes(type_name: &str) -> bool {
+    facts(type_name).drop_refused_echoes.is_some()
+}
+
+/// Extends a patch, so that the `live` model loses the values that an update must not repeat.
+pub fn drop_refused_echoes(type_name: &str, live: &Value, desired: &Value, patch: &mut Vec<Value>) {
+    let Some(drop_echoes) = facts(type_name).drop_refused_echoes else { return };
+    let sent = services::patched(live, &json!(patch));
+    let mut accepted = sent.clone();
+    drop_echoes(&mut accepted, desired);
+    for name in changed(&sent, &accepted) {
+        let operation = match accepted.get(&name) {
+            // The model has a mask in the place of a secret, which only the template can send again.
+            Some(value) if value.to_string().contains(MASK) => {
+                let Some(value) = desired.get(&name) else { continue };
+                json!({ "op": "add", "path": pointer(&name), "value": value })
+            }
+            Some(value) => json!({ "op": "add", "path": pointer(&name), "value": value }),
+            None => json!({ "op": "remove", "path": pointer(&name) }),
+        };
+        patch.retain(|earlier| patched(earlier).as_ref() != Some(&name));
+        patch.push(operation);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn p21_an_update_leaves_out_what_the_service_has_returned_and_refuses() {
+        let feature = |name: &str| json!({ "Name": name, "Status": "DISABLED" });
+        let path = json!({ "Field": "path-pattern", "PathPatternConfig": { "Values": ["/a"] } });
+        let mut both = path.clone();
+        both["Values"] = json!(["/a"]);
+        for (type_name, desired, live, sent) in [
+            (
+                "AWS::ApiGatewayV2::Stage",
+                json!({ "AutoDeploy": true }),
+                json!({ "AutoDeploy": true, "DeploymentId": "d" }),
+                json!({ "AutoDeploy": true }),
+            ),
+            (
+                "AWS::ApiGatewayV2::Stage",
+                json!({}),
+                json!({ "DeploymentId": "d" }),
+                json!({ "DeploymentId": "d" }),
+            ),
+            (
+                "AWS::Glue::Job",
+                json!({ "WorkerType": "G.1X" }),
+                json!({ "WorkerType": "G.1X", "MaxCapacity": 2, "AllocatedCapacity": 2 }),
+                json!({ "WorkerType": "G.1X" }),
+            ),
+            (
+                "AWS::Glue::Job",
+                json!({ "MaxCapacity": 2 }),
+                json!({ "WorkerType": "G.1X", "NumberOfWorkers": 2, "MaxCapacity": 2, "AllocatedCapacity": 2 }),
+                json!({ "MaxCapacity": 2 }),
+            ),
+            (
+                "AWS::OpenSearchService::Domain",
+                json!({}),
+                json!({ "AdvancedOptions": { "override_main_response_version": "false", "other": "1" } }),
+                json!({ "AdvancedOptions": { "other": "1" } }),
+            ),
+            (
+                "AWS::ElasticLoadBalancingV2::ListenerRule",
+                json!({ "Conditions": [path] }),
+                json!({ "Conditions": [both] }),
+                json!({ "Conditions": [path] }),
+            ),
+            (
+                "AWS::GuardDuty::Detector",
+                json!({}),
+                json!({ "DataSources": {}, "Features": [feature("EKS_RUNTIME_MONITORING"), feature("RUNTIME_MONITORING")] }),
+                json!({ "Features": [feature("RUNTIME_MONITORING")] }),
+            ),
+        ] {
+            let mut operations = Vec::new();
+            drop_refused_echoes(type_name, &live, &desired, &mut operations);
+            assert_eq!(services::patched(&live, &json!(operations)), sent, "{type_name}");
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! Takes the values out of a model that a service returns with a read and refuses in an update.
+//!
+//! Each function gets the model that Cloud Control would send, and the properties of the template. Source: `src/revert` of
+//! go-to-k/cdk-real-drift, which has met these refusals in a real account.
+
+use serde_json::Value;
+
+/// Removes those of these properties that the template does not set.
+fn remove(model: &mut Value, desired: &Value, names: &[&str]) {
+    if let Some(model) = model.as_object_mut() {
+        model.retain(|name, _| !names.contains(&name.as_str()) || desired.get(name).is_some());
+    }
+}
+
+/// A stage that deploys by itself accepts no deployment.
+pub(super) fn of_stage(model: &mut Value, desired: &Value) {
+    if model["AutoDeploy"] == true {
+        remove(model, desired, &["DeploymentId"]);
+    }
+}
+
+/// Glue returns the capacity of a job in three forms, and accepts one.
+pub(super) fn of_job(model: &mut Value, desired: &Value) {
+    let sets_capacity = ["AllocatedCapacity", "MaxCapacity"].iter().any(|name| desired.get(name).is_some());
+    if sets_capacity {
+        remove(model, desired, &["NumberOfWorkers", "WorkerType"]);
+    }
+    if sets_capacity || model.get("WorkerType").is_some() {
+        remove(model, desired, &["MaxCapacity"]);
+    }
+    remove(model, desired, &["AllocatedCapacity"]);
+}
+
+/// A domain returns an option that newer versions of its engine do not know.
+pub(super) fn of_domain(model: &mut Value, desired: &Value) {
+    if let Some(options) = model.get_mut("AdvancedOptions") {
+        remove(options, &desired["AdvancedOptions"], &["override_main_response_version"]);
+    }
+}
+
+/// A listener rule returns each condition in an old and a new form, and accepts one.
+pub(super) fn of_listener_rule(model: &mut Value, desired: &Value) {
+    if let Some(conditions) = desired.get("Conditions") {
+        model["Conditions"] = conditions.clone();
+    }
+}
+
+/// A detector returns its features also as data sources, and one of them also under its former name.
+pub(super) fn of_detector(model: &mut Value, desired: &Value) {
+    let other_form = if desired.get("DataSources").is_some() { "Features" } else { "DataSources" };
+    remove(model, desired, &[other_form]);
+    if let Some(features) = desired.get("Features") {
+        model["Features"] = features.clone();
+    } else if let Some(features) = model.get_mut("Features").and_then(Value::as_array_mut)
+        && features.iter().any(|feature| feature["Name"] == "RUNTIME_MONITORING")
+    {
+        features.retain(|feature| feature["Name"] != "EKS_RUNTIME_MONITORING");
+    }
+}
+
+/// A service that runs on every instance accepts no number of tasks.
+pub(super) fn of_service(model: &mut Value, desired: &Value) {
+    if model["SchedulingStrategy"] == "DAEMON" {
+        remove(model, desired, &["DesiredCount"]);
+    }
+}
+
+/// A health check by TCP accepts nothing about HTTP.
+pub(super) fn of_target_group(model: &mut Value, desired: &Value) {
+    if model["HealthCheckProtocol"] == "TCP" {
+        remove(model, desired, &["HealthCheckPath", "Matcher"]);
+    }
+}
+
+/// Every volume returns its speed, and only some types accept one.
+pub(super) fn of_volume(model: &mut Value, desired: &Value) {
+    let refused: &[&str] = match model["VolumeType"].as_str() {
+        Some("gp3") => &[],
+        Some("io1" | "io2") => &["Throughput"],
+        _ => &["Iops", "Throughput"],
+    };
+    remove(model, desired, refused);
+}

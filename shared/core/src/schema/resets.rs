@@ -1,0 +1,63 @@
+//! Properties that keep their value if a patch only removes them, because the handler then leaves them out of its request.
+
+use serde_json::Value;
+
+/// The table, which describes its own format.
+const TABLE: &str = include_str!("resets.txt");
+
+/// What an update does with such a property if the template no longer has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reset {
+    /// It sets the value that a new resource would have.
+    To(Value),
+    /// It leaves the value, and the plan warns of that.
+    Never,
+}
+
+/// Returns the type, the property and the rest of each line.
+fn lines() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
+    TABLE.lines().filter(|line| !line.starts_with('#')).filter_map(|line| {
+        let (type_name, rest) = line.split_once(' ')?;
+        let (property, rest) = rest.split_once(' ')?;
+        Some((type_name, property, rest))
+    })
+}
+
+/// Returns how a property is reset, or `None` if it is enough to remove it. `desired` are the properties that stay.
+pub fn reset(type_name: &str, property: &str, desired: &Value) -> Option<Reset> {
+    let (.., rest) = lines().find(|line| (line.0, line.1) == (type_name, property))?;
+    let (value, others) = rest.split_once(" unless ").unwrap_or((rest, ""));
+    if others.split(' ').any(|other| desired.get(other).is_some()) {
+        return None;
+    }
+    Some(serde_json::from_str(value).map_or(Reset::Never, Reset::To))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::schema::{PropertyPath, lookup};
+
+    #[test]
+    fn every_line_resets_a_property_that_an_update_may_change() {
+        assert_eq!(lines().count(), TABLE.lines().filter(|line| !line.starts_with('#')).count());
+        for (type_name, property, rest) in lines() {
+            let schema = lookup(type_name).unwrap();
+            assert!(
+                schema.mutable() && !schema.is_create_only(&PropertyPath::new([property])),
+                "{type_name}"
+            );
+            let is_kept = reset(type_name, property, &json!({})) == Some(Reset::Never);
+            assert_eq!(is_kept, rest == "keep", "{type_name} {property}");
+        }
+    }
+
+    #[test]
+    fn a_default_gives_way_to_a_property_that_excludes_it() {
+        let encryption = |desired| reset("AWS::SQS::Queue", "SqsManagedSseEnabled", &desired);
+        assert_eq!(encryption(json!({})), Some(Reset::To(json!(true))));
+        assert_eq!(encryption(json!({ "KmsMasterKeyId": "k" })), None);
+    }
+}

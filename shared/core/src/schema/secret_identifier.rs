@@ -1,0 +1,104 @@
+//! Identifiers that end with a credential, such as that of an API key of `AppSync`.
+//!
+//! cdkd keeps a digest in the place of the credential. Whoever needs the real identifier lists the resources of the parent,
+//! and takes the one with this digest. AWS generates such credentials at random, so nobody can guess one from its digest.
+
+use serde_json::Value;
+
+use crate::digest::Digest;
+use crate::resource_types::facts;
+
+/// How the digest of a credential begins.
+const DIGEST: &str = "sha256-";
+
+/// An identifier of the form `parent|credential`, or a physical id of the form `…/parent/kind/credential`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SecretIdentifier<'a> {
+    /// The property that names the parent, and its value.
+    pub parent: (&'static str, &'a str),
+    /// The credential, or its digest.
+    last: &'a str,
+}
+
+impl<'a> SecretIdentifier<'a> {
+    /// Returns `None` unless the identifiers of this type have a credential.
+    pub fn parse(type_name: &str, id: &'a str) -> Option<Self> {
+        let property = facts(type_name).parent_of_credential?;
+        let of_arn = || Some((id.rsplit('/').nth(2)?, id.rsplit('/').next()?));
+        let (parent, last) = id.split_once('|').or_else(of_arn)?;
+        Some(Self { parent: (property, parent), last })
+    }
+
+    /// Returns the credential, unless it is concealed.
+    pub fn credential(self) -> Option<&'a str> {
+        Some(self.last).filter(|last| !last.is_empty() && !last.starts_with(DIGEST))
+    }
+
+    /// Returns the identifier for Cloud Control, unless the credential is concealed.
+    pub fn plain(self) -> Option<String> {
+        Some(format!("{}|{}", self.parent.1, self.credential()?))
+    }
+
+    /// Returns a text with the digest in the place of the credential.
+    pub fn conceal(self, text: &str) -> String {
+        self.credential().map_or_else(|| text.to_owned(), |plain| text.replace(plain, &self.digest()))
+    }
+
+    /// Whether both name the same resource, whichever of them is concealed.
+    pub fn is(self, other: Self) -> bool {
+        self.parent == other.parent && self.digest() == other.digest()
+    }
+
+    fn digest(self) -> String {
+        let of = |plain: &str| format!("{DIGEST}{:.32}", Digest::of(plain.as_bytes()).to_string());
+        self.credential().map_or_else(|| self.last.to_owned(), of)
+    }
+}
+
+/// Returns an identifier or a physical id as it may be stored.
+pub fn concealed(type_name: &str, id: &str) -> String {
+    SecretIdentifier::parse(type_name, id).map_or_else(|| id.to_owned(), |secret| secret.conceal(id))
+}
+
+/// The fields with the type and the id of a resource: in a row, and in a note about a secret that AWS has generated.
+const FIELDS: [(&str, &str); 2] = [("resourceType", "physicalId"), ("type", "identifier")];
+
+/// Conceals the identifiers in a part of a record, which an earlier release or another tool has written. `found` gets the type
+/// and the plain identifier of each.
+pub fn conceal_all(value: &mut Value, found: &mut dyn FnMut(&str, &str)) {
+    for (of_type, of_id) in FIELDS {
+        if let (Some(type_name), Some(id)) = (value[of_type].as_str(), value[of_id].as_str())
+            && SecretIdentifier::parse(type_name, id).is_some_and(|it| it.credential().is_some())
+        {
+            found(type_name, id);
+            value[of_id] = concealed(type_name, id).into();
+        }
+    }
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(|item| conceal_all(item, found)),
+        Value::Object(fields) => fields.values_mut().for_each(|field| conceal_all(field, found)),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KEY: &str = "AWS::AppSync::ApiKey";
+
+    #[test]
+    fn s16_a_concealed_identifier_still_tells_its_resource_from_others() {
+        let parse = |id| SecretIdentifier::parse(KEY, id).unwrap();
+        let ids = ["api|da2-one", "arn:aws:appsync:eu-west-1:123456789012:apis/api/apikeys/da2-one"];
+        let stored = ids.map(|id| concealed(KEY, id));
+        for (id, stored) in ids.iter().zip(&stored) {
+            assert!(!stored.contains("da2-one"), "{stored}");
+            assert_eq!(concealed(KEY, stored), *stored);
+            assert_eq!((parse(id).plain().as_deref(), parse(stored).plain()), (Some(ids[0]), None));
+            assert!(parse(stored).is(parse(ids[0])));
+            assert!(!parse(stored).is(parse("api|da2-two")) && !parse(stored).is(parse("other|da2-one")));
+        }
+        assert_eq!(concealed("AWS::Lambda::Permission", "f|s"), "f|s");
+    }
+}
