@@ -30,6 +30,10 @@ impl From<Error> for String {
     }
 }
 
+/// The Unix modes of a symbolic link, whose content is its target, and of a folder, whose name ends with a slash.
+pub const LINK: u32 = 0o120_777;
+pub const FOLDER: u32 = 0o040_755;
+
 /// The files of a zip archive. They are sorted by name and have the oldest date that the format allows.
 #[derive(Debug, Default)]
 pub struct Archive {
@@ -97,6 +101,11 @@ impl Archive {
         let mut bytes = Vec::new();
         let mut zip = ZipArchiveWriter::builder().with_offset(offset).build(&mut bytes);
         for (name, (rights, content)) in &self.entries {
+            if *rights == FOLDER {
+                let folder = zip.new_dir(name.as_str()).last_modified(time).unix_permissions(*rights);
+                folder.create().map_err(|error| failed(&error))?;
+                continue;
+            }
             let file = zip.new_file(name.as_str()).compression_method(CompressionMethod::DEFLATE);
             let file = file.last_modified(time).unix_permissions(*rights);
             let (mut entry, config) = file.start().map_err(|error| failed(&error))?;
@@ -119,21 +128,30 @@ pub fn files_under(folder: &Path) -> Result<BTreeMap<String, Vec<u8>>> {
 
 /// Returns the paths of all files below a folder. The keys are their paths in it, with `/`.
 pub fn paths_under(folder: &Path) -> Result<BTreeMap<String, PathBuf>> {
-    let mut files = BTreeMap::new();
-    let mut folders = vec![folder.to_path_buf()];
-    while let Some(next) = folders.pop() {
-        for entry in fs::read_dir(&next).map_err(at(&next))? {
-            let path = entry.map_err(at(&next))?.path();
-            if path.is_dir() {
-                folders.push(path);
-                continue;
+    entries_under(folder, &|_| false)
+}
+
+/// Does the same as [`paths_under`], but where `keeps` holds for its key, a link is not followed, and an empty folder is
+/// listed with a slash at its end.
+pub fn entries_under(folder: &Path, keeps: &dyn Fn(&str) -> bool) -> Result<BTreeMap<String, PathBuf>> {
+    let mut entries = BTreeMap::new();
+    let mut folders = vec![(String::new(), folder.to_path_buf())];
+    while let Some((prefix, next)) = folders.pop() {
+        let mut inside = fs::read_dir(&next).map_err(at(&next))?.peekable();
+        if inside.peek().is_none() && keeps(&prefix) {
+            entries.insert(prefix.clone(), next.clone());
+        }
+        for entry in inside {
+            let entry = entry.map_err(at(&next))?;
+            let (name, path) = (format!("{prefix}{}", entry.file_name().to_string_lossy()), entry.path());
+            if path.is_dir() && !(path.is_symlink() && keeps(&name)) {
+                folders.push((name + "/", path));
+            } else {
+                entries.insert(name, path);
             }
-            let parts = path.strip_prefix(folder).unwrap_or(&path).components();
-            let parts: Vec<_> = parts.map(|part| part.as_os_str().to_string_lossy()).collect();
-            files.insert(parts.join("/"), path);
         }
     }
-    Ok(files)
+    Ok(entries)
 }
 
 /// Returns the Unix mode that a file has in an archive: 0755 if anybody may run it, and 0644 otherwise.

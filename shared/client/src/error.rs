@@ -3,13 +3,13 @@
 use std::fmt;
 use std::ops::Deref;
 
+use aws_credential_types::provider::error::CredentialsError;
 use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
-use aws_smithy_types::error::display::DisplayErrorContext;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use cdkd_core::Code;
 use cdkd_core::error::Cause;
-use cdkd_http::Failure;
+use cdkd_http::{Failure, chain};
 use serde_json::Map;
 
 pub type Result<T> = std::result::Result<T, Error>;
@@ -36,29 +36,33 @@ impl Error {
         E: std::error::Error + ProvideErrorMetadata + 'static,
     {
         // Credentials are read before the request is sent, and their errors say what is wrong only in their sources.
-        if let SdkError::ConstructionFailure(_) | SdkError::DispatchFailure(_) = error {
-            let text = DisplayErrorContext(error).to_string();
-            if text.contains("credential") {
-                return no_credentials(doing, "no valid credentials were found");
-            }
+        let mut causes = std::iter::successors(std::error::Error::source(error), |cause| cause.source());
+        if let Some(cause) = causes.find(|cause| cause.is::<CredentialsError>()) {
+            return no_credentials(doing, &chain(cause));
         }
         Self::of_failure(Failure::of(error), doing)
     }
 
     /// Describes a failed call of AWS. `doing` completes the sentence "could not …".
     pub(crate) fn of_failure(failure: Failure, doing: &str) -> Self {
-        let Failure { code, message, status } = failure;
+        let is_denied = failure.denied();
+        let Failure { code, message, .. } = failure;
         if EXPIRED.contains(&code.as_str()) {
             return no_credentials(doing, &message);
         }
-        let is_denied = status == Some(403) || code.contains("AccessDenied");
         let name = match code.as_str() {
             _ if is_denied => Code::AccessDenied.name(),
             "" | "Timeout" | "Connection" => Code::ServiceUnavailable.name(),
             other => other,
         };
         let made = Self::new(name, format!("could not {doing}: {message}"));
-        if is_denied { made.hint("your credentials need this permission") } else { made }
+        if is_denied {
+            made.hint("your credentials need this permission")
+        } else if message.contains("invalid peer certificate") {
+            made.hint("if a proxy of your company signs the certificates, set `AWS_CA_BUNDLE` to the file of its authority")
+        } else {
+            made
+        }
     }
 }
 
@@ -74,7 +78,7 @@ const EXPIRED: &[&str] = &[
 
 fn no_credentials(doing: &str, why: &str) -> Error {
     let error = cdkd_core::Error::new(Code::NoCredentials, format!("could not {doing}: {why}")).hint(
-        "sign in, for example with `aws sso login`, or set the credentials in the environment; \
+        "sign in, for example with `aws login` or `aws sso login`, or set the credentials in the environment; \
          `eval \"$(aws configure export-credentials --format env)\"` takes those of the AWS command line tool",
     );
     error.into()

@@ -3,43 +3,29 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use aws_sdk_cloudformation::types::{Capability, OnFailure, Parameter, Stack, StackEvent};
+use aws_sdk_cloudformation::types::{Capability, OnFailure, Parameter, Stack, StackEvent, Tag};
 use aws_sdk_s3::primitives::ByteStream;
 use aws_sdk_s3::types::{BucketLocationConstraint, CreateBucketConfiguration, Delete, ObjectIdentifier};
 use cdkd_core::Code;
 use cdkd_http::Failure;
-use serde::Deserialize;
+use serde_json::{Value, json};
 
 use crate::Client;
 use crate::error::{Error, Result};
+use crate::package::{DESCRIPTION, Package, unusable};
 
 /// The name of the CloudFormation stack that contains cdkd.
 const STACK: &str = "cdkd";
-/// The file that describes a package. It is uploaded last, so the upload is complete if it is there.
-const DESCRIPTION: &str = "package.json";
+/// The object in the bucket of the artifacts which says that a first installation has not created its asset storage yet.
+const UNFINISHED: &str = "assets-pending";
+/// The parameter with which the template writes the settings that buckets have by default.
+const BUCKET_DEFAULTS: &str = "WriteBucketDefaults";
 
 /// The time between the first two looks at the stack. Later looks are rarer.
 const FIRST_LOOK: Duration = Duration::from_millis(100);
 const LAST_LOOK: Duration = Duration::from_secs(3);
-
-/// A folder that `cargo xtask package` has written.
-#[derive(Clone, Debug)]
-pub struct Package {
-    folder: PathBuf,
-    description: Description,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-struct Description {
-    version: String,
-    /// `arm64` or `x86_64`
-    architecture: String,
-    /// A name that only packages with this content have.
-    fingerprint: String,
-}
 
 /// The place to which the files of a package are uploaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,49 +43,30 @@ pub struct Installation {
     pub parameters: BTreeMap<String, String>,
     pub outputs: BTreeMap<String, String>,
     stack_id: String,
+    role: Option<String>,
+    tags: BTreeMap<String, String>,
 }
 
-impl Package {
-    /// Opens a folder.
-    ///
-    /// # Errors
-    /// Fails with `FileUnusable` if the folder is no package.
-    pub fn open(folder: &Path) -> Result<Self> {
-        let path = folder.join(DESCRIPTION);
-        let description = fs::read(&path)
-            .map_err(|error| error.to_string())
-            .and_then(|text| serde_json::from_slice(&text).map_err(|error| error.to_string()));
-        let description = description.map_err(|error| {
-            cdkd_core::Error::new(Code::FileUnusable, format!("{}: {error}", path.display()))
-                .hint("name the folder that `cargo xtask package` has written")
-        })?;
-        Ok(Self { folder: folder.to_path_buf(), description })
-    }
-
-    pub fn version(&self) -> &str {
-        &self.description.version
-    }
-
-    pub fn folder(&self) -> &Path {
-        &self.folder
-    }
-
-    /// Returns the files by name. The description comes last.
-    fn files(&self) -> Result<Vec<(String, PathBuf)>> {
-        let entries = fs::read_dir(&self.folder).and_then(Iterator::collect::<std::io::Result<Vec<_>>>);
-        let entries = entries.map_err(|error| unusable(&self.folder, &error))?;
-        let mut files: Vec<(String, PathBuf)> = entries
-            .into_iter()
-            .map(|entry| (entry.file_name().to_string_lossy().into_owned(), entry.path()))
-            .filter(|(_, path)| path.is_file())
-            .collect();
-        files.sort_by_key(|(name, _)| (name == DESCRIPTION, name.clone()));
-        Ok(files)
-    }
+/// How to install cdkd. What an upgrade leaves out stays as it is.
+#[derive(Clone, Debug, Default)]
+pub struct InstallOptions {
+    /// The parameters of the template.
+    pub parameters: BTreeMap<String, String>,
+    /// The ARN of the role with which CloudFormation creates the resources of cdkd.
+    pub role: Option<String>,
+    /// The tags of the stack, which CloudFormation gives to its resources.
+    pub tags: BTreeMap<String, String>,
 }
 
-pub(crate) fn unusable(path: &Path, error: &dyn std::fmt::Display) -> Error {
-    cdkd_core::Error::new(Code::FileUnusable, format!("{}: {error}", path.display())).into()
+impl InstallOptions {
+    /// Adds what an earlier installation has, as far as the template of the package knows it.
+    fn inherit(&mut self, earlier: &Installation, package: &Package) {
+        for (name, value) in earlier.parameters.iter().filter(|(name, _)| package.has_parameter(name)) {
+            self.parameters.entry(name.clone()).or_insert_with(|| value.clone());
+        }
+        self.tags = earlier.tags.clone().into_iter().chain(self.tags.clone()).collect();
+        self.role = self.role.take().or_else(|| earlier.role.clone());
+    }
 }
 
 impl Installation {
@@ -114,6 +81,8 @@ impl Installation {
             parameters: parameters.collect(),
             outputs: outputs.collect(),
             stack_id: stack.stack_id().unwrap_or(STACK).to_owned(),
+            role: stack.role_arn.clone(),
+            tags: stack.tags().iter().filter_map(|it| it.key.clone().zip(it.value.clone())).collect(),
         }
     }
 
@@ -128,7 +97,7 @@ impl Installation {
     }
 
     /// Whether CloudFormation has never created all of the stack, or has begun to delete it. It cannot update such a stack.
-    fn is_fragment(&self) -> bool {
+    pub fn is_fragment(&self) -> bool {
         ["CREATE_FAILED", "DELETE_FAILED", "REVIEW_IN_PROGRESS", "ROLLBACK_COMPLETE", "ROLLBACK_FAILED"]
             .contains(&self.status.as_str())
     }
@@ -183,15 +152,29 @@ impl Client {
     /// a line whenever there is something new.
     ///
     /// # Errors
-    /// Fails with `InstallationFailed` and the reasons of CloudFormation, which undoes its changes.
+    /// Fails with `UnknownParameter`, or with `InstallationFailed` and the reasons of CloudFormation, which undoes its changes.
     pub async fn install(
         &self,
         package: &Package,
         parameters: &BTreeMap<String, String>,
         tell: &dyn Fn(&str),
     ) -> Result<Installation> {
-        let mut wanted = parameters.clone();
-        wanted.extend(self.parameters_of(package));
+        let options = InstallOptions { parameters: parameters.clone(), ..InstallOptions::default() };
+        self.install_with(package, options, tell).await
+    }
+
+    /// Does the same as [`Client::install`] with more options.
+    ///
+    /// # Errors
+    /// Fails as [`Client::install`].
+    pub async fn install_with(
+        &self,
+        package: &Package,
+        mut wanted: InstallOptions,
+        tell: &dyn Fn(&str),
+    ) -> Result<Installation> {
+        package.check_parameters(wanted.parameters.keys())?;
+        wanted.parameters.extend(self.parameters_of(package));
         let found = match self.installation().await? {
             Some(found) if found.is_in_progress() => {
                 tell("waiting for CloudFormation, which is at work on the stack `cdkd`");
@@ -204,10 +187,7 @@ impl Client {
             Some(found) if found.is_fragment() => {
                 self.empty_buckets(tell).await?;
                 self.delete_stack(&found, tell).await?;
-                // The new stack gets the same parameters, as far as the new template has them.
-                for (name, value) in found.parameters {
-                    wanted.entry(name).or_insert(value);
-                }
+                wanted.inherit(&found, package);
                 None
             }
             Some(found) if found.status == "UPDATE_ROLLBACK_FAILED" => {
@@ -224,15 +204,62 @@ impl Client {
             }
             found => found,
         };
-        let is_current = |found: &Installation| {
-            wanted.iter().all(|(name, value)| found.parameters.get(name) == Some(value))
-        };
-        if let Some(found) = found.as_ref().filter(|found| is_current(found)) {
-            return Ok(found.clone());
+        if let Some(found) = &found {
+            wanted.inherit(found, package);
+            if (&wanted.parameters, &wanted.role, &wanted.tags)
+                == (&found.parameters, &found.role, &found.tags)
+            {
+                return Ok(found.clone());
+            }
+        } else {
+            wanted.parameters.extend(Self::parameters_of_new(package, &wanted.parameters));
         }
         let storage = self.artifact_storage(package);
         self.upload_package(package, &storage, tell).await?;
-        self.deploy_stack(found, &storage, &wanted, tell).await
+        self.deploy_stack(found, &storage, wanted, tell).await
+    }
+
+    /// Returns the parameter that a first installation gets unless it is `given`. An upgrade must not get it, because
+    /// CloudFormation would delete the settings from the buckets.
+    pub fn parameters_of_new(
+        package: &Package,
+        given: &BTreeMap<String, String>,
+    ) -> Option<(String, String)> {
+        (package.has_parameter(BUCKET_DEFAULTS) && !given.contains_key(BUCKET_DEFAULTS))
+            .then(|| (BUCKET_DEFAULTS.to_owned(), "off".to_owned()))
+    }
+
+    /// Notes that [`Client::finish_installation`] has to create asset storage, even if another process calls it.
+    ///
+    /// # Errors
+    /// Fails if S3 refuses the bucket of the artifacts.
+    pub async fn ask_for_asset_storage(&self) -> Result<()> {
+        let bucket = self.bucket("artifacts");
+        self.create_bucket(&bucket).await?;
+        let put = self.s3.put_object().bucket(&bucket).key(UNFINISHED).expected_bucket_owner(&self.account);
+        put.send().await.map(drop).map_err(|error| Error::of_sdk(&error, &format!("write to `{bucket}`")))
+    }
+
+    /// Creates the state bucket, and asset storage if that was asked for and is not `declined` now. Returns the answer of
+    /// `cdkd-bootstrap`.
+    ///
+    /// # Errors
+    /// Returns the error of that function, or of S3.
+    pub async fn finish_installation(&self, declined: bool) -> Result<Value> {
+        let bucket = self.bucket("artifacts");
+        let head = self.s3.head_object().bucket(&bucket).key(UNFINISHED).expected_bucket_owner(&self.account);
+        let is_pending = match head.send().await.map_err(|error| Failure::of(&error)) {
+            Ok(_) => true,
+            Err(failure) if failure.status == Some(404) => false,
+            Err(failure) => return Err(Error::of_failure(failure, &format!("read `{bucket}`"))),
+        };
+        let answer = self.invoke("cdkd-bootstrap", &json!({ "assets": is_pending && !declined })).await?;
+        if is_pending {
+            let delete =
+                self.s3.delete_object().bucket(&bucket).key(UNFINISHED).expected_bucket_owner(&self.account);
+            delete.send().await.map_err(|error| Error::of_sdk(&error, &format!("write to `{bucket}`")))?;
+        }
+        Ok(answer)
     }
 
     async fn upload_package(
@@ -293,29 +320,27 @@ impl Client {
         &self,
         found: Option<Installation>,
         ArtifactStorage { bucket, prefix }: &ArtifactStorage,
-        wanted: &BTreeMap<String, String>,
+        InstallOptions { parameters, role, tags }: InstallOptions,
         tell: &dyn Fn(&str),
     ) -> Result<Installation> {
         let client = self.cloudformation();
         let template = self.object_url(bucket, &format!("{prefix}template.yaml"));
-        // The new template may lack a parameter that an earlier installation had.
-        let summary = client.get_template_summary().template_url(&template).send().await;
-        let summary = summary.map_err(|error| Error::of_sdk(&error, "read the template of the package"))?;
-        let known: BTreeSet<&str> =
-            summary.parameters().iter().filter_map(|parameter| parameter.parameter_key()).collect();
-        let mut parameters: Vec<Parameter> = wanted
-            .iter()
-            .filter(|(name, _)| known.contains(name.as_str()))
-            .map(|(name, value)| Parameter::builder().parameter_key(name).parameter_value(value).build())
-            .collect();
+        let parameter = |(name, value): (String, String)| {
+            Parameter::builder().parameter_key(name).parameter_value(value).build()
+        };
+        let parameters: Vec<Parameter> = parameters.into_iter().map(parameter).collect();
+        let tags: Vec<Tag> =
+            tags.into_iter().map(|(key, value)| Tag::builder().key(key).value(value).build()).collect();
+        // An empty list would remove the tags of the stack.
+        let tags = Some(tags).filter(|tags| !tags.is_empty());
         let (stack_id, earlier) = if let Some(found) = found {
-            let kept = found.parameters.keys().filter(|name| known.contains(name.as_str()));
-            parameters.extend(
-                kept.filter(|name| !wanted.contains_key(*name))
-                    .map(|name| Parameter::builder().parameter_key(name).use_previous_value(true).build()),
-            );
             let earlier = self.event_ids(&found.stack_id).await?;
-            let update = client.update_stack().stack_name(STACK).template_url(&template);
+            let update = client
+                .update_stack()
+                .stack_name(STACK)
+                .template_url(&template)
+                .set_role_arn(role)
+                .set_tags(tags);
             let update = update.set_parameters(Some(parameters)).capabilities(Capability::CapabilityNamedIam);
             match update.send().await {
                 Ok(_) => (found.stack_id, earlier),
@@ -325,7 +350,12 @@ impl Client {
                 },
             }
         } else {
-            let create = client.create_stack().stack_name(STACK).template_url(&template);
+            let create = client
+                .create_stack()
+                .stack_name(STACK)
+                .template_url(&template)
+                .set_role_arn(role)
+                .set_tags(tags);
             let create = create.set_parameters(Some(parameters)).capabilities(Capability::CapabilityNamedIam);
             let created = create.on_failure(OnFailure::Delete).send().await;
             let created = created.map_err(|error| Error::of_sdk(&error, "create the stack `cdkd`"))?;

@@ -14,9 +14,12 @@
 //! # }
 //! ```
 
+mod connection;
 mod error;
 mod functions;
 mod installation;
+mod mfa;
+mod package;
 mod profile;
 mod release;
 mod runs;
@@ -24,19 +27,14 @@ mod stacks;
 mod upload;
 
 use aws_config::SdkConfig;
-use aws_smithy_http_client::proxy::ProxyConfig;
-use aws_smithy_http_client::tls::Provider;
-use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
-use aws_smithy_http_client::{Builder, Connector};
-use aws_smithy_runtime_api::client::http::SharedHttpClient;
-use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
 use cdkd_core::Code;
 use cdkd_core::name::Region;
 use cdkd_http::Failure;
 
 pub use error::{Error, Result};
 pub use functions::Consumer;
-pub use installation::{ArtifactStorage, Installation, Package};
+pub use installation::{ArtifactStorage, InstallOptions, Installation};
+pub use package::Package;
 pub use profile::{config, config_of_profile};
 pub use runs::{Execution, Machine, Outcome};
 pub use stacks::{DeployedStack, StackState};
@@ -52,18 +50,6 @@ pub struct Client {
     config: SdkConfig,
     s3: aws_sdk_s3::Client,
     states: aws_sdk_sfn::Client,
-}
-
-/// Returns an HTTP client that uses the proxy of the environment (`HTTPS_PROXY`, `NO_PROXY`). An emulator needs none.
-fn http_client() -> SharedHttpClient {
-    let is_local = std::env::var_os("AWS_ENDPOINT_URL").is_some();
-    let proxy = if is_local { ProxyConfig::disabled() } else { ProxyConfig::from_env() };
-    Builder::new().build_with_connector_fn(move |settings, components| {
-        let mut connector = Connector::builder().proxy_config(proxy.clone());
-        connector.set_connector_settings(settings.cloned());
-        connector.set_sleep_impl(components.and_then(RuntimeComponents::sleep_impl));
-        connector.tls_provider(Provider::Rustls(CryptoMode::Ring)).build()
-    })
 }
 
 impl Client {

@@ -1,6 +1,6 @@
 //! Runs: the executions of cdkd's state machines.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use aws_sdk_sfn::types::ExecutionStatus;
 use cdkd_core::error::Cause;
@@ -13,6 +13,11 @@ use crate::error::{Error, Result};
 /// The time between the first two looks at an execution. Later looks are rarer.
 const FIRST_LOOK: Duration = Duration::from_millis(200);
 const LAST_LOOK: Duration = Duration::from_secs(2);
+
+/// How long Step Functions may not know an execution that it has started (Step Functions API Reference, `DescribeExecution`:
+/// "eventually consistent"), and how long it may fail before a run is no longer followed.
+const UNKNOWN: Duration = Duration::from_secs(30);
+const OUTAGE: Duration = Duration::from_mins(5);
 
 /// A state machine of cdkd.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -132,11 +137,15 @@ impl Client {
     /// # Errors
     /// Fails if Step Functions refuses to start it.
     pub async fn start(&self, machine: Machine, input: &Value) -> Result<String> {
-        let start = self.states.start_execution().state_machine_arn(self.machine(machine));
-        let started = start.input(input.to_string()).send().await;
-        let started = started
-            .map_err(|error| self.explain(Failure::of(&error), &format!("start `{}`", machine.name())))?;
-        Ok(started.execution_arn)
+        // With a name, a request that the SDK repeats starts no second run.
+        let name = uuid::Uuid::new_v4().to_string();
+        let start = self.states.start_execution().state_machine_arn(self.machine(machine)).name(&name);
+        match start.input(input.to_string()).send().await.map_err(|error| Failure::of(&error)) {
+            Ok(started) => Ok(started.execution_arn),
+            // The run of the first request has ended already.
+            Err(failure) if failure.code == "ExecutionAlreadyExists" => Ok(self.execution(machine, &name)),
+            Err(failure) => Err(self.explain(failure, &format!("start `{}`", machine.name()))),
+        }
     }
 
     /// Whether the installed `cdkd-destroy` has a dry run. One that has none ignores `dryRun`, and destroys for real.
@@ -156,11 +165,11 @@ impl Client {
     /// Waits until an execution has ended. Dropping the future stops only the waiting.
     ///
     /// # Errors
-    /// Fails if Step Functions refuses to tell the status.
+    /// Fails if Step Functions refuses to tell the status, or has not answered for five minutes.
     pub async fn follow(&self, execution: &str) -> Result<Outcome> {
-        let mut wait = FIRST_LOOK;
+        let (mut wait, mut seen) = (FIRST_LOOK, Instant::now());
         loop {
-            if let Some(outcome) = self.look(execution).await? {
+            if let Some(outcome) = self.look_patiently(execution, &mut seen).await? {
                 return Ok(outcome);
             }
             tokio::time::sleep(wait).await;
@@ -168,10 +177,37 @@ impl Client {
         }
     }
 
-    /// Returns how an execution has ended, or `None` if it still runs.
+    /// Does the same as [`Client::look`] for an execution that was started, and returns `None` for a failure that may pass.
+    /// `seen` is the time of the last answer, which this keeps.
     ///
     /// # Errors
     /// Fails as [`Client::follow`].
+    pub async fn look_patiently(&self, execution: &str, seen: &mut Instant) -> Result<Option<Outcome>> {
+        let error = match self.look(execution).await {
+            Ok(outcome) => {
+                *seen = Instant::now();
+                return Ok(outcome);
+            }
+            Err(error) => error,
+        };
+        let patience = match error.code.as_str() {
+            "ExecutionDoesNotExist" => UNKNOWN,
+            "AccessDenied" | "InvalidArn" | "NoCredentials" => Duration::ZERO,
+            _ => OUTAGE,
+        };
+        if seen.elapsed() < patience {
+            return Ok(None);
+        }
+        let name = execution.rsplit(':').next().unwrap_or_default();
+        let goes_on = format!("the run may go on, and `cdkdctl logs {name}` follows it again");
+        let hint = error.hint.as_ref().map_or_else(|| goes_on.clone(), |hint| format!("{hint}; {goes_on}"));
+        Err(error.hint(hint))
+    }
+
+    /// Returns how an execution has ended, or `None` if it still runs.
+    ///
+    /// # Errors
+    /// Fails if Step Functions does not tell the status.
     pub async fn look(&self, execution: &str) -> Result<Option<Outcome>> {
         let outcome = self.describe(execution).await?;
         Ok(Some(outcome).filter(|it| it.status != "RUNNING" && it.status != "PENDING_REDRIVE"))

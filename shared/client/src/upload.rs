@@ -10,8 +10,9 @@ use std::path::{Path, PathBuf};
 
 use aws_sdk_s3::primitives::{ByteStream, DateTime};
 use aws_sdk_s3::types::{CompletedMultipartUpload, CompletedPart};
-use cdkd_archive::{Archive, mode_of, paths_under};
+use cdkd_archive::{Archive, FOLDER, LINK, entries_under, mode_of};
 use cdkd_core::Code;
+use cdkd_core::assembly::path::link_target;
 use cdkd_core::assembly::zip::{self, Method, ZipEntry, ZipIndex};
 use cdkd_core::digest::Digest;
 use cdkd_http::Failure;
@@ -20,7 +21,7 @@ use serde_json::Value;
 
 use crate::Client;
 use crate::error::{Error, Result};
-use crate::installation::unusable;
+use crate::package::unusable;
 
 /// How well archives are compressed, from 1 to 9.
 const LEVEL: u32 = 6;
@@ -49,6 +50,23 @@ struct File {
 }
 
 impl File {
+    /// Describes a link or an empty folder.
+    fn special(path: PathBuf, mode: u32) -> std::io::Result<Self> {
+        let mut file = Self { path, mode, size: 0, crc: 0 };
+        let (content, mut crc) = (file.content()?, Crc::new());
+        crc.update(&content);
+        (file.size, file.crc) = (content.len() as u64, crc.sum());
+        Ok(file)
+    }
+
+    fn content(&self) -> std::io::Result<Vec<u8>> {
+        match self.mode {
+            FOLDER => Ok(Vec::new()),
+            LINK => Ok(fs::read_link(&self.path)?.into_os_string().into_encoded_bytes()),
+            _ => fs::read(&self.path),
+        }
+    }
+
     fn read(path: PathBuf) -> std::io::Result<Self> {
         let mode = mode_of(&path).map_err(std::io::Error::other)?;
         let mut content = fs::File::open(&path)?;
@@ -76,12 +94,26 @@ impl Assembly {
     /// # Errors
     /// Fails with `FileUnusable` if a file cannot be read.
     pub fn open(folder: &Path) -> Result<Self> {
-        let mut paths = paths_under(folder).map_err(|error| unusable(folder, &error))?;
-        let used = used_assets(&paths)?;
+        let walk = |keeps: &dyn Fn(&str) -> bool| {
+            entries_under(folder, keeps).map_err(|error| unusable(folder, &error))
+        };
+        let manifests = asset_manifests(&walk(&|name| asset_in(name).is_some())?)?;
+        let contexts: Vec<String> =
+            manifests.iter().flat_map(|(name, text)| build_contexts(name, text)).collect();
+        let is_named = |asset: &str| manifests.values().any(|text| text.contains(asset));
+        let is_in_context = |name: &str| contexts.iter().any(|context| name.starts_with(context));
+        let mut paths = walk(&is_in_context)?;
+        let assets: BTreeSet<&str> = paths.keys().filter_map(|name| asset_in(name)).collect();
+        let used: BTreeSet<String> =
+            assets.into_iter().filter(|asset| is_named(asset)).map(str::to_owned).collect();
         paths.retain(|name, _| asset_in(name).is_none_or(|asset| used.contains(asset)));
         let read = |(name, path): (String, PathBuf)| {
-            let file = File::read(path.clone()).map_err(|error| unusable(&path, &error))?;
-            Ok((name, file))
+            let file = match name.ends_with('/') {
+                true => File::special(path.clone(), FOLDER),
+                false if is_in_context(&name) && path.is_symlink() => File::special(path.clone(), LINK),
+                false => File::read(path.clone()),
+            };
+            Ok((name, file.map_err(|error| unusable(&path, &error))?))
         };
         let files = paths.into_iter().map(read).collect::<Result<BTreeMap<_, _>>>()?;
         let manifest = fs::read(folder.join("manifest.json")).unwrap_or_default();
@@ -105,7 +137,7 @@ impl Assembly {
     fn zip_at(&self, offset: u64, is_wanted: impl Fn(&str, &File) -> bool) -> Result<Vec<u8>> {
         let mut archive = Archive::default();
         for (name, file) in self.files.iter().filter(|(name, file)| is_wanted(name, file)) {
-            let content = fs::read(&file.path).map_err(|error| unusable(&file.path, &error))?;
+            let content = file.content().map_err(|error| unusable(&file.path, &error))?;
             archive.add(name, file.mode, content);
         }
         archive.zip_at(offset, LEVEL).map_err(|error| unusable(Path::new("the cloud assembly"), &error))
@@ -135,7 +167,8 @@ impl Assembly {
         }
         let added = zip::read_directory(&bytes, size)?;
         bytes.truncate(usize::try_from(end.offset - offset).unwrap_or(usize::MAX));
-        let entries: Vec<&ZipEntry> = kept.into_iter().chain(added.entries()).collect();
+        let entries: Vec<&ZipEntry> =
+            kept.into_iter().chain(added.entries()).chain(added.folders()).collect();
         let directory: Vec<u8> = entries.iter().flat_map(|entry| directory_entry(entry)).collect();
         bytes.extend(&directory);
         bytes.extend(end_of_directory(entries.len(), directory.len(), end.offset));
@@ -148,17 +181,25 @@ fn asset_in(name: &str) -> Option<&str> {
     name.split('/').find(|part| part.starts_with("asset."))
 }
 
-/// Returns the names of all assets that an asset manifest mentions.
-fn used_assets(paths: &BTreeMap<String, PathBuf>) -> Result<BTreeSet<String>> {
-    let mut manifests = String::new();
-    for (name, path) in paths {
-        if asset_in(name).is_none() && name.ends_with(".assets.json") {
-            let text = fs::read(path).map_err(|error| unusable(path, &error))?;
-            manifests.push_str(&String::from_utf8_lossy(&text));
-        }
-    }
-    let assets: BTreeSet<&str> = paths.keys().filter_map(|name| asset_in(name)).collect();
-    Ok(assets.into_iter().filter(|asset| manifests.contains(asset)).map(str::to_owned).collect())
+/// Returns the texts of the asset manifests by their paths.
+fn asset_manifests(paths: &BTreeMap<String, PathBuf>) -> Result<BTreeMap<String, String>> {
+    let manifests =
+        paths.iter().filter(|(name, _)| asset_in(name).is_none() && name.ends_with(".assets.json"));
+    let read = |(name, path): (&String, &PathBuf)| {
+        let text = fs::read(path).map_err(|error| unusable(path, &error))?;
+        Ok((name.clone(), String::from_utf8_lossy(&text).into_owned()))
+    };
+    manifests.map(read).collect()
+}
+
+/// Returns the folders from which an asset manifest builds images, each with a slash at its end. Docker keeps their links and
+/// empty folders.
+fn build_contexts(path: &str, manifest: &str) -> Vec<String> {
+    let manifest: Value = serde_json::from_str(manifest.trim_start_matches('\u{feff}')).unwrap_or_default();
+    let images = manifest["dockerImages"].as_object().into_iter().flat_map(|images| images.values());
+    let folders = images.filter_map(|image| image["source"]["directory"].as_str());
+    // A folder is relative to its manifest, like the target of a link.
+    folders.filter_map(|folder| Some(link_target(path, folder.as_bytes()).ok()? + "/")).collect()
 }
 
 /// Returns a record of the central directory (PKWARE's APPNOTE, section 4.3.12).

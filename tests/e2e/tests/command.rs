@@ -8,18 +8,19 @@ use std::process::{Command, Output};
 use std::time::Instant;
 
 use cdkd_e2e::{App, Handler, PATIENCE, Stack, World, consumer, producer, world};
+use cdkd_fault_proxy::Rule;
 use cdkd_test_support::{Api, Json, LocalAws, Options, Package, Query, workspace};
 use serde_json::{Value, json};
 
 /// What a command has printed.
-struct Said {
+pub(crate) struct Said {
     succeeded: bool,
     result: String,
     progress: String,
 }
 
 impl Said {
-    fn of(command: &mut Command) -> Self {
+    pub(crate) fn of(command: &mut Command) -> Self {
         let Output { status, stdout, stderr } = command.output().unwrap();
         let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
         Self { succeeded: status.success(), result: text(stdout), progress: text(stderr) }
@@ -27,14 +28,14 @@ impl Said {
 
     /// Expects the command to succeed with a result that contains a text. Returns the result.
     #[track_caller]
-    fn shows(self, part: &str) -> String {
+    pub(crate) fn shows(self, part: &str) -> String {
         assert!(self.succeeded && self.result.contains(part), "{}\n{}", self.result, self.progress);
         self.result
     }
 
     /// Expects the command to fail with a message that contains a text.
     #[track_caller]
-    fn refuses(self, part: &str) -> String {
+    pub(crate) fn refuses(self, part: &str) -> String {
         assert!(!self.succeeded && self.progress.contains(part), "{}\n{}", self.result, self.progress);
         self.progress
     }
@@ -45,7 +46,7 @@ fn run(api: &Api, arguments: &[&str]) -> Said {
 }
 
 /// Writes an app into a folder of its own.
-fn folder(world: &World, name: &str, app: &App) -> PathBuf {
+pub(crate) fn folder(world: &World, name: &str, app: &App) -> PathBuf {
     let folder = world.aws.folder().join(name);
     let _earlier = fs::remove_dir_all(&folder);
     for (file, content) in app.files() {
@@ -130,6 +131,28 @@ fn a_failed_deploy_says_why_and_the_next_one_succeeds() {
     assert!(said.progress.contains("CommandF  created  "), "{}", said.progress);
     assert!(said.progress.contains("  Q  AWS::SQS::Queue\n"), "{}", said.progress);
     said.shows("CommandF us-east-1: deployed (1 created)");
+}
+
+#[test]
+fn a_run_is_started_once_and_followed_although_step_functions_fails() {
+    let world = world();
+    let app = folder(&world, "followed", &App::from(producer("Followed", &["followed"])));
+    let runs = || {
+        let machine = format!("arn:aws:states:us-east-1:{}:stateMachine:cdkd-deploy", world.aws.account());
+        let list = json!({ "stateMachineArn": machine, "maxResults": 1000 });
+        world.aws.api().json(Json::StepFunctions, "ListExecutions", &list).unwrap()["executions"]
+            .as_array()
+            .unwrap()
+            .len()
+    };
+    let (before, on) = (runs(), |operation: &str| Rule::on("stepfunctions", operation));
+    let _lost = world.rule(on("StartExecution").times(1).drop_after());
+    let _early = world.rule(on("DescribeExecution").times(1).answer(400, "ExecutionDoesNotExist", "not yet"));
+    let _outage = world.rule(on("DescribeExecution").times(4).internal_error());
+    let mut command = world.aws.api().cdkdctl().unwrap();
+    command.env("AWS_ENDPOINT_URL", world.aws.fault_proxy().url());
+    Said::of(command.arg("deploy").arg(app)).shows("Followed us-east-1: deployed");
+    assert_eq!(runs(), before + 1);
 }
 
 /// The shell has credentials for another account than the profile, and all files were written on Windows.

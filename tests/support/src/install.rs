@@ -1,6 +1,7 @@
 //! Installs cdkd in an account with the command `cdkdctl`.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use http::Method;
@@ -49,7 +50,12 @@ impl Installation {
 impl Api {
     /// Returns the command `cdkdctl` for this account and region.
     pub fn cdkdctl(&self) -> Result<Command> {
-        let mut command = Command::new(local_program("cdkdctl")?);
+        Ok(self.cdkdctl_at(&local_program("cdkdctl")?))
+    }
+
+    /// Does the same as [`Api::cdkdctl`] with another build of it.
+    pub fn cdkdctl_at(&self, program: &Path) -> Command {
+        let mut command = Command::new(program);
         // Variables such as `AWS_ENDPOINT_URL_S3` or `AWS_PROFILE` could lead the command away from the emulator.
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("AWS_")) {
             command.env_remove(name);
@@ -65,7 +71,7 @@ impl Api {
             .env("HOME", workspace::target())
             .current_dir(workspace::root())
             .stdin(Stdio::null());
-        Ok(command)
+        command
     }
 
     /// Installs a package with `cdkdctl`, or updates the installation if it differs. This creates no asset storage, so tests

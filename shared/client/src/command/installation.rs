@@ -1,25 +1,31 @@
 //! `install`, `bootstrap`, `uninstall` and `doctor`.
 
 use std::collections::BTreeMap;
-use std::env;
 use std::path::PathBuf;
 
-use cdkd_client::{Client, Installation, Machine, Package, Result};
+use cdkd_client::{Client, InstallOptions, Installation, Machine, Package, Result};
 use cdkd_core::Code;
 use clap::Args;
 use serde_json::{Value, json};
 
 use crate::account::connect;
+use crate::find_package::{Functions, not_built};
 use crate::terminal::{Color, Terminal};
 use crate::{Output, assignment, print};
 
 #[derive(Args)]
 pub struct Install {
-    /// The folder that `cargo xtask package` has written; by default `package` beside this program
+    /// The folder that `cargo xtask package` has written; by default that of this program
     package: Option<PathBuf>,
     /// A parameter of the installation, as `infra/template.yaml` describes them
     #[arg(long = "parameter", short, value_name = "NAME=VALUE", value_parser = assignment)]
     parameters: Vec<(String, String)>,
+    /// The role with which CloudFormation creates the resources of cdkd
+    #[arg(long, value_name = "ARN")]
+    role_arn: Option<String>,
+    /// A tag for the stack of cdkd and its resources
+    #[arg(long = "tag", value_name = "KEY=VALUE", value_parser = assignment)]
+    tags: Vec<(String, String)>,
     /// Leaves assets in the storage of `cdk bootstrap`
     #[arg(long)]
     no_assets: bool,
@@ -33,28 +39,36 @@ pub struct Install {
 
 impl Install {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let package = Package::open(&self.package.clone().unwrap_or_else(default_package))?;
-        let client = connect(output, terminal).await?;
         let mut parameters: BTreeMap<String, String> = self.parameters.iter().cloned().collect();
-        let before = match client.installation().await {
-            // Whoever only prints the commands may lack the permission to look.
-            Err(_) if output.print => None,
-            found => found?,
+        let may_build = |question: &str| match (output.print, self.yes) {
+            (true, _) => Err(not_built("`--print` does not build them")),
+            (_, true) => Ok(true),
+            _ => terminal.confirm(question),
         };
+        let functions = self.package.clone().map_or_else(Functions::find, Functions::Built);
+        let Some(package) = functions.open(terminal, may_build)? else { return Ok(()) };
+        package.check_parameters(parameters.keys())?;
+        let client = connect(output, terminal).await?;
+        let found = client.installation().await;
+        let is_first = found.as_ref().is_ok_and(|found| found.as_ref().is_none_or(Installation::is_fragment));
+        // Whoever only prints the commands may lack the permission to look.
+        let before = if output.print { found.unwrap_or_default() } else { found? };
         if let Some(before) = &before {
             carry_asset_storage(&client, before, &mut parameters, terminal).await;
         }
-        let bootstrap = json!({ "assets": !self.no_assets });
+        let options =
+            InstallOptions { parameters, role: self.role_arn, tags: self.tags.into_iter().collect() };
         if output.print {
-            for line in commands(&client, &package, &parameters) {
+            for line in commands(&client, &package, options, is_first) {
                 print::command(output, terminal, &line);
             }
+            let bootstrap = json!({ "assets": !self.no_assets });
             print::command(output, terminal, &print::invoke("cdkd-bootstrap", &bootstrap));
             return Ok(());
         }
         let verb = if before.is_some() { "Upgrade" } else { "Install" };
         if !self.yes {
-            if before.is_none() && !parameters.contains_key("ExecPolicies") {
+            if before.is_none() && !options.parameters.contains_key("ExecPolicies") {
                 terminal.note(
                     "cdkd creates resources with a role of its own, `cdkd-exec`, which gets AdministratorAccess. \
                      `--parameter ExecPolicies=ARN,…` gives it less.",
@@ -68,11 +82,13 @@ impl Install {
         if before.is_some() && !self.now {
             refuse_during_runs(&client).await?;
         }
-        let installed = client.install(&package, &parameters, &|line| tell(terminal, line)).await?;
-        terminal.status("creating the state bucket and asset storage");
         // An upgrade leaves it to the user whether assets have storage of their own.
-        let bootstrap = if before.is_some() { json!({ "assets": false }) } else { bootstrap };
-        let bootstrap = client.invoke("cdkd-bootstrap", &bootstrap).await?;
+        if is_first && !self.no_assets {
+            client.ask_for_asset_storage().await?;
+        }
+        let installed = client.install_with(&package, options, &|line| tell(terminal, line)).await?;
+        terminal.status("creating the state bucket and asset storage");
+        let bootstrap = client.finish_installation(self.no_assets).await?;
         terminal.clear();
         if output.json {
             let changed = before.as_ref() != Some(&installed);
@@ -148,28 +164,30 @@ fn tell(terminal: &Terminal, line: &str) {
     if terminal.is_interactive() { terminal.status(line) } else { terminal.note(line) }
 }
 
-/// Returns the package that a release contains, or that of the repository in the current folder.
-fn default_package() -> PathBuf {
-    let program = env::current_exe().ok().and_then(|program| Some(program.parent()?.join("package")));
-    program.filter(|package| package.is_dir()).unwrap_or_else(|| PathBuf::from("target/package"))
-}
-
 /// Returns the commands that install a package.
-fn commands(client: &Client, package: &Package, parameters: &BTreeMap<String, String>) -> Vec<String> {
+fn commands(client: &Client, package: &Package, options: InstallOptions, is_first: bool) -> Vec<String> {
     let storage = client.artifact_storage(package);
     let (bucket, folder) = (&storage.bucket, print::quoted(&package.folder().to_string_lossy()));
-    let mut wanted = parameters.clone();
-    wanted.extend(client.parameters_of(package));
-    let wanted: Vec<String> =
-        wanted.iter().map(|(name, value)| print::quoted(&format!("{name}={value}"))).collect();
+    let InstallOptions { mut parameters, role, tags } = options;
+    parameters.extend(client.parameters_of(package));
+    parameters.extend(Client::parameters_of_new(package, &parameters).filter(|_| is_first));
+    let pairs = |pairs: &BTreeMap<String, String>| {
+        pairs
+            .iter()
+            .map(|(name, value)| print::quoted(&format!("{name}={value}")))
+            .collect::<Vec<_>>()
+            .join(" ")
+    };
+    let role = role.map(|role| format!(" --role-arn {}", print::quoted(&role))).unwrap_or_default();
+    let tags = if tags.is_empty() { String::new() } else { format!(" --tags {}", pairs(&tags)) };
     let template = print::quoted(&package.folder().join("template.yaml").to_string_lossy());
     vec![
         format!("aws s3 mb s3://{bucket}"),
         format!("aws s3 cp --recursive {folder} s3://{bucket}/{}", storage.prefix),
         format!(
             "aws cloudformation deploy --stack-name cdkd --template-file {template} --s3-bucket {bucket} \
-             --capabilities CAPABILITY_NAMED_IAM --parameter-overrides {}",
-            wanted.join(" ")
+             --capabilities CAPABILITY_NAMED_IAM --parameter-overrides {}{role}{tags}",
+            pairs(&parameters)
         ),
     ]
 }
@@ -421,10 +439,5 @@ mod tests {
         assert_eq!(told, [true, false, true, false, false]);
         assert!(findings[3].message.contains("`cdkdctl bootstrap us-east-1`"), "{}", findings[3].message);
         assert!(!of_stack(None).is_healthy);
-    }
-
-    #[test]
-    fn a_package_is_found_beside_the_program_or_in_the_repository() {
-        assert_eq!(default_package(), PathBuf::from("target/package"));
     }
 }

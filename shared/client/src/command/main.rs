@@ -8,6 +8,7 @@ mod account;
 mod app;
 mod deploy;
 mod estimate;
+mod find_package;
 mod installation;
 mod print;
 mod release;

@@ -66,9 +66,9 @@ pub async fn watch(client: &Client, execution: &str, terminal: &Terminal) -> Res
     let earlier = tokio::spawn(earlier_runs(client.clone()));
     let mut earlier = Some(earlier);
     let mut work = RunView::default();
-    let began = Instant::now();
+    let (began, mut seen) = (Instant::now(), Instant::now());
     let outcome = loop {
-        if let Some(outcome) = client.look(execution).await? {
+        if let Some(outcome) = client.look_patiently(execution, &mut seen).await? {
             break outcome;
         }
         if interrupted.swap(false, Ordering::Relaxed) {

@@ -1,0 +1,86 @@
+//! Assumes the roles of profiles with `mfa_serial`, which the SDK ignores.
+//!
+//! Source: AWS CLI User Guide, "Using multi-factor authentication".
+
+use std::io::{self, Write as _};
+use std::time::SystemTime;
+
+use aws_config::SdkConfig;
+use aws_config::profile::{Profile, ProfileSet};
+use aws_credential_types::Credentials;
+use aws_credential_types::provider::error::CredentialsError;
+use aws_credential_types::provider::{ProvideCredentials, SharedCredentialsProvider, future};
+
+/// How many profiles may follow each other. A longer chain is a circle, which the SDK reports.
+const LONGEST_CHAIN: usize = 16;
+
+/// Returns the profiles whose roles are assumed one after the other, from the first one with `mfa_serial` to the one of this
+/// name. Returns none if no role needs a code.
+pub(crate) fn roles(profiles: &ProfileSet, name: &str) -> Vec<Profile> {
+    let source = |profile: &&Profile| {
+        profiles.get_profile(profile.get("source_profile").filter(|source| *source != profile.name())?)
+    };
+    let chain = std::iter::successors(profiles.get_profile(name), source).take(LONGEST_CHAIN);
+    let mut roles: Vec<Profile> = chain.take_while(|it| it.get("role_arn").is_some()).cloned().collect();
+    roles.reverse();
+    roles.into_iter().skip_while(|it| it.get("mfa_serial").is_none()).collect()
+}
+
+/// Gives the credentials of the last of some roles.
+#[derive(Debug)]
+pub(crate) struct RolesWithMfa {
+    /// The configuration with the credentials that assume the first role.
+    pub source: SdkConfig,
+    pub roles: Vec<Profile>,
+}
+
+impl ProvideCredentials for RolesWithMfa {
+    fn provide_credentials<'a>(&'a self) -> future::ProvideCredentials<'a>
+    where
+        Self: 'a,
+    {
+        future::ProvideCredentials::new(async {
+            let (mut config, mut last) = (self.source.clone(), None);
+            for role in &self.roles {
+                let credentials = Box::pin(assume(&config, role)).await?;
+                let provider = SharedCredentialsProvider::new(last.insert(credentials).clone());
+                config = config.into_builder().credentials_provider(provider).build();
+            }
+            last.ok_or_else(|| CredentialsError::not_loaded("the profile has no role"))
+        })
+    }
+}
+
+async fn assume(config: &SdkConfig, role: &Profile) -> Result<Credentials, CredentialsError> {
+    let setting = |name: &str| role.get(name).map(str::to_owned);
+    let assume = aws_sdk_sts::Client::new(config)
+        .assume_role()
+        .set_role_arn(setting("role_arn"))
+        .role_session_name(role.get("role_session_name").unwrap_or("cdkdctl"))
+        .set_external_id(setting("external_id"))
+        .set_duration_seconds(role.get("duration_seconds").and_then(|seconds| seconds.parse().ok()))
+        .set_serial_number(setting("mfa_serial"))
+        .set_token_code(role.get("mfa_serial").map(ask_for_code).transpose()?);
+    let given = assume.send().await.map_err(CredentialsError::provider_error)?.credentials;
+    let given = given.ok_or_else(|| CredentialsError::unhandled("STS has returned no credentials"))?;
+    let expires = SystemTime::try_from(given.expiration).ok();
+    Ok(Credentials::new(
+        given.access_key_id,
+        given.secret_access_key,
+        Some(given.session_token),
+        expires,
+        "mfa",
+    ))
+}
+
+/// Nothing else can go on without credentials, so this blocks.
+fn ask_for_code(device: &str) -> Result<String, CredentialsError> {
+    let mut code = String::new();
+    write!(io::stderr(), "MFA code for {device}: ")
+        .and_then(|()| io::stdin().read_line(&mut code))
+        .map_err(CredentialsError::provider_error)?;
+    match code.trim() {
+        "" => Err(CredentialsError::provider_error(format!("no MFA code was entered for {device}"))),
+        code => Ok(code.to_owned()),
+    }
+}

@@ -1,0 +1,102 @@
+//! The folder with the functions, the state machines and the template of an installation.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use cdkd_core::Code;
+use cdkd_core::error::nearest;
+use serde::Deserialize;
+
+use crate::error::{Error, Result};
+
+/// The file that describes a package. It is uploaded last, so the upload is complete if it is there.
+pub(crate) const DESCRIPTION: &str = "package.json";
+
+/// A folder that `cargo xtask package` has written.
+#[derive(Clone, Debug)]
+pub struct Package {
+    folder: PathBuf,
+    pub(crate) description: Description,
+    /// The names of the parameters of the template.
+    parameters: BTreeSet<String>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct Description {
+    version: String,
+    /// `arm64` or `x86_64`
+    pub architecture: String,
+    /// A name that only packages with this content have.
+    pub fingerprint: String,
+}
+
+impl Package {
+    /// Opens a folder.
+    ///
+    /// # Errors
+    /// Fails with `FileUnusable` if the folder is no package.
+    pub fn open(folder: &Path) -> Result<Self> {
+        let path = folder.join(DESCRIPTION);
+        let description = fs::read(&path)
+            .map_err(|error| error.to_string())
+            .and_then(|text| serde_json::from_slice(&text).map_err(|error| error.to_string()));
+        let description = description.map_err(|error| {
+            cdkd_core::Error::new(Code::FileUnusable, format!("{}: {error}", path.display()))
+                .hint("name the folder that `cargo xtask package` has written")
+        })?;
+        let path = folder.join("template.yaml");
+        let template = fs::read_to_string(&path).map_err(|error| unusable(&path, &error))?;
+        Ok(Self { folder: folder.to_path_buf(), description, parameters: parameters(&template) })
+    }
+
+    pub fn has_parameter(&self, name: &str) -> bool {
+        self.parameters.contains(name)
+    }
+
+    /// Refuses the names that are no parameters of the template. CloudFormation's tools would drop them silently.
+    ///
+    /// # Errors
+    /// Fails with `UnknownParameter`.
+    pub fn check_parameters<'n>(&self, names: impl IntoIterator<Item = &'n String>) -> Result<()> {
+        let Some(unknown) = names.into_iter().find(|name| !self.has_parameter(name)) else { return Ok(()) };
+        let known: Vec<&str> = self.parameters.iter().map(String::as_str).collect();
+        let hint = nearest(unknown, known.iter().copied())
+            .map_or_else(|| format!("it has {}", known.join(", ")), |near| format!("did you mean `{near}`?"));
+        let message = format!("the installation of cdkd has no parameter `{unknown}`");
+        Err(cdkd_core::Error::new(Code::UnknownParameter, message).hint(hint).into())
+    }
+
+    pub fn version(&self) -> &str {
+        &self.description.version
+    }
+
+    pub fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    /// Returns the files by name. The description comes last.
+    pub(crate) fn files(&self) -> Result<Vec<(String, PathBuf)>> {
+        let entries = fs::read_dir(&self.folder).and_then(Iterator::collect::<std::io::Result<Vec<_>>>);
+        let entries = entries.map_err(|error| unusable(&self.folder, &error))?;
+        let mut files: Vec<(String, PathBuf)> = entries
+            .into_iter()
+            .map(|entry| (entry.file_name().to_string_lossy().into_owned(), entry.path()))
+            .filter(|(_, path)| path.is_file())
+            .collect();
+        files.sort_by_key(|(name, _)| (name == DESCRIPTION, name.clone()));
+        Ok(files)
+    }
+}
+
+/// Returns the names in the section `Parameters` of cdkd's own template.
+fn parameters(template: &str) -> BTreeSet<String> {
+    let section = template.lines().skip_while(|line| *line != "Parameters:").skip(1);
+    let section = section.take_while(|line| !line.starts_with(char::is_alphabetic));
+    let names = section.filter_map(|line| line.strip_prefix("  ")?.strip_suffix(':'));
+    names.filter(|name| name.chars().all(char::is_alphanumeric)).map(str::to_owned).collect()
+}
+
+pub(crate) fn unusable(path: &Path, error: &dyn std::fmt::Display) -> Error {
+    cdkd_core::Error::new(Code::FileUnusable, format!("{}: {error}", path.display())).into()
+}
