@@ -17,8 +17,10 @@ mod fuzz;
 mod layers;
 mod local;
 mod picture;
+mod recordings;
 #[cfg(test)]
 mod reference;
+mod release;
 mod schemas;
 mod state_machines;
 mod synth;
@@ -39,6 +41,10 @@ enum Command {
     Demo,
     /// Plans every cloud assembly in a folder without AWS, and redirects its assets
     Corpus(corpus::Arguments),
+    /// Checks references, drift and patches against recordings of real resources
+    Recordings(recordings::Arguments),
+    /// Installs cdkd on an emulator from the archive of a release and with `cargo install --git`, and deploys an app
+    TryRelease,
     /// Deploys and destroys applications on an emulator, and shows which came through
     Apps(apps::Arguments),
     /// Takes the sample apps through their life in the AWS account to which the environment's credentials belong
@@ -79,6 +85,8 @@ fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
         Command::Demo => demo::run(),
         Command::Corpus(arguments) => corpus::run(&arguments),
+        Command::Recordings(arguments) => recordings::run(&arguments),
+        Command::TryRelease => release::run(),
         Command::Verify(arguments) => verify::run(&arguments),
         Command::Apps(arguments) => apps::run(&arguments),
         Command::Test { options } => cdkd_build::test_command::run(&options),

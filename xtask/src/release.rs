@@ -1,0 +1,53 @@
+//! `cargo xtask try-release` uses cdkd as people get it: outside of the checkout, and with the programs of a release.
+
+use std::path::Path;
+use std::process::Command;
+use std::{env, fs, process};
+
+use cdkd_build::{Architecture, Package, release_archive, workspace};
+use cdkd_test_support::{Archive, LocalAws, Options};
+
+pub fn run() -> Result<(), String> {
+    let folder = env::temp_dir().join(format!("cdkd-release-{}", process::id()));
+    Archive::of_folder(&workspace::root().join("tests/apps/webapp/cdk.out"))?
+        .unpack(&folder.join("cdk.out"))?;
+
+    println!("== From the archive of a release");
+    let package = workspace::target().join("package");
+    Package::release(Architecture::OF_HOST)?.write(&package)?;
+    workspace::run(Command::new("tar").arg("-xzf").arg(release_archive(&package)?).current_dir(&folder))?;
+    install_and_deploy(&folder.join("cdkdctl/cdkdctl"), &folder)?;
+
+    println!("== With `cargo install --git`, from the last commit");
+    let mut cargo = workspace::cargo();
+    cargo.args([
+        "install",
+        "--locked",
+        "--git",
+        &format!("file://{}", workspace::root().display()),
+        "cdkd-client",
+    ]);
+    workspace::run(
+        cargo.arg("--root").arg(folder.join("cargo")).arg("--target-dir").arg(workspace::target()),
+    )?;
+    install_and_deploy(&folder.join("cargo/bin/cdkdctl"), &folder)?;
+
+    println!("Both ways have installed cdkd and deployed an app.");
+    fs::remove_dir_all(&folder).map_err(|error| format!("{}: {error}", folder.display()))
+}
+
+fn install_and_deploy(program: &Path, folder: &Path) -> Result<(), String> {
+    let aws = LocalAws::start(&Options { bare: true, ..Options::default() })?;
+    for arguments in [&["install", "--yes"][..], &["deploy", "cdk.out"], &["drift", "--fail"]] {
+        let mut command = aws.api().cdkdctl_at(program);
+        // A build of the functions needs the tools of this user, and finds its dependencies built.
+        command
+            .envs(env::var_os("HOME").map(|home| ("HOME", home)))
+            .env("CARGO_TARGET_DIR", workspace::target());
+        for (name, _) in workspace::cargo().get_envs() {
+            command.env_remove(name);
+        }
+        workspace::run(command.args(arguments).arg("--profile=").current_dir(folder))?;
+    }
+    Ok(())
+}
