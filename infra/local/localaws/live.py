@@ -558,9 +558,22 @@ def _vpc(vpc: Model) -> Model:
             "EnableDnsHostnames": vpc.get("EnableDnsHostnames", False)}
 
 
+def _rules(permissions: list[Model], peer: str) -> list[Model]:
+    """Returns the rules of a security group as its model has them, with one for each source or destination."""
+    kinds = (("IpRanges", "CidrIp", "CidrIp"), ("Ipv6Ranges", "CidrIpv6", "CidrIpv6"),
+             ("PrefixListIds", "PrefixListId", f"{peer}PrefixListId"),
+             ("UserIdGroupPairs", "GroupId", f"{peer}SecurityGroupId"))
+    return [_without_unset({"IpProtocol": permission["IpProtocol"], "FromPort": permission.get("FromPort", -1),
+                            "ToPort": permission.get("ToPort", -1), name: entry.get(key),
+                            "Description": entry.get("Description")})
+            for permission in permissions for kind, key, name in kinds for entry in permission.get(kind, [])]
+
+
 def _group(group: Model) -> Model:
     return {"Id": group["GroupId"], "GroupId": group["GroupId"], "GroupName": group["GroupName"],
-            "GroupDescription": group["Description"], "VpcId": group["VpcId"]}
+            "GroupDescription": group["Description"], "VpcId": group["VpcId"],
+            "SecurityGroupIngress": _rules(group["IpPermissions"], "Source"),
+            "SecurityGroupEgress": _rules(group["IpPermissionsEgress"], "Destination")}
 
 
 def _associations() -> dict[str, Model]:

@@ -172,11 +172,14 @@ fn upper_bound(cloud: &Cloud, played: &Played<'_>) -> Checked {
     Ok(())
 }
 
-/// Returns properties without the tags that no template has set.
+/// Returns properties without the tags that no template has set, and without a default that an update has restored.
 fn plain(properties: &Value) -> Value {
     let (mut plain, mut own) = (properties.clone(), tags(properties));
     own.retain(|key, _| key == "team");
     plain["Tags"] = json!(own);
+    if let Some(members) = plain.as_object_mut() {
+        members.retain(|name, value| name != "FilterPolicyScope" || value != "MessageAttributes");
+    }
     plain
 }
 

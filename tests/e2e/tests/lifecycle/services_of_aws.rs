@@ -86,7 +86,7 @@ fn attributes_that_aws_chooses_are_read_and_a_rule_may_stand_twice_in_a_group() 
             "Outputs": { "VpcOfGroup": { "Value": { "Fn::GetAtt": ["Group", "VpcId"] } } },
         }),
     );
-    world.deploy(app.clone());
+    world.deploy(app);
     let describe = |action: &str, name: &str, id: &str| {
         world.aws.api().query(Query::Ec2, action, &[(name, &world.physical_id("Chosen", id))]).unwrap()
     };
@@ -99,7 +99,19 @@ fn attributes_that_aws_chooses_are_read_and_a_rule_may_stand_twice_in_a_group() 
         world.record("Chosen")["outputs"]["VpcOfGroup"].as_str(),
         group.get("securityGroupInfo/item/vpcId")
     );
-    assert_eq!(world.deploy(app).word(), "unchanged");
+    world.check_as_deployed(&["Chosen"]);
+
+    // The model of a group without rules lacks their list.
+    let id = world.physical_id("Chosen", "Group");
+    let last_rule = [
+        ("GroupId", &*id),
+        ("IpPermissions.1.IpProtocol", "tcp"),
+        ("IpPermissions.1.FromPort", "22"),
+        ("IpPermissions.1.ToPort", "22"),
+        ("IpPermissions.1.IpRanges.1.CidrIp", "10.0.0.0/8"),
+    ];
+    world.aws.api().query(Query::Ec2, "RevokeSecurityGroupIngress", &last_rule).unwrap();
+    assert_eq!(world.run("cdkd-drift", &json!({ "stacks": ["Chosen"] })).answer()["counts"]["changed"], 1);
 }
 
 #[test]

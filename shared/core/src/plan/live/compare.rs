@@ -304,9 +304,11 @@ impl Comparison<'_> {
         };
         let mut left: Vec<&Value> = now.iter().filter(|item| !is_mark(item)).collect();
         let mut gone = Vec::new();
-        for item in before.iter().filter(|item| !is_mark(item)) {
+        for (index, item) in before.iter().enumerate().filter(|(_, item)| !is_mark(item)) {
             match left.iter().position(|now| fits(item, now)) {
                 Some(position) => drop(left.remove(position)),
+                // AWS keeps a rule only once that a template has twice.
+                None if item.is_object() && before[..index].contains(item) => {}
                 None => gone.push(item),
             }
         }
