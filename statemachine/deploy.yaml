@@ -62,16 +62,24 @@ steps:
 - Lock stacks: Takes lock and fence of every stack, or of none, and reads the records
   call: save-state begin
   payload: {run: $run, stacks: "[$stacks.ref]", started: $started}
-  Assign: {stacks: $lockedStacks, causeLimit: $causeLimitFor($stacks)}
+  Assign: {stacks: $lockedStacks, causeLimit: $causeLimitFor($stacks), reviews: $answer.reviews = true}
   Output: {wait: $answer.wait, recover: $answer.recover}
 - May the run go on?:
   like: May the run go on?
-  choose: {$count($stacks) = 1: Deploy level}    # one stack alone is refused by its own `Resolve`
+  choose: {$reviews: Review, $count($stacks) = 1: Deploy level}    # one stack alone is refused by its own `Resolve`
 - Wait in line
 - Recover stacks
 - Did all recover?:
   like: Did all recover?
-  choose: {$count($stacks) = 1: Deploy level}
+  choose: {$reviews: Review, $count($stacks) = 1: Deploy level}
+- Review: Also refuses a plan that is outdated, not approved or loses data, and decides which resources move
+  like: Prepare
+  Output: {moves: $exists($answer.moves)}
+- Anything to move?: Without moves, no record has changed so far
+  choose: {$input.moves: Move resources, else: Deploy level}
+- Move resources: Gives resources their new logical ids and stacks; only the records change
+  call: resolve move
+  Next: Deploy level
 - Prepare
 
 - Deploy level: Stacks of one level are independent; one is started if all that it needs is applied

@@ -13,6 +13,11 @@ started: $toMillis($states.context.Execution.StartTime)
 
 # ---- Stacks
 
+# How many stacks a Map works on at once. The input of a deploy or a destroy may lower the number.
+stacksAtOnce: |
+  $min($filter([40, $execution.Input.options.stackConcurrency, $execution.Input.stackConcurrency],
+    function($limit) { $type($limit) = 'number' and $limit >= 1 }))
+
 # An object in which each {stack, region, …} of the list is found by the id of its stack.
 byId($list): |
   $merge([$map($list, function($one) { {$one.stack & '/' & $one.region: $one} })])

@@ -34,7 +34,7 @@ defaults:
   until:
     Output: $answer
   Map:
-    MaxConcurrency: 40
+    MaxConcurrency: $stacksAtOnce
     Assign: {error: $firstErrorOfStacks}
     Output: {}
     on error: {ErrorEquals: [States.ALL], Assign: {error: $firstError}, Next: on error}

@@ -1,4 +1,4 @@
-//! Compresses the table of types: a fifth of its size goes into each function's binary.
+//! Compresses the tables of types and of their properties: a fifth of their size goes into a function's binary.
 
 #![allow(
     clippy::disallowed_macros,
@@ -13,15 +13,19 @@ use std::{env, fs};
 use flate2::Compression;
 use flate2::write::DeflateEncoder;
 
-const TABLE: &str = "src/schema/types.txt";
-
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    println!("cargo::rerun-if-changed={TABLE}");
-    let table = fs::read(TABLE)?;
+    println!("cargo::rustc-env=TYPES_LENGTH={}", compress("types")?);
+    compress("properties").map(drop)
+}
+
+/// Compresses a table, and returns its length.
+fn compress(name: &str) -> Result<usize, Box<dyn std::error::Error>> {
+    let path = format!("src/schema/{name}.txt");
+    println!("cargo::rerun-if-changed={path}");
+    let table = fs::read(path)?;
     let mut encoder = DeflateEncoder::new(Vec::new(), Compression::best());
     encoder.write_all(&table)?;
     let out = env::var_os("OUT_DIR").ok_or("cargo gives build scripts OUT_DIR")?;
-    fs::write(Path::new(&out).join("types.deflate"), encoder.finish()?)?;
-    println!("cargo::rustc-env=TYPES_LENGTH={}", table.len());
-    Ok(())
+    fs::write(Path::new(&out).join(format!("{name}.deflate")), encoder.finish()?)?;
+    Ok(table.len())
 }

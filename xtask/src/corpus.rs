@@ -8,15 +8,14 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use cdkd_core::assembly::Request;
+use cdkd_core::assembly::asset_manifest::AssetManifest;
 use cdkd_core::assembly::input::StackValues;
 use cdkd_core::assembly::source::{Source, open};
+use cdkd_core::assets::rewrite::Constants;
+use cdkd_core::assets::table::{AssetRedirections, DeployTarget, Storage, keys};
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error};
 use cdkd_offline::paper::Paper;
-
-use cdkd_core::assembly::asset_manifest::AssetManifest;
-use cdkd_core::assets::rewrite::Constants;
-use cdkd_core::assets::table::{AssetRedirections, DeployTarget, Storage, keys};
 use serde_json::Value;
 
 const ACCOUNT: &str = "123456789012";
@@ -137,6 +136,7 @@ const REFUSALS: &[Code] = &[
     Code::InvalidTemplate,
     Code::MissingContext,
     Code::PlaintextSecretError,
+    Code::PolicyValidationFailed,
     Code::StackNotFound,
     Code::UnresolvedReference,
     Code::UnsupportedAssemblyVersion,
@@ -175,6 +175,11 @@ fn plan(folder: &Path) -> cdkd_core::Result<(usize, usize)> {
         if first.text.lines().any(|line| line.chars().count() > 80) {
             return Err(Error::new(Code::InternalError, "the plan is wider than 80 columns"));
         }
+        let findings = cdkd_core::plan::diagnostics::check_properties(&first.plan);
+        for warning in findings.warnings {
+            println!("warning for {}: {warning}", stack.name);
+        }
+        Error::all(findings.errors)?;
         let again = paper.plan(&paper.deploy()?)?;
         if again.shown["changes"] != false {
             return Err(Error::new(

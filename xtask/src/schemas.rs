@@ -13,7 +13,8 @@ use serde_json::Value;
 /// The version of the npm package `@aws-cdk/aws-service-spec`.
 const SPECIFICATION: &str = "0.1.239";
 
-/// Writes `shared/core/src/schema/types.txt` from the schemas that come with cfn-lint, and from CDK's specification of the
+/// Writes `types.txt` and `properties.txt` in `shared/core/src/schema` from the schemas that come with cfn-lint,
+/// and from CDK's specification of the
 /// types. `infra/local/requirements.txt` pins the version of cfn-lint.
 pub fn run() -> Result<(), String> {
     let (root, python) = (workspace::root(), workspace::python()?);
@@ -23,7 +24,7 @@ pub fn run() -> Result<(), String> {
     let stamp = read_json(&schemas.join("version.json"))?;
     let date = stamp.get("schema_date").and_then(Value::as_str).unwrap_or("unknown");
 
-    let mut script = Command::new(python);
+    let mut script = Command::new(&python);
     script.arg(root.join("xtask/type_facts.py")).arg(schemas.join("resources")).arg(SPECIFICATION);
     let facts = script.stderr(Stdio::inherit()).output().map_err(|error| format!("python: {error}"))?;
     let facts: Value =
@@ -47,11 +48,14 @@ pub fn run() -> Result<(), String> {
     }
     types.sort_by(|a, b| a.type_name.cmp(&b.type_name));
 
-    let mut table = format!(
+    let source = format!(
         "# CloudFormation resource types, made by `cargo xtask schemas`; do not edit.\n\
          # Source: the resource schemas in cfn-lint {version} (data of {date}), cfnlint/data/schemas/resources.\n\
-         # Copyright Amazon.com, Inc. or its affiliates. SPDX-License-Identifier: MIT-0\n\
-         # `ref` and `attributes`: @aws-cdk/aws-service-spec {SPECIFICATION}, by the same holder, Apache-2.0.\n"
+         # Copyright Amazon.com, Inc. or its affiliates. SPDX-License-Identifier: MIT-0\n"
+    );
+    write_properties(&python, &schemas.join("resources"), &source)?;
+    let mut table = format!(
+        "{source}# `ref` and `attributes`: @aws-cdk/aws-service-spec {SPECIFICATION}, by the same holder, Apache-2.0.\n"
     );
     for schema in &types {
         let line = schema.to_string();
@@ -75,6 +79,19 @@ pub fn run() -> Result<(), String> {
         table.len() / 1000,
     );
     Ok(())
+}
+
+/// Writes the table with the names of all properties, below the lines that name its source.
+fn write_properties(python: &Path, schemas: &Path, source: &str) -> Result<(), String> {
+    let mut script = Command::new(python);
+    script.arg("-B").arg(workspace::root().join("xtask/property_names.py")).arg(schemas);
+    let names = script.stderr(Stdio::inherit()).output().map_err(|error| format!("python: {error}"))?;
+    if !names.status.success() {
+        return Err("`xtask/property_names.py` has failed".to_owned());
+    }
+    let path = workspace::root().join("shared/core/src/schema/properties.txt");
+    fs::write(&path, [source.as_bytes(), &names.stdout].concat())
+        .map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// Adds what `xtask/type_facts.py` says about a type. CloudFormation itself tells `Ref` and the attributes of the types that

@@ -6,7 +6,7 @@ use std::fs;
 use cdkd_test_support::workspace;
 use serde_json::{Map, Value, json};
 
-const MACHINES: [&str; 4] = ["deploy", "destroy", "drift", "scrub"];
+const MACHINES: [&str; 5] = ["deploy", "destroy", "drift", "plan", "scrub"];
 
 /// The order of the fields of a state. Others follow in the order in which they come.
 const ORDER: &str = "Comment Type Resource TimeoutSeconds Arguments Items MaxConcurrency ItemProcessor Choices \

@@ -9,7 +9,7 @@ use cdkd_core::error::Kind;
 use cdkd_test_support::workspace;
 use serde_json::{Map, Value};
 
-const MACHINES: [&str; 4] = ["deploy", "destroy", "drift", "scrub"];
+const MACHINES: [&str; 5] = ["deploy", "destroy", "drift", "plan", "scrub"];
 /// Those that examine all stacks.
 const SEARCHES: [&str; 2] = ["drift", "scrub"];
 
@@ -150,9 +150,13 @@ fn only_searches_need_several_histories() {
         for (name, state) in states(machine).iter().filter(|(_, state)| state["Type"] == "Map") {
             let mut processor = state["ItemProcessor"].as_object().unwrap().clone();
             // The stacks of a run are few enough for one history. A search examines all that there are.
-            let (mode, at_once) =
-                if SEARCHES.contains(&machine) { ("DISTRIBUTED", 20) } else { ("INLINE", 40) };
-            assert_eq!(state["MaxConcurrency"], at_once, "{machine}, {name}");
+            let at_once = &state["MaxConcurrency"];
+            let (mode, is_limited) = if SEARCHES.contains(&machine) {
+                ("DISTRIBUTED", at_once == 20)
+            } else {
+                ("INLINE", at_once.to_string().contains("$min($filter([40,"))
+            };
+            assert!(is_limited, "{machine}, {name}");
             assert_eq!(processor["ProcessorConfig"]["Mode"], mode, "{machine}, {name}");
             processor.retain(|field, _| !["ProcessorConfig", "StartAt", "States"].contains(&field.as_str()));
             assert!(processor.is_empty(), "{machine}, {name}: {processor:?}");

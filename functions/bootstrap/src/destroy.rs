@@ -138,7 +138,7 @@ async fn refuse_if_used(
         return refuse(
             format!("{} records are in the state bucket: {}", records.len(), shown.join(", ")),
             shown,
-            "destroy these stacks first, with `cdkd-destroy`",
+            "destroy these stacks first, with `cdkdctl destroy`",
         );
     }
     if all {

@@ -187,6 +187,16 @@ impl Host for AwsHost<'_> {
         })
     }
 
+    fn other_stack<'a>(&'a self, key: &'a RecordKey) -> Pending<'a, Result<Option<Record>>> {
+        let Session { invocation, run, .. } = self.context.session;
+        Box::pin(async move {
+            if run.operation == RunOperation::Destroy && self.neighbours.contains(key) {
+                return Ok(None);
+            }
+            Ok(invocation.records().tree(key, &[]).await?.merged())
+        })
+    }
+
     fn log_failure(&self, step: &str, error: &Error) {
         tracing::warn!(step, error = error.message(), "a step has failed");
     }

@@ -6,29 +6,30 @@
 mod adopt;
 mod owners;
 mod redeploy;
+mod saved_plan;
+mod source;
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::edge::{Invocation, answer};
-use cdkd_aws::store::Listed;
 use cdkd_core::assembly::input::{AssemblySource, DeployInput, Location};
-use cdkd_core::assembly::source::assembly_not_found;
-use cdkd_core::assembly::zip::{TAIL, ZipIndex, inflate, locate_end, read_directory};
-use cdkd_core::assembly::{AssemblyReader, Request, SelectedStack, Selection};
+use cdkd_core::assembly::{Request, SelectedStack, Selection};
 use cdkd_core::assets::collect::collect;
 use cdkd_core::assets::images::collect_images;
-use cdkd_core::assets::mode::{CDK_JSON, opted_out};
 use cdkd_core::assets::table::{AssetRedirections, DeployTarget, Keys};
+use cdkd_core::error::Cause;
 use cdkd_core::name::Region;
 use cdkd_core::plan;
 use cdkd_core::run::assembly::AssemblyDocument;
-use cdkd_core::run::assets::{Assets, FoundUpload, Listing, Upload, upload_changed};
+use cdkd_core::run::assets::Assets;
 use cdkd_core::run::config::{
     DeployTask, GivenParameters, RunConfig, StackConfig, StackOfLevel, StackTreeIds, Task, Templates,
 };
+use cdkd_core::run::constructs::Constructs;
 use cdkd_core::run::finish::first_items;
 use cdkd_core::run::order::id;
+use cdkd_core::run::review::Review;
+use cdkd_core::run::saved_plan::SavedPlan;
 use cdkd_core::run::{Run, RunOperation};
 use cdkd_core::template::{self, Lookups, ParameterSources, RootStack, StackTree, Template, ValueSources};
 use cdkd_core::{Code, Error, Result, TemplateLocation};
@@ -37,6 +38,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::adopt::Adoption;
+use crate::source::Source;
 
 /// How many requests are under way at once.
 const IN_FLIGHT: usize = 32;
@@ -52,7 +54,9 @@ struct Payload {
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let payload: Payload = serde_json::from_value(payload)
         .map_err(|error| Error::new(Code::InvalidInput, format!("the payload of read-assembly: {error}")))?;
-    let input = DeployInput::parse(&payload.input)?;
+    let only_plans = Run::of_execution(&payload.execution).filter(|run| run.dry_run);
+    let (given, approved) = saved_plan::complete(&invocation, payload.input, only_plans.is_some()).await?;
+    let input = DeployInput::parse(&given)?;
     let request = Request {
         stacks: input.stacks.clone(),
         exclusively: input.options.exclusively,
@@ -61,10 +65,9 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         parameters: input.parameters.clone(),
         publish_only: input.options.publish_only,
     };
-    let run = Run {
-        dry_run: input.options.dry_run,
-        ..Run::new(payload.execution, payload.name, RunOperation::Deploy)
-    };
+    let dry_run = input.options.dry_run;
+    let run = only_plans
+        .unwrap_or(Run { dry_run, ..Run::new(payload.execution, payload.name, RunOperation::Deploy) });
     let (location, adoption) = match &input.source {
         AssemblySource::Upload(location) => (location.clone(), Adoption::default()),
         AssemblySource::CloudFormation => {
@@ -88,43 +91,28 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     }
     let source = Source::open(&invocation, &location).await?;
     let mut selection = source.select(request).await?;
-    input.parameters.check(&selection, (Code::UnknownParameter, "parameters"))?;
-    input.existing.check(&selection, (Code::InvalidInput, "existing resources"))?;
-    if !input.options.publish_only {
-        skip_empty(&invocation, &mut selection).await?;
+    let constructs = Constructs::new(&run.execution, &selection);
+    let published =
+        check(&invocation, &mut selection, &input).await.map_err(|error| constructs.locate(error))?;
+    let mut review = review(&invocation, &selection, &input).await?;
+    let (upload, missing) = source.upload(&published).await?;
+    if dry_run {
+        selection.warnings.extend(missing);
     }
-    let published = check(&invocation, &selection, &input).await?;
-    let may_ask = input.options.cfn_fallback && !input.options.publish_only;
-    if matches!(input.source, AssemblySource::Upload(_)) && may_ask {
-        owners::check_stacks(&invocation, &mut selection, run.dry_run).await?;
+    if let Some(approved) = approved {
+        approved.check_upload(&upload.version)?;
+        review.approved = Some(approved.stacks);
+    } else if dry_run && matches!(input.source, AssemblySource::Upload(_)) {
+        review.to_save = Some(SavedPlan::new(&given, upload.version.clone())?);
     }
-    owners::check_owners(&invocation, &selection, &input).await?;
-
     let document = AssemblyDocument {
         publish_only: input.options.publish_only,
         use_cdk_bootstrap_assets: source.stays_with_cdk_bootstrap(&input, &selection).await?,
-        // A dry run publishes nothing, so no later step compares the files.
-        upload: source.upload(published.iter().map(String::as_str).filter(|_| !run.dry_run)).await?,
+        upload,
         assets: selection.stacks.iter().map(|stack| (id(&stack.key()), stack.into())).collect(),
-        config: RunConfig {
-            run: run.clone(),
-            task: Task::Deploy(DeployTask {
-                // The rollback of a deploy deletes what it has created. This run has created nothing.
-                rollback: input.options.rollback && adoption.stacks.is_empty(),
-                fail: input.options.fail,
-                cfn_fallback: input.options.cfn_fallback,
-                on_export_change: input.options.on_export_change,
-                wait: input.options.wait,
-                service_calls: input.options.service_calls,
-                patience: input.options.patience,
-                stacks: write_templates(&invocation, &run, &input, (&selection, &adoption)).await?,
-            }),
-            levels: levels(&selection),
-            notices: selection.notices.clone(),
-            warnings: input.warnings.iter().chain(&selection.warnings).cloned().collect(),
-        },
+        config: config(&invocation, &run, &input, (&selection, &adoption), review).await?,
     };
-    let run = invocation.documents(&run).write(&document).await?;
+    let run = Box::pin(write(&invocation, &run, &document, &constructs)).await?;
     answer(&Answer {
         run,
         publish_only: document.publish_only,
@@ -146,6 +134,73 @@ struct Answer {
     cloudformation_stacks: Vec<StackTreeIds>,
     notices: Vec<String>,
     warnings: Vec<String>,
+}
+
+/// Returns what has to be decided about all stacks together. Refuses stacks and resources that have another owner.
+async fn review(invocation: &Invocation, selection: &Selection, input: &DeployInput) -> Result<Review> {
+    let may_ask = input.options.cfn_fallback
+        && !input.options.publish_only
+        && matches!(input.source, AssemblySource::Upload(_));
+    let refusals =
+        if may_ask { owners::stacks_of_cloudformation(invocation, selection).await? } else { Vec::new() };
+    let mut review = Review::of(input);
+    if input.options.dry_run {
+        // A plan may be the first thing that somebody tries, so it is shown all the same.
+        review.refusals = refusals.iter().map(Cause::from).collect();
+        let stages = selection
+            .stacks
+            .iter()
+            .filter_map(|stack| Some((id(&stack.key()), stack.unnamed_stage.clone()?)));
+        review.unnamed_stages = stages.collect();
+    } else {
+        Error::all(refusals)?;
+    }
+    owners::check_owners(invocation, selection, input).await?;
+    Ok(review)
+}
+
+/// Writes the templates, and returns what the run has to do.
+async fn config(
+    invocation: &Invocation,
+    run: &Run,
+    input: &DeployInput,
+    (selection, adoption): (&Selection, &Adoption),
+    review: Review,
+) -> Result<RunConfig> {
+    Ok(RunConfig {
+        run: run.clone(),
+        task: Task::Deploy(DeployTask {
+            // The rollback of a deploy deletes what it has created. This run has created nothing.
+            rollback: input.options.rollback && adoption.stacks.is_empty(),
+            fail: input.options.fail,
+            cfn_fallback: input.options.cfn_fallback,
+            on_export_change: input.options.on_export_change,
+            wait: input.options.wait,
+            service_calls: input.options.service_calls,
+            patience: input.options.patience,
+            review,
+            stacks: write_templates(invocation, run, input, (selection, adoption)).await?,
+        }),
+        levels: levels(selection),
+        notices: selection.notices.clone(),
+        warnings: input.warnings.iter().chain(&selection.warnings).cloned().collect(),
+    })
+}
+
+/// Writes the documents of this step. Returns the run with their digests.
+async fn write(
+    invocation: &Invocation,
+    run: &Run,
+    document: &AssemblyDocument,
+    constructs: &Constructs,
+) -> Result<Run> {
+    let documents = invocation.documents(run);
+    let named = async {
+        if constructs.stacks.is_empty() { Ok(run.clone()) } else { documents.write(constructs).await }
+    };
+    let (mut run, named) = futures::try_join!(documents.write(document), named)?;
+    run.documents.extend(named.documents);
+    Ok(run)
 }
 
 /// Writes the files of an assembly below the documents of the run. Returns their place.
@@ -179,8 +234,11 @@ async fn write_templates(
 ) -> Result<Vec<StackConfig>> {
     let documents = &invocation.documents(run);
     let writes = selection.stacks.iter().map(|stack| async move {
-        let given =
-            GivenParameters { run: input.parameters.of(stack.names()), manifest: stack.parameters.clone() };
+        let given = GivenParameters {
+            run: input.parameters.of(stack.names()),
+            manifest: stack.parameters.clone(),
+            ignores_previous: !input.options.previous_parameters,
+        };
         let mut config = StackConfig {
             stack: stack.name.clone(),
             region: stack.region.clone(),
@@ -212,7 +270,7 @@ async fn skip_empty(invocation: &Invocation, selection: &mut Selection) -> Resul
                 Code::InvalidTemplate,
                 format!("the template of stack `{}` has no resources, but the stack is deployed", stack.name),
             )
-            .hint(format!("to remove it, start `cdkd-destroy` with {{\"stacks\": [\"{}\"]}}", stack.name)));
+            .hint(format!("to remove it, run `cdkdctl destroy {}`", stack.name)));
         }
         selection.notices.push(notice);
     }
@@ -222,9 +280,17 @@ async fn skip_empty(invocation: &Invocation, selection: &mut Selection) -> Resul
 /// Checks all stacks before anything is written. Returns the paths of the assets that they publish.
 async fn check(
     invocation: &Invocation,
-    selection: &Selection,
+    selection: &mut Selection,
     input: &DeployInput,
 ) -> Result<BTreeSet<String>> {
+    input.parameters.check(selection, (Code::UnknownParameter, "parameters"))?;
+    input.existing.check(selection, (Code::InvalidInput, "existing resources"))?;
+    if !input.options.publish_only {
+        skip_empty(invocation, selection).await?;
+    }
+    for stack in &mut selection.stacks {
+        stack.take_settings(input);
+    }
     let changes_registry = selection.stacks.iter().any(SelectedStack::changes_registry);
     let checks = selection.stacks.iter().map(|stack| check_stack(invocation, stack, input, changes_registry));
     let assets = Error::collect(stream::iter(checks).buffered(1).collect::<Vec<_>>().await)?;
@@ -331,138 +397,4 @@ fn ignore_missing(error: Error) -> Result<()> {
     let only_missing = error.code() == Code::MissingParameter
         && all.is_none_or(|all| all.iter().all(|one| one["code"] == missing));
     if only_missing { Ok(()) } else { Err(error) }
-}
-
-/// An assembly in S3.
-struct Source<'a> {
-    invocation: &'a Invocation,
-    location: &'a Location,
-    zip: Option<Zip>,
-}
-
-/// An upload that is one object.
-struct Zip {
-    etag: String,
-    directory: ZipIndex,
-    /// The end of the object, where the directory is. A small upload is all in it.
-    tail: Vec<u8>,
-    /// Where the tail begins.
-    offset: u64,
-}
-
-impl Zip {
-    /// Returns a part of the object, if it has been read with the directory.
-    fn known(&self, offset: u64, length: u64) -> Option<&[u8]> {
-        let start = usize::try_from(offset.checked_sub(self.offset)?).ok()?;
-        self.tail.get(start..start.checked_add(usize::try_from(length).ok()?)?)
-    }
-}
-
-impl<'a> Source<'a> {
-    async fn open(invocation: &'a Invocation, location: &'a Location) -> Result<Self> {
-        let mut source = Self { invocation, location, zip: None };
-        if let Location::Zip { bucket, key } = location {
-            let found = invocation.aws.store.find(bucket, key).await;
-            let found = found.map_err(|error| unreadable(location, error))?;
-            let Listed { etag, size, .. } = found.ok_or_else(|| assembly_not_found(&location.to_string()))?;
-            let mut offset = size.saturating_sub(TAIL);
-            let mut tail = source.range(&etag, offset, TAIL.min(size)).await?;
-            let directory = locate_end(&tail, size)?;
-            if !directory.within(tail.len() as u64) {
-                offset = directory.offset;
-                tail = source.range(&etag, offset, directory.len).await?;
-            }
-            source.zip = Some(Zip { directory: read_directory(&tail, size)?, etag, tail, offset });
-        }
-        Ok(source)
-    }
-
-    /// Reads a part of the zip, which has to be the one that was found first (rule U4).
-    async fn range(&self, etag: &str, offset: u64, length: u64) -> Result<Vec<u8>> {
-        let (bucket, key) = (self.location.bucket(), self.location.key_of(""));
-        let bytes = self.invocation.aws.store.range_if_match((bucket, &key, etag), offset, length).await?;
-        bytes.ok_or_else(|| upload_changed(&self.location.to_string()))
-    }
-
-    /// Returns the current version of the upload, with the assets at the given paths.
-    async fn upload<'p>(&self, assets: impl Iterator<Item = &'p str>) -> Result<Upload> {
-        let mut assets = assets.peekable();
-        let found = if let Some(zip) = &self.zip {
-            FoundUpload::Zip(zip.etag.clone())
-        } else if assets.peek().is_none() {
-            FoundUpload::Prefix(Listing::default())
-        } else {
-            let prefix = self.location.key_of("");
-            let listed = self.invocation.aws.store.list(self.location.bucket(), &prefix).await?;
-            let objects =
-                listed.iter().filter_map(|it| Some((it.key.strip_prefix(&prefix)?, it.etag.as_str())));
-            FoundUpload::Prefix(Listing::new(objects))
-        };
-        Ok(Upload::new(self.location.to_string(), &found, assets))
-    }
-
-    /// Whether the input or the `cdk.json` of the upload says that assets stay in the storage of `cdk
-    /// bootstrap`. The file is read only if it can matter.
-    async fn stays_with_cdk_bootstrap(&self, input: &DeployInput, selection: &Selection) -> Result<bool> {
-        let option = input.options.use_cdk_bootstrap_assets;
-        let has_assets_there = selection.stacks.iter().any(|stack| {
-            let target = DeployTarget { account: &stack.account, region: &stack.region };
-            AssetRedirections::is_needed(&stack.asset_manifests, target)
-        });
-        let is_read = option.is_none() && has_assets_there;
-        let cdk_json = if is_read { self.document(CDK_JSON).await? } else { None };
-        opted_out(option, cdk_json.as_deref())
-    }
-
-    async fn select(&self, request: Request) -> Result<Selection> {
-        let mut opening = AssemblyReader::new(request);
-        let mut first = true;
-        loop {
-            let needed = opening.need();
-            if needed.is_empty() {
-                return opening.finish();
-            }
-            let reads = needed.iter().map(|path| self.document(path));
-            let documents: Vec<_> = stream::iter(reads).buffered(IN_FLIGHT).try_collect().await?;
-            for (path, document) in needed.iter().zip(documents) {
-                // If there is nothing at all below the prefix, the error is about the address, not about a
-                // missing manifest.
-                if first && document.is_none() && self.is_nothing().await? {
-                    return Err(assembly_not_found(&self.location.to_string()));
-                }
-                opening.supply(path, document)?;
-            }
-            first = false;
-        }
-    }
-
-    async fn document(&self, path: &str) -> Result<Option<Vec<u8>>> {
-        if let Some(zip) = &self.zip {
-            let Some(entry) = zip.directory.document(path)? else { return Ok(None) };
-            let (offset, length) = zip.directory.entry_range(entry);
-            let bytes = match zip.known(offset, length) {
-                Some(bytes) => Cow::Borrowed(bytes),
-                None => Cow::Owned(self.range(&zip.etag, offset, length).await?),
-            };
-            return inflate(entry, &bytes).map(Some);
-        }
-        let (bucket, place) = (self.location.bucket(), self.location.key_of(path));
-        let object = self.invocation.aws.store.get(bucket, &place).await;
-        Ok(object.map_err(|error| unreadable(self.location, error))?.map(|object| object.body))
-    }
-
-    async fn is_nothing(&self) -> Result<bool> {
-        let Location::Prefix { bucket, prefix } = self.location else { return Ok(false) };
-        Ok(self.invocation.aws.store.list(bucket, prefix).await?.is_empty())
-    }
-}
-
-/// Returns the error for an upload that cannot be read. To the user, a missing bucket or permission is a
-/// wrong address.
-fn unreadable(location: &Location, error: Error) -> Error {
-    if matches!(error.code(), Code::BucketUnavailable | Code::AccessDenied) {
-        let why = error.message().to_owned();
-        return assembly_not_found(&location.to_string()).detail("why", why);
-    }
-    error
 }

@@ -22,13 +22,12 @@ struct Wanted {
     physical_id: String,
 }
 
-/// Refuses stacks that CloudFormation has deployed and cdkd has not. Their resources would be created a second time, next to those
-/// in use. A dry run only warns, because it may be the first thing that somebody tries.
-pub(crate) async fn check_stacks(
+/// Returns an error for each stack that CloudFormation has deployed and cdkd has not. Its resources would be created a second time,
+/// next to those in use.
+pub(crate) async fn stacks_of_cloudformation(
     invocation: &Invocation,
-    selection: &mut Selection,
-    is_dry_run: bool,
-) -> Result<()> {
+    selection: &Selection,
+) -> Result<Vec<Error>> {
     let looks = selection.stacks.iter().map(SelectedStack::key).map(|key| async {
         // CloudFormation may still have a stack that cdkd has taken over, because an adoption deletes it there last.
         let loaded = invocation.records().read(&key).await?;
@@ -51,13 +50,7 @@ pub(crate) async fn check_stacks(
         );
         Error::new(Code::DeployedByCloudFormation, message).hint(hint).detail("stack", name.as_str())
     });
-    if is_dry_run {
-        let warning =
-            |error: Error| format!("{}; {}", error.message(), error.hint_text().unwrap_or_default());
-        selection.warnings.extend(errors.map(warning));
-        return Ok(());
-    }
-    Error::all(errors.collect())
+    Ok(errors.collect())
 }
 
 /// Refuses existing resources that belong to another stack, of cdkd or of CloudFormation.

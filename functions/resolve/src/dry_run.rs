@@ -2,18 +2,22 @@
 
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::store::stack::read_journal;
+use cdkd_core::error::Cause;
+use cdkd_core::plan::diagnostics::check_properties;
 use cdkd_core::plan::{Plan, show};
 use cdkd_core::run::config::RunConfig;
 use cdkd_core::run::destroy::DestroyOutlook;
 use cdkd_core::run::finish::{Answer, Outcome, RunResult, StackResult, StackSummary, first_items};
+use cdkd_core::run::order::id;
 use cdkd_core::run::resolve::PlanDocument;
+use cdkd_core::run::saved_plan::SavedPlan;
 use cdkd_core::run::{Document as _, Run, StackRef};
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};
 use serde_json::Value;
 
-use crate::prepare::{RunPlans, each};
-use crate::read;
+use crate::plans::RunPlans;
+use crate::{each, names, read};
 
 /// How many stacks a refusal names.
 const NAMED: usize = 20;
@@ -24,21 +28,57 @@ const TEXT: &str = "plan.txt";
 pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<Answer> {
     let config = invocation.documents(run).read::<RunConfig>().await?;
     let mut outlook = Box::pin(RunPlans::new(invocation, run, &config, stacks)).await?;
-    outlook.warn().await;
     let mut findings = Findings::default();
-    for (stack, planned) in &outlook.stacks {
-        let difference = planned.difference();
-        let names =
-            difference.changed.iter().cloned().chain(difference.withdrawn_names()).collect::<Vec<_>>();
-        let consumers = outlook.consumers(&planned.plan.key, &names).await;
-        let shown = show::document(&planned.plan, &stack.around(planned, &consumers));
+    let review = &config.deploy()?.review;
+    let constructs = invocation.documents(run).constructs().await?;
+    let mut refuse = |errors: Vec<Error>, warnings: &mut Vec<String>| {
+        for error in errors.into_iter().map(|error| constructs.locate(error)) {
+            warnings.push(refusal_in_words(&Cause::from(&error)));
+            findings.refusals.push(Cause::from(&error));
+        }
+    };
+    let mut remarks = Vec::new();
+    for (at, stack) in outlook.stacks.iter().enumerate() {
+        let (prepared, mut errors) = outlook.prepare(stack).await?;
+        let properties = check_properties(&stack.1.plan);
+        errors.extend(properties.errors);
+        errors.extend(names::taken(invocation, stack, outlook.stacks.get(..at).unwrap_or_default()).await);
+        let mut warnings = [prepared.warnings, properties.warnings].concat();
+        refuse(errors, &mut warnings);
+        remarks.push((prepared.held, warnings));
+    }
+    let mut warnings = review.refusals.iter().map(refusal_in_words).collect();
+    refuse(outlook.refusals(), &mut warnings);
+    findings.warnings = warnings;
+    findings.refusals.extend(review.refusals.iter().cloned());
+    for ((_, planned), (held, warnings)) in outlook.stacks.iter_mut().zip(remarks) {
+        planned.plan.held = held;
+        planned.plan.warnings.extend(warnings);
+    }
+    for ((_, planned), shown) in outlook.stacks.iter().zip(outlook.shown().await) {
         findings.add(&planned.plan, planned.document(&run.execution), shown);
+    }
+    if let Some(mut saved) = review.to_save.clone() {
+        saved.stacks = outlook.bases.into_iter().map(|(key, basis)| (id(&key), basis)).collect();
+        findings.plan_id = Some(save(invocation, &saved).await?);
     }
     let answer = findings.write(invocation, run, &config, None).await?;
     if config.deploy()?.fail {
         no_changes(&answer.stacks, &run.document(TEXT), &answer.result)?;
     }
     Ok(answer)
+}
+
+/// Keeps a plan, and returns its id.
+async fn save(invocation: &Invocation, plan: &SavedPlan) -> Result<String> {
+    let (id, objects) = plan.objects();
+    Error::collect(each(&objects, |(key, text)| invocation.write_text(key, text.clone())).await)?;
+    Ok(id)
+}
+
+fn refusal_in_words(Cause { message, hint, .. }: &Cause) -> String {
+    let hint = hint.as_ref().map(|hint| format!("; {hint}")).unwrap_or_default();
+    format!("a deploy would be refused: {message}{hint}")
 }
 
 /// Plans the deletes of all stacks, also of resources that are only in the journal of a run that died.
@@ -69,6 +109,10 @@ struct Findings {
     rows: Vec<StackSummary>,
     plans: Vec<PlanDocument>,
     shown: Vec<Value>,
+    /// The warnings about the run as a whole.
+    warnings: Vec<String>,
+    refusals: Vec<Cause>,
+    plan_id: Option<String>,
 }
 
 impl Findings {
@@ -90,10 +134,11 @@ impl Findings {
         config: &RunConfig,
         destroy: Option<DestroyOutlook>,
     ) -> Result<Answer> {
-        let Self { rows, plans, shown } = self;
+        let Self { rows, plans, shown, warnings, refusals, plan_id } = self;
         let documents = invocation.documents(run);
         let refused = destroy.as_ref().map(DestroyOutlook::warnings).unwrap_or_default();
-        let mut warnings: Vec<String> = config.warnings.iter().chain(&refused).cloned().collect();
+        let mut warnings: Vec<String> =
+            config.warnings.iter().chain(&refused).chain(&warnings).cloned().collect();
         for (row, plan) in rows.iter().zip(&plans) {
             documents.write_of(&StackRef::from(&row.key()), plan).await?;
             warnings.extend(plan.warnings.iter().cloned());
@@ -105,10 +150,19 @@ impl Findings {
             warnings: first_items(&warnings),
             result: run.document(RunResult::NAME),
             plan: Some(run.document(TEXT)),
+            plan_id,
+            refusals: first_items(&refusals).into_iter().map(Cause::abridged).collect(),
             destroy: destroy.as_ref().map(DestroyOutlook::abridged),
         };
-        let mut text = show::text(&shown);
-        text.extend(destroy.as_ref().map(|outlook| outlook.text(&config.warnings)));
+        let text = if let Some(outlook) = &destroy {
+            show::text(&shown) + &outlook.text(&config.warnings)
+        } else {
+            let (notices, plan_id) = (&config.notices, answer.plan_id.as_deref());
+            show::report(
+                &shown,
+                show::Remarks { notices, warnings: &warnings, refusals: refusals.len(), plan_id },
+            )
+        };
         invocation.write_text(&run.document(TEXT), text).await?;
         let whole = RunResult {
             run: run.without_documents(),

@@ -3,7 +3,8 @@
 //!
 //! | payload | does |
 //! |---|---|
-//! | `{action: "prepare", run, stacks}` | plans the run, and refuses it at once if stacks outside of it forbid it |
+//! | `{action: "prepare", run, stacks}` | plans the run, and refuses it at once if stacks outside of it or its review forbid it |
+//! | `{action: "move", run, stacks}` | gives resources their new logical ids and stacks in the records |
 //! | `{action: "adopt", run, stacks}` | plans the adoption of stacks, so that one that cannot be taken over is refused before CloudFormation gives anything up |
 //! | `{run, stack}` | plans one stack, and records how its exports and imports change before it looks at other stacks |
 //! | `{run, stacks}` in a dry run | plans all stacks |
@@ -13,6 +14,9 @@
 
 mod dry_run;
 mod intent;
+mod moves;
+mod names;
+mod plans;
 mod prepare;
 mod read;
 
@@ -32,10 +36,14 @@ use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
 use cdkd_core::state::Record;
 use cdkd_core::template::Lookups;
 use cdkd_core::{Code, Error, Result};
+use futures::StreamExt as _;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::prepare::RunPlans;
+use crate::plans::RunPlans;
+
+/// How many stacks are worked on at once. Each reads and writes a few documents.
+const AT_ONCE: usize = 16;
 
 #[derive(Deserialize)]
 #[serde(untagged)]
@@ -50,11 +58,15 @@ enum Payload {
 enum Action {
     Prepare,
     Adopt,
+    Move,
 }
 
 #[derive(Serialize)]
 struct PrepareAnswer {
     run: Run,
+    /// How many resources have to be moved next.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    moves: Option<usize>,
 }
 
 #[derive(Serialize)]
@@ -66,8 +78,9 @@ struct DryRunAnswer {
 /// See `docs/contracts.md` for payloads and answers.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let payload: Payload = serde_json::from_value(payload).map_err(|error| {
-        Error::new(Code::InvalidInput, format!("the payload of resolve: {error}"))
-            .hint("it has `run` and `stack` or `stacks`; `action`, if there is one, is prepare or adopt")
+        Error::new(Code::InvalidInput, format!("the payload of resolve: {error}")).hint(
+            "it has `run` and `stack` or `stacks`; `action`, if there is one, is prepare, adopt or move",
+        )
     })?;
     match payload {
         Payload::Prepare { action: Action::Adopt, run, stacks } => {
@@ -75,15 +88,19 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
             // Nothing is locked yet, as in a dry run.
             let unlocked = Run { dry_run: true, ..run.clone() };
             Box::pin(RunPlans::new(&invocation, &unlocked, &config, &stacks)).await?;
-            answer(&PrepareAnswer { run })
+            answer(&PrepareAnswer { run, moves: None })
         }
         Payload::Prepare { action: Action::Prepare, run, stacks } => {
-            let run = if run.operation == RunOperation::Destroy {
-                prepare::destroy(&invocation, &run, &stacks).await?
+            let (run, moves) = if run.operation == RunOperation::Destroy {
+                (prepare::destroy(&invocation, &run, &stacks).await?, 0)
             } else {
-                prepare::deploy(&invocation, &run, &stacks).await?
+                Box::pin(prepare::deploy(&invocation, &run, &stacks)).await?
             };
-            answer(&PrepareAnswer { run })
+            answer(&PrepareAnswer { run, moves: (moves > 0).then_some(moves) })
+        }
+        Payload::Prepare { action: Action::Move, run, stacks } => {
+            Box::pin(moves::make(&invocation, &run, &stacks)).await?;
+            answer(&PrepareAnswer { run, moves: None })
         }
         Payload::One { run, stack } if run.operation == RunOperation::Destroy => {
             answer(&Box::pin(destroy(&invocation, &run, &stack)).await?)
@@ -93,7 +110,10 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
             let of_execution = if run.operation == RunOperation::Destroy {
                 Box::pin(dry_run::destroy(&invocation, &run, &stacks)).await?
             } else {
-                Box::pin(dry_run::deploy(&invocation, &run, &stacks)).await?
+                match Box::pin(dry_run::deploy(&invocation, &run, &stacks)).await {
+                    Ok(planned) => planned,
+                    Err(error) => return Err(invocation.documents(&run).locate(error).await),
+                }
             };
             answer(&DryRunAnswer { answer: of_execution })
         }
@@ -126,14 +146,19 @@ async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<
     // refuses what `prepare` would refuse.
     let prepared =
         prepared.unwrap_or_else(|| Prepared::new(&run.execution, &ReleasedExports::new(), BTreeMap::new()));
-    let unplanned = read::stack(invocation, run, stack, &config, Lookups::default()).await?;
+    let mut unplanned = read::stack(invocation, run, stack, &config, Lookups::default()).await?;
+    let of_stack = prepared.of(unplanned.key());
+    unplanned.recreate.clone_from(&of_stack.recreate);
     // The producers in this run have been deployed by now, so no forecast is needed.
     let view = View::of_run(invocation, run, config.deploy()?);
     let mut released = prepared.released();
     let imported = view.import(unplanned.key(), &unplanned.reads(), &Forecast::default(), &released).await?;
     let mut planned = read::plan(invocation, &unplanned, &imported).await?;
+    if let Some(bound) = &of_stack.bound {
+        bound.check(&planned.plan)?;
+    }
     released.extend(planned.released());
-    planned.hold(prepared.of(unplanned.key()));
+    planned.hold(of_stack);
     if !unplanned.is_idle(&planned) {
         let stacks = config.stacks();
         if stacks.len() == 1 {
@@ -162,4 +187,9 @@ async fn write(
     let (document, stack) =
         invocation.documents(run).write_once(stack, PlanDocument::NAME, document, first).await?;
     Ok(Resolved::new(&document.into_plan(), stack))
+}
+
+/// Does the same work for each item, several at a time. Returns the results in the order of the items.
+async fn each<'i, T, F: Future>(items: &'i [T], work: impl FnMut(&'i T) -> F) -> Vec<F::Output> {
+    futures::stream::iter(items.iter().map(work)).buffered(AT_ONCE).collect().await
 }

@@ -53,7 +53,10 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let own_storage =
         OwnStorage { allowed: &settings.own_asset_storage, reserved: &settings.reserved_buckets() };
     let storages = AssetStorages::new(&assembly, &settings.account, markers, own_storage);
-    let stacks = rewrite_all(&invocation, &run, &assembly, &storages).await?;
+    let stacks = match rewrite_all(&invocation, &run, &assembly, &storages).await {
+        Ok(stacks) => stacks,
+        Err(error) => return Err(documents.locate(error).await),
+    };
 
     let mut config = assembly.config.clone();
     let with_assets = stacks.iter().filter(|stack| !stack.assets.is_empty());

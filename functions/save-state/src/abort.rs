@@ -68,6 +68,7 @@ pub(crate) async fn abort(payload: Payload, invocation: &Invocation) -> Result<A
     if let Some(stack) = payload.stack {
         return abort_one(invocation, run, stack, error).await;
     }
+    let error = invocation.documents(run).locate(error).await;
     let left = line::remove_execution(invocation, &run.execution);
     let (config, left) = futures::join!(config(invocation, run), left);
     let config = config?;
@@ -94,6 +95,7 @@ async fn abort_one(
     if !Cause::from(&error).details.contains_key("stack") {
         error = error.detail("stack", key.stack.as_str()).detail("region", key.region.as_str());
     }
+    let error = documents.locate(error).await;
     let (ended, stack) = if let Some(earlier) = documents.read_earlier_try::<Ended>(&stack).await? {
         // A commit whose answer was lost, or an earlier try of this step, has already ended the stack. Its
         // result counts.

@@ -48,6 +48,9 @@ pub(crate) struct BeginAnswer {
     levels: Option<Vec<Vec<StackOfLevel>>>,
     /// Whether an earlier run left calls open in any of the stacks.
     recover: bool,
+    /// Whether the stacks have to be planned together before the first one changes, even if there is only one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    reviews: bool,
     /// If this is not 0, no stack is locked, because the run has to wait for others. `begin` is invoked again after so many
     /// seconds.
     wait: u32,
@@ -84,6 +87,8 @@ pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<B
             };
             let order = uses(invocation, &begun).await;
             let recover = begun.iter().any(|one| one.recover);
+            let reviews = config.deploy()?.review.is_needed()
+                || begun.iter().any(|one| one.record.has_unfinished_moves());
             // Publishing may have written documents about some of the stacks.
             let mut earlier: BTreeMap<RecordKey, _> =
                 stacks.into_iter().map(|stack| (stack.key(), stack.documents)).collect();
@@ -95,7 +100,7 @@ pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<B
                 StackAnswer { r#ref: one.stack, rank: Some(rank), users: Some(users) }
             };
             let stacks = begun.into_iter().map(stack).collect();
-            Ok(BeginAnswer { run, stacks, levels: None, recover, wait: 0 })
+            Ok(BeginAnswer { run, stacks, levels: None, recover, reviews, wait: 0 })
         }
         Payload::Destroy { execution, name, input, started } => {
             let input = DestroyInput::parse(&input)?;
@@ -103,7 +108,14 @@ pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<B
                 let run = Run { dry_run: true, ..Run::new(execution, name, RunOperation::Destroy) };
                 let (run, config) = Box::pin(lay_out(invocation, &run, input)).await?;
                 let stacks = config.stacks().iter().map(|key| StackAnswer::new(key.into())).collect();
-                return Ok(BeginAnswer { run, stacks, levels: Some(config.levels), recover: false, wait: 0 });
+                return Ok(BeginAnswer {
+                    run,
+                    stacks,
+                    levels: Some(config.levels),
+                    recover: false,
+                    reviews: false,
+                    wait: 0,
+                });
             }
             let patience = Patience { lock_wait_seconds: input.lock_wait_seconds, supersede: false };
             let line = Line::look(invocation, Place { started, execution: execution.clone() });
@@ -122,7 +134,7 @@ pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<B
             };
             let recover = begun.iter().any(|one| one.recover);
             let stacks = begun.into_iter().map(|one| StackAnswer::new(one.stack)).collect();
-            Ok(BeginAnswer { run, stacks, levels: Some(config.levels), recover, wait: 0 })
+            Ok(BeginAnswer { run, stacks, levels: Some(config.levels), recover, reviews: false, wait: 0 })
         }
     }
 }
@@ -131,7 +143,7 @@ impl BeginAnswer {
     /// Creates the answer for a run that has to wait.
     fn waits(run: Run, stacks: Vec<StackRef>, levels: Option<Vec<Vec<StackOfLevel>>>, seconds: u32) -> Self {
         let stacks = stacks.into_iter().map(StackAnswer::new).collect();
-        Self { run, stacks, levels, recover: false, wait: seconds }
+        Self { run, stacks, levels, recover: false, reviews: false, wait: seconds }
     }
 }
 
@@ -515,8 +527,9 @@ fn logical_ids(journal: &Journal) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     #[test]
     fn what_is_not_on_record_is_told_with_what_may_be_meant() {

@@ -65,7 +65,11 @@ pub(crate) async fn write_result(
     let documents = invocation.documents(run);
     let levels = config.map(|config| config.levels.as_slice()).unwrap_or_default();
     let page = async {
-        let Some(page) = timeline::page(result, levels) else { return Ok(()) };
+        if result.timeline.is_none() {
+            return Ok(());
+        }
+        let constructs = documents.constructs().await.unwrap_or_default();
+        let Some(page) = timeline::page(&constructs.with_paths(result), levels) else { return Ok(()) };
         invocation.write_text(&run.document(timeline::NAME), page).await
     };
     futures::try_join!(Box::pin(documents.write(result)), Box::pin(page)).map(drop)

@@ -127,6 +127,10 @@ async fn rewrite(
 
 /// Whether a run with this name may be at work. There may be one of each state machine.
 async fn may_run(invocation: &Invocation, own: &Run, name: &str) -> Result<bool> {
+    // No execution has such a name. It is that of a plan, and nothing is lost if one fails.
+    if name.contains('~') {
+        return Ok(false);
+    }
     let Some((machine, _)) = own.execution.rsplit_once(":cdkd-") else { return Ok(false) };
     for operation in ["deploy", "destroy"] {
         let execution = format!("{machine}:cdkd-{operation}:{name}");

@@ -1,7 +1,7 @@
 //! Creates zip archives that are the same, byte for byte, on every machine and at every time.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::{fmt, fs};
 
@@ -90,34 +90,40 @@ impl Archive {
 
     /// Returns the bytes of the archive. `level` goes from 1, which is fast, to 9, which is small.
     pub fn zip(&self, level: u32) -> Result<Vec<u8>> {
-        self.zip_at(0, level)
+        let entries = self.entries.iter().map(|(name, (mode, content))| (name.as_str(), *mode, content));
+        zip_at(0, level, entries, |content, writer| writer.write_all(content))
     }
+}
 
-    /// Does the same as [`Archive::zip`] for an archive that begins at `offset` of a longer file.
-    pub fn zip_at(&self, offset: u64, level: u32) -> Result<Vec<u8>> {
-        let failed = |error: &dyn fmt::Display| Error(format!("zip: {error}"));
-        let time =
-            UtcDateTime::from_components(1980, 1, 1, 0, 0, 0, 0).ok_or_else(|| failed(&"no such time"))?;
-        let mut bytes = Vec::new();
-        let mut zip = ZipArchiveWriter::builder().with_offset(offset).build(&mut bytes);
-        for (name, (rights, content)) in &self.entries {
-            if *rights == FOLDER {
-                let folder = zip.new_dir(name.as_str()).last_modified(time).unix_permissions(*rights);
-                folder.create().map_err(|error| failed(&error))?;
-                continue;
-            }
-            let file = zip.new_file(name.as_str()).compression_method(CompressionMethod::DEFLATE);
-            let file = file.last_modified(time).unix_permissions(*rights);
-            let (mut entry, config) = file.start().map_err(|error| failed(&error))?;
-            let mut writer = config.wrap(DeflateEncoder::new(&mut entry, Compression::new(level)));
-            writer.write_all(content).map_err(|error| failed(&error))?;
-            let (encoder, written) = writer.finish().map_err(|error| failed(&error))?;
-            encoder.finish().map_err(|error| failed(&error))?;
-            entry.finish(written).map_err(|error| failed(&error))?;
+/// Returns an archive that begins at `offset` of a longer file. Each entry has a name, a mode, and something from which `write`
+/// writes its content, so that the contents need not be in memory.
+pub fn zip_at<'n, T>(
+    offset: u64,
+    level: u32,
+    entries: impl Iterator<Item = (&'n str, u32, T)>,
+    mut write: impl FnMut(T, &mut dyn io::Write) -> io::Result<()>,
+) -> Result<Vec<u8>> {
+    let failed = |error: &dyn fmt::Display| Error(format!("zip: {error}"));
+    let time = UtcDateTime::from_components(1980, 1, 1, 0, 0, 0, 0).ok_or_else(|| failed(&"no such time"))?;
+    let mut bytes = Vec::new();
+    let mut zip = ZipArchiveWriter::builder().with_offset(offset).build(&mut bytes);
+    for (name, mode, content) in entries {
+        if mode == FOLDER {
+            let folder = zip.new_dir(name).last_modified(time).unix_permissions(mode);
+            folder.create().map_err(|error| failed(&error))?;
+            continue;
         }
-        zip.finish().map_err(|error| failed(&error))?;
-        Ok(bytes)
+        let file = zip.new_file(name).compression_method(CompressionMethod::DEFLATE);
+        let (mut entry, config) =
+            file.last_modified(time).unix_permissions(mode).start().map_err(|error| failed(&error))?;
+        let mut writer = config.wrap(DeflateEncoder::new(&mut entry, Compression::new(level)));
+        write(content, &mut writer).map_err(at(Path::new(name)))?;
+        let (encoder, written) = writer.finish().map_err(|error| failed(&error))?;
+        encoder.finish().map_err(|error| failed(&error))?;
+        entry.finish(written).map_err(|error| failed(&error))?;
     }
+    zip.finish().map_err(|error| failed(&error))?;
+    Ok(bytes)
 }
 
 /// Reads all files below a folder. The keys are their paths in it.
@@ -144,7 +150,8 @@ pub fn entries_under(folder: &Path, keeps: &dyn Fn(&str) -> bool) -> Result<BTre
         for entry in inside {
             let entry = entry.map_err(at(&next))?;
             let (name, path) = (format!("{prefix}{}", entry.file_name().to_string_lossy()), entry.path());
-            if path.is_dir() && !(path.is_symlink() && keeps(&name)) {
+            let kind = entry.file_type().map_err(at(&path))?;
+            if kind.is_dir() || kind.is_symlink() && path.is_dir() && !keeps(&name) {
                 folders.push((name + "/", path));
             } else {
                 entries.insert(name, path);

@@ -30,7 +30,6 @@ use aws_config::SdkConfig;
 use cdkd_core::Code;
 use cdkd_core::name::Region;
 use cdkd_http::Failure;
-
 pub use error::{Error, Result};
 pub use functions::Consumer;
 pub use installation::{ArtifactStorage, InstallOptions, Installation};
@@ -38,7 +37,7 @@ pub use package::Package;
 pub use profile::{config, config_of_profile};
 pub use runs::{Execution, Machine, Outcome};
 pub use stacks::{DeployedStack, StackState};
-pub use upload::Assembly;
+pub use upload::{Assembly, Tell};
 
 /// A client of the cdkd in one account and region.
 #[derive(Clone, Debug)]

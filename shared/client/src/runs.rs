@@ -3,7 +3,9 @@
 use std::time::{Duration, Instant};
 
 use aws_sdk_sfn::types::ExecutionStatus;
+use cdkd_core::Code;
 use cdkd_core::error::Cause;
+use cdkd_core::input::execution::StartDeploy;
 use cdkd_http::Failure;
 use serde_json::{Map, Value};
 
@@ -18,6 +20,9 @@ const LAST_LOOK: Duration = Duration::from_secs(2);
 /// "eventually consistent"), and how long it may fail before a run is no longer followed.
 const UNKNOWN: Duration = Duration::from_secs(30);
 const OUTAGE: Duration = Duration::from_mins(5);
+
+/// The state machine that can only plan. It is no [`Machine`], because earlier installations do not have it.
+const PLAN: &str = "cdkd-plan";
 
 /// A state machine of cdkd.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +78,9 @@ pub struct Outcome {
     pub error: Option<Error>,
 }
 
+const AFTER_STOP: &str = "nothing is rolled back: what it has changed stays in AWS and on record, and its stacks are \
+    unlocked in a moment. Run the same command again to finish, or deploy the earlier app to go back";
+
 impl Outcome {
     /// Returns the answer of a run that has succeeded.
     ///
@@ -86,8 +94,12 @@ impl Outcome {
 impl Client {
     /// Returns the ARN of a state machine.
     pub fn machine(&self, machine: Machine) -> String {
+        self.machine_called(machine.name())
+    }
+
+    fn machine_called(&self, name: &str) -> String {
         let (partition, region) = (self.region.partition().name, &self.region);
-        format!("arn:{partition}:states:{region}:{}:stateMachine:{}", self.account, machine.name())
+        format!("arn:{partition}:states:{region}:{}:stateMachine:{name}", self.account)
     }
 
     /// Returns the ARN that an execution with this name has.
@@ -100,7 +112,15 @@ impl Client {
     /// # Errors
     /// Fails if Step Functions refuses to list them.
     pub async fn executions(&self, machine: Machine, most: i32) -> Result<Vec<Execution>> {
-        self.list_executions(machine, None, most).await
+        self.list_executions((machine, machine.name()), None, most).await
+    }
+
+    /// Returns the newest executions of `cdkd-plan`. They count as dry runs of [`Machine::Deploy`].
+    ///
+    /// # Errors
+    /// Fails if Step Functions refuses to list them.
+    pub async fn plans(&self, most: i32) -> Result<Vec<Execution>> {
+        self.list_executions((Machine::Deploy, PLAN), None, most).await
     }
 
     /// Lists up to a hundred executions that are running, however many have started since.
@@ -108,20 +128,20 @@ impl Client {
     /// # Errors
     /// Fails if Step Functions refuses to list them.
     pub async fn running(&self, machine: Machine) -> Result<Vec<Execution>> {
-        self.list_executions(machine, Some(ExecutionStatus::Running), 100).await
+        self.list_executions((machine, machine.name()), Some(ExecutionStatus::Running), 100).await
     }
 
     async fn list_executions(
         &self,
-        machine: Machine,
+        (machine, name): (Machine, &str),
         status: Option<ExecutionStatus>,
         most: i32,
     ) -> Result<Vec<Execution>> {
-        let list = self.states.list_executions().state_machine_arn(self.machine(machine)).max_results(most);
+        let list =
+            self.states.list_executions().state_machine_arn(self.machine_called(name)).max_results(most);
         let listed = list.set_status_filter(status).send().await;
-        let listed = listed.map_err(|error| {
-            self.explain(Failure::of(&error), &format!("list the runs of `{}`", machine.name()))
-        })?;
+        let listed = listed
+            .map_err(|error| self.explain(Failure::of(&error), &format!("list the runs of `{name}`")))?;
         let executions = listed.executions.into_iter().map(|found| Execution {
             machine,
             status: found.status.as_str().to_owned(),
@@ -137,14 +157,40 @@ impl Client {
     /// # Errors
     /// Fails if Step Functions refuses to start it.
     pub async fn start(&self, machine: Machine, input: &Value) -> Result<String> {
+        self.start_called(machine.name(), input).await
+    }
+
+    /// Starts a dry run of a deploy, and returns its ARN. It is an execution of `cdkd-plan`, or of `cdkd-deploy` if the caller may start
+    /// only that, or the installation has only that.
+    ///
+    /// # Errors
+    /// Fails as [`Client::start`].
+    pub async fn start_plan(&self, input: &StartDeploy) -> Result<String> {
+        let mut input = input.clone();
+        input.options.dry_run = true;
+        let input = serde_json::json!(input);
+        match self.start_called(PLAN, &input).await {
+            Err(error)
+                if [Code::AccessDenied, Code::NotInstalled].iter().any(|code| code.name() == error.code) =>
+            {
+                self.start(Machine::Deploy, &input).await
+            }
+            started => started,
+        }
+    }
+
+    async fn start_called(&self, machine: &str, input: &Value) -> Result<String> {
+        let arn = self.machine_called(machine);
         // With a name, a request that the SDK repeats starts no second run.
         let name = uuid::Uuid::new_v4().to_string();
-        let start = self.states.start_execution().state_machine_arn(self.machine(machine)).name(&name);
+        let start = self.states.start_execution().state_machine_arn(&arn).name(&name);
         match start.input(input.to_string()).send().await.map_err(|error| Failure::of(&error)) {
             Ok(started) => Ok(started.execution_arn),
             // The run of the first request has ended already.
-            Err(failure) if failure.code == "ExecutionAlreadyExists" => Ok(self.execution(machine, &name)),
-            Err(failure) => Err(self.explain(failure, &format!("start `{}`", machine.name()))),
+            Err(failure) if failure.code == "ExecutionAlreadyExists" => {
+                Ok(format!("{}:{name}", arn.replace(":stateMachine:", ":execution:")))
+            }
+            Err(failure) => Err(self.explain(failure, &format!("start `{machine}`"))),
         }
     }
 
@@ -228,7 +274,12 @@ impl Client {
         let has_failed = ["FAILED", "TIMED_OUT", "ABORTED"].contains(&status.as_str());
         let error = has_failed.then(|| {
             let code = seen.error.unwrap_or_else(|| status.clone());
-            of_cause(code, seen.cause.unwrap_or_default())
+            match seen.cause.filter(|cause| !cause.is_empty()) {
+                None if status != "FAILED" => {
+                    Error::new(&code, "the run was stopped before its end").hint(AFTER_STOP)
+                }
+                cause => of_cause(code, cause.unwrap_or_default()),
+            }
         });
         Ok(Outcome { status, input: parse(seen.input), output: parse(seen.output), error })
     }

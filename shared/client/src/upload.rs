@@ -5,18 +5,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io::Read as _;
+use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
 use aws_sdk_s3::primitives::{ByteStream, DateTime};
 use aws_sdk_s3::types::{CompletedMultipartUpload, CompletedPart};
-use cdkd_archive::{Archive, FOLDER, LINK, entries_under, mode_of};
+use cdkd_archive::{FOLDER, LINK, entries_under, mode_of, zip_at};
 use cdkd_core::Code;
+use cdkd_core::assembly::limits::MAX_ENTRIES;
 use cdkd_core::assembly::path::link_target;
 use cdkd_core::assembly::zip::{self, Method, ZipEntry, ZipIndex};
 use cdkd_core::digest::Digest;
+use cdkd_core::json::to_utf8;
 use cdkd_http::Failure;
 use flate2::Crc;
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use serde_json::Value;
 
 use crate::Client;
@@ -32,6 +35,28 @@ const LARGEST_PART: u64 = 5 << 30;
 /// From here on, an archive has another format (PKWARE's APPNOTE, section 4.3.14), and is always uploaded as a whole.
 const LARGEST_OFFSET: u64 = u32::MAX as u64;
 const MOST_FILES: usize = u16::MAX as usize;
+
+/// An archive that is larger than this goes in parts of this size, several at once.
+const PART: usize = 16 << 20;
+const PARTS_AT_ONCE: usize = 4;
+
+/// Is told what is being done, how many bytes of it are done, and how many there are.
+pub type Tell<'a> = &'a (dyn Fn(&str, u64, u64) + Sync);
+
+/// Counts the bytes of one kind of work.
+struct Meter<'a> {
+    doing: &'static str,
+    done: u64,
+    total: u64,
+    tell: Tell<'a>,
+}
+
+impl Meter<'_> {
+    fn add(&mut self, bytes: usize) {
+        self.done += bytes as u64;
+        (self.tell)(self.doing, self.done, self.total);
+    }
+}
 
 /// A cloud assembly on this machine.
 #[derive(Clone, Debug)]
@@ -50,35 +75,48 @@ struct File {
 }
 
 impl File {
-    /// Describes a link or an empty folder.
-    fn special(path: PathBuf, mode: u32) -> std::io::Result<Self> {
-        let mut file = Self { path, mode, size: 0, crc: 0 };
-        let (content, mut crc) = (file.content()?, Crc::new());
-        crc.update(&content);
-        (file.size, file.crc) = (content.len() as u64, crc.sum());
-        Ok(file)
+    /// Describes a file without its checksum. `special` is the mode of a link or an empty folder.
+    fn new(path: PathBuf, special: Option<u32>) -> std::io::Result<Self> {
+        let (mode, size) = match special {
+            Some(mode) => (mode, 0),
+            None => (mode_of(&path).map_err(std::io::Error::other)?, fs::metadata(&path)?.len()),
+        };
+        Ok(Self { path, mode, size, crc: 0 })
     }
 
-    fn content(&self) -> std::io::Result<Vec<u8>> {
+    /// Passes the content on piece by piece.
+    fn read(
+        &self,
+        meter: &mut Meter<'_>,
+        mut take: impl FnMut(&[u8]) -> std::io::Result<()>,
+    ) -> std::io::Result<()> {
         match self.mode {
-            FOLDER => Ok(Vec::new()),
-            LINK => Ok(fs::read_link(&self.path)?.into_os_string().into_encoded_bytes()),
-            _ => fs::read(&self.path),
+            FOLDER => return Ok(()),
+            LINK => return take(fs::read_link(&self.path)?.as_os_str().as_encoded_bytes()),
+            _ => {}
+        }
+        let mut content = BufReader::with_capacity(1 << 16, fs::File::open(&self.path)?);
+        loop {
+            let piece = content.fill_buf()?;
+            let length = piece.len();
+            if length == 0 {
+                return Ok(());
+            }
+            take(piece)?;
+            content.consume(length);
+            meter.add(length);
         }
     }
 
-    fn read(path: PathBuf) -> std::io::Result<Self> {
-        let mode = mode_of(&path).map_err(std::io::Error::other)?;
-        let mut content = fs::File::open(&path)?;
-        let (mut crc, mut buffer) = (Crc::new(), vec![0; 1 << 16]);
-        let mut size = 0;
-        loop {
-            let read = content.read(&mut buffer)?;
-            let Some(read) = buffer.get(..read).filter(|read| !read.is_empty()) else { break };
-            crc.update(read);
-            size += read.len() as u64;
-        }
-        Ok(Self { path, mode, size, crc: crc.sum() })
+    fn hash(&mut self, meter: &mut Meter<'_>) -> std::io::Result<()> {
+        let (mut crc, mut size) = (Crc::new(), 0);
+        self.read(meter, |piece| {
+            crc.update(piece);
+            size += piece.len() as u64;
+            Ok(())
+        })?;
+        (self.size, self.crc) = (size, crc.sum());
+        Ok(())
     }
 
     fn is_in(&self, name: &str, archive: &ZipIndex) -> bool {
@@ -92,8 +130,16 @@ impl Assembly {
     /// Reads the folder of a cloud assembly. Assets of earlier versions of the app, which CDK leaves there, are left out.
     ///
     /// # Errors
-    /// Fails with `FileUnusable` if a file cannot be read.
+    /// Fails with `FileUnusable` if a file cannot be read, and with `AssemblyTooLarge` before any is.
     pub fn open(folder: &Path) -> Result<Self> {
+        Self::open_telling(folder, &|_, _, _| ())
+    }
+
+    /// Does the same as [`Assembly::open`], and tells how far it is.
+    ///
+    /// # Errors
+    /// Fails as [`Assembly::open`].
+    pub fn open_telling(folder: &Path, tell: Tell<'_>) -> Result<Self> {
         let walk = |keeps: &dyn Fn(&str) -> bool| {
             entries_under(folder, keeps).map_err(|error| unusable(folder, &error))
         };
@@ -107,16 +153,22 @@ impl Assembly {
         let used: BTreeSet<String> =
             assets.into_iter().filter(|asset| is_named(asset)).map(str::to_owned).collect();
         paths.retain(|name, _| asset_in(name).is_none_or(|asset| used.contains(asset)));
-        let read = |(name, path): (String, PathBuf)| {
-            let file = match name.ends_with('/') {
-                true => File::special(path.clone(), FOLDER),
-                false if is_in_context(&name) && path.is_symlink() => File::special(path.clone(), LINK),
-                false => File::read(path.clone()),
+        check_count(&paths)?;
+        let describe = |(name, path): (String, PathBuf)| {
+            let special = if name.ends_with('/') {
+                Some(FOLDER)
+            } else {
+                (is_in_context(&name) && path.is_symlink()).then_some(LINK)
             };
-            Ok((name, file.map_err(|error| unusable(&path, &error))?))
+            Ok((name, File::new(path.clone(), special).map_err(|error| unusable(&path, &error))?))
         };
-        let files = paths.into_iter().map(read).collect::<Result<BTreeMap<_, _>>>()?;
-        let manifest = fs::read(folder.join("manifest.json")).unwrap_or_default();
+        let mut files = paths.into_iter().map(describe).collect::<Result<BTreeMap<_, _>>>()?;
+        let mut meter =
+            Meter { doing: "hashing", done: 0, total: files.values().map(|file| file.size).sum(), tell };
+        for file in files.values_mut() {
+            file.hash(&mut meter).map_err(|error| unusable(&file.path, &error))?;
+        }
+        let manifest = to_utf8(fs::read(folder.join("manifest.json")).unwrap_or_default());
         let manifest: Value = serde_json::from_slice(&manifest).unwrap_or_default();
         let artifacts = manifest["artifacts"].as_object().into_iter().flatten();
         let stacks = artifacts.filter(|(_, artifact)| artifact["type"] == "aws:cloudformation:stack");
@@ -134,18 +186,25 @@ impl Assembly {
     }
 
     /// Returns an archive with some of the files, as it is at `offset` of a longer file.
-    fn zip_at(&self, offset: u64, is_wanted: impl Fn(&str, &File) -> bool) -> Result<Vec<u8>> {
-        let mut archive = Archive::default();
-        for (name, file) in self.files.iter().filter(|(name, file)| is_wanted(name, file)) {
-            let content = file.content().map_err(|error| unusable(&file.path, &error))?;
-            archive.add(name, file.mode, content);
-        }
-        archive.zip_at(offset, LEVEL).map_err(|error| unusable(Path::new("the cloud assembly"), &error))
+    fn zip_at(
+        &self,
+        offset: u64,
+        is_wanted: impl Fn(&str, &File) -> bool,
+        tell: Tell<'_>,
+    ) -> Result<Vec<u8>> {
+        let wanted = || self.files.iter().filter(|(name, file)| is_wanted(name, file));
+        let mut meter =
+            Meter { doing: "compressing", done: 0, total: wanted().map(|(_, file)| file.size).sum(), tell };
+        let entries = wanted().map(|(name, file)| (name.as_str(), file.mode, file));
+        let zipped = zip_at(offset, LEVEL, entries, |file, writer| {
+            file.read(&mut meter, |piece| writer.write_all(piece))
+        });
+        zipped.map_err(|error| unusable(Path::new("the cloud assembly"), &error))
     }
 
     /// Returns what has to follow the files of an earlier archive, so that both together are an archive of this assembly.
     /// Returns `None` if little of the earlier archive is of use.
-    fn continue_archive(&self, earlier: &ZipIndex, offset: u64) -> Result<Option<Vec<u8>>> {
+    fn continue_archive(&self, earlier: &ZipIndex, offset: u64, tell: Tell<'_>) -> Result<Option<Vec<u8>>> {
         let kept: Vec<&ZipEntry> = self
             .files
             .iter()
@@ -159,7 +218,7 @@ impl Assembly {
         {
             return Ok(None);
         }
-        let mut bytes = self.zip_at(offset, |name, file| !file.is_in(name, earlier))?;
+        let mut bytes = self.zip_at(offset, |name, file| !file.is_in(name, earlier), tell)?;
         let size = offset + bytes.len() as u64;
         let end = zip::locate_end(&bytes, size)?;
         if size >= LARGEST_OFFSET {
@@ -176,6 +235,28 @@ impl Assembly {
     }
 }
 
+/// Refuses more files than the service takes, and names the asset that has most of them.
+fn check_count(paths: &BTreeMap<String, PathBuf>) -> Result<()> {
+    let files = || paths.keys().filter(|name| !name.ends_with('/'));
+    let count = files().count();
+    if count as u64 <= MAX_ENTRIES {
+        return Ok(());
+    }
+    let mut assets: BTreeMap<&str, usize> = BTreeMap::new();
+    for name in files() {
+        *assets.entry(asset_in(name).or_else(|| name.split('/').next()).unwrap_or_default()).or_default() +=
+            1;
+    }
+    let (largest, most) = assets.into_iter().max_by_key(|(_, count)| *count).unwrap_or_default();
+    let error = cdkd_core::Error::new(
+        Code::AssemblyTooLarge,
+        format!("the assembly has {count} files; it may have {MAX_ENTRIES}"),
+    );
+    Err(error
+        .hint(format!("`{largest}` has {most} of them: bundle it, or exclude what it does not need"))
+        .into())
+}
+
 /// Returns the name of the asset to which a file of an assembly belongs, such as `asset.4f6eb0fd.zip`.
 fn asset_in(name: &str) -> Option<&str> {
     name.split('/').find(|part| part.starts_with("asset."))
@@ -186,7 +267,7 @@ fn asset_manifests(paths: &BTreeMap<String, PathBuf>) -> Result<BTreeMap<String,
     let manifests =
         paths.iter().filter(|(name, _)| asset_in(name).is_none() && name.ends_with(".assets.json"));
     let read = |(name, path): (&String, &PathBuf)| {
-        let text = fs::read(path).map_err(|error| unusable(path, &error))?;
+        let text = to_utf8(fs::read(path).map_err(|error| unusable(path, &error))?);
         Ok((name.clone(), String::from_utf8_lossy(&text).into_owned()))
     };
     manifests.map(read).collect()
@@ -195,7 +276,7 @@ fn asset_manifests(paths: &BTreeMap<String, PathBuf>) -> Result<BTreeMap<String,
 /// Returns the folders from which an asset manifest builds images, each with a slash at its end. Docker keeps their links and
 /// empty folders.
 fn build_contexts(path: &str, manifest: &str) -> Vec<String> {
-    let manifest: Value = serde_json::from_str(manifest.trim_start_matches('\u{feff}')).unwrap_or_default();
+    let manifest: Value = serde_json::from_str(manifest).unwrap_or_default();
     let images = manifest["dockerImages"].as_object().into_iter().flat_map(|images| images.values());
     let folders = images.filter_map(|image| image["source"]["directory"].as_str());
     // A folder is relative to its manifest, like the target of a link.
@@ -247,19 +328,29 @@ impl Client {
     /// # Errors
     /// Fails if the bucket for uploads refuses it.
     pub async fn upload(&self, assembly: &Assembly) -> Result<String> {
-        let (bucket, key, address) = (self.bucket("uploads"), assembly.key(), self.address_of(assembly));
+        self.upload_below("", assembly, &|_, _, _| ()).await
+    }
+
+    /// Does the same as [`Client::upload`] below a prefix of the bucket, and tells how far it is.
+    ///
+    /// # Errors
+    /// Fails as [`Client::upload`].
+    pub async fn upload_below(&self, prefix: &str, assembly: &Assembly, tell: Tell<'_>) -> Result<String> {
+        let (bucket, key) = (self.bucket("uploads"), format!("{prefix}{}", assembly.key()));
+        let address = format!("s3://{bucket}/{key}");
         let there = self.s3.head_object().bucket(&bucket).key(&key).expected_bucket_owner(&self.account);
         if there.send().await.is_ok() {
             return Ok(address);
         }
         // If the last archive cannot be used for any reason, all files are sent.
-        if let Some((earlier, index, offset)) = self.last_archive(&bucket, &assembly.app).await
-            && let Some(rest) = assembly.continue_archive(&index, offset)?
-            && self.upload_rest(&bucket, &key, (&earlier, offset), rest).await.is_ok()
+        if let Some((earlier, index, offset)) =
+            self.last_archive(&bucket, &format!("{prefix}{}", assembly.app)).await
+            && let Some(rest) = assembly.continue_archive(&index, offset, tell)?
+            && self.upload_parts((&bucket, &key), Some((&earlier, offset)), &rest, tell).await.is_ok()
         {
             return Ok(address);
         }
-        self.put(&bucket, &key, assembly.zip_at(0, |_, _| true)?).await?;
+        self.put(&bucket, &key, assembly.zip_at(0, |_, _| true, tell)?, tell).await?;
         Ok(address)
     }
 
@@ -268,12 +359,29 @@ impl Client {
     /// # Errors
     /// Fails as [`Client::upload`].
     pub async fn upload_zip(&self, zip: Vec<u8>) -> Result<String> {
-        let (bucket, key) = (self.bucket("uploads"), format!("{}.zip", Digest::of(&zip)));
-        self.put(&bucket, &key, zip).await?;
+        self.upload_zip_below("", zip, &|_, _, _| ()).await
+    }
+
+    /// Returns the address to which [`Client::upload_zip`] uploads an archive.
+    pub fn address_of_zip(&self, zip: &[u8]) -> String {
+        format!("s3://{}/{}.zip", self.bucket("uploads"), Digest::of(zip))
+    }
+
+    /// Does the same as [`Client::upload_zip`] below a prefix of the bucket, and tells how far it is.
+    ///
+    /// # Errors
+    /// Fails as [`Client::upload`].
+    pub async fn upload_zip_below(&self, prefix: &str, zip: Vec<u8>, tell: Tell<'_>) -> Result<String> {
+        let (bucket, key) = (self.bucket("uploads"), format!("{prefix}{}.zip", Digest::of(&zip)));
+        self.put(&bucket, &key, zip, tell).await?;
         Ok(format!("s3://{bucket}/{key}"))
     }
 
-    async fn put(&self, bucket: &str, key: &str, body: Vec<u8>) -> Result<()> {
+    async fn put(&self, bucket: &str, key: &str, body: Vec<u8>, tell: Tell<'_>) -> Result<()> {
+        if body.len() > PART {
+            return self.upload_parts((bucket, key), None, &body, tell).await;
+        }
+        tell("uploading", 0, body.len() as u64);
         let put = self.s3.put_object().bucket(bucket).key(key).expected_bucket_owner(&self.account);
         let sent = put.body(ByteStream::from(body)).send().await;
         sent.map(drop)
@@ -298,35 +406,53 @@ impl Client {
         Some((key.to_owned(), zip::read_directory(&tail, size).ok()?, directory.offset))
     }
 
-    /// Creates an object from the beginning of an earlier one and the bytes that follow.
-    async fn upload_rest(
+    /// Creates an object part by part. It begins with so many bytes of an `earlier` object, if there is one.
+    async fn upload_parts(
         &self,
-        bucket: &str,
-        key: &str,
-        (earlier, length): (&str, u64),
-        rest: Vec<u8>,
+        (bucket, key): (&str, &str),
+        earlier: Option<(&str, u64)>,
+        rest: &[u8],
+        tell: Tell<'_>,
     ) -> Result<()> {
-        let doing = format!("upload the assembly to `{bucket}`");
+        let doing = &format!("upload the assembly to `{bucket}`");
         let create = self.s3.create_multipart_upload().bucket(bucket).key(key);
         let upload = create.expected_bucket_owner(&self.account).send().await;
-        let upload = upload.map_err(|error| Error::of_sdk(&error, &doing))?;
-        let id = upload.upload_id.unwrap_or_default();
-        let copy = self.s3.upload_part_copy().bucket(bucket).key(key).upload_id(&id).part_number(1);
-        let copy = copy.copy_source(format!("{bucket}/{earlier}"));
-        let copy = copy.copy_source_range(format!("bytes=0-{}", length.saturating_sub(1)));
-        let part = self.s3.upload_part().bucket(bucket).key(key).upload_id(&id).part_number(2);
-        let (copied, sent) = tokio::join!(copy.send(), part.body(ByteStream::from(rest)).send());
-        let copied = copied.map_err(|error| Error::of_sdk(&error, &doing))?;
-        let sent = sent.map_err(|error| Error::of_sdk(&error, &doing))?;
-        let copied = copied.copy_part_result.and_then(|part| part.e_tag).ok_or_else(|| {
-            cdkd_core::Error::new(Code::ServiceUnavailable, format!("could not {doing}: a part has no ETag"))
-        })?;
+        let id =
+            &upload.map_err(|error| self.explain(Failure::of(&error), doing))?.upload_id.unwrap_or_default();
         let part = |number, e_tag| CompletedPart::builder().part_number(number).set_e_tag(e_tag).build();
+        let copied = async {
+            let Some((earlier, length)) = earlier else { return Ok(None) };
+            let copy = self.s3.upload_part_copy().bucket(bucket).key(key).upload_id(id).part_number(1);
+            let copy = copy
+                .copy_source(format!("{bucket}/{earlier}"))
+                .copy_source_range(format!("bytes=0-{}", length.saturating_sub(1)));
+            let copied = copy.send().await.map_err(|error| Error::of_sdk(&error, doing))?;
+            Ok(Some(part(1, copied.copy_part_result.and_then(|part| part.e_tag))))
+        };
+        let mut meter = Meter { doing: "uploading", done: 0, total: rest.len() as u64, tell };
+        meter.add(0);
+        let mut sends = Vec::new();
+        for (number, piece) in (1 + i32::from(earlier.is_some())..).zip(rest.chunks(PART)) {
+            sends.push(async move {
+                let request = self.s3.upload_part().bucket(bucket).key(key).upload_id(id).part_number(number);
+                let answer = request
+                    .body(ByteStream::from(piece.to_vec()))
+                    .send()
+                    .await
+                    .map_err(|error| Error::of_sdk(&error, doing))?;
+                Ok::<_, Error>((part(number, answer.e_tag), piece.len()))
+            });
+        }
+        let uploaded = stream::iter(sends).buffered(PARTS_AT_ONCE).map_ok(|(part, length)| {
+            meter.add(length);
+            part
+        });
+        let (copied, uploaded): (_, Vec<_>) = tokio::try_join!(copied, uploaded.try_collect())?;
         let parts =
-            CompletedMultipartUpload::builder().parts(part(1, Some(copied))).parts(part(2, sent.e_tag));
-        let complete = self.s3.complete_multipart_upload().bucket(bucket).key(key).upload_id(&id);
+            CompletedMultipartUpload::builder().set_parts(Some(copied.into_iter().chain(uploaded).collect()));
+        let complete = self.s3.complete_multipart_upload().bucket(bucket).key(key).upload_id(id);
         let done = complete.multipart_upload(parts.build()).send().await;
-        done.map(drop).map_err(|error| Error::of_sdk(&error, &doing))
+        done.map(drop).map_err(|error| Error::of_sdk(&error, doing))
     }
 }
 
@@ -371,10 +497,10 @@ mod tests {
         assert_eq!(first.app, second.app);
         assert_ne!(first.key(), second.key());
 
-        let earlier = first.zip_at(0, |_, _| true).unwrap();
+        let earlier = first.zip_at(0, |_, _| true, &|_, _, _| ()).unwrap();
         let directory = zip::locate_end(&earlier, earlier.len() as u64).unwrap();
         let index = zip::read_directory(&earlier, earlier.len() as u64).unwrap();
-        let rest = second.continue_archive(&index, directory.offset).unwrap().unwrap();
+        let rest = second.continue_archive(&index, directory.offset, &|_, _, _| ()).unwrap().unwrap();
         assert!(rest.len() < 2000, "{} bytes are sent", rest.len());
 
         let start = usize::try_from(directory.offset).unwrap();
@@ -397,5 +523,14 @@ mod tests {
         for file in first.files.values().chain(second.files.values()) {
             let _removed = fs::remove_file(&file.path);
         }
+    }
+
+    #[test]
+    fn too_many_files_are_refused_with_the_asset_that_has_them() {
+        let paths = |count: u64| (0..count).map(|n| (format!("asset.ab/{n}"), PathBuf::new())).collect();
+        assert_eq!(check_count(&paths(MAX_ENTRIES)), Ok(()));
+        assert!(
+            check_count(&paths(MAX_ENTRIES + 1)).unwrap_err().to_string().contains("`asset.ab` has 100001")
+        );
     }
 }

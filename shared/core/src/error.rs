@@ -81,6 +81,8 @@ codes! {
     MissingContext: Input,
     /// Constructs of the app reported errors during synthesis.
     AssemblyHasErrors: Input,
+    /// A policy validation plugin has rejected a stack during synthesis.
+    PolicyValidationFailed: Input,
     /// The stack needs a kind of asset that this release does not publish.
     UnsupportedAsset: Input,
     /// A value still names the storage from which the assets of the stack were redirected.
@@ -123,6 +125,8 @@ codes! {
     SecretInIdentifier: Input,
     /// A dynamic reference names a secret, a key in a secret, or a parameter that does not exist.
     SecretNotFound: Input,
+    /// A template reads a parameter of Systems Manager that does not exist.
+    ParameterNotFound: Input,
     /// The value is a secret that cannot be read from here, because it belongs to another account or run.
     IntrinsicResolutionRefusalError: Input,
     /// This release cannot provision a resource of that type.
@@ -141,6 +145,16 @@ codes! {
     AssetStorageInUse: Refused,
     /// A dry run found changes, and its input asked it to fail in this case.
     PlanHasChanges: Refused,
+    /// No plan with this id is kept.
+    PlanNotFound: Input,
+    /// Something from which a plan was made has changed since.
+    PlanOutdated: Refused,
+    /// The deploy has changes that somebody has to approve, and names no plan.
+    ApprovalRequired: Refused,
+    /// The deploy may delete a resource that holds data, and its input does not allow that.
+    DataLossRefused: Input,
+    /// A resource cannot get another logical id or stack, or an earlier move has to be finished first.
+    CannotMove: Refused,
     /// Secrets stand in plain text in what is stored, and the input of `cdkd-scrub` asked it to fail in this case.
     PlaintextSecretsFound: Refused,
     /// Nobody knows whether a stack has secrets in plain text, because it could not be examined.
@@ -293,6 +307,14 @@ pub struct Cause {
     pub details: Map<String, Value>,
 }
 
+impl Cause {
+    /// Leaves out the details, which may be too long for an answer (rule F8).
+    #[must_use]
+    pub fn abridged(self) -> Self {
+        Self { details: Map::new(), ..self }
+    }
+}
+
 impl From<&Error> for Cause {
     fn from(error: &Error) -> Self {
         let mut details = error.0.details.clone();
@@ -375,6 +397,12 @@ impl Error {
 
     pub fn kind(&self) -> Kind {
         self.0.code.kind()
+    }
+
+    #[must_use]
+    pub fn with_code(mut self, code: Code) -> Self {
+        self.0.code = code;
+        self
     }
 
     /// Replaces the message.

@@ -36,9 +36,21 @@ pub fn read(bytes: &[u8]) -> Result<Value, Fault> {
     }
 }
 
-/// Removes the mark with which some editors of Windows begin a file in UTF-8.
-pub fn without_byte_order_mark(bytes: &[u8]) -> &[u8] {
-    bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)
+/// Returns a file in UTF-8 without a byte order mark. Editors of Windows write such a mark, and the `>` of PowerShell 5 writes
+/// UTF-16.
+pub fn to_utf8(file: Vec<u8>) -> Vec<u8> {
+    let (units, is_big_endian) = match file.as_slice() {
+        [0xef, 0xbb, 0xbf, rest @ ..] => return rest.to_vec(),
+        [0xff, 0xfe, rest @ ..] => (rest, false),
+        [0xfe, 0xff, rest @ ..] => (rest, true),
+        all @ [1..=0x7f, 0, ..] => (all, false),
+        all @ [0, 1..=0x7f, ..] => (all, true),
+        _ => return file,
+    };
+    let unit = if is_big_endian { u16::from_be_bytes } else { u16::from_le_bytes };
+    let (units, rest) = units.as_chunks();
+    let text = String::from_utf16(&units.iter().copied().map(unit).collect::<Vec<_>>());
+    text.ok().filter(|_| rest.is_empty()).map_or(file, String::into_bytes)
 }
 
 /// Builds the sentence that says that something is nested too deep. `what` is its subject.
@@ -88,6 +100,20 @@ pub fn scalar(value: &Value) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn files_are_read_as_editors_save_them() {
+        let text = "{\"Größe\": \"🦀\"}";
+        let marked = format!("\u{feff}{text}");
+        for text_of_file in [text, &marked] {
+            let units = || text_of_file.encode_utf16();
+            let little = units().flat_map(u16::to_le_bytes).collect();
+            for file in [text_of_file.into(), little, units().flat_map(u16::to_be_bytes).collect()] {
+                assert_eq!(to_utf8(file), text.as_bytes());
+            }
+        }
+        assert_eq!(to_utf8(vec![0xff, 0xfe, b'{']), [0xff, 0xfe, b'{']);
+    }
 
     #[test]
     fn t18_a_document_has_64_levels_at_most() {

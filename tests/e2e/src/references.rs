@@ -186,7 +186,12 @@ pub struct Gate<'a> {
 
 impl<'a> Gate<'a> {
     pub fn new(world: &'a World, requests: RuleBuilder, when: When) -> Self {
-        Self { world, hold: world.aws.fault_proxy().hold(requests.nth(1), when) }
+        Self::at(world, requests, 1, when)
+    }
+
+    /// Creates a gate that lets the requests before the `nth` pass.
+    pub fn at(world: &'a World, requests: RuleBuilder, nth: u64, when: When) -> Self {
+        Self { world, hold: world.aws.fault_proxy().hold(requests.nth(nth), when) }
     }
 
     /// Waits until a request is held.

@@ -86,6 +86,18 @@ fn a_stack_is_taken_over_as_it_is_and_the_next_deploy_changes_nothing() {
 }
 
 #[test]
+fn a_stack_with_a_template_in_yaml_is_taken_over() {
+    let world = world();
+    let yaml =
+        "Resources:\n  Q:\n    Type: AWS::SQS::Queue\nOutputs:\n  Name:\n    Value: !GetAtt Q.QueueName\n";
+    let app = App::from(Stack::of_text("AdoptYaml", yaml));
+    deploy_with_cloudformation(world.aws.api(), &app, &[("AdoptYaml", "AdoptYaml.template.json")]);
+    assert_eq!(adopt(&world, &["AdoptYaml"]).word(), "deployed");
+    assert_eq!((status(world.aws.api(), "AdoptYaml"), world.queues("AdoptYaml")), (None, 1));
+    assert_eq!(world.deploy(app).word(), "unchanged");
+}
+
+#[test]
 fn stacks_that_import_from_each_other_are_taken_over_together() {
     let world = world();
     let app = App::from([producer("AdoptP", &["adopt-x"]), consumer("AdoptC", &["adopt-x"])]);

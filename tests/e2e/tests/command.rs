@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 /// What a command has printed.
 pub(crate) struct Said {
     succeeded: bool,
-    result: String,
-    progress: String,
+    pub(crate) result: String,
+    pub(crate) progress: String,
 }
 
 impl Said {
@@ -41,7 +41,7 @@ impl Said {
     }
 }
 
-fn run(api: &Api, arguments: &[&str]) -> Said {
+pub(crate) fn run(api: &Api, arguments: &[&str]) -> Said {
     Said::of(api.cdkdctl().unwrap().args(arguments))
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn folder(world: &World, name: &str, app: &App) -> PathBuf {
     folder
 }
 
-fn text(path: &Path) -> &str {
+pub(crate) fn text(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 

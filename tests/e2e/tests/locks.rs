@@ -102,7 +102,7 @@ fn l18_runs_get_their_stack_in_the_order_in_which_they_were_started() {
 
     // Who does not want to wait is refused, unless it wants another stack.
     let cause = world.try_deploy(parameter("Wanted", "3")).refused("StackLocked");
-    says(&cause, &[&runs[0], "has waited for the same stacks", "`lockWaitSeconds`"]);
+    says(&cause, &[&runs[0], "has waited for the same stacks", "`--wait-in-line SECONDS`"]);
     world.deploy(parameter("Unwanted", "1"));
     std::thread::sleep(Duration::from_secs(u64::from(TIME_LIMIT) + 2).saturating_sub(began.elapsed()));
     wait_for_line(&world, &runs.iter().collect::<Vec<_>>());

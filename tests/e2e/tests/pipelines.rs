@@ -24,14 +24,20 @@ const CDK: &str = "#!/bin/bash\ncp -r synthesized cdk.out\n";
 #[test]
 fn the_example_for_github_plans_pull_requests_and_deploys_what_is_merged() {
     let pipeline = example("name: cdkd");
-    let steps = pipeline["jobs"]["cdkd"]["steps"].as_array().unwrap();
-    let of_event = |event: &str| {
+    let job = |name: &str, event: &str| {
+        let steps = pipeline["jobs"][name]["steps"].as_array().unwrap();
         let runs = steps.iter().filter(|step| {
             step["if"].as_str().is_none_or(|condition| condition == format!("github.event_name == '{event}'"))
         });
         runs.filter_map(|step| step["run"].as_str()).collect::<String>()
     };
-    check("PipelineG", &of_event("pull_request"), &of_event("push"), "gh pr comment 7 ");
+    // The output of one job is a variable of the next.
+    let merged = format!(
+        "{}ID=$(sed -n s/^id=//p \"$GITHUB_OUTPUT\" | tail -1)\n{}",
+        job("plan", "push"),
+        job("deploy", "push")
+    );
+    check("PipelineG", &job("plan", "pull_request"), &merged, "gh pr comment 7 ");
 }
 
 #[test]
@@ -42,7 +48,7 @@ fn the_example_for_gitlab_plans_merge_requests_and_deploys_what_is_merged() {
         let lines = [before, script].into_iter().flat_map(|list| list.as_array().unwrap());
         lines.map(|line| line.as_str().unwrap()).collect::<Vec<_>>().join("\n")
     };
-    check("PipelineL", &job("plan"), &job("deploy"), "curl --fail");
+    check("PipelineL", &job("comment"), &[job("plan"), job("deploy")].join("\n"), "curl --fail");
 }
 
 /// Returns the example that begins with a line.
@@ -118,6 +124,7 @@ fn run(world: &World, folder: &Path, script: &str) {
         .envs(environment)
         .env("PATH", path)
         .env("CALLS", folder.join("calls"))
+        .envs(["GITHUB_OUTPUT", "GITHUB_STEP_SUMMARY"].map(|name| (name, folder.join(name))))
         .env("AWS_WEB_IDENTITY_TOKEN_FILE", folder.join("token"))
         .output()
         .unwrap();

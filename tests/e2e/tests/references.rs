@@ -82,7 +82,14 @@ fn the_sample_app_goes_through_a_deadly_embrace() {
     let run = sample(&world, "cdk.out.changed", "Producer");
     let cause =
         refused_with_exports_kept(&world, &run, "Producer", &exports, &before, "StackHasActiveImportsError");
-    says(&cause, &["`producer-jobs-arn` is no longer exported", "Consumer (us-east-1)", "cdkd-destroy"]);
+    says(
+        &cause,
+        &[
+            "`producer-jobs-arn` is no longer exported",
+            "Consumer (us-east-1)",
+            "`cdkdctl destroy Consumer --region us-east-1`",
+        ],
+    );
     succeeded(&sample(&world, "cdk.out.changed", "Consumer"));
     assert_eq!(value(), "no longer imported");
     assert_eq!(world.imports("Consumer"), [""; 0]);
@@ -153,7 +160,7 @@ fn a_destroy_is_refused_while_others_import_and_names_them_all() {
             "HeldTwo (us-east-1) imports `held-y`",
             "HeldFar (eu-west-1) imports `held-x`",
             "destroy the consumers first",
-            r#""HeldOne""#,
+            "`cdkdctl destroy HeldFar --region eu-west-1` and `cdkdctl destroy HeldOne HeldTwo --region us-east-1`",
             "remove their `Fn::ImportValue`",
             "no way to force it",
         ],

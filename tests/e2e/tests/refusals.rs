@@ -267,7 +267,7 @@ fn t16_a_stack_without_resources_is_skipped_or_refused() {
     assert!(run.answer()["notices"].to_string().contains("Empty"), "{}", run.outcome);
     assert_eq!(world.writes(mark, world.aws.state_bucket()), [""; 0]);
     world.deploy(Stack::with("Empty", &parameter()));
-    deploy(&world, empty(), json!({}), "InvalidTemplate", &["Empty", "cdkd-destroy"]);
+    deploy(&world, empty(), json!({}), "InvalidTemplate", &["`cdkdctl destroy Empty`"]);
 }
 
 #[test]
@@ -282,7 +282,12 @@ fn a_dry_run_plans_and_writes_nothing_but_its_own_documents() {
         let folder = format!("{}/runs/{}/", world.aws.runs_bucket(), run.name());
         let other: Vec<String> =
             world.writes(mark, "").into_iter().filter(|write| !write.contains(&folder)).collect();
-        assert_eq!(other, [""; 0]);
+        let saved = format!(
+            "{}/runs/~{}/plan.json",
+            world.aws.runs_bucket(),
+            run.answer()["planId"].as_str().unwrap()
+        );
+        assert_eq!(other, [format!("PutObject {saved}")]);
         (run.answer()["stacks"][0].clone(), world.result(&run))
     };
     let (row, result) = plan(Stack::with("Planned", &parameter()));

@@ -132,7 +132,8 @@ fn what_is_missing_is_told_and_rolled_back() {
         ("{{resolve:secretsmanager:missing/none}}", "names nothing that is there in us-east-1"),
         ("{{resolve:secretsmanager:missing/json:SecretString:pw}}", "has no key `pw`"),
     ] {
-        let cause = world.try_deploy(app(token)).refused("SecretNotFound");
+        let code = if token.contains(":ssm:") { "ParameterNotFound" } else { "SecretNotFound" };
+        let cause = world.try_deploy(app(token)).refused(code);
         assert!(cause["message"].as_str().unwrap().contains(says), "{cause}");
         assert_eq!(api.parameter("/missing/out").unwrap(), None);
         world.check_not_on_record("Missing");

@@ -57,8 +57,12 @@ fn a_slow_run_can_be_followed_and_says_where_its_time_went() {
     assert_eq!(result["timeline"], format!("{folder}/timeline.html"));
     let page = String::from_utf8(document("timeline.html").unwrap()).unwrap();
     let steps = &result["stacks"][0]["steps"];
+    let constructs: Value = serde_json::from_slice(&document("constructs.json").unwrap()).unwrap();
+    let paths = &constructs["stacks"][format!("{STACK}/us-east-1")];
+    assert_eq!(paths[JOBS]["path"], "WebApp/Jobs");
+    let path = |id: &str| paths[id]["path"].as_str().unwrap().to_owned();
     for step in steps.as_array().unwrap() {
-        let name = step["logicalId"].as_str().unwrap();
+        let name = path(step["logicalId"].as_str().unwrap());
         assert!(page.contains(&format!("<th scope=\"row\">{name}</th>")), "{name} is not on the page");
     }
     assert_eq!(page.matches("<th scope=\"row\">").count(), steps.as_array().unwrap().len());
@@ -68,6 +72,6 @@ fn a_slow_run_can_be_followed_and_says_where_its_time_went() {
     assert!(number(dead_letters, "milliseconds") >= 10_000, "{steps:#}");
     assert_eq!(jobs["waitedFor"], DEAD_LETTERS);
     assert!(number(jobs, "started") >= end, "{steps:#}");
-    let row = page.lines().find(|line| line.contains(&format!("<th scope=\"row\">{JOBS}</th>"))).unwrap();
-    assert!(row.contains(&format!("It waited for {DEAD_LETTERS}")), "{row}");
+    let row = page.lines().find(|line| line.contains("<th scope=\"row\">WebApp/Jobs</th>")).unwrap();
+    assert!(row.contains(&format!("It waited for {}", path(DEAD_LETTERS))), "{row}");
 }

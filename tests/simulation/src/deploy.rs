@@ -138,24 +138,10 @@ impl World {
         if run.adopts && !stack.is_torn.get() {
             as_from_cloudformation(&mut stack.record.borrow_mut());
         }
-        self.faults.replace(run.faults.iter().copied().collect());
-        self.clock.death.set(run.death.map(|(waits, _)| waits));
-        let mut played = Played {
-            run,
-            template: if run.is_destroy {
-                Value::Null
-            } else {
-                app.template(run.stack, run.fails_at_the_end)
-            },
-            nonce: format!("run{}", self.tick()),
-            before: Objects::new(),
-            exports: stack.record.borrow().importable(),
-            plan: Plan::new(&stack.key),
-            steps: Vec::new(),
-            outputs: Map::new(),
-            outcome: "failed",
-            error: None,
-        };
+        self.arm(run);
+        let template =
+            if run.is_destroy { Value::Null } else { app.template(run.stack, run.fails_at_the_end) };
+        let mut played = self.begin(run, template);
         self.tell(|| {
             format!(
                 "{} gets {}",
@@ -174,11 +160,39 @@ impl World {
         Ok(played.outcome)
     }
 
-    fn carry_out(&self, played: &mut Played<'_>) -> Result<()> {
-        let (run, Stack { key, record, journal, .. }) = (played.run, &self.stacks[played.run.stack]);
+    /// Lets the faults of a run happen from now on.
+    pub fn arm(&self, run: &Run) {
+        self.faults.replace(run.faults.iter().copied().collect());
+        self.clock.death.set(run.death.map(|(waits, _)| waits));
+    }
+
+    pub fn begin<'r>(&self, run: &'r Run, template: Value) -> Played<'r> {
+        let stack = &self.stacks[run.stack];
+        Played {
+            run,
+            template,
+            nonce: format!("run{}", self.tick()),
+            before: Objects::new(),
+            exports: stack.record.borrow().importable(),
+            plan: Plan::new(&stack.key),
+            steps: Vec::new(),
+            outputs: Map::new(),
+            outcome: "failed",
+            error: None,
+        }
+    }
+
+    pub fn recover(&self, played: &mut Played<'_>) -> Result<()> {
+        let Stack { record, journal, .. } = &self.stacks[played.run.stack];
         if !journal.borrow().open.is_empty() || needs_recovery(&record.borrow()) {
             self.invoke(played, &async |engine, _| engine.recover().await)?;
         }
+        Ok(())
+    }
+
+    fn carry_out(&self, played: &mut Played<'_>) -> Result<()> {
+        let (run, Stack { key, record, .. }) = (played.run, &self.stacks[played.run.stack]);
+        self.recover(played)?;
         self.cloud.borrow_mut().deleted.clear();
         self.cloud.borrow_mut().taken_along.clear();
         played.before = self.cloud.borrow().objects.clone();
@@ -200,8 +214,14 @@ impl World {
         if run.is_imported && !planned.difference().lost().is_empty() {
             return Err(imported());
         }
-        let (plan, tree, execution) =
-            (&planned.plan, stack.stack.tree(|_| String::new())?, &played.nonce.clone());
+        self.apply(played, &stack, &planned.plan)?;
+        self.clean_up(played, &stack)
+    }
+
+    /// Creates and updates the resources, and publishes the outputs.
+    pub fn apply(&self, played: &mut Played<'_>, stack: &UnplannedStack, plan: &Plan) -> Result<()> {
+        let (run, record) = (played.run, &self.stacks[played.run.stack].record);
+        let (tree, execution) = (stack.stack.tree(|_| String::new())?, &played.nonce.clone());
         self.tell(|| {
             format!(
                 "  plan: {:?}",
@@ -232,13 +252,20 @@ impl World {
         let published = exports::publish(&outputs)?;
         export_state::publish(&mut record.borrow_mut(), &published, []);
         (played.outputs, played.outcome) = (published.outputs, "deletesPending");
+        record.borrow_mut().publish_arrivals();
+        Ok(())
+    }
+
+    pub fn clean_up(&self, played: &mut Played<'_>, stack: &UnplannedStack) -> Result<()> {
+        let (tree, record) = (stack.stack.tree(|_| String::new())?, &self.stacks[played.run.stack].record);
         let deletes = || plan::deletes_in(&tree, &record.borrow());
         self.invoke(played, &async |engine, _| engine.delete_all(deletes()?).await)?;
+        record.borrow_mut().finish_arrivals();
         played.outcome = "deployed";
         Ok(())
     }
 
-    fn unplanned(&self, played: &Played<'_>) -> Result<UnplannedStack> {
+    pub fn unplanned(&self, played: &Played<'_>) -> Result<UnplannedStack> {
         let Stack { key, record, .. } = &self.stacks[played.run.stack];
         let config = StackConfig {
             stack: key.stack.clone(),

@@ -124,6 +124,11 @@ impl Host for Invocation<'_> {
         Box::pin(ready(Ok(true)))
     }
 
+    fn other_stack<'a>(&'a self, key: &'a RecordKey) -> Pending<'a, Result<Option<Record>>> {
+        let other = self.world.stacks.iter().find(|stack| stack.key == *key);
+        Box::pin(ready(Ok(other.map(|stack| stack.record.borrow().clone()))))
+    }
+
     fn other_stacks<'a>(
         &'a self,
         reach: Reach,

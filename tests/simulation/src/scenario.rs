@@ -22,7 +22,7 @@ pub enum Fault {
     Throttled,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "each one is shrunk by itself")]
 pub struct Run {
     pub stack: usize,
@@ -73,7 +73,7 @@ fn edit() -> impl Strategy<Value = Edit> {
     ]
 }
 
-fn fault() -> impl Strategy<Value = Fault> {
+pub fn fault() -> impl Strategy<Value = Fault> {
     let code = || select(&["AccessDenied", "InvalidRequest", "Throttling", "GeneralServiceException"][..]);
     prop_oneof![
         4 => code().prop_map(Fault::Before),

@@ -5,12 +5,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
+use cdkd_archive::Archive;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use crate::workspace;
 use crate::{Architecture, Result, at};
-use cdkd_archive::Archive;
 
 /// The functions by the names of their crates. In AWS they are called `cdkd-{name}`.
 pub const FUNCTIONS: [&str; 13] = [
@@ -30,7 +30,7 @@ pub const FUNCTIONS: [&str; 13] = [
 ];
 
 /// The state machines by the names of their definitions. In AWS they are called `cdkd-{name}`.
-const MACHINES: [&str; 4] = ["deploy", "destroy", "drift", "scrub"];
+const MACHINES: [&str; 5] = ["deploy", "destroy", "drift", "plan", "scrub"];
 
 /// The environment variable that names the folder with the [programs for the emulator](local_program), if they are built
 /// already. Tests then do not wait for cargo while it builds something else.

@@ -185,23 +185,25 @@ fn run_python(name: Option<&str>) -> Result<Vec<Outcome>, String> {
         &["infra/template.yaml", "infra/events.yaml", "infra/reader-role.yaml", "--regions", "ALL_REGIONS"],
     );
     let mut machines = tool("state machines", "statelint", &[]);
-    for machine in ["deploy", "destroy", "drift", "scrub"] {
-        machines.command.arg(without_variable_pauses(machine)?);
+    for machine in ["deploy", "destroy", "drift", "plan", "scrub"] {
+        machines.command.arg(without_variable_numbers(machine)?);
     }
     Ok([emulator, templates, machines].map(Check::run_quietly).into())
 }
 
 /// Writes a copy of a state machine for `statelint`, and returns its path. The tool does not know that the
-/// `Seconds` of a `Wait` state may be an expression (AWS Step Functions Developer Guide, "Wait workflow
-/// state").
-fn without_variable_pauses(machine: &str) -> Result<PathBuf, String> {
+/// `Seconds` of a `Wait` state and the `MaxConcurrency` of a `Map` may be expressions (AWS Step Functions Developer Guide,
+/// "Wait workflow state" and "Using Map state in Inline mode").
+fn without_variable_numbers(machine: &str) -> Result<PathBuf, String> {
     let name = format!("{machine}.asl.json");
     let text = fs::read_to_string(workspace::root().join("statemachine").join(&name));
     let mut definition: Value = serde_json::from_str(&text.map_err(|error| format!("{name}: {error}"))?)
         .map_err(|e| e.to_string())?;
     for state in definition["States"].as_object_mut().into_iter().flat_map(Map::values_mut) {
-        if state["Type"] == "Wait" && state["Seconds"].is_string() {
-            state["Seconds"] = json!(1);
+        for field in ["Seconds", "MaxConcurrency"] {
+            if state[field].is_string() {
+                state[field] = json!(1);
+            }
         }
     }
     let copy = workspace::target().join(name);

@@ -39,7 +39,7 @@ impl Invocation {
             return Ok(());
         }
         Err(Error::new(Code::StateConflict, format!("another run has written the marker of {region}"))
-            .hint("start `cdkd-bootstrap` again without names: it finds what is there"))
+            .hint("run `cdkdctl bootstrap` again without names: it finds what is there"))
     }
 
     /// Finds out which parts cdkd has created (rule U2). Storage with a default name was created by cdkd, or by the

@@ -89,7 +89,7 @@ impl CaughtError {
             return Error::from_cause(&inner);
         }
         Error::new(Code::InternalError, format!("a step of the run failed with {}", self.error))
-            .hint("what was done is on record: start the execution again. The log of the function says more")
+            .hint("what was done is on record: start the run again. The log of the function says more")
             .detail("error", self.error.as_str())
     }
 }
@@ -168,7 +168,7 @@ fn panicked(panic: &(dyn std::any::Any + Send)) -> Error {
         .or_else(|| panic.downcast_ref::<String>().cloned())
         .unwrap_or_else(|| "a panic".to_owned());
     Error::new(Code::InternalError, format!("cdkd stopped in the middle of its work: {what}"))
-        .hint("start the execution again; what was done is on record. Please report this")
+        .hint("start the run again; what was done is on record. Please report this")
 }
 
 /// Makes the function write warnings and errors as JSON lines to its log group. At lower levels the SDK and
@@ -227,8 +227,9 @@ pub fn connect() -> Result<(Rc<Aws>, Rc<Settings>)> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     #[test]
     fn causes_of_functions_services_and_our_own_steps() {

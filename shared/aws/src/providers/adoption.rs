@@ -21,6 +21,7 @@ use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use cdkd_core::assembly::description::StackDescription;
+use cdkd_core::json::to_utf8;
 use cdkd_core::name::Region;
 use cdkd_core::resource_types::facts;
 use cdkd_core::run::Run;
@@ -28,6 +29,7 @@ use cdkd_core::schema::secret_identifier::concealed;
 use cdkd_core::state::tree::NESTED;
 use cdkd_core::template::cloudformation_only::find_resource_with_macro;
 use cdkd_core::template::for_cloudformation::{is_retained, retained};
+use cdkd_core::template::yaml;
 use cdkd_core::{Code, Error, Result};
 use futures::future::{LocalBoxFuture, try_join_all};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -531,8 +533,7 @@ async fn describe(client: &Client, name: &str) -> Result<Option<Stack>> {
 
 /// Refuses a stack with nested stacks that macros have made. The templates of the app do not have these.
 async fn refuse_nested_stacks_of_macros(client: &Client, stack_id: &str) -> Result<()> {
-    let written = template_text(client, stack_id, TemplateStage::Original).await?;
-    let written: Value = serde_json::from_str(&written).unwrap_or_default();
+    let written = parsed(template_text(client, stack_id, TemplateStage::Original).await?).unwrap_or_default();
     let Some(name) = find_resource_with_macro(&written) else { return Ok(()) };
     let message = format!("CloudFormation has made a nested stack for `{name}` in `{stack_id}` with a macro");
     Err(Error::new(Code::CannotAdopt, message).hint(
@@ -547,10 +548,14 @@ async fn template_text(client: &Client, stack_id: &str, stage: TemplateStage) ->
 }
 
 async fn template(client: &Client, stack_id: &str) -> Result<Value> {
-    serde_json::from_str(&template_text(client, stack_id, TemplateStage::Processed).await?).map_err(|_| {
-        let message = format!("the template of `{stack_id}` is not in JSON");
-        Error::new(Code::CannotAdopt, message).hint("CDK writes JSON: deploy the stack from a CDK app first")
-    })
+    parsed(template_text(client, stack_id, TemplateStage::Processed).await?)
+        .map_err(|why| Error::new(Code::CannotAdopt, format!("`{stack_id}` cannot be taken over: {why}")))
+}
+
+/// Parses a template in JSON or YAML. CloudFormation returns it as it was written.
+fn parsed(text: String) -> std::result::Result<Value, String> {
+    let json = yaml::to_json(to_utf8(text.into_bytes())).map_err(|error| error.message().to_owned())?;
+    serde_json::from_slice(&json).map_err(|_| "the template is neither JSON nor YAML".to_owned())
 }
 
 fn of_sdk<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>, doing: &str) -> Error {

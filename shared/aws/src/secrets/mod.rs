@@ -421,13 +421,13 @@ impl Invocation {
     /// Looks up what the last evaluation has asked for. Returns whether there was anything, because then the
     /// evaluation has to be repeated. No secret is decrypted (rule S3).
     ///
-    /// Fails with `SecretNotFound`, which names the reference or the parameter, or if a service does not
+    /// Fails with `ParameterNotFound`, which names the reference or the parameter, or if a service does not
     /// answer.
     pub async fn look_up(&self, region: &Region, lookups: &Lookups) -> Result<bool> {
         let asked = lookups.take_asked();
         let looks = asked.iter().map(|lookup| async move {
             match self.answer(region, lookup).await {
-                Err(error) if error.code() == Code::SecretNotFound && lookups.note_missing(lookup) => {
+                Err(error) if error.code() == Code::ParameterNotFound && lookups.note_missing(lookup) => {
                     Ok(None)
                 }
                 answer => Ok(Some((lookup.clone(), answer?))),
@@ -485,7 +485,11 @@ impl Invocation {
 
     /// Looks up an SSM parameter. `what` is the text that refers to it in the template.
     async fn looked(&self, region: &Region, name: &str, what: &str) -> Result<LookupResult> {
-        let found = parameter(&self.aws, region, name, false, what).await?;
+        let found =
+            parameter(&self.aws, region, name, false, what).await.map_err(|error| match error.code() {
+                Code::SecretNotFound => error.with_code(Code::ParameterNotFound),
+                _ => error,
+            })?;
         Ok(if found.is_secret() { LookupResult::Secret } else { LookupResult::Text(found.value) })
     }
 }

@@ -249,8 +249,8 @@ impl<'a> Bucket<'a> {
                 "install cdkd with another name for the state bucket (parameter `StateBucket`)".to_owned()
             }
             Purpose::Assets => format!(
-                "nothing was written there; choose another name: start `cdkd-bootstrap` with {{\"region\": \"{}\", \
-                 \"assetBucket\": \"…\"}}, after {{\"action\": \"destroy\", \"region\": \"{}\"}} if the region has a \
+                "nothing was written there; choose another name: `cdkdctl bootstrap {} --asset-bucket NAME`, after \
+                 `cdkdctl bootstrap {} --destroy` if the region has a \
                  marker; or the role lacks `s3:ListBucket` on it",
                 self.region, self.region
             ),

@@ -8,6 +8,7 @@ use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::protocol::routing::Routing;
 use cdkd_core::run;
 use cdkd_core::run::config::{RunConfig, StackConfig};
+use cdkd_core::run::constructs::Constructs;
 use cdkd_core::run::prepare::ForeignExports;
 use cdkd_core::run::resolve::PlanDocument;
 use cdkd_core::run::stack::{BoundStack, PlannedStack, StackInputs};
@@ -121,6 +122,16 @@ impl RunDocuments<'_> {
         self.read().await.map(Some)
     }
 
+    /// Reads the names by which people know the resources of the run.
+    pub async fn constructs(&self) -> Result<Constructs> {
+        Ok(self.read_if_written().await?.unwrap_or_default())
+    }
+
+    /// Adds to an error about a resource which construct that is, if this can be found out.
+    pub async fn locate(&self, error: Error) -> Error {
+        Box::pin(self.constructs()).await.unwrap_or_default().locate(error)
+    }
+
     /// Reads the exports that CloudFormation has in a region. Returns `None` if the step `prepare` has not
     /// asked for them.
     pub async fn foreign_exports(&self, region: &Region) -> Result<Option<ForeignExports>> {
@@ -182,7 +193,7 @@ impl RunDocuments<'_> {
         }
         self.find(key).await?.ok_or_else(|| {
             Error::new(Code::InvalidState, format!("the run's document `{key}` is missing"))
-                .hint("runs are kept for 14 days: start a new execution")
+                .hint("runs are kept for 14 days: start a new run")
         })
     }
 

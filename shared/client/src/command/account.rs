@@ -1,5 +1,8 @@
 //! Connects a command to its account, and says which one that is.
 
+use aws_config::Region;
+use aws_config::sts::AssumeRoleProvider;
+use aws_credential_types::provider::SharedCredentialsProvider;
 use cdkd_client::{Client, Error, Result, config_of_profile};
 use cdkd_core::Code;
 
@@ -8,12 +11,28 @@ use crate::terminal::Terminal;
 
 /// Connects with the profile of the command, or else with the credentials of the environment.
 pub async fn connect(output: &Output, terminal: &Terminal) -> Result<Client> {
-    let client = match &output.profile {
-        Some(name) => Client::of(&Box::pin(config_of_profile(name)).await)
-            .await
-            .map_err(|error| of_profile(error, name))?,
-        None => Box::pin(Client::connect()).await?,
+    connect_in(None, output, terminal).await
+}
+
+/// Does the same as [`connect`]. cdkd is looked for in `region` if the environment names none.
+pub async fn connect_in(region: Option<&str>, output: &Output, terminal: &Terminal) -> Result<Client> {
+    let mut config = match &output.profile {
+        Some(name) => Box::pin(config_of_profile(name)).await,
+        None => Box::pin(cdkd_client::config()).await,
     };
+    if let Some(region) = region.filter(|_| config.region().is_none()) {
+        config = config.into_builder().region(Region::new(region.to_owned())).build();
+    }
+    if let Some(role) = output.role_arn.as_ref().filter(|_| config.region().is_some()) {
+        let assumed =
+            Box::pin(AssumeRoleProvider::builder(role).session_name("cdkdctl").configure(&config).build())
+                .await;
+        config = config.into_builder().credentials_provider(SharedCredentialsProvider::new(assumed)).build();
+    }
+    let client = Box::pin(Client::of(&config)).await.map_err(|error| match &output.profile {
+        Some(name) => of_profile(error, name),
+        None => error,
+    })?;
     if !output.quiet {
         let profile = output.profile.as_ref().map(|name| format!(", profile {name}")).unwrap_or_default();
         terminal.announce(&format!("account {}, region {}{profile}", client.account, client.region));

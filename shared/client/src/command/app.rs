@@ -1,90 +1,201 @@
-//! Finds the application that is to be deployed, and synthesizes it.
+//! Finds the application that a command is about, and synthesizes it.
 
 use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use cdkd_client::{Assembly, Result};
+use cdkd_client::Result;
+use cdkd_core::assembly::manifest::{ArtifactKind, Manifest};
+use cdkd_core::assembly::path::resolve;
+use cdkd_core::assembly::source::{Source as _, ZipBytes};
+use cdkd_core::assembly::tree::Assembly;
 use cdkd_core::assets::mode::{CDK_JSON, opted_out};
+use cdkd_core::json::to_utf8;
 use cdkd_core::{Code, Error};
+use clap::Args;
 
-use crate::settings;
+use crate::Output;
+use crate::settings::{Settings, unusable, variable};
 use crate::terminal::Terminal;
 
+/// The flags with which the CDK command line tool finds and runs an app.
+#[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
+pub struct AppOptions {
+    /// The command that runs the app, or its cloud assembly; by default that of `cdk.json`
+    #[arg(long, short, value_name = "COMMAND | FOLDER")]
+    pub app: Option<String>,
+    /// A context value for the app
+    #[arg(long, short, value_name = "KEY=VALUE")]
+    context: Vec<String>,
+    /// The folder into which the app is synthesized; by default `cdk.out`
+    #[arg(long, short, value_name = "FOLDER")]
+    output: Option<PathBuf>,
+}
+
 /// An application and the stacks of it that are meant.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub struct App {
-    /// The folder with the cloud assembly.
-    pub folder: PathBuf,
+    /// The cloud assembly: a folder, or a zip.
+    pub assembly: PathBuf,
     /// The folder of the app, if it has to be synthesized first.
     pub source: Option<PathBuf>,
+    pub settings: Settings,
     pub stacks: Vec<String>,
+    options: AppOptions,
+}
+
+fn is_assembly(path: &Path) -> bool {
+    path.join("manifest.json").is_file()
+        || path.is_file() && path.extension().is_some_and(|it| it.eq_ignore_ascii_case("zip"))
 }
 
 impl App {
-    /// Reads the arguments of a command. The first one may be a folder, and all others name stacks.
-    pub fn find(names: &[String]) -> Result<Self> {
-        let is_folder = |name: &String| {
-            let path = Path::new(name);
-            path.join("cdk.json").is_file() || path.join("manifest.json").is_file()
-        };
+    /// Reads the arguments of a command. The first one may be an app or an assembly, and all others name stacks.
+    pub fn find(names: &[String], options: &AppOptions) -> Result<Self> {
+        let is_app = |path: &Path| path.join(CDK_JSON).is_file();
         let (path, stacks) = match names.split_first() {
-            Some((first, stacks)) if is_folder(first) => (PathBuf::from(first), stacks),
+            Some((first, stacks)) if is_app(first.as_ref()) || is_assembly(first.as_ref()) => {
+                (PathBuf::from(first), stacks)
+            }
             _ => (PathBuf::from("."), names),
         };
-        let stacks = stacks.to_vec();
-        if path.join(CDK_JSON).is_file() {
-            let output = settings::text(&path, "output")?.unwrap_or_else(|| "cdk.out".to_owned());
-            return Ok(Self { folder: path.join(output), source: Some(path), stacks });
+        let is_named_assembly = stacks.len() < names.len() && !is_app(&path);
+        let app = options.app.clone().or_else(|| variable("CDK_APP").filter(|_| !is_named_assembly));
+        let (stacks, options) = (stacks.to_vec(), AppOptions { app, ..options.clone() });
+        let assembly = match &options.app {
+            Some(_) if is_named_assembly => return Err(conflict("`--app`", &path)),
+            Some(app) if is_assembly(app.as_ref()) => PathBuf::from(app),
+            None if !is_app(&path) && is_assembly(&path) => path,
+            None if !is_app(&path) => {
+                let error = Error::new(
+                    Code::AppNotFound,
+                    "the current folder has neither a `cdk.json` nor a cloud assembly",
+                );
+                return Err(error
+                    .hint("change to the folder of the app, or name it: `cdkdctl deploy path/to/app`")
+                    .into());
+            }
+            _ => return Self::of_source(path, stacks, options),
+        };
+        if !options.context.is_empty() || options.output.is_some() {
+            return Err(conflict("`--context` and `--output`", &assembly));
         }
-        if path.join("manifest.json").is_file() {
-            return Ok(Self { folder: path, source: None, stacks });
-        }
-        let error =
-            Error::new(Code::AppNotFound, "the current folder has neither a `cdk.json` nor a cloud assembly");
-        Err(error.hint("change to the folder of the app, or name it: `cdkdctl deploy path/to/app`").into())
+        // An assembly does not contain the settings of its app.
+        let beside = assembly.parent().filter(|parent| is_app(parent));
+        let settings = Settings::of(beside.unwrap_or(Path::new(".")))?;
+        Ok(Self { assembly, source: None, settings, stacks, options })
     }
 
-    /// Whether the `cdk.json` of the app says that its assets stay in the storage of `cdk bootstrap`. The cloud assembly does not
-    /// contain this file.
+    fn of_source(source: PathBuf, stacks: Vec<String>, options: AppOptions) -> Result<Self> {
+        let settings = Settings::of(&source)?;
+        // The tool synthesizes nothing if the setting names an assembly.
+        let synthesized = settings.text("app")?.filter(|_| options.app.is_none()).map(|app| source.join(app));
+        if let Some(assembly) = synthesized.filter(|path| is_assembly(path)) {
+            return Ok(Self { assembly, source: None, settings, stacks, options });
+        }
+        let assembly = match options.output.clone().or_else(|| variable("CDK_OUTPUT").map(PathBuf::from)) {
+            Some(given) => given,
+            None => source.join(settings.text("output")?.unwrap_or_else(|| "cdk.out".to_owned())),
+        };
+        Ok(Self { assembly, source: Some(source), settings, stacks, options })
+    }
+
+    /// Whether the `cdk.json` of the app says that its assets stay in the storage of `cdk bootstrap`.
     pub fn uses_cdk_bootstrap_assets(&self) -> Result<bool> {
-        let settings = self.source.as_ref().and_then(|source| std::fs::read(source.join(CDK_JSON)).ok());
-        Ok(opted_out(None, settings.as_deref())?)
+        Ok(opted_out(None, std::fs::read(self.settings.folder.join(CDK_JSON)).ok().as_deref())?)
     }
 
-    /// Synthesizes the app if necessary, and reads its cloud assembly.
-    pub fn assembly(&self, profile: Option<&str>, terminal: &Terminal) -> Result<Assembly> {
-        if let Some(source) = &self.source {
-            terminal.note(&format!("synthesizing {}", source.display()));
-            synthesize(source, profile)?;
+    /// Synthesizes the app if necessary. `region` is that of the stacks which name none.
+    pub fn synthesize(&self, region: Option<&str>, output: &Output, terminal: &Terminal) -> Result<()> {
+        let Some(source) = &self.source else { return Ok(()) };
+        terminal.note(&format!("synthesizing {}", source.display()));
+        let mut synth = self.synth_command(source, &["--quiet"], output)?;
+        // The standard output is for the result of this command.
+        run(synth.envs(region.map(|region| ("AWS_REGION", region))).stdout(std::io::stderr()))
+    }
+
+    /// Runs `cdk synth` for the stacks, which prints their templates.
+    pub fn print_templates(&self, output: &Output) -> Result<()> {
+        let mut arguments: Vec<&str> = self.stacks.iter().map(String::as_str).collect();
+        arguments
+            .extend(output.quiet.then_some("--quiet").into_iter().chain(output.json.then_some("--json")));
+        let Some(source) = &self.source else { return Err(conflict("`synth`", &self.assembly)) };
+        run(&mut self.synth_command(source, &arguments, output)?)
+    }
+
+    /// Returns `cdk synth` with the CDK command line tool of the app, or with that on the path.
+    fn synth_command(&self, source: &Path, arguments: &[&str], output: &Output) -> Result<Command> {
+        let name = if cfg!(windows) { "cdk.cmd" } else { "cdk" };
+        let own = source.join("node_modules/.bin").join(name);
+        let own = own.canonicalize().ok().filter(|own| own.is_file());
+        let program = own.or_else(|| on_path(name)).ok_or_else(|| {
+            Error::new(Code::SynthesisFailed, "the command line tool of CDK is not installed")
+                .hint("run `npm install --save-dev aws-cdk` in the folder of the app")
+        })?;
+        let mut synth = Command::new(program);
+        synth.current_dir(source).arg("synth").args(arguments);
+        // The tool would take the profile of the settings, unless it is told another one, or an empty one for none.
+        if self.settings.text("profile")? != output.profile {
+            synth.args(["--profile", output.profile.as_deref().unwrap_or_default()]);
         }
-        Assembly::open(&self.folder)
+        // The tool has more ways to choose the folder. If it chose another one, an earlier assembly would be deployed.
+        let folder = std::path::absolute(&self.assembly)
+            .map_err(|error| unusable(&self.assembly, &error.to_string()))?;
+        synth.arg("--output").arg(folder).env_remove("CDK_OUTPUT");
+        synth.args(self.options.app.iter().flat_map(|app| ["--app", app]));
+        synth.args(self.options.context.iter().flat_map(|value| ["--context", value]));
+        synth.args(output.verbose.then_some("--verbose"));
+        Ok(synth)
+    }
+
+    /// Returns the content of the assembly if it is a zip. One that the service would not open is refused.
+    pub fn zip(&self) -> Result<Option<Vec<u8>>> {
+        if !self.assembly.is_file() {
+            return Ok(None);
+        }
+        let zip =
+            std::fs::read(&self.assembly).map_err(|error| unusable(&self.assembly, &error.to_string()))?;
+        ZipBytes::new(&zip)?;
+        Ok(Some(zip))
+    }
+
+    /// Reads which stacks the synthesized app has.
+    pub fn all_stacks(&self) -> Result<Assembly> {
+        let zip = self.zip()?;
+        let zip = zip.as_deref().map(ZipBytes::new).transpose()?;
+        let (mut manifests, mut folders) = (Vec::new(), vec![String::new()]);
+        while let Some(folder) = folders.pop() {
+            let path = resolve(&folder, "manifest.json")?;
+            let bytes = match &zip {
+                Some(zip) => zip.document(&path)?,
+                None => std::fs::read(self.assembly.join(&path)).ok(),
+            };
+            let bytes = bytes
+                .ok_or_else(|| Error::new(Code::InvalidAssembly, format!("the assembly has no `{path}`")))?;
+            let manifest = Manifest::parse(&to_utf8(bytes), &folder)?;
+            let inner = manifest.artifacts.values().filter_map(|artifact| match &artifact.kind {
+                ArtifactKind::Assembly { folder, .. } => Some(folder.clone()),
+                _ => None,
+            });
+            folders.extend(inner.filter(|inner| manifests.iter().all(|(known, _)| known != inner)));
+            manifests.push((folder, manifest));
+        }
+        Ok(Assembly::from_manifests(&manifests.into_iter().collect())?)
     }
 }
 
-/// Runs `cdk synth` with the CDK command line tool of the app, or with that on the path.
-fn synthesize(source: &Path, profile: Option<&str>) -> Result<()> {
-    let name = if cfg!(windows) { "cdk.cmd" } else { "cdk" };
-    let own = source.join("node_modules/.bin").join(name);
-    let own = own.canonicalize().ok().filter(|own| own.is_file());
-    let program = own.or_else(|| on_path(name)).ok_or_else(|| {
-        Error::new(Code::SynthesisFailed, "the command line tool of CDK is not installed")
-            .hint("run `npm install --save-dev aws-cdk` in the folder of the app")
-    })?;
-    // The tool would take the profile of the settings, unless it is told another one, or an empty one for none.
-    let is_other = settings::text(source, "profile")?.as_deref() != profile;
-    let synth = Command::new(&program)
-        .args(["synth", "--quiet"])
-        .args(is_other.then(|| ["--profile", profile.unwrap_or_default()]).into_iter().flatten())
-        .current_dir(source)
-        // The standard output is for the result of this command.
-        .stdout(std::io::stderr())
-        .status();
+fn conflict(what: &str, assembly: &Path) -> cdkd_client::Error {
+    let message =
+        format!("{what} cannot be used with `{}`, which is synthesized already", assembly.display());
+    Error::new(Code::InvalidInput, message).hint("name the folder of the app instead").into()
+}
+
+fn run(synth: &mut Command) -> Result<()> {
     let failed = |message: String| Error::new(Code::SynthesisFailed, message);
-    match synth {
+    match synth.status() {
         Ok(status) if status.success() => Ok(()),
         Ok(_) => Err(failed("`cdk synth` has failed".to_owned()).hint("it says why above").into()),
-        Err(error) => Err(failed(format!("{}: {error}", program.display())).into()),
+        Err(error) => Err(failed(format!("{}: {error}", synth.get_program().display())).into()),
     }
 }
 
@@ -100,9 +211,11 @@ mod tests {
     #[test]
     fn the_first_argument_may_be_an_app() {
         let app = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/apps/webapp/cdk.out");
-        let find = |names: &[&str]| App::find(&names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>());
+        let find = |names: &[&str]| {
+            App::find(&names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>(), &AppOptions::default())
+        };
         let named = find(&[app, "WebApp"]).unwrap();
-        assert_eq!((named.folder.to_str(), named.stacks), (Some(app), vec!["WebApp".to_owned()]));
+        assert_eq!((named.assembly.to_str(), named.stacks), (Some(app), vec!["WebApp".to_owned()]));
         assert_eq!(find(&["WebApp"]).unwrap_err().code, "AppNotFound");
     }
 }

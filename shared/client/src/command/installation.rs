@@ -106,29 +106,6 @@ impl Install {
     }
 }
 
-#[derive(Args)]
-pub struct Bootstrap {
-    /// The region; by default that of the installation
-    region: Option<String>,
-}
-
-impl Bootstrap {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let payload = self.region.map_or_else(|| json!({}), |region| json!({ "region": region }));
-        if output.print {
-            print::command(output, terminal, &print::invoke("cdkd-bootstrap", &payload));
-            return Ok(());
-        }
-        let answer = connect(output, terminal).await?.invoke("cdkd-bootstrap", &payload).await?;
-        terminal.print(&if output.json {
-            format!("{answer:#}")
-        } else {
-            terminal.fit_result(answer["message"].as_str().unwrap_or_default())
-        });
-        Ok(())
-    }
-}
-
 /// Fills the parameter `AssetStorage` from the deployed stacks, unless somebody has set it. Releases without this parameter
 /// published assets wherever an app wanted them.
 async fn carry_asset_storage(

@@ -5,16 +5,26 @@
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command line tool talks to its terminal")]
 
 mod account;
+mod adopt;
 mod app;
+mod approve;
+mod cdk_flags;
 mod deploy;
+mod destroy;
 mod estimate;
 mod find_package;
 mod installation;
+mod interrupt;
+mod outputs;
+mod plan;
 mod print;
 mod release;
+mod request;
+mod select;
 mod settings;
 mod show;
 mod stacks;
+mod storage;
 mod terminal;
 mod upkeep;
 mod watch;
@@ -23,37 +33,26 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use cdkd_client::Result;
-use clap::{ArgAction, CommandFactory as _, Parser, Subcommand};
+use clap::error::{ContextKind, ErrorKind};
+use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
 
+use crate::settings::Settings;
 use crate::terminal::Terminal;
 
 /// Deploys AWS CDK apps with the cdkd in your AWS account
 #[derive(Parser)]
-#[command(
-    name = "cdkdctl",
-    version,
-    disable_help_subcommand = true,
-    disable_help_flag = true,
-    disable_version_flag = true,
-    // Without headings, all of it fits on one screen.
-    help_template = "{about}\n{usage-heading} {usage}\n{subcommands}\n{options}"
-)]
+#[command(name = "cdkdctl", version)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
     #[command(flatten)]
     output: Output,
-    /// Prints this help
-    #[arg(long, short, global = true, hide = true, action = ArgAction::Help)]
-    help: Option<bool>,
-    /// Prints the version
-    #[arg(long, short = 'V', hide = true, action = ArgAction::Version)]
-    version: Option<bool>,
 }
 
 /// The options of all commands: what is printed, and for which account.
 #[derive(clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 struct Output {
     /// Prints only the result
     #[arg(long, short, global = true)]
@@ -67,6 +66,18 @@ struct Output {
     /// The profile of AWS; by default that of `cdk.json`
     #[arg(long, global = true, value_name = "NAME")]
     profile: Option<String>,
+    /// A role to assume before anything else
+    #[arg(long, global = true, value_name = "ARN")]
+    role_arn: Option<String>,
+    /// Also prints where the upload and the documents of a run are
+    #[arg(long, short, global = true, overrides_with = "verbose")]
+    verbose: bool,
+    /// Asks nothing, and prints plain progress to the standard output
+    #[arg(long, global = true)]
+    ci: bool,
+    /// Prints no colors
+    #[arg(long, global = true)]
+    no_color: bool,
 }
 
 #[derive(Subcommand)]
@@ -74,17 +85,28 @@ enum Command {
     /// Deploys an app, or some of its stacks
     Deploy(deploy::Deploy),
     /// Shows what a deploy would change
-    Plan(deploy::Plan),
+    #[command(visible_alias = "diff")]
+    Plan(plan::Plan),
     /// Destroys stacks
-    Destroy(deploy::Destroy),
+    Destroy(destroy::Destroy),
+    /// Lists the stacks of an app
+    #[command(visible_alias = "ls")]
+    List(select::List),
+    /// Synthesizes an app with `cdk synth`
+    #[command(alias = "synthesize")]
+    Synth(select::OfApp),
+    /// Publishes the assets of an app, and deploys nothing
+    PublishAssets(request::Which),
+    /// Takes existing resources into a stack
+    Import(adopt::Import),
     /// Takes over stacks from CloudFormation as they are
-    Adopt(deploy::Adopt),
+    Adopt(adopt::Adopt),
     /// Gives stacks back to CloudFormation, or forgets resources
     Release(release::Release),
     /// Lists the deployed stacks
     Status,
     /// Shows the outputs of a stack
-    Outputs(stacks::Outputs),
+    Outputs(outputs::Outputs),
     /// Lists the stacks that import from a stack
     Uses(stacks::OfStack),
     /// Draws the references between all stacks
@@ -94,12 +116,10 @@ enum Command {
     /// Shows what a run did, and why it failed
     Logs(stacks::Logs),
     /// Explains an error
-    #[command(hide = true)]
     Explain(stacks::Explain),
     /// Removes the lock of a tool that has died
-    #[command(hide = true)]
     Unlock(stacks::OfStack),
-    /// Finds what was changed in AWS by hand, and undoes it with --revert
+    /// Finds what was changed in AWS by hand, or undoes it
     Drift(upkeep::Drift),
     /// Searches for stored secrets in plain text
     Scrub(upkeep::Scrub),
@@ -109,22 +129,23 @@ enum Command {
     #[command(alias = "upgrade")]
     Install(installation::Install),
     /// Creates storage for the assets of a region
-    #[command(hide = true)]
-    Bootstrap(installation::Bootstrap),
+    Bootstrap(storage::Bootstrap),
+    /// Shows where the state is kept
+    #[command(subcommand)]
+    State(storage::State),
     /// Removes cdkd from the account
     Uninstall(installation::Uninstall),
     /// Looks for what is wrong with cdkd
     Doctor,
     /// Writes the completions for a shell
-    #[command(hide = true)]
     Completions { shell: Shell },
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    let arguments = Arguments::parse();
-    let terminal = Terminal::new(arguments.output.quiet || arguments.output.json);
-    match run(arguments.command, arguments.output, &terminal).await {
+    let arguments = Arguments::try_parse().unwrap_or_else(|error| explained(error).exit());
+    let terminal = Terminal::new(&arguments.output);
+    match Box::pin(run(arguments.command, arguments.output, &terminal)).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             terminal.clear();
@@ -134,6 +155,17 @@ async fn main() -> ExitCode {
     }
 }
 
+/// Says what to use instead of a flag of the CDK command line tool.
+fn explained(error: clap::Error) -> clap::Error {
+    let flag = error
+        .get(ContextKind::InvalidArg)
+        .filter(|_| error.kind() == ErrorKind::UnknownArgument)
+        .map(ToString::to_string);
+    let told =
+        flag.and_then(|flag| Some(format!("cdkdctl has no `{flag}`: {}\n", cdk_flags::instead_of(&flag)?)));
+    told.map_or(error, |told| clap::Error::raw(ErrorKind::UnknownArgument, told))
+}
+
 /// Returns the profile of a command: the one that was given, or else that in the settings of the app or the user.
 fn profile(command: &Command, given: Option<String>) -> Result<Option<String>> {
     if given.is_some() {
@@ -141,20 +173,30 @@ fn profile(command: &Command, given: Option<String>) -> Result<Option<String>> {
     }
     let named = match command {
         Command::Explain(_) | Command::Completions { .. } => return Ok(None),
-        Command::Deploy(deploy::Deploy { what, .. }) | Command::Plan(deploy::Plan { what, .. }) => {
-            what.app()?.source
-        }
+        Command::Deploy(deploy::Deploy { what, plan: None, .. })
+        | Command::Plan(plan::Plan { what, .. })
+        | Command::Import(adopt::Import { what, .. }) => what.which.of.app()?.source,
+        Command::PublishAssets(request::Which { of, .. })
+        | Command::List(select::List { of, .. })
+        | Command::Synth(of) => of.app()?.source,
         _ => None,
     };
-    settings::text(named.as_deref().unwrap_or(Path::new(".")), "profile")
+    Settings::of(named.as_deref().unwrap_or(Path::new(".")))?.text("profile")
 }
 
 async fn run(command: Command, given: Output, terminal: &Terminal) -> Result<()> {
-    let output = &Output { profile: profile(&command, given.profile)?, ..given };
+    // `install` has a flag of the same name, for the role of CloudFormation.
+    let role_arn = given.role_arn.filter(|_| !matches!(command, Command::Install(_)));
+    let output = &Output { profile: profile(&command, given.profile)?, role_arn, ..given };
     match command {
         Command::Deploy(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::Plan(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::Destroy(arguments) => Box::pin(arguments.run(output, terminal)).await,
+        Command::List(arguments) => arguments.run(output, terminal),
+        Command::Synth(of) => of.app()?.print_templates(output),
+        Command::PublishAssets(which) => Box::pin(deploy::publish_assets(&which, output, terminal)).await,
+        Command::Import(arguments) => Box::pin(arguments.run(output, terminal)).await,
+        Command::State(storage::State::Info) => storage::info(output, terminal).await,
         Command::Adopt(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::Release(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::Status => stacks::status(output, terminal).await,
@@ -194,14 +236,15 @@ mod tests {
 
     use super::*;
 
-    /// The lines of a terminal that nobody has enlarged, without that of the next prompt.
-    const SCREEN: usize = 23;
-
     #[test]
-    fn the_help_fits_on_one_screen() {
+    fn the_help_has_all_commands_and_fits_a_terminal() {
         Arguments::command().debug_assert();
-        let help = Arguments::command().render_help().to_string();
-        assert!(help.trim_end().lines().count() <= SCREEN, "{} lines:\n{help}", help.lines().count());
+        let help = Arguments::command().term_width(80).render_help().to_string();
+        let names = Arguments::command()
+            .get_subcommands()
+            .map(|it| format!("  {} ", it.get_name()))
+            .collect::<Vec<_>>();
+        assert!(names.iter().all(|name| help.contains(name)) && help.contains("--version"), "{help}");
         for line in help.lines() {
             assert!(line.chars().count() <= 80, "{line}");
         }

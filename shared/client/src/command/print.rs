@@ -4,7 +4,7 @@ use cdkd_client::{Client, Machine};
 use serde_json::Value;
 
 use crate::Output;
-use crate::terminal::Terminal;
+use crate::terminal::{Terminal, is_unprintable};
 
 /// Prints a command. One of AWS gets the profile as an option, because credentials in the environment would win over
 /// `AWS_PROFILE`.
@@ -37,6 +37,16 @@ pub fn quoted(text: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:=,@%+".contains(letter);
     if !text.is_empty() && text.chars().all(is_plain) {
         return text.to_owned();
+    }
+    if text.contains(is_unprintable) {
+        let escaped = |letter: char| match letter {
+            '\\' | '\'' => format!("\\{letter}"),
+            _ if is_unprintable(letter) => {
+                letter.to_string().bytes().map(|byte| format!("\\x{byte:02x}")).collect::<Vec<_>>().concat()
+            }
+            _ => letter.to_string(),
+        };
+        return format!("$'{}'", text.chars().map(escaped).collect::<String>());
     }
     format!("'{}'", text.replace('\'', "'\\''"))
 }

@@ -12,7 +12,7 @@ use clap::Args;
 use serde_json::json;
 
 use crate::account::connect;
-use crate::deploy::plan_and_run;
+use crate::adopt::plan_and_run;
 use crate::terminal::Terminal;
 use crate::watch::watch;
 use crate::{Output, show};

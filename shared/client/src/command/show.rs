@@ -54,6 +54,7 @@ fn counted(operation: &str, count: &Value) -> Option<String> {
     let done = match operation {
         "create" => "created",
         "adopt" => "taken over",
+        "move" => "moved",
         "update" => "updated",
         "replace" => "replaced",
         "delete" => "deleted",
@@ -66,22 +67,30 @@ fn counted(operation: &str, count: &Value) -> Option<String> {
 
 /// Returns the outputs of all stacks by stack, as `cdk deploy --outputs-file` writes them.
 pub fn outputs_of_stacks(result: &Value) -> Value {
-    let outputs = items(&result["stacks"])
-        .filter_map(|stack| Some((stack["stack"].as_str()?.to_owned(), stack.get("outputs")?.clone())));
+    let outputs = items(&result["stacks"]).filter_map(|stack| {
+        Some((
+            stack["stack"].as_str()?.to_owned(),
+            stack.get("outputs").filter(|it| **it != json!({}))?.clone(),
+        ))
+    });
     Value::Object(outputs.collect::<Map<_, _>>())
 }
 
 /// Colors the lines of a plan by what they say about a resource.
 pub fn colored_plan(plan: &str, terminal: &Terminal) -> String {
+    colored_lines(plan, |color, line| terminal.paint_result(color, line))
+}
+
+pub fn colored_lines(plan: &str, paint: impl Fn(Color, &str) -> String) -> String {
     let colored = plan.lines().map(|line| {
         let color = match line.trim_start().chars().next() {
             _ if !line.starts_with(' ') => Color::Bold,
-            Some('+') => Color::Green,
+            Some('+' | '>') => Color::Green,
             Some('~') => Color::Yellow,
             Some('-' | '±' | '!') => Color::Red,
             _ => return line.to_owned(),
         };
-        if line.is_empty() { String::new() } else { terminal.paint_result(color, line) }
+        if line.is_empty() { String::new() } else { paint(color, line) }
     });
     colored.collect::<Vec<_>>().join("\n")
 }
@@ -122,7 +131,11 @@ pub fn runs(rows: &[RunRow], as_json: bool) -> String {
     }
     let cells = |row: &RunRow| {
         let stacks: Vec<&str> = items(&row.input["stacks"]).filter_map(Value::as_str).collect();
-        let stacks = if stacks.is_empty() { "all stacks".to_owned() } else { stacks.join(" ") };
+        let stacks = match row.input["planId"].as_str() {
+            Some(id) => format!("plan {id:.8}"),
+            None if stacks.is_empty() => "all stacks".to_owned(),
+            None => stacks.join(" "),
+        };
         let is_plan = row.input["options"]["dryRun"] == true;
         let operation = match row.machine.trim_start_matches("cdkd-") {
             "deploy" if is_plan => "plan",

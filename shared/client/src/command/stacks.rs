@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::account::connect;
 use crate::show::{RunRow, plain};
 use crate::terminal::{Color, Terminal, span, table};
-use crate::watch::{read_result, watch};
+use crate::watch::{folder_of, read_result, watch};
 use crate::{Output, print, show};
 
 pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
@@ -118,60 +118,6 @@ impl OfStack {
 }
 
 #[derive(Args)]
-pub struct Outputs {
-    #[command(flatten)]
-    of: OfStack,
-    /// Prints them as variables for a shell: `eval "$(cdkdctl outputs WebApp --env)"`
-    #[arg(long)]
-    env: bool,
-}
-
-impl Outputs {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = connect(output, terminal).await?;
-        if output.print {
-            let region = self.of.region.as_deref().unwrap_or(client.region.as_str());
-            let record = format!("s3://STATE-BUCKET/STATE-PREFIX/{}/{region}/state.json", self.of.stack);
-            print::command(output, terminal, &format!("aws s3 cp {record} - | jq .outputs"));
-            return Ok(());
-        }
-        let key = client.find_stack(&self.of.stack, self.of.region.as_deref()).await?;
-        let outputs = client.record(&key).await?.outputs_of_template();
-        if output.json {
-            terminal.print(&format!("{:#}", Value::Object(outputs)));
-            return Ok(());
-        }
-        for (name, value) in &outputs {
-            terminal.print(&if self.env {
-                format!("export {}={}", variable(name), print::quoted(&plain(value)))
-            } else {
-                format!("{name} = {}", plain(value))
-            });
-        }
-        Ok(())
-    }
-}
-
-/// Returns the name of the variable for an output, such as `API_URL` for `ApiUrl`.
-fn variable(output: &str) -> String {
-    let letters: Vec<char> = output.chars().collect();
-    let mut name = String::new();
-    for (position, letter) in letters.iter().enumerate() {
-        let before = position.checked_sub(1).and_then(|before| letters.get(before));
-        let after = letters.get(position + 1);
-        let begins_word = letter.is_ascii_uppercase()
-            && before.is_some_and(|before| {
-                !before.is_ascii_uppercase() || after.is_some_and(char::is_ascii_lowercase)
-            });
-        if begins_word && !name.ends_with('_') {
-            name.push('_');
-        }
-        name.push(if letter.is_ascii_alphanumeric() { letter.to_ascii_uppercase() } else { '_' });
-    }
-    name
-}
-
-#[derive(Args)]
 pub struct Graph {
     /// The form of the graph
     #[arg(long, default_value = "mermaid", value_parser = ["mermaid", "dot", "html", "json"])]
@@ -227,7 +173,11 @@ impl Runs {
             let outcome = seen.output["outcome"].as_str().map(str::to_owned);
             rows.push(RunRow {
                 name: execution.name().to_owned(),
-                machine: execution.machine.name(),
+                machine: if execution.arn.contains(":cdkd-plan:") {
+                    "cdkd-plan"
+                } else {
+                    execution.machine.name()
+                },
                 started: execution.started,
                 ended: execution.ended,
                 result: match (seen.error, outcome) {
@@ -243,10 +193,12 @@ impl Runs {
     }
 }
 
-/// Returns the newest deploys and destroys, the last one first.
+/// Returns the newest deploys, plans and destroys, the last one first.
 async fn newest(client: &Client, number: i32) -> Result<Vec<Execution>> {
     let mut all = client.executions(Machine::Deploy, number).await?;
     all.extend(client.executions(Machine::Destroy, number).await?);
+    // An earlier installation has no `cdkd-plan`, and the role of a pipeline may not know it.
+    all.extend(client.plans(number).await.unwrap_or_default());
     all.sort_by_key(|execution| std::cmp::Reverse(execution.started));
     all.truncate(usize::try_from(number).unwrap_or_default());
     Ok(all)
@@ -270,9 +222,8 @@ impl Logs {
             );
             return Ok(());
         }
-        let name = execution.rsplit(':').next().unwrap_or_default();
         let ended = match client.look(&execution).await? {
-            Some(outcome) => read_result(&client, &format!("runs/{name}"), &outcome).await,
+            Some(outcome) => read_result(&client, &folder_of(&execution), &outcome).await,
             None => watch(&client, &execution, terminal).await?,
         };
         terminal.print(&show::result(&ended.result, output.json, terminal));
@@ -335,25 +286,5 @@ impl Explain {
         };
         terminal.print(code.page());
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn outputs_become_variables() {
-        let table = [
-            ("ApiUrl", "API_URL"),
-            ("HTTPSUrl", "HTTPS_URL"),
-            ("Bucket2Name", "BUCKET2_NAME"),
-            ("already_there", "ALREADY_THERE"),
-            ("Api_Url", "API_URL"),
-            ("ARN", "ARN"),
-        ];
-        for (output, expected) in table {
-            assert_eq!(variable(output), expected);
-        }
     }
 }

@@ -1,9 +1,9 @@
 //! The terminal of the command. Progress and questions go to the standard error, and results to the standard output.
 
-use std::borrow::Cow;
 use std::env;
 use std::io::{self, IsTerminal as _, Write as _};
-use std::time::Duration;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
@@ -11,12 +11,38 @@ use console::{Term, truncate_str};
 use indicatif::{ProgressBar, ProgressStyle};
 use textwrap::{WordSeparator, WordSplitter};
 
+use crate::{Output, show};
+
 /// How often the progress is redrawn while nothing new is known.
 const TICK: Duration = Duration::from_millis(100);
 
+/// How often a log without a terminal gets a line about long work on files.
+const LOGGED: Duration = Duration::from_secs(2);
+
+/// Colors are written as these characters until the text is printed, so that every escape sequence in it can be shown as text.
+/// Unicode keeps them for the inner use of programs (The Unicode Standard, section 23.7, "Noncharacters").
+const MARKS: [(char, u8); 6] = [
+    ('\u{fdd0}', 0),
+    ('\u{fdd1}', 1),
+    ('\u{fdd2}', 31),
+    ('\u{fdd3}', 32),
+    ('\u{fdd4}', 33),
+    ('\u{fdd5}', 90),
+];
+
+/// Whether a character could make a terminal do something, or show a text in another order.
+pub fn is_unprintable(letter: char) -> bool {
+    letter.is_control() && !matches!(letter, '\n' | '\t')
+        || matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{fdd0}'..='\u{fdd5}')
+}
+
+#[derive(Default)]
 pub struct Terminal {
     /// Whether only results are printed.
     quiet: bool,
+    verbose: bool,
+    /// Whether nothing is asked, and the progress goes to the standard output.
+    ci: bool,
     /// The lines at the bottom that change. Without a terminal, or if only results are printed, there are none.
     live: Option<ProgressBar>,
     progress: OutputStyle,
@@ -43,16 +69,19 @@ pub enum Color {
 
 impl Color {
     fn paint(self, text: &str) -> String {
-        format!("\x1b[{}m{text}\x1b[0m", self as u8)
+        let mark = |wanted: u8| {
+            MARKS.iter().filter(|(_, code)| *code == wanted).map(|(mark, _)| mark).collect::<String>()
+        };
+        format!("{}{text}{}", mark(self as u8), mark(0))
     }
 }
 
 impl OutputStyle {
     /// Follows <https://no-color.org> and <https://bixense.com/clicolors>.
-    fn of(output: &Term) -> Self {
+    fn of(output: &Term, no_color: bool) -> Self {
         let is_set = |name: &str| env::var_os(name).is_some_and(|value| !value.is_empty() && value != "0");
         Self {
-            has_colors: !is_set("NO_COLOR") && (output.is_term() || is_set("CLICOLOR_FORCE")),
+            has_colors: !no_color && !is_set("NO_COLOR") && (output.is_term() || is_set("CLICOLOR_FORCE")),
             width: output.size_checked().map(|(_, columns)| usize::from(columns)),
         }
     }
@@ -62,8 +91,19 @@ impl OutputStyle {
     }
 
     /// Cuts off what is too long for a line.
-    fn cut(self, line: &str) -> Cow<'_, str> {
-        truncate_str(line, self.width.unwrap_or(usize::MAX), "…")
+    fn cut(self, line: &str) -> String {
+        truncate_str(&self.render(line), self.width.unwrap_or(usize::MAX), "…").into_owned()
+    }
+
+    /// Returns a text as it is printed. Control characters are written as in JSON, so that stays what it is.
+    fn render(self, text: &str) -> String {
+        let rendered = |letter: char| match MARKS.iter().find(|(mark, _)| *mark == letter && self.has_colors)
+        {
+            Some((_, code)) => format!("\x1b[{code}m"),
+            None if is_unprintable(letter) => format!("\\u{:04x}", u32::from(letter)),
+            None => letter.to_string(),
+        };
+        if text.contains(is_unprintable) { text.chars().map(rendered).collect() } else { text.to_owned() }
     }
 
     /// Breaks the lines of prose between words.
@@ -79,8 +119,9 @@ impl OutputStyle {
 }
 
 impl Terminal {
-    pub fn new(quiet: bool) -> Self {
-        let live = (!quiet && io::stderr().is_terminal()).then(ProgressBar::new_spinner);
+    pub fn new(output: &Output) -> Self {
+        let quiet = output.quiet || output.json;
+        let live = (!quiet && !output.ci && io::stderr().is_terminal()).then(ProgressBar::new_spinner);
         if let Some(live) = &live
             && let Ok(style) = ProgressStyle::with_template("{msg}")
         {
@@ -89,15 +130,17 @@ impl Terminal {
         Self {
             quiet,
             live,
-            progress: OutputStyle::of(&Term::stderr()),
-            results: OutputStyle::of(&Term::stdout()),
+            verbose: output.verbose,
+            ci: output.ci,
+            progress: OutputStyle::of(&Term::stderr(), output.no_color),
+            results: OutputStyle::of(&Term::stdout(), output.no_color),
         }
     }
 
     /// Creates a terminal without colors, for tests.
     #[cfg(test)]
     pub fn plain() -> Self {
-        Self { quiet: false, live: None, progress: OutputStyle::default(), results: OutputStyle::default() }
+        Self::default()
     }
 
     /// Whether [`Terminal::status`] shows anything.
@@ -129,13 +172,61 @@ impl Terminal {
 
     /// Prints a sentence to the standard error, even if no progress is shown.
     pub fn announce(&self, sentence: &str) {
-        self.above(|| eprintln!("{}", self.progress.fit(sentence)));
+        self.log(&self.progress.render(&self.progress.fit(sentence)));
+    }
+
+    /// Prints a sentence if `--verbose` asks for it.
+    pub fn detail(&self, sentence: &str) {
+        if self.verbose {
+            self.announce(sentence);
+        }
+    }
+
+    /// Prints a plan about which somebody has to decide. It is no result of the command.
+    pub fn announce_plan(&self, plan: &str) {
+        self.log(&self.progress.render(&show::colored_lines(plan, |color, line| self.paint(color, line))));
+    }
+
+    fn log(&self, rendered: &str) {
+        if self.ci && !self.quiet {
+            writeln!(io::stdout(), "{rendered}").unwrap_or_default();
+        } else {
+            self.above(|| eprintln!("{rendered}"));
+        }
+    }
+
+    /// Returns a function that shows how far the work on the files of an assembly is.
+    pub fn meter(&self) -> impl Fn(&str, u64, u64) + Sync {
+        let shown = Mutex::new((Instant::now(), if self.is_interactive() { TICK } else { LOGGED }));
+        move |doing, done, total| {
+            let (last, pause) = &mut *shown.lock().unwrap_or_else(PoisonError::into_inner);
+            if last.elapsed() < *pause {
+                return;
+            }
+            *last = Instant::now();
+            let line = format!(
+                "{doing} the cloud assembly: {} of {} MB",
+                done / 1_000_000,
+                total.div_ceil(1_000_000)
+            );
+            if self.is_interactive() {
+                self.status(&line);
+            } else {
+                *pause = (*pause * 2).min(LOGGED * 8);
+                self.note(&line);
+            }
+        }
+    }
+
+    /// Whether there is a person who sees a question and can answer it.
+    pub fn can_ask(&self) -> bool {
+        !self.ci && io::stdin().is_terminal() && io::stderr().is_terminal()
     }
 
     /// Prints a row of a table that grows with the progress. What does not fit on the line is cut off.
     pub fn row(&self, row: &str) {
         if !self.quiet {
-            self.above(|| eprintln!("{}", self.progress.cut(row)));
+            self.log(&self.progress.cut(row));
         }
     }
 
@@ -159,7 +250,7 @@ impl Terminal {
 
     /// Prints a result.
     pub fn print(&self, text: &str) {
-        let text = text.trim_end_matches('\n');
+        let text = self.results.render(text.trim_end_matches('\n'));
         // A reader such as `head` may have closed the output, and then nobody misses the rest.
         self.above(|| writeln!(io::stdout(), "{text}").unwrap_or_default());
     }
@@ -178,7 +269,7 @@ impl Terminal {
         if Code::ALL.iter().any(|code| code.name() == error.code) {
             lines.push(self.paint(Color::Gray, &format!("`cdkdctl explain {}` says more", error.code)));
         }
-        lines.iter().map(|line| self.progress.fit(line)).collect::<Vec<_>>().join("\n")
+        lines.iter().map(|line| self.progress.render(&self.progress.fit(line))).collect::<Vec<_>>().join("\n")
     }
 
     /// Asks a question, and returns the answer.
@@ -187,7 +278,7 @@ impl Terminal {
             Error::from(cdkd_core::Error::new(Code::FileUnusable, format!("the terminal: {error}")))
         };
         self.clear();
-        eprint!("{question}");
+        eprint!("{}", self.progress.render(question));
         io::stderr().flush().map_err(failed)?;
         let mut answer = String::new();
         io::stdin().read_line(&mut answer).map_err(failed)?;
@@ -199,7 +290,7 @@ impl Terminal {
     /// # Errors
     /// Fails with `NotConfirmed` if there is no terminal.
     pub fn confirm(&self, question: &str) -> Result<bool> {
-        if !io::stdin().is_terminal() {
+        if self.ci || !io::stdin().is_terminal() {
             let error = cdkd_core::Error::new(Code::NotConfirmed, "there is no terminal to ask on");
             return Err(error.hint("add `--yes`").into());
         }
@@ -255,5 +346,12 @@ mod tests {
         let terminal = OutputStyle { has_colors: true, width: Some(13) };
         assert_eq!(terminal.fit(sentence), "hint: read\n  \u{1b}[31mthe-page-of\u{1b}[0m\n  it");
         assert_eq!(OutputStyle::default().fit(sentence), sentence);
+    }
+
+    #[test]
+    fn only_the_colors_of_the_command_reach_the_terminal() {
+        let style = OutputStyle { has_colors: true, width: None };
+        let text = style.paint(Color::Red, "a\x1b]0;b\x07\rc\u{9b}\u{202e}\n");
+        assert_eq!(style.render(&text), "\x1b[31ma\\u001b]0;b\\u0007\\u000dc\\u009b\\u202e\n\x1b[0m");
     }
 }

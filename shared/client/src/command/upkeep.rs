@@ -10,6 +10,8 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use crate::account::connect;
+use crate::app::AppOptions;
+use crate::select::Deployed;
 use crate::terminal::{Terminal, table};
 use crate::watch::watch;
 use crate::{Output, print, show};
@@ -70,8 +72,10 @@ async fn report(client: &Client, answer: &Value, output: &Output, terminal: &Ter
 #[derive(Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub struct Drift {
-    /// Compares only these stacks
+    /// Compares only these stacks: names, or construct paths and patterns, which are looked up in the app
     stacks: Vec<String>,
+    #[command(flatten)]
+    app: AppOptions,
     /// The region of the stacks
     #[arg(long)]
     region: Option<String>,
@@ -92,9 +96,12 @@ pub struct Drift {
 impl Drift {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let client = connect(output, terminal).await?;
+        let named =
+            Deployed { names: &self.stacks, region: self.region.as_deref(), all: false, options: &self.app };
+        let (stacks, region) = named.find(&client, output, terminal).await?;
         let input = StartDrift {
-            stacks: self.stacks.clone(),
-            region: self.region.clone(),
+            stacks,
+            region,
             accept: self.accept,
             fail: self.fail,
             started_by: show::person(&client.caller).to_owned(),

@@ -2,19 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use cdkd_client::{Client, Error, Machine, Result};
 use cdkd_core::Code;
+use cdkd_core::error::Cause;
+use cdkd_core::plan::show::{Remarks, report};
+use cdkd_core::run::Run;
 use cdkd_core::run::apply::{DoneStep, Work};
+use cdkd_core::run::constructs::Constructs;
 use cdkd_core::run::progress::Progress;
 use serde::Deserialize as _;
 use serde_json::Value;
-use signal_hook::consts::SIGINT;
 
 use crate::estimate::Estimates;
+use crate::interrupt::Interrupts;
 use crate::show::{self, items};
 use crate::terminal::{Color, Terminal, span, table};
 
@@ -40,6 +43,36 @@ pub struct Ended {
 }
 
 impl Ended {
+    /// Returns the documents of the plans of a dry run.
+    pub fn shown(&self) -> &[Value] {
+        self.result["shown"].as_array().map(Vec::as_slice).unwrap_or_default()
+    }
+
+    pub fn plan_id(&self) -> Option<&str> {
+        self.result["answer"]["planId"].as_str()
+    }
+
+    /// Returns the errors that a deploy would meet.
+    pub fn refusals(&self) -> Vec<Cause> {
+        Vec::deserialize(&self.result["answer"]["refusals"]).unwrap_or_default()
+    }
+
+    pub fn plan_text(&self) -> String {
+        self.plan.clone().unwrap_or_else(|| {
+            let [notices, warnings] = ["notices", "warnings"]
+                .map(|field| Vec::<String>::deserialize(&self.result[field]).unwrap_or_default());
+            report(
+                self.shown(),
+                Remarks {
+                    notices: &notices,
+                    warnings: &warnings,
+                    refusals: self.refusals().len(),
+                    plan_id: self.plan_id(),
+                },
+            )
+        })
+    }
+
     /// Returns the run if it has succeeded.
     ///
     /// # Errors
@@ -58,11 +91,10 @@ impl Ended {
 /// Fails if the person has ended the waiting, or if Step Functions does not answer. The error of the run is in the result.
 pub async fn watch(client: &Client, execution: &str, terminal: &Terminal) -> Result<Ended> {
     let name = execution.rsplit(':').next().unwrap_or_default();
-    let folder = format!("runs/{name}");
+    let folder = folder_of(execution);
+    terminal.detail(&format!("the execution is {execution}, and its documents are in {folder}/"));
     terminal.note(&terminal.paint(Color::Gray, &format!("run {}", show::short(name))));
-    let interrupted = Arc::new(AtomicBool::new(false));
-    let registered = signal_hook::flag::register(SIGINT, Arc::clone(&interrupted));
-    let signal = registered.map_err(|error| cdkd_core::Error::new(Code::InternalError, error.to_string()))?;
+    let interrupts = Interrupts::catch();
     let earlier = tokio::spawn(earlier_runs(client.clone()));
     let mut earlier = Some(earlier);
     let mut work = RunView::default();
@@ -71,29 +103,43 @@ pub async fn watch(client: &Client, execution: &str, terminal: &Terminal) -> Res
         if let Some(outcome) = client.look_patiently(execution, &mut seen).await? {
             break outcome;
         }
-        if interrupted.swap(false, Ordering::Relaxed) {
+        if interrupts.take() {
             leave(client, execution, terminal).await?;
         }
         if let Some(found) = earlier.take_if(|found| found.is_finished()) {
             work.estimates = found.await.unwrap_or_default();
         }
         // Without the right to read the progress, the run is followed all the same.
-        for (stack, progress) in progress(client, &folder, &mut work.stacks).await.unwrap_or_default() {
+        for (stack, progress) in progress(client, &folder, &mut work).await.unwrap_or_default() {
             work.update(&stack, progress, terminal);
         }
         terminal.status(&work.status(began.elapsed(), terminal));
         let [shortest, longest] = INTERVALS;
         tokio::time::sleep((began.elapsed() / 50).clamp(shortest, longest)).await;
     };
-    signal_hook::low_level::unregister(signal);
+    drop(interrupts);
     terminal.clear();
     let ended = read_result(client, &folder, &outcome).await;
+    if work.stacks.is_none() && items(&ended.result["stacks"]).any(|stack| stack["steps"].is_array()) {
+        work.constructs = constructs(client, &folder).await;
+    }
     // The last steps, and all of a quick run, were never in a document of the progress.
     for stack in items(&ended.result["stacks"]) {
         let name = format!("{}/{}", text(&stack["stack"]), text(&stack["region"]));
         work.tell_ended(&name, stack, terminal);
     }
     Ok(ended)
+}
+
+/// Returns the folder of a run in the runs bucket.
+pub fn folder_of(execution: &str) -> String {
+    let name = execution.rsplit(':').next().unwrap_or_default();
+    format!("runs/{}", Run::of_execution(execution).map_or_else(|| name.to_owned(), |run| run.name))
+}
+
+async fn constructs(client: &Client, folder: &str) -> Constructs {
+    let document = client.document(&format!("{folder}/constructs.json")).await.ok().flatten();
+    document.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
 }
 
 fn text(value: &Value) -> &str {
@@ -142,15 +188,18 @@ async fn leave(client: &Client, execution: &str, terminal: &Terminal) -> Result<
     }
 }
 
-/// Reads what the run does in each of its stacks. `stacks` are their folders, once they are known.
+/// Reads what the run does in each of its stacks.
 async fn progress(
     client: &Client,
     folder: &str,
-    stacks: &mut Option<Vec<String>>,
+    RunView { stacks, constructs: names, .. }: &mut RunView,
 ) -> Result<Vec<(String, Progress)>> {
     if stacks.is_none() {
         let run = client.document(&format!("{folder}/run.json")).await?;
         let run: Option<Value> = run.and_then(|text| serde_json::from_slice(&text).ok());
+        if run.is_some() {
+            *names = constructs(client, folder).await;
+        }
         *stacks = run.map(|run| {
             let all = items(&run["levels"]).flat_map(items);
             all.map(|stack| format!("{}/{}", text(&stack["stack"]), text(&stack["region"]))).collect()
@@ -171,6 +220,7 @@ struct RunView {
     stacks: Option<Vec<String>>,
     progress: BTreeMap<String, Progress>,
     estimates: Estimates,
+    constructs: Constructs,
     /// The steps that were told, as stack, logical id and start.
     told: BTreeSet<(String, String, i64)>,
 }
@@ -198,7 +248,7 @@ impl RunView {
                 let name = name_of(stack);
                 lines.push(format!(
                     "{name}  working on {} ({type_name}), which takes about {takes}",
-                    step.logical_id
+                    self.constructs.name(stack, &step.logical_id)
                 ));
             }
         }
@@ -217,7 +267,10 @@ impl RunView {
         let new = steps
             .into_iter()
             .filter(|(step, _)| self.told.insert((stack.to_owned(), step.logical_id.clone(), step.started)));
-        new.filter_map(|(step, has_failed)| line(name_of(stack), step, has_failed, terminal)).collect()
+        new.filter_map(|(step, has_failed)| {
+            line((name_of(stack), self.constructs.name(stack, &step.logical_id)), step, has_failed, terminal)
+        })
+        .collect()
     }
 
     /// Tells the steps of a stack that has come to its end, as `result.json` has them.
@@ -237,13 +290,16 @@ impl RunView {
     fn status(&self, elapsed: Duration, terminal: &Terminal) -> String {
         let elapsed = i64::try_from(elapsed.as_secs()).unwrap_or_default();
         let now = now();
-        let steps = self.progress.values().flat_map(|progress| &progress.running);
+        let steps = self
+            .progress
+            .iter()
+            .flat_map(|(stack, progress)| progress.running.iter().map(move |step| (stack, step)));
         let mut running: Vec<_> = steps.collect();
-        running.sort_by_key(|step| step.started);
+        running.sort_by_key(|(_, step)| step.started);
         let rows: Vec<Vec<String>> = running
             .iter()
             .take(SHOWN)
-            .map(|step| {
+            .map(|(stack, step)| {
                 let type_name = step.type_name.as_deref();
                 let about = self.estimates.step(type_name, step.operation) / 1000;
                 let took = (now - step.started) / 1000;
@@ -251,7 +307,11 @@ impl RunView {
                 let time =
                     if about > 9 { format!("{} of about {}", span(took), span(about)) } else { span(took) };
                 let doing = step.operation.and_then(words).map_or("working on", |(_, _, doing)| doing);
-                let what = format!("{}  {}", step.logical_id, type_name.unwrap_or_default());
+                let what = format!(
+                    "{}  {}",
+                    self.constructs.name(stack, &step.logical_id),
+                    type_name.unwrap_or_default()
+                );
                 vec![String::new(), doing.to_owned(), time, what]
             })
             .collect();
@@ -300,7 +360,12 @@ const fn words(operation: Work) -> Option<(&'static str, &'static str, &'static 
 }
 
 /// Says in a line what a step has done. Returns `None` if it has only changed the record.
-fn line(stack: &str, step: &DoneStep, has_failed: bool, terminal: &Terminal) -> Option<String> {
+fn line(
+    (stack, resource): (&str, &str),
+    step: &DoneStep,
+    has_failed: bool,
+    terminal: &Terminal,
+) -> Option<String> {
     let (past, present, _) = words(step.operation)?;
     // Columns of the same width stand at the front, because rows are told one by one.
     let did = if has_failed {
@@ -314,13 +379,14 @@ fn line(stack: &str, step: &DoneStep, has_failed: bool, terminal: &Terminal) -> 
     } else {
         span(step.milliseconds / 1000)
     };
-    Some(format!("{stack}  {did}  {took:>6}  {}  {type_name}", step.logical_id))
+    Some(format!("{stack}  {did}  {took:>6}  {resource}  {type_name}"))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     fn step(id: &str, operation: &str, started: i64, milliseconds: i64) -> Value {
         json!({

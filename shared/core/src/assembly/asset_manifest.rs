@@ -174,7 +174,7 @@ fn read_file_asset(asset: &Fields<'_>, folder: &str) -> Result<FileAsset> {
     };
     let source = match read_command(&source)? {
         Some(command) => FileSource::Executable(command),
-        None => FileSource::Path { path: resolve(folder, source.required_text("path")?)?, packaging },
+        None => FileSource::Path { path: staged(folder, source.required_text("path")?)?, packaging },
     };
     let destinations = read_map(asset, "destinations", |to| {
         Ok(FileDestination {
@@ -195,7 +195,7 @@ fn read_image_asset(asset: &Fields<'_>, folder: &str) -> Result<ImageAsset> {
             None => ImageSource::Executable(command),
         },
         None => ImageSource::Build(Box::new(ImageBuild {
-            folder: resolve(folder, source.required_text("directory")?)?,
+            folder: staged(folder, source.required_text("directory")?)?,
             file: source.owned_text("dockerFile")?,
             target: source.owned_text("dockerBuildTarget")?,
             args: source.text_map("dockerBuildArgs")?,
@@ -251,11 +251,18 @@ fn read_access(to: &Fields<'_>) -> Result<Access> {
     })
 }
 
+/// Resolves the path of an asset. Without staging, CDK leaves the asset outside of the assembly.
+fn staged(folder: &str, path: &str) -> Result<String> {
+    let hint = "synthesize without `--no-staging` and without `\"staging\": false`, so that the assets are copied into the assembly";
+    resolve(folder, path).map_err(|error| error.hint(hint))
+}
+
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::error::Code;
-    use serde_json::json;
 
     fn parse(value: &serde_json::Value) -> Result<AssetManifest> {
         AssetManifest::parse(value.to_string().as_bytes(), "assembly-Stage/S.assets.json")

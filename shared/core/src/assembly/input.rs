@@ -3,6 +3,7 @@
 //! A value of the wrong form is refused with `InvalidInput`. The error names the field and the form that it should have, but
 //! never the value.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use indexmap::IndexMap;
@@ -12,6 +13,7 @@ use super::fields::scalar_text;
 use super::selection::Selection;
 use crate::error::{Code, Error, Result, nearest};
 use crate::input::execution::{Adoption, StartDeploy, StartDestroy, StartDrift, StartScrub, read};
+use crate::input::moves::MoveResources;
 use crate::input::options::{LONGEST_WAIT, Options};
 use crate::input::{Form, forms, selection};
 use crate::name::{LogicalId, Region, StackName};
@@ -30,6 +32,11 @@ pub struct DeployInput {
     pub existing: StackValues,
     /// The logical ids of resources that leave the record but stay in AWS, if the last deploy is repeated.
     pub forget: Vec<LogicalId>,
+    pub moves: MoveResources,
+    pub recreate: Vec<String>,
+    pub allow_data_loss: Vec<String>,
+    pub tags: BTreeMap<String, String>,
+    pub notification_arns: Vec<String>,
     pub options: Options,
     /// The warnings about unknown fields.
     pub warnings: Vec<String>,
@@ -104,6 +111,9 @@ pub struct DriftInput {
     pub warnings: Vec<String>,
 }
 
+/// The name under which [`StackValues`] has those for every stack of the run.
+pub const ALL_STACKS: &str = "*";
+
 /// How messages call the input of a deploy.
 const DEPLOY: &str = forms::DEPLOY.name;
 
@@ -139,6 +149,11 @@ impl DeployInput {
                 _ => StackValues::default(),
             },
             forget: logical_ids(form, "forget", &given.forget)?,
+            moves: given.move_resources.unwrap_or_default(),
+            recreate: given.recreate,
+            allow_data_loss: given.allow_data_loss,
+            tags: given.stack_tags,
+            notification_arns: given.notification_arns,
             options: given.options,
             warnings,
         };
@@ -231,8 +246,8 @@ impl StackValues {
     /// Returns the values that the run gives to a stack. The input may call the stack by its name,
     /// display name or artifact id.
     pub fn of(&self, names: [&str; 3]) -> IndexMap<String, String> {
-        let given =
-            self.0.iter().filter(|(key, _)| names.contains(&key.as_str())).flat_map(|(_, values)| values);
+        let own = self.0.iter().filter(|(key, _)| names.contains(&key.as_str())).map(|(_, values)| values);
+        let given = self.0.get(ALL_STACKS).into_iter().chain(own).flatten();
         given.map(|(name, value)| (name.clone(), value.clone())).collect()
     }
 
@@ -244,6 +259,7 @@ impl StackValues {
         let unknown = self
             .0
             .keys()
+            .filter(|key| *key != ALL_STACKS)
             .find(|key| !selection.stacks.iter().any(|stack| stack.names().contains(&key.as_str())));
         let Some(key) = unknown else { return Ok(()) };
         let error = Error::new(
@@ -254,7 +270,7 @@ impl StackValues {
         let names = selection.stacks.iter().map(|stack| stack.name.as_str());
         Err(match nearest(key, names) {
             Some(near) => error.hint(format!("did you mean `{near}`?")),
-            None => error.hint("remove them, or select the stack in `stacks`"),
+            None => error.hint("remove them, or deploy that stack too"),
         })
     }
 }
@@ -361,11 +377,12 @@ fn check_options(options: &Options) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::super::source::open;
     use super::super::testing::{app, request, stack};
     use super::*;
     use crate::input::options::{OnExportChange, Wait};
-    use serde_json::json;
 
     #[test]
     fn f5_a_deploy_without_options_has_the_documented_defaults() {

@@ -1,7 +1,10 @@
 //! The metadata of a stack's artifact contains the messages that constructs left during synthesis.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde_json::Value;
 
+use super::constructs::source_in;
 use super::fields::{Fields, parse_json};
 use crate::error::{Code, Result};
 
@@ -30,6 +33,10 @@ pub struct Metadata {
     pub stack_tags: Vec<(String, String)>,
     /// The paths of constructs with an asset of the legacy synthesizer, which writes no asset manifest.
     pub legacy_assets: Vec<String>,
+    /// The paths of the constructs by their logical ids.
+    pub paths: BTreeMap<String, BTreeSet<String>>,
+    /// Where the app creates the constructs, by their paths.
+    pub sources: BTreeMap<String, String>,
 }
 
 impl Metadata {
@@ -56,6 +63,15 @@ impl Metadata {
                             data.and_then(Value::as_array).into_iter().flatten().filter_map(read_tag),
                         );
                     }
+                    "aws:cdk:creationStack" => metadata.add_source(construct, data),
+                    "aws:cdk:logicalId" => {
+                        let paths = metadata
+                            .paths
+                            .entry(data.and_then(Value::as_str).unwrap_or_default().to_owned())
+                            .or_default();
+                        paths.insert(construct.trim_start_matches('/').to_owned());
+                        metadata.add_source(construct, entry.get("trace"));
+                    }
                     "aws:cdk:asset" => metadata.legacy_assets.push(construct.to_owned()),
                     _ => {}
                 }
@@ -74,6 +90,14 @@ impl Metadata {
         }
         self.stack_tags.extend(other.stack_tags);
         self.legacy_assets.extend(other.legacy_assets);
+        self.paths.extend(other.paths);
+        self.sources.extend(other.sources);
+    }
+
+    fn add_source(&mut self, construct: &str, trace: Option<&Value>) {
+        self.sources.extend(
+            trace.and_then(source_in).map(|source| (construct.trim_start_matches('/').to_owned(), source)),
+        );
     }
 
     fn add_annotation(&mut self, level: Level, construct: &str, data: Option<&Value>) {
@@ -94,8 +118,9 @@ fn read_tag(item: &Value) -> Option<(String, String)> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     #[test]
     fn entries_of_unknown_types_or_forms_are_ignored() {

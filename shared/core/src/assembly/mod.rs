@@ -8,6 +8,7 @@
 //! The formats are described by the JSON schemas in the npm package `@aws-cdk/cloud-assembly-schema`.
 
 pub mod asset_manifest;
+pub mod constructs;
 pub mod description;
 mod fields;
 pub mod forget;
@@ -25,6 +26,7 @@ pub mod select;
 pub mod selection;
 pub mod source;
 pub mod tree;
+mod validation;
 pub mod zip;
 
 #[cfg(test)]

@@ -21,9 +21,11 @@ use super::path::{folder, resolve};
 use super::select::{Request, StackSelector, StackToDeploy};
 use super::selection::{MAX_LISTED, SelectedStack, Selection, pluralize, pseudo, sources};
 use super::tree::{Assembly, AssemblyStack};
+use super::{constructs, validation};
 use crate::error::{Code, Error, Result, TemplateLocation};
+use crate::json::to_utf8;
 use crate::state::tree::{id, key_of};
-use crate::template::{Links, ParameterSources, Template, links};
+use crate::template::{Links, ParameterSources, Template, links, yaml};
 
 /// Reads one assembly.
 ///
@@ -38,8 +40,8 @@ pub struct AssemblyReader {
     manifests: IndexMap<String, Manifest>,
     selector: Option<StackSelector>,
     documents: IndexMap<String, Vec<u8>>,
-    /// The paths of missing templates that belong to stacks which are not selected so far.
-    missing_candidates: BTreeSet<String>,
+    /// The paths of missing documents that no selected stack needs so far.
+    missing: BTreeSet<String>,
     /// How many bytes have been supplied so far.
     bytes_read: u64,
 }
@@ -51,8 +53,12 @@ enum Purpose {
     Manifest(String),
     /// It belongs to the selected stack with this label.
     Document(String),
+    /// It is a template of the selected stack with this label.
+    Template(String),
     /// It is the template of a stack that is not selected, but may export what a selected one imports.
     Candidate,
+    /// It is the report of the policy validation, which the assembly does not have to contain.
+    Report,
 }
 
 impl AssemblyReader {
@@ -64,7 +70,7 @@ impl AssemblyReader {
             manifests: IndexMap::new(),
             selector: None,
             documents: IndexMap::new(),
-            missing_candidates: BTreeSet::new(),
+            missing: BTreeSet::new(),
             bytes_read: 0,
         }
     }
@@ -85,13 +91,20 @@ impl AssemblyReader {
             return Err(Error::new(Code::InternalError, format!("`{path}` was supplied, but is not needed")));
         };
         let bytes = match (document, &purpose) {
-            (Some(bytes), _) => bytes,
-            (None, Purpose::Candidate) => {
-                self.missing_candidates.insert(path.to_owned());
-                return self.request_next_documents();
-            }
+            (Some(bytes), Purpose::Template(stack)) => yaml::to_json(to_utf8(bytes)).map_err(|error| {
+                error.detail("path", path).place(&TemplateLocation::stack(stack.trim_matches('`')))
+            })?,
+            // If the stack is selected later, its template is read again and refused then.
+            (Some(bytes), Purpose::Candidate) => match yaml::to_json(to_utf8(bytes)) {
+                Ok(template) => template,
+                Err(_) => return self.go_on_without(path),
+            },
+            (Some(bytes), _) => to_utf8(bytes),
+            (None, Purpose::Candidate | Purpose::Report) => return self.go_on_without(path),
             (None, Purpose::Manifest(folder)) => return Err(manifest_missing(folder).detail("path", path)),
-            (None, Purpose::Document(stack)) => return Err(document_missing(path, stack)),
+            (None, Purpose::Document(stack) | Purpose::Template(stack)) => {
+                return Err(document_missing(path, stack));
+            }
         };
         self.bytes_read = self.bytes_read.saturating_add(bytes.len() as u64);
         if self.bytes_read > MAX_TOTAL_DOCUMENT_BYTES {
@@ -105,10 +118,15 @@ impl AssemblyReader {
         }
         match purpose {
             Purpose::Manifest(folder) => self.add_manifest(folder, &bytes)?,
-            Purpose::Document(_) | Purpose::Candidate => {
+            _ => {
                 self.documents.insert(path.to_owned(), bytes);
             }
         }
+        self.request_next_documents()
+    }
+
+    fn go_on_without(&mut self, path: &str) -> Result<()> {
+        self.missing.insert(path.to_owned());
         self.request_next_documents()
     }
 
@@ -139,6 +157,9 @@ impl AssemblyReader {
             selection.stacks.push(stack);
         }
         check_annotations(&errors)?;
+        if let Some(report) = self.documents.get(validation::REPORT) {
+            validation::check(report, &mut selection)?;
+        }
         Ok(selection)
     }
 
@@ -174,9 +195,13 @@ impl AssemblyReader {
         if !self.needed.is_empty() {
             return Ok(());
         }
-        let mut selector = match self.selector.take() {
-            Some(selector) => selector,
-            None => StackSelector::start(Assembly::from_manifests(&self.manifests)?, self.request.clone())?,
+        let mut selector = if let Some(selector) = self.selector.take() {
+            selector
+        } else {
+            self.needed.extend(
+                (!self.request.publish_only).then(|| (validation::REPORT.to_owned(), Purpose::Report)),
+            );
+            StackSelector::start(Assembly::from_manifests(&self.manifests)?, self.request.clone())?
         };
         loop {
             self.request_documents_of_selected(&selector)?;
@@ -205,18 +230,19 @@ impl AssemblyReader {
             selector.selected().filter_map(|n| selector.assembly.stacks.get(n)).collect();
         check_context(&stacks)?;
         for stack in stacks {
-            let paths = [&stack.artifact.template]
-                .into_iter()
-                .chain(&stack.asset_manifests)
-                .chain(&stack.artifact.metadata_file);
+            let template = &stack.artifact.template;
+            if !self.documents.contains_key(template) {
+                self.needed.insert(template.clone(), Purpose::Template(stack.label()));
+            }
+            let paths = stack.asset_manifests.iter().chain(&stack.artifact.metadata_file);
             for path in paths.filter(|path| !self.documents.contains_key(*path)) {
                 self.needed.insert(path.clone(), Purpose::Document(stack.label()));
             }
             let place = TemplateLocation::stack(stack.label());
             let included = self.include_files(stack).map_err(|error| error.place(&place))?;
-            for path in self.nested_templates(stack)?.1.into_iter().chain(included) {
-                self.needed.insert(path, Purpose::Document(stack.label()));
-            }
+            let nested = self.nested_templates(stack)?.1;
+            self.needed.extend(nested.into_iter().map(|path| (path, Purpose::Template(stack.label()))));
+            self.needed.extend(included.into_iter().map(|path| (path, Purpose::Document(stack.label()))));
         }
         Ok(())
     }
@@ -292,7 +318,7 @@ impl AssemblyReader {
     fn request_candidate_templates(&mut self, selector: &StackSelector, candidates: &[usize]) {
         for stack in candidates.iter().filter_map(|n| selector.assembly.stacks.get(*n)) {
             let path = &stack.artifact.template;
-            if !self.documents.contains_key(path) && !self.missing_candidates.contains(path) {
+            if !self.documents.contains_key(path) && !self.missing.contains(path) {
                 self.needed.insert(path.clone(), Purpose::Candidate);
             }
         }
@@ -364,6 +390,8 @@ impl AssemblyReader {
             .iter()
             .map(|path| AssetManifest::parse(self.document(path)?, path))
             .collect::<Result<_>>()?;
+        let of_nested = nested.iter().map(|(path, nested)| (path.as_str(), nested.template.as_slice()));
+        let constructs = constructs::of_stack(of_nested.chain([("", template.as_slice())]), &metadata);
         let mut tags = artifact.tags;
         for (key, value) in metadata.stack_tags {
             tags.entry(key).or_insert(value);
@@ -387,6 +415,8 @@ impl AssemblyReader {
             dependencies: to_deploy.dependencies,
             asset_manifests,
             legacy_assets: metadata.legacy_assets,
+            constructs,
+            unnamed_stage: self.selector.as_ref().and_then(|selector| selector.unnamed_stage(stack)),
         })
     }
 }
@@ -444,19 +474,21 @@ fn check_annotations(errors: &[String]) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::super::source::{ZipBytes, open};
     use super::super::testing::{
         Documents, app, linked_app, manifest, own_template, request, stack, stage, template, with_assets,
     };
     use super::*;
-    use serde_json::{Value, json};
 
     /// Reads the assembly, and returns the paths that were requested together, one text for each round.
     fn rounds(source: &Documents, request: Request) -> (Vec<String>, AssemblyReader) {
         let mut reader = AssemblyReader::new(request);
         let mut rounds = Vec::new();
         while !reader.need().is_empty() {
-            rounds.push(reader.need().join(" "));
+            // The report is asked for together with the first templates.
+            rounds.push(reader.need().join(" ").replace("validation-report.json ", ""));
             for path in reader.need() {
                 reader.supply(&path, super::super::source::Source::document(source, &path).unwrap()).unwrap();
             }

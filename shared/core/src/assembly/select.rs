@@ -80,6 +80,18 @@ impl StackSelector {
         self.selected.iter().copied()
     }
 
+    /// Returns the stage of a stack, if the input names nothing in that stage. The CDK command line tool would not deploy it then.
+    pub fn unnamed_stage(&self, stack: &AssemblyStack) -> Option<String> {
+        let (stage, _) = stack.artifact.display_name.rsplit_once('/').filter(|_| !stack.folder.is_empty())?;
+        let mut named = self
+            .request
+            .stacks
+            .iter()
+            .filter(|pattern| *pattern != "*")
+            .flat_map(|pattern| find_stacks(&self.assembly, pattern));
+        (!named.any(|n| self.folder(n) == Some(&stack.folder))).then(|| stage.to_owned())
+    }
+
     /// Whether the links of a stack are known, because its template has been read.
     pub fn has_links(&self, index: usize) -> bool {
         self.links.contains_key(&index)
@@ -528,13 +540,14 @@ fn check_unique(records: &BTreeMap<RecordKey, Vec<&AssemblyStack>>) -> Result<()
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::super::input::DeployInput;
     use super::super::source::{Source, open};
     use super::super::testing::{
         ACCOUNT, Documents, app, levels, linked, linked_app, manifest, request, stack, stack_in, stage,
     };
     use super::*;
-    use serde_json::{Value, json};
 
     fn names(app: &Documents, stacks: &[&str]) -> Result<Vec<String>> {
         Ok(open(app, request(stacks))?.stacks.iter().map(|stack| stack.name.to_string()).collect())

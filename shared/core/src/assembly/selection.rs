@@ -7,7 +7,8 @@ use indexmap::IndexMap;
 use serde_json::Value;
 
 use super::asset_manifest::AssetManifest;
-use super::input::StackValues;
+use super::constructs::Construct;
+use super::input::{DeployInput, StackValues};
 use super::manifest::TemplateFacts;
 use super::nested::NestedTemplate;
 use super::order::{Dependencies, sort_into_levels};
@@ -60,6 +61,10 @@ pub struct SelectedStack {
     pub asset_manifests: Vec<AssetManifest>,
     /// The constructs that have assets of the legacy synthesizer.
     pub legacy_assets: Vec<String>,
+    /// The constructs by the ids of their resources, as far as the assembly says.
+    pub constructs: BTreeMap<String, Construct>,
+    /// The stage of the stack, if the input names no stack in it.
+    pub unnamed_stage: Option<String>,
 }
 
 impl Selection {
@@ -145,6 +150,17 @@ impl SelectedStack {
         [self.name.as_str(), &self.display_name, &self.id]
     }
 
+    /// Takes the tags and the topics that an input gives to all stacks. As in the CDK command line tool, its tags replace those
+    /// of the assembly, and its topics are added.
+    pub fn take_settings(&mut self, input: &DeployInput) {
+        if !input.tags.is_empty() {
+            self.tags = input.tags.clone().into_iter().collect();
+        }
+        let topics: indexmap::IndexSet<&String> =
+            input.notification_arns.iter().chain(&self.notification_arns).collect();
+        self.notification_arns = topics.into_iter().cloned().collect();
+    }
+
     /// Collects the values of the stack's parameters from the manifest and from `run`, the parameters in the
     /// input of the run. Those from the record are not known yet.
     pub fn sources(&self, run: &StackValues) -> ParameterSources {
@@ -226,10 +242,11 @@ pub(super) fn pluralize(n: usize, thing: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::super::source::open;
     use super::super::testing::{app, levels, linked_app, request, stack};
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn t16_a_stack_without_resources_is_skipped_with_a_notice() {

@@ -56,8 +56,8 @@ impl Marker {
             .detail("key", key(region))
         };
         let restore_hint = format!(
-            "restore an earlier version of the object, or delete it and start `cdkd-bootstrap` with \
-             {{\"region\": \"{region}\"}} and the names that it had"
+            "restore an earlier version of the object, or delete it and run `cdkdctl bootstrap {region}` with \
+             the names that it had"
         );
         let document: Value = serde_json::from_slice(bytes)
             .map_err(|_| invalid_marker("is not JSON").hint(restore_hint.as_str()))?;
@@ -127,7 +127,7 @@ pub fn check_not_reserved(storage: &Storage, reserved: &[String]) -> Result<()> 
         Code::InvalidInput,
         format!("`{}` cannot be used for assets, because cdkd stores other data there", storage.bucket),
     )
-    .hint("leave `assetBucket` out, and `cdkd-bootstrap` creates a bucket"))
+    .hint("leave `--asset-bucket` out, and cdkd creates a bucket"))
 }
 
 /// Chooses the names of a region's storage: those in the marker, or else those in the input, or else the

@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 use crate::error::{Code, Error, Result};
-use crate::json::without_byte_order_mark;
+use crate::json::to_utf8;
 use crate::name::Region;
 
 /// The file at the root of the upload that may contain the setting.
@@ -28,7 +28,7 @@ pub fn opted_out(option: Option<bool>, cdk_json: Option<&[u8]>) -> Result<bool> 
             .hint("give `true` or `false` as `context.cdkd.useCdkBootstrapAssets`, or leave the file out")
     };
     let file: Value =
-        serde_json::from_slice(without_byte_order_mark(bytes)).map_err(|_| invalid_file("is not JSON"))?;
+        serde_json::from_slice(&to_utf8(bytes.to_vec())).map_err(|_| invalid_file("is not JSON"))?;
     match &file["context"]["cdkd"]["useCdkBootstrapAssets"] {
         Value::Null => Ok(false),
         Value::Bool(said) => Ok(*said),

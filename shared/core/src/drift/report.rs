@@ -164,7 +164,7 @@ impl Report {
                 abridged(&failed, 5, "; ")
             );
             return Err(Error::new(Code::DriftCheckIncomplete, message)
-                .hint("all others were checked; resolve the cause, and start `cdkd-drift` again")
+                .hint("all others were checked; resolve the cause, and run `cdkdctl drift` again")
                 .detail("answer", answer));
         }
         if fail && !drifted.is_empty() {

@@ -3,10 +3,14 @@
 //!
 //! Defaults are left out, so that an earlier installation meets only the fields that were asked for.
 
+use std::collections::BTreeMap;
+use std::num::NonZero;
+
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::moves::MoveResources;
 use super::options::{Options, is_default};
 use super::{Form, check_fields, present};
 use crate::error::{Code, Error, Result};
@@ -41,9 +45,16 @@ pub fn read<T: DeserializeOwned>(input: &Value, form: &Form) -> Result<(T, Vec<S
 /// Says what type a field has. A name means the same in all inputs.
 fn type_of(name: &str) -> &'static str {
     match name {
-        "assembly" | "region" => "a string",
-        "forget" | "retain" | "stacks" => "a list of strings",
+        "assembly" | "planId" | "region" => "a string",
+        "allowDataLoss" | "forget" | "notificationArns" | "recreate" | "retain" | "stacks" => {
+            "a list of strings"
+        }
         "options" | "parameters" => "an object",
+        "stackTags" => "a map of strings",
+        "moveResources" => "`auto`, or an object with `auto`, `resources` or `environments`",
+        "onDataLoss" => "`allow` or `refuse`",
+        "requireApproval" => "`never`, `any-change`, `broadening` or `destructive`",
+        "stackConcurrency" => "a whole number above 0",
         "lockWaitSeconds" => "a whole number that is not negative",
         "onExportChange" => "`warn` or `refuse`",
         "wait" => "`usable` or `settled`",
@@ -70,6 +81,23 @@ pub struct StartDeploy {
     pub parameters: Map<String, Value>,
     #[serde(skip_serializing_if = "is_default")]
     pub forget: Vec<String>,
+    /// The id of a plan to deploy. The plan has the assembly, and all fields that decide what changes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub plan_id: Option<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub move_resources: Option<MoveResources>,
+    /// The resources to replace although they have not changed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub recreate: Vec<String>,
+    /// The resources with data that the deploy may delete or replace. It is refused for all others.
+    #[serde(skip_serializing_if = "is_default")]
+    pub allow_data_loss: Vec<String>,
+    /// The tags of all stacks, instead of those in the assembly.
+    #[serde(skip_serializing_if = "is_default")]
+    pub stack_tags: BTreeMap<String, String>,
+    /// Topics to notify beside those in the assembly.
+    #[serde(skip_serializing_if = "is_default")]
+    pub notification_arns: Vec<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub options: Options,
     #[serde(skip_serializing_if = "is_default")]
@@ -100,6 +128,8 @@ pub struct StartDestroy {
     pub retain_all: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub lock_wait_seconds: u32,
+    #[serde(skip_serializing_if = "is_default")]
+    pub stack_concurrency: Option<NonZero<u32>>,
     #[serde(skip_serializing_if = "is_default")]
     pub dry_run: bool,
     #[serde(skip_serializing_if = "is_default")]
@@ -144,7 +174,7 @@ mod tests {
 
     use super::*;
     use crate::assembly::input::{DeployInput, DestroyInput, DriftInput, ScrubInput};
-    use crate::input::options::{OnExportChange, Patience, Wait};
+    use crate::input::options::{Approval, OnDataLoss, OnExportChange, Patience, Wait};
 
     #[test]
     fn the_functions_read_the_options_that_a_client_writes() {
@@ -159,6 +189,10 @@ mod tests {
             on_export_change: OnExportChange::Refuse,
             wait: Wait::Settled,
             service_calls: false,
+            require_approval: Approval::AnyChange,
+            on_data_loss: OnDataLoss::Refuse,
+            previous_parameters: false,
+            stack_concurrency: NonZero::new(2),
             patience: Patience { lock_wait_seconds: 9, supersede: true },
         };
         assert_eq!(json!(Options::default()), json!({}));
@@ -180,6 +214,7 @@ mod tests {
             retain: names(),
             retain_all: true,
             lock_wait_seconds: 9,
+            stack_concurrency: NonZero::new(2),
             dry_run: true,
             started_by: by(),
         };

@@ -12,6 +12,12 @@ pub const DEPLOY: Form = Form {
         "adopt",
         "redeploy",
         "forget",
+        "planId",
+        "moveResources",
+        "recreate",
+        "allowDataLoss",
+        "stackTags",
+        "notificationArns",
         "options",
         "options.dryRun",
         "options.fail",
@@ -25,13 +31,17 @@ pub const DEPLOY: Form = Form {
         "options.serviceCalls",
         "options.lockWaitSeconds",
         "options.supersede",
+        "options.requireApproval",
+        "options.onDataLoss",
+        "options.previousParameters",
+        "options.stackConcurrency",
     ],
     only_reads: false,
 };
 
 pub const DESTROY: Form = Form {
     name: "the input of `cdkd-destroy`",
-    fields: &["stacks", "region", "retain", "retainAll", "lockWaitSeconds", "dryRun"],
+    fields: &["stacks", "region", "retain", "retainAll", "lockWaitSeconds", "stackConcurrency", "dryRun"],
     only_reads: false,
 };
 

@@ -5,9 +5,10 @@
 
 pub mod execution;
 pub mod forms;
+pub mod moves;
 pub mod options;
 pub mod selection;
-mod spelling;
+pub(crate) mod spelling;
 
 use serde_json::Value;
 

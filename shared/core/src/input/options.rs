@@ -1,5 +1,7 @@
 //! The options of a deploy.
 
+use std::num::NonZero;
+
 use serde::{Deserialize, Serialize};
 
 /// The options of a deploy.
@@ -36,6 +38,17 @@ pub struct Options {
     /// Whether resources are created through the APIs of their services, if the installation allows it.
     #[serde(skip_serializing_if = "is_on")]
     pub service_calls: bool,
+    /// Which changes are refused unless the input names a plan.
+    #[serde(skip_serializing_if = "is_default")]
+    pub require_approval: Approval,
+    #[serde(skip_serializing_if = "is_default")]
+    pub on_data_loss: OnDataLoss,
+    /// A parameter without a value gets that of the last deploy. This is the default.
+    #[serde(skip_serializing_if = "is_on")]
+    pub previous_parameters: bool,
+    /// How many stacks are deployed at the same time. Only the state machine reads it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub stack_concurrency: Option<NonZero<u32>>,
     #[serde(flatten, skip_serializing_if = "is_default")]
     pub patience: Patience,
 }
@@ -53,6 +66,10 @@ impl Default for Options {
             on_export_change: OnExportChange::Warn,
             wait: Wait::Usable,
             service_calls: true,
+            require_approval: Approval::Never,
+            on_data_loss: OnDataLoss::Allow,
+            previous_parameters: true,
+            stack_concurrency: None,
             patience: Patience::default(),
         }
     }
@@ -65,6 +82,28 @@ impl Default for Options {
 pub enum OnExportChange {
     #[default]
     Warn,
+    Refuse,
+}
+
+/// The changes that somebody has to approve, as `--require-approval` of the CDK command line tool names them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Approval {
+    #[default]
+    Never,
+    AnyChange,
+    /// Those that widen IAM permissions or open a security group.
+    Broadening,
+    /// Those that delete, replace or give up a resource, or may do so.
+    Destructive,
+}
+
+/// What a deploy does if it may delete or replace a resource that holds data.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum OnDataLoss {
+    #[default]
+    Allow,
     Refuse,
 }
 
@@ -92,7 +131,7 @@ pub struct Patience {
     pub supersede: bool,
 }
 
-pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 

@@ -115,6 +115,9 @@ impl Deploy<'_> {
         }
         let row = engine.confirm(&Holder::live(target.logical_id, &row)).await?;
         let Some(row) = row else { return Ok(self.create(step, target, None).await?.did(making)) };
+        if step.is_forced() && step.before.as_ref().is_some_and(|old| old.is_same_resource(&row)) {
+            return self.replace(step, target, &row).await;
+        }
         match target.verdict(&row) {
             RequiredChange::Same if plan::differs_on_record(row.view(), resource, &target.dependencies) => {
                 Ok(engine.change(vec![put(target.logical_id, target.noted(&row))]).await?.did(Work::Note))

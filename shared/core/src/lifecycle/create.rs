@@ -43,6 +43,7 @@ impl Deploy<'_> {
     pub(super) async fn create(&self, step: &Step, target: &Target<'_>, old: Option<&Row>) -> Result<End> {
         let engine = self.engine;
         let later: Vec<Change> = old.map(|old| superseded(target, old)).into_iter().collect();
+        Box::pin(engine.check_departures(target.logical_id)).await?;
         if let Some(earlier) = engine.revivable(target).await? {
             let row = target.noted(&earlier.row);
             engine

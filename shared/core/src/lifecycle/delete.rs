@@ -39,6 +39,12 @@ impl Engine<'_> {
             return Ok(StepEnd::Later);
         };
         let Some(holder) = self.current(&planned) else { return Ok(StepEnd::Unchanged) };
+        if let Some(to) = holder.row.view().destination().filter(|_| holder.is_pending) {
+            return match step.operation {
+                plan::Operation::Retain => Ok(self.change(holder.leaves()).await?.did(Work::Retain)),
+                _ => Box::pin(self.let_go(&holder, &to)).await,
+            };
+        }
         match step.operation {
             plan::Operation::Note => Ok(self.change(holder.leaves()).await?.did(Work::Note)),
             plan::Operation::Retain => self.dispose(&holder, "Retain").await,
@@ -162,6 +168,7 @@ impl Engine<'_> {
             }
             return Ok(self.change(request.then).await?.did(Work::Retain));
         }
+        Box::pin(self.check_former_stack(holder)).await?;
         match self.ownership(holder, holding).await? {
             Ownership::Own => {
                 Ok(Box::pin(self.send_delete(row, request, policy == "Snapshot")).await?.did(Work::Delete))

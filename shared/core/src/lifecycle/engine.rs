@@ -291,11 +291,15 @@ impl<'h> Engine<'h> {
         note(&mut self.index(), logical_id, row);
     }
 
-    /// Returns the rows that stand for a thing, except `own`. What is only to be thrown away does not count.
+    /// Returns the rows that stand for a thing, except `own`. What is only to be thrown away, or has left for another stack, does
+    /// not count.
     pub(super) fn other_holders(&self, thing: &Thing, own: &Holder) -> Vec<Holder> {
         let index = self.index();
         let holds = |it: &Holder| {
-            !it.is(own) && it.remnant().is_none() && identity::things(&it.logical_id, &it.row).contains(thing)
+            !it.is(own)
+                && it.remnant().is_none()
+                && it.row.view().destination().is_none()
+                && identity::things(&it.logical_id, &it.row).contains(thing)
         };
         index.get(thing).into_iter().flatten().flat_map(|id| self.rows_of(id)).filter(holds).collect()
     }

@@ -81,6 +81,9 @@ pub trait Host {
         visit: &'a mut dyn FnMut(&RecordKey, &Record),
     ) -> Pending<'a, Result<()>>;
 
+    /// Returns the record of another stack, unless there is none or the same run destroys it.
+    fn other_stack<'a>(&'a self, key: &'a RecordKey) -> Pending<'a, Result<Option<Record>>>;
+
     /// Logs that a step has failed.
     fn log_failure(&self, step: &str, error: &Error);
 }

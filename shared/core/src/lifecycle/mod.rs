@@ -11,6 +11,7 @@ mod create;
 mod delete;
 mod engine;
 mod host;
+mod moves;
 mod phases;
 pub mod provider;
 mod recover;

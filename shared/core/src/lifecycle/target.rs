@@ -122,6 +122,7 @@ impl<'a> Target<'a> {
     /// Returns the row with the dependencies and policies of the target.
     pub fn noted(&self, before: &Row) -> Row {
         let mut row = before.clone();
+        row.cancel_departure();
         row.set_dependencies(&self.dependencies);
         row.set_policy("deletionPolicy", self.deletion_policy);
         row.set_policy("updateReplacePolicy", self.update_replace_policy);

@@ -77,6 +77,16 @@ pub fn build(inputs: &Inputs<'_>) -> Result<Plan> {
 /// Returns the errors of all resources at once: types that cannot be provisioned, replacements of resources
 /// with a fixed name (rule P11), and the errors of expressions.
 pub fn build_tree(tree: &StackTree<'_>, record: &Record, imports: &dyn Imports) -> Result<Plan> {
+    build_recreating(tree, record, imports, &[])
+}
+
+/// Like [`build_tree`], but replaces the resources with the ids in `recreate`, whether or not they have changed.
+pub fn build_recreating(
+    tree: &StackTree<'_>,
+    record: &Record,
+    imports: &dyn Imports,
+    recreate: &[String],
+) -> Result<Plan> {
     let own = tree.dependencies()?;
     let needs = nested::graph(tree, &own);
     let order = dependencies_first(&needs)?;
@@ -84,7 +94,8 @@ pub fn build_tree(tree: &StackTree<'_>, record: &Record, imports: &dyn Imports) 
         tree.resource(id).map_or(1, |(_, resource)| typical_seconds(&resource.type_name))
     });
     let foresight = PlannedResources::nothing(record);
-    let planner = Planner { tree, record, foresight: &foresight, imports, carried: RefCell::default() };
+    let planner =
+        Planner { tree, record, foresight: &foresight, imports, recreate, carried: RefCell::default() };
     let key = &tree.stack("")?.key;
     let mut applies: Vec<Step> = Vec::new();
     let mut unchanged = 0;
@@ -137,6 +148,7 @@ pub fn build_tree(tree: &StackTree<'_>, record: &Record, imports: &dyn Imports) 
         deletes,
         unchanged,
         lookups: tree.lookups().into(),
+        moved: record.arrivals().map(str::to_owned).collect(),
         ..Plan::new(key)
     };
     plan.warnings.extend(warnings);
@@ -150,6 +162,7 @@ pub(super) struct Planner<'p> {
     pub record: &'p Record,
     pub foresight: &'p PlannedResources<'p>,
     pub imports: &'p dyn Imports,
+    recreate: &'p [String],
     /// The results of [`provisioner`] by type.
     pub(super) carried: RefCell<HashMap<String, Rc<(Provisioner, TypeSchema)>>>,
 }
@@ -260,6 +273,11 @@ impl Planner<'_> {
             Some(row) if row.resource_type() != resource.type_name => {
                 nested::check_type(row.resource_type(), resource)?;
                 (Operation::Replace, vec!["Type".to_owned()])
+            }
+            Some(_) if self.recreate.iter().any(|forced| forced == id) => {
+                let why = vec![super::FORCED.to_owned()];
+                self.record.row(id).map_or(Ok(()), |row| check_identity(schema, &row, &desired, &why))?;
+                (Operation::Replace, why)
             }
             Some(row) => match change_of_row(verdict(provisioner, schema, &before, &desired), row) {
                 RequiredChange::Update { changed } => (Operation::Update, changed),
@@ -720,7 +738,8 @@ pub(super) fn deletes_but(
         let Some((logical_id, row)) = gone.get(id) else { continue };
         let kept = is_kept(logical_id);
         let policy = if kept { "Retain".to_owned() } else { policy_of(row) };
-        let operation = if held.contains(id) {
+        let has_left = id != logical_id && row.view().destination().is_some();
+        let operation = if held.contains(id) || has_left && !kept {
             Operation::Note
         } else if kept || !is_deleted(row) {
             Operation::Retain

@@ -4,12 +4,14 @@
 mod adopt;
 mod build;
 pub mod custom;
+pub mod diagnostics;
 mod diff;
 mod early;
 mod echoes;
 mod foresight;
 pub mod identity;
 pub mod live;
+pub mod losses;
 mod nested;
 mod order;
 pub mod ownership;
@@ -27,9 +29,9 @@ mod tests;
 
 pub use adopt::{HINT as ADOPT_HINT, adopt, adopt_existing, check_adoption};
 pub use build::{
-    Inputs, Retained, build, build_tree, change_of_row, check_identity, check_service_only, check_types,
-    deletes, deletes_in, destroy, differs_on_record, is_deleted, is_deleted_first, is_deleting, is_wanted,
-    is_wanted_in, policy_of, provisioner, replacement_policy, unknown_type, verdict,
+    Inputs, Retained, build, build_recreating, build_tree, change_of_row, check_identity, check_service_only,
+    check_types, deletes, deletes_in, destroy, differs_on_record, is_deleted, is_deleted_first, is_deleting,
+    is_wanted, is_wanted_in, policy_of, provisioner, replacement_policy, unknown_type, verdict,
 };
 pub use diff::{
     RequiredChange, changes_shared_list, comparable, compare_property, complete_patch, fixed_identity,
@@ -38,6 +40,7 @@ pub use diff::{
 pub use early::{early_needs, is_usable_early, settle_later};
 pub use echoes::{drop_refused_echoes, has_refused_echoes};
 pub use foresight::{PlannedResources, has_to_be_read};
+use indexmap::IndexMap;
 pub use nested::{dependents_to_undo, new_stack_id};
 pub use order::{dependencies_first, typical_seconds, weights};
 pub use permissions::{gives_permissions, with_new_dependencies, with_new_permissions};
@@ -45,11 +48,9 @@ pub use recorded::{Recorded, identifiers, located, unread_attributes};
 pub use release::{
     Deployed, HandBack, ImportedResource, InlinePolicy, MovedResource, copied_policies, release,
 };
-pub use tags::{changes_tags, is_marked, keep_tags_of_others, mark, tag, with_stack_tags};
-
-use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+pub use tags::{changes_tags, is_marked, keep_tags_of_others, mark, tag, with_stack_tags};
 
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
@@ -60,6 +61,9 @@ use crate::template::{Answers, BoundParameters};
 
 /// The largest number of resources that a warning names.
 const TOLD: usize = 10;
+
+/// What [`Step::why`] says of a replacement that the input has asked for.
+const FORCED: &str = "--recreate";
 
 /// What a step does to its resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -170,6 +174,9 @@ pub struct Counts {
     pub create: usize,
     #[serde(default, skip_serializing_if = "is_zero")]
     pub adopt: usize,
+    /// The number of resources that get another logical id or stack. They are also counted by what happens to them there.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub r#move: usize,
     #[serde(default, skip_serializing_if = "is_zero")]
     pub update: usize,
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -217,6 +224,8 @@ pub struct Plan {
     /// The exports that get a new value while other stacks of the run still use the old one, which names a
     /// resource that is to be deleted.
     pub replaced: Vec<String>,
+    /// The ids of the resources that were moved here, by this run or by one that has not succeeded.
+    pub moved: Vec<String>,
     pub warnings: Vec<String>,
 }
 
@@ -236,6 +245,7 @@ impl Plan {
             kept: Vec::new(),
             held: Vec::new(),
             replaced: Vec::new(),
+            moved: Vec::new(),
             warnings: Vec::new(),
         }
     }
@@ -253,7 +263,7 @@ impl Plan {
     }
 
     pub(crate) fn count(&self, operations: impl Iterator<Item = Option<Operation>>) -> Counts {
-        let mut counts = Counts { unchanged: self.unchanged, ..Counts::default() };
+        let mut counts = Counts { unchanged: self.unchanged, r#move: self.moved.len(), ..Counts::default() };
         for operation in operations {
             *match operation {
                 None => &mut counts.unchanged,
@@ -309,6 +319,23 @@ impl Step {
             waiting.iter().any(|known| known.is_same_resource(&it))
                 || record.row(&it.logical_id).is_some_and(|row| row.is_same_resource(&it.row))
         })
+    }
+
+    /// Whether the step replaces its resource although no property asks for that.
+    pub fn is_forced(&self) -> bool {
+        self.why == [FORCED]
+    }
+
+    /// Whether the step ends a resource's time in the stack, or may do so.
+    pub fn removes(&self) -> bool {
+        self.may_replace
+            || matches!(self.operation, Operation::Delete | Operation::Replace | Operation::Retain)
+    }
+
+    /// Whether the step takes a resource off the record that has left for another stack.
+    pub fn lets_go(&self) -> bool {
+        self.phase == Phase::CleanUp
+            && self.before.as_ref().is_some_and(|row| row.view().destination().is_some())
     }
 
     /// Whether the policy of the step leaves the old resource in AWS.

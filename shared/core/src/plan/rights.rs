@@ -86,6 +86,23 @@ fn of_statements(before: &Value, after: &Value) -> Vec<(Change, Value)> {
     allows.chain(denied_no_longer.map(|statement| (Change::NoLongerDeny, statement))).collect()
 }
 
+/// Returns a row `{property, before}` for each statement that an update removes, and `{property, after}` for each that it adds.
+pub(super) fn changed_statements(before: &Value, after: &Value) -> Vec<Value> {
+    let properties: indexmap::IndexSet<&String> =
+        [after, before].into_iter().filter_map(Value::as_object).flat_map(|it| it.keys()).collect();
+    let mut rows = Vec::new();
+    for property in properties {
+        let (mut old, mut new) = (Vec::new(), Vec::new());
+        collect_statements(&before[property], &mut old);
+        collect_statements(&after[property], &mut new);
+        for (field, own, others) in [("before", &old, &new), ("after", &new, &old)] {
+            let only = own.iter().filter(|statement| !others.iter().any(|other| same(other, statement)));
+            rows.extend(only.map(|statement| json!({ "property": property, field: statement })));
+        }
+    }
+    rows
+}
+
 /// Finds the statements of policies, which may be objects or their JSON as text.
 fn collect_statements(value: &Value, found: &mut Vec<Value>) {
     match value {

@@ -187,6 +187,21 @@ pub fn name(stack: &StackName, logical_id: &str, mark: &str) -> String {
     format!("{PREFIX}{}-{}-{mark}", part(stack.as_str()), part(parts(logical_id).1))
 }
 
+/// The field of a moved row with the logical id that the resource has in its single-resource stack.
+const ID_IN_STACK: &str = "idInStack";
+
+/// Returns the logical id of a resource in its single-resource stack. CloudFormation would replace it under another one.
+fn id_in_stack<'a>(logical_id: &'a str, row: &'a Row) -> &'a str {
+    row.own(ID_IN_STACK).and_then(Value::as_str).unwrap_or(parts(logical_id).1)
+}
+
+/// Lets a row that is about to leave a logical id keep that id in its single-resource stack.
+pub fn keep_id_in_stack(logical_id: &str, row: &mut Row) {
+    if row.own(STACK).is_some() {
+        row.set_own(ID_IN_STACK, json!(id_in_stack(logical_id, row)));
+    }
+}
+
 /// Returns the template for a resource of `stack`. Its outputs have what `Ref` and `Fn::GetAtt` return. Where Cloud Control can
 /// read the attributes, there is only the first: a stack fails if an output asks for an attribute that has no value yet.
 ///
@@ -198,7 +213,7 @@ pub fn template(
     (logical_id, row): (&str, &Row),
     properties: &Value,
 ) -> Value {
-    let logical_id = parts(logical_id).1;
+    let logical_id = id_in_stack(logical_id, row);
     let mut outputs = Map::new();
     outputs.insert(reference_output(&schema.type_name).to_owned(), json!({ "Value": { "Ref": logical_id } }));
     let is_output = |attribute: &str| !schema.provisionable() && has(schema, properties, attribute);
@@ -254,7 +269,7 @@ pub fn template_of_import(logical_id: &str, row: &Row) -> Value {
     let mut resource = imported_resource(row);
     // The stack may stay with this template, and the resource has to go with it.
     resource["DeletionPolicy"] = json!("Delete");
-    json!({ "Resources": { parts(logical_id).1: resource } })
+    json!({ "Resources": { id_in_stack(logical_id, row): resource } })
 }
 
 /// Returns a resource as a template for an import has it.
@@ -311,7 +326,7 @@ pub fn undoing(patch: &Value, live: &Value) -> Value {
 pub fn import_of(logical_id: &str, row: &Row) -> Option<Value> {
     let identifier = identifier_by_name(row)?;
     Some(json!({
-        "ResourceType": row.resource_type(), "LogicalResourceId": parts(logical_id).1, "ResourceIdentifier": identifier,
+        "ResourceType": row.resource_type(), "LogicalResourceId": id_in_stack(logical_id, row), "ResourceIdentifier": identifier,
     }))
 }
 

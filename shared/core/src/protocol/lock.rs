@@ -53,7 +53,7 @@ impl Acquire {
                 Code::StackLocked,
                 format!("the lock of {} changes hands faster than it can be taken", self.key),
             );
-            return Next::failed(error.hint("start the execution again once the other runs are done"));
+            return Next::failed(error.hint("start the run again once the other runs are done"));
         }
         self.looks += 1;
         self.doing = Acquiring::Looking;
@@ -183,7 +183,7 @@ impl Hold {
         Next::failed(
             error
                 .hint(
-                    "another run took over; this one stopped before any call. Start a new execution if it is needed",
+                    "another run took over; this one stopped before any call. Start a new run if it is needed",
                 )
                 .detail("stack", self.key.stack.as_str())
                 .detail("region", self.key.region.as_str()),

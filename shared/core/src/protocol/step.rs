@@ -5,6 +5,8 @@
 //! after any effect, may report that one failed, and may let others act between two of them. The functions
 //! carry the effects out on AWS, and a model checker does so on a model of AWS, in every order.
 
+use serde_json::Value;
+
 use super::journal::{Entry, Intent, Journal};
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
@@ -12,8 +14,6 @@ use crate::references::export_state::ReleasedExports;
 use crate::references::scan::Scan;
 use crate::state::lock::{Liveness, Lock};
 use crate::state::{PendingDelete, Record};
-
-use serde_json::Value;
 
 /// A part of the protocol, such as taking a lock.
 pub trait Machine: Sized {
@@ -240,7 +240,7 @@ pub(crate) fn all(replies: Vec<Reply>) -> Result<Vec<Reply>> {
 /// Returns the error for an answer that does not fit the effect. It is a defect of the caller.
 pub(crate) fn out_of_step() -> Error {
     Error::new(Code::InternalError, "a step of the protocol got an answer to another question")
-        .hint("this is a fault of cdkd: nothing was called; start the execution again")
+        .hint("this is a fault of cdkd: nothing was called; start the run again")
 }
 
 impl<M: Machine> Next<M> {

@@ -303,7 +303,7 @@ fn being_destroyed(key: &RecordKey, names: &[&str], what: &str) -> Error {
         Code::ProducerBeingDestroyedError,
         format!("{} of {key} cannot be imported: {what}", quoted(names.iter().copied())),
     )
-    .hint("nothing was built on it; start the execution again once no run of that stack is under way")
+    .hint("nothing was built on it; start the run again once no run of that stack is under way")
     .detail("producer", key.stack.as_str())
     .detail("producerRegion", key.region.as_str())
     .detail("exports", names)
@@ -316,12 +316,13 @@ pub(super) fn is_within(stack: &str, root: &StackName) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::super::imports::{self, Reads, Save};
     use super::super::testing::{consumer, key, producer, record, record_of};
     use super::super::{resolve, scan};
     use super::*;
     use crate::state::lock::HOLDS_FOR;
-    use serde_json::json;
 
     fn published(outputs: Value, exports: &[&str]) -> Published {
         let Value::Object(outputs) = outputs else { panic!("an object") };

@@ -235,7 +235,7 @@ impl Resolver {
             Code::ExportScanIncomplete,
             format!("whether {key} exports {names} for {} cannot be told: {}", self.own, error.message()),
         )
-        .hint("repair the record, from an earlier version of the object if need be, and start the execution again")
+        .hint("repair the record, from an earlier version of the object if need be, and start the run again")
         .detail("stack", key.stack.as_str())
         .detail("region", key.region.as_str())
     }
@@ -375,6 +375,8 @@ pub fn no_such_stack(source: &RecordKey, name: &str) -> Error {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::super::export_state::withdraw;
     use super::super::index::IndexEntry;
     use super::super::testing::{key, producer, record, record_of};
@@ -382,7 +384,6 @@ mod tests {
     use super::*;
     use crate::template::OutputValue;
     use crate::value::{GeneratedSecret, Secret};
-    use serde_json::json;
 
     fn index(entries: &[(&str, &str, Value)]) -> Index {
         let mut index = Index::new(&key("C").region);

@@ -155,10 +155,13 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
         .map(|(key, exports)| format!("{key} imports {}", quoted(exports.iter().copied())))
         .collect();
     let list = abridged(&list, NAMED, "; ");
-    let stacks: Vec<String> = consumers.keys().map(|key| format!("\"{}\"", key.stack)).collect();
-    let stacks = abridged(&stacks, 10, ", ");
     let regions: BTreeSet<&str> = consumers.keys().map(|key| key.region.as_str()).collect();
-    let regions = regions.into_iter().collect::<Vec<_>>().join(" or ");
+    let command = |region: &str| {
+        let here = consumers.keys().filter(|key| key.region.as_str() == region);
+        let stacks: Vec<String> = here.map(|key| key.stack.to_string()).collect();
+        format!("`cdkdctl destroy {} --region {region}`", abridged(&stacks, 10, " "))
+    };
+    let commands = regions.into_iter().map(command).collect::<Vec<_>>().join(" and ");
     let message = match intent {
         Intent::Destroy => format!("{producer} cannot be destroyed while others import from it: {list}"),
         Intent::Withdraw(withdrawals) => {
@@ -194,8 +197,8 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
         ));
     }
     let mut hint = format!(
-        "either destroy the consumers first: `cdkd-destroy` with {{\"stacks\": [{stacks}], \"region\": \"{regions}\"}}; \
-         or remove their `Fn::ImportValue`, deploy them with `cdkd-deploy`, and start this execution again"
+        "either destroy the consumers first: {commands}; \
+         or remove their `Fn::ImportValue`, deploy them, and start this run again"
     );
     if let Intent::Withdraw(_) = intent {
         hint.push_str(
@@ -277,7 +280,7 @@ pub fn look_at_locks<'r>(
             key,
             &format!("`{}`, another tool, is at work on {key}", lock.owner()),
         )
-        .hint("start the execution again once that tool is done"));
+        .hint("start the run again once that tool is done"));
     }
     Ok(())
 }
@@ -287,9 +290,7 @@ fn incomplete(producer: &RecordKey, key: &RecordKey, why: &str) -> Error {
         Code::StrongReferenceScanIncomplete,
         format!("whether {key} imports from {producer} cannot be told: {why}"),
     )
-    .hint(
-        "repair the record, from an earlier version of the object if need be, and start the execution again",
-    )
+    .hint("repair the record, from an earlier version of the object if need be, and start the run again")
     .detail("stack", key.stack.as_str())
     .detail("region", key.region.as_str())
     .detail("producer", producer.stack.as_str())
@@ -503,7 +504,7 @@ mod tests {
         let error = refuse(&key("P"), &scan, Intent::Destroy).unwrap_err();
         insta::assert_snapshot!(error, @r#"
         StackHasActiveImportsError: P (us-east-1) cannot be destroyed while others import from it: Jobs (us-east-1) imports `X`; Web (us-east-1) imports `X`, `Y`
-        hint: either destroy the consumers first: `cdkd-destroy` with {"stacks": ["Jobs", "Web"], "region": "us-east-1"}; or remove their `Fn::ImportValue`, deploy them with `cdkd-deploy`, and start this execution again. There is no way to force it; `Fn::GetStackOutput` reads without protecting
+        hint: either destroy the consumers first: `cdkdctl destroy Jobs Web --region us-east-1`; or remove their `Fn::ImportValue`, deploy them, and start this run again. There is no way to force it; `Fn::GetStackOutput` reads without protecting
         "#);
         assert_eq!(
             error.details()["consumers"][2],

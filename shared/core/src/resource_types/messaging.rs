@@ -11,6 +11,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         name_scope: &["EventBusName"],
         reference_of_identifier: Some(rule_reference),
         identifier_of_reference: Some(rule_arn),
+        identifier_of_name: Some(rule_arn),
         only_stores_names: true,
         always_returned: Properties::All,
         tool_id: Some(ToolId::Whole(|arn| arn.starts_with("arn:").then(|| arn.to_owned()))),
@@ -55,6 +56,9 @@ pub(super) const TYPES: &[TypeFacts] = &[
             fields: &["Endpoint", "Protocol"],
         }),
         naming: Naming::AnyCase("TopicName", 256),
+        identifier_of_name: Some(|account, region, name| {
+            format!("arn:{}:sns:{region}:{account}:{name}", region.partition().name)
+        }),
         name_suffix: Some(Suffix { when: "FifoTopic", text: ".fifo" }),
         shared_lists: &["Subscription"],
         always_returned: Properties::All,
@@ -73,6 +77,9 @@ pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::SQS::Queue",
         naming: Naming::AnyCase("QueueName", 80),
+        identifier_of_name: Some(|account, region, name| {
+            format!("https://sqs.{region}.{}/{account}/{name}", region.partition().url_suffix)
+        }),
         name_suffix: Some(Suffix { when: "FifoQueue", text: ".fifo" }),
         always_returned: Properties::All,
         ..ORDINARY
@@ -90,6 +97,9 @@ pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::StepFunctions::StateMachine",
         naming: Naming::AnyCase("StateMachineName", 80),
+        identifier_of_name: Some(|account, region, name| {
+            format!("arn:{}:states:{region}:{account}:stateMachine:{name}", region.partition().name)
+        }),
         versions: &["StateMachineRevisionId"],
         update_returns_version: true,
         // The model of AWS has the definition as text, in which everything is substituted, and a state

@@ -17,6 +17,7 @@ mod cloudformation;
 mod cognito;
 mod compute;
 mod containers;
+mod data;
 mod databases;
 mod developer_tools;
 mod ec2;
@@ -38,6 +39,7 @@ mod values;
 
 pub use appsync::UNLOCATED_APPSYNC;
 pub use cloudformation::{APPLICATION, WAIT_CONDITION};
+pub use data::holds_data;
 pub use databases::is_table_stream;
 pub use iam::is_of_iam;
 pub use load_balancing::is_list_of_settings;
@@ -114,6 +116,8 @@ pub struct TypeFacts {
     pub reference_of_identifier: Option<fn(&str) -> Option<String>>,
     /// The reverse of [`Self::reference_of_identifier`].
     pub identifier_of_reference: Option<fn(&Account, &Region, &str) -> String>,
+    /// Returns the identifier of the resource with a name, if the identifier is an ARN or a URL.
+    pub identifier_of_name: Option<fn(&Account, &Region, &str) -> String>,
     /// Finds a part of the identifier that neither the template has nor the physical id as a whole.
     pub missing_identifier_part: Option<IdentifierPart>,
     /// The parts of the identifier that an update changes. The physical id on record stays, and the properties have them.
@@ -273,6 +277,7 @@ const ORDINARY: TypeFacts = TypeFacts {
     empty_identifier_part: "",
     reference_of_identifier: None,
     identifier_of_reference: None,
+    identifier_of_name: None,
     missing_identifier_part: None,
     changing_identifier: &[],
     parent_of_credential: None,

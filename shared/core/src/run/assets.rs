@@ -4,7 +4,7 @@
 //! Publishing reads the assets from the upload again, which must still be the one that `read-assembly` has
 //! read (rule U4). A zip is recognized by its `ETag`, and an asset below a prefix by its objects.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use serde::{Deserialize, Serialize};
@@ -163,6 +163,23 @@ impl Upload {
     }
 }
 
+/// Returns a warning for each asset of which an upload with these files has nothing.
+pub fn missing_assets<'f>(assets: &BTreeSet<String>, files: impl Iterator<Item = &'f str>) -> Vec<String> {
+    let mut missing: BTreeSet<&str> =
+        assets.iter().map(String::as_str).filter(|path| !path.is_empty()).collect();
+    for file in files {
+        for end in file.match_indices('/').map(|(at, _)| at).chain([file.len()]) {
+            missing.remove(file.get(..end).unwrap_or_default());
+        }
+    }
+    missing
+        .iter()
+        .map(|path| {
+            format!("the assembly lacks the asset `{path}`: a deploy fails unless it is published already")
+        })
+        .collect()
+}
+
 /// Returns the error for an upload that was changed after an earlier step had read it. `address` is that of
 /// the changed object or folder.
 pub fn upload_changed(address: &str) -> Error {
@@ -170,7 +187,7 @@ pub fn upload_changed(address: &str) -> Error {
         Code::RunDocumentChanged,
         format!("the upload `{address}` was changed since the run has read it"),
     )
-    .hint("start a new execution; let each run of a pipeline upload under a name of its own")
+    .hint("start a new run; let each run of a pipeline upload under a name of its own")
     .detail("document", address)
 }
 

@@ -17,6 +17,7 @@ pub fn commit(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, 
     let exports_left = record_outputs(records, plan, evaluation, held);
     record_reads(records, evaluation, cleaned && !evaluation.left_over);
     record_deploy(records, plan, evaluation, true);
+    records.record.finish_arrivals();
     evaluation.left_over || exports_left
 }
 
@@ -67,18 +68,19 @@ pub fn check_destroyed(key: &RecordKey, record: &Record) -> Result<()> {
         Code::ProvisioningFailed,
         format!("{} resources of {key} are still on record", record.len()),
     )
-    .hint("start the execution again"))
+    .hint("start the run again"))
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::super::publish::testing::{evaluation, imports, plan, records};
     use super::*;
     use crate::plan::{Phase, Provisioner, Step};
     use crate::references::export_state::withdraw;
     use crate::references::testing::{key, record};
     use crate::state::Row;
-    use serde_json::{Value, json};
 
     #[test]
     fn what_stays_on_record_until_nothing_is_left_of_before() {

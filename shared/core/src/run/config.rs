@@ -5,12 +5,13 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::review::Review;
 use super::{Run, document, order};
 use crate::assembly::description::AdoptedStack;
 use crate::assets::table::AssetRedirections;
 use crate::digest::Digest;
 use crate::error::{Cause, Code, Error, Result};
-use crate::input::options::{OnExportChange, Patience, Wait};
+use crate::input::options::{OnExportChange, Patience, Wait, is_default};
 use crate::name::{LogicalId, RecordKey, Region, StackName};
 use crate::plan::Retained;
 use crate::template::Lookups;
@@ -31,6 +32,7 @@ document!(RunConfig, "run.json", run.execution);
 /// The options of a run, from its input.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[expect(clippy::large_enum_variant, reason = "an invocation has only one")]
 pub enum Task {
     Deploy(DeployTask),
     Destroy(DestroyTask),
@@ -54,6 +56,8 @@ pub struct DeployTask {
     pub service_calls: bool,
     #[serde(flatten)]
     pub patience: Patience,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub review: Review,
     pub stacks: Vec<StackConfig>,
 }
 
@@ -123,6 +127,9 @@ pub struct GivenParameters {
     pub run: IndexMap<String, String>,
     /// The values in the manifest of the assembly.
     pub manifest: IndexMap<String, String>,
+    /// Whether the values of the last deploy do not count.
+    #[serde(default, rename = "ignoresPrevious", skip_serializing_if = "is_default")]
+    pub ignores_previous: bool,
 }
 
 /// The templates of a stack, and the places of the assets to which they refer.
@@ -220,9 +227,10 @@ impl Templates {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::run::{RunOperation, read_own, write};
-    use serde_json::json;
 
     #[test]
     fn what_a_run_is_to_do_is_read_back_and_nothing_of_it_is_guessed() {

@@ -1,7 +1,6 @@
 //! The dry run of a destroy says what a real one would delete and retain, and why it would be refused (rule F9).
 
 use serde::{Deserialize, Serialize};
-use serde_json::Map;
 
 use super::config::DestroyTask;
 use super::finish::first_items;
@@ -90,7 +89,7 @@ impl DestroyOutlook {
     /// Returns as much as the answer of an execution may have (rule F8).
     #[must_use]
     pub fn abridged(&self) -> Self {
-        let refusals = first_items(&self.refusals).into_iter().map(|it| Cause { details: Map::new(), ..it });
+        let refusals = first_items(&self.refusals).into_iter().map(Cause::abridged);
         Self {
             deletes: first_items(&self.deletes),
             retains: first_items(&self.retains),

@@ -112,6 +112,12 @@ pub struct Answer {
     /// Only in a dry run: the key of `plan.txt`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<String>,
+    /// Only in the dry run of a deploy from an upload: the id under which exactly this plan can be deployed.
+    #[serde(default, rename = "planId", skip_serializing_if = "Option::is_none")]
+    pub plan_id: Option<String>,
+    /// Only in the dry run of a deploy: the errors that a real one would meet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refusals: Vec<Cause>,
     /// Only in the dry run of a destroy: what a real one would do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub destroy: Option<DestroyOutlook>,
@@ -208,6 +214,8 @@ impl Ending<'_> {
             warnings: first_items(&warnings),
             result: self.run.document(RunResult::NAME),
             plan: None,
+            plan_id: None,
+            refusals: Vec::new(),
             destroy: None,
         };
         (answer.clone(), self.result(Some(answer), None))

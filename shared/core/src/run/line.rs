@@ -140,10 +140,10 @@ impl WaitingRun {
     fn out_of_time(&self, reason: &Error) -> Error {
         let waited = (self.until - self.since) / 1000;
         let (message, more) = match waited {
-            0 => (reason.message().to_owned(), "to wait in line, set `lockWaitSeconds` in the input"),
+            0 => (reason.message().to_owned(), "to wait in line, add `--wait-in-line SECONDS`"),
             _ => (
                 format!("{}. This run has waited for {waited} seconds", reason.message()),
-                "to wait longer, raise `lockWaitSeconds`",
+                "to wait longer, raise `--wait-in-line`",
             ),
         };
         let hint = reason.hint_text().map_or_else(|| more.to_owned(), |hint| format!("{hint}; {more}"));
@@ -315,7 +315,7 @@ mod tests {
         let own = newcomer("Web", 0, false);
         assert_eq!(turn(&own, &[], &[], Some(&locked)), "StackLocked: Web is locked");
         let Turn::End(error) = decide(&own, &[], &BTreeMap::new(), Some(&locked), NOW) else { panic!() };
-        assert_eq!(error.hint_text(), Some("stop it; to wait in line, set `lockWaitSeconds` in the input"));
+        assert_eq!(error.hint_text(), Some("stop it; to wait in line, add `--wait-in-line SECONDS`"));
     }
 
     #[test]

@@ -12,6 +12,7 @@
 //! | [`rewrite`] | [`config`], [`assets`] | where assets go, and the references to them |
 //! | [`begin`] | `begun.json` | whether the run waits in line ([`line`]), and the order of its clean-up ([`order`]) |
 //! | [`prepare`] | `prepared.json` | which exports stay until the clean-up |
+//! | [`review`] | `prepared.json` | whether the plan is approved ([`saved_plan`]), and which resources move ([`moves`]) |
 //! | [`resolve`] | `plan.json` | the plan of a stack, and what its records say before it is carried out ([`intent`]) |
 //! | `resolve` of a dry run | `plan.txt`, `result.json` | what a destroy would delete, retain and be refused for ([`destroy`]) |
 //! | [`apply`] | `done/` | what happens after a resource failed |
@@ -21,7 +22,8 @@
 //! | [`abort`] | `ended.json` | what the records keep of a stack that was not finished |
 //! | [`finish`] | `result.json` | the outcome of the run, and the answer of its execution |
 //!
-//! Two documents are for people, and no step reads them: [`progress`] while a step works, and [`timeline`] afterwards.
+//! Three documents are for people: [`constructs`] has their names for resources, [`progress`] says what a step does, and
+//! [`timeline`] what it has done.
 //!
 //! Nothing here calls AWS. The functions carry the decisions out, and so does the model checker in `tests/model`.
 
@@ -34,18 +36,22 @@ pub mod claim;
 pub mod clean_up;
 pub mod commit;
 pub mod config;
+pub mod constructs;
 mod counts;
 pub mod destroy;
 pub mod finish;
 pub mod intent;
 pub mod line;
+pub mod moves;
 pub mod notice;
 pub mod order;
 pub mod prepare;
 pub mod progress;
 pub mod publish;
 pub mod resolve;
+pub mod review;
 pub mod rewrite;
+pub mod saved_plan;
 pub mod settling;
 pub mod stack;
 pub mod timeline;
@@ -148,11 +154,20 @@ impl StackRef {
 impl Run {
     /// Returns the run of an execution before it has written any document, or `None` if the execution does
     /// not belong to cdkd.
+    ///
+    /// An execution of `cdkd-plan` is always a dry run. Its name gets a prefix that no execution can have, so that whoever may
+    /// only plan cannot overwrite the documents of a deploy (rule U8).
     pub fn of_execution(arn: &str) -> Option<Self> {
         let (_, of_machine) = arn.split_once(":execution:cdkd-")?;
         let (machine, name) = of_machine.split_once(':')?;
         let operation = match machine {
             "deploy" => RunOperation::Deploy,
+            "plan" => {
+                return Some(Self {
+                    dry_run: true,
+                    ..Self::new(arn.to_owned(), format!("plan~{name}"), RunOperation::Deploy)
+                });
+            }
             "destroy" => RunOperation::Destroy,
             "scrub" => RunOperation::Scrub,
             "drift" => RunOperation::Drift,
@@ -249,7 +264,7 @@ pub fn check(key: &str, body: &[u8], expected: Option<&Digest>) -> Result<()> {
         return Ok(());
     }
     Err(Error::new(Code::RunDocumentChanged, format!("the run's document `{key}` was changed since"))
-        .hint("start a new execution, and look who may write the runs bucket: only cdkd's functions should")
+        .hint("start a new run, and look who may write the runs bucket: only cdkd's functions should")
         .detail("document", key))
 }
 
@@ -271,7 +286,7 @@ fn parse<D: Document>(key: &str, body: &[u8]) -> Result<D> {
             Code::InvalidState,
             format!("the run's document `{key}` does not have the documented form: {error}"),
         )
-        .hint("start a new execution; cdkd may have been upgraded while this one was at work")
+        .hint("start a new run; cdkd may have been upgraded while this one was at work")
     })
 }
 

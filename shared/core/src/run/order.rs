@@ -173,6 +173,10 @@ fn insert(sets: &mut [BTreeSet<usize>], at: usize, value: usize) {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
+    use serde_json::json;
+
     use super::*;
     use crate::references::extract::RecordReferences;
     use crate::references::scan;
@@ -180,8 +184,6 @@ mod tests {
     use crate::references::scan::Scan;
     use crate::references::scan::refuse_destroy;
     use crate::references::testing::{consumer, key, producer, record, record_of};
-    use serde_json::json;
-    use std::collections::BTreeMap;
 
     /// `A>B` means that the record of A imports from B, and `A~>B` that it reads an output of B.
     fn uses(stacks: &str, records: &str, reads: Reads) -> Uses {
@@ -332,7 +334,7 @@ mod tests {
         let error = refuse_destroy(&of(&["B", "A"])).unwrap_err();
         insta::assert_snapshot!(error, @r#"
         StackHasActiveImportsError: A (us-east-1), B (us-east-1) cannot be destroyed while others import from them: Jobs (us-east-1) imports `Y` of B (us-east-1); Web (us-east-1) imports `X` of A (us-east-1); Web (us-east-1) imports `Y` of B (us-east-1)
-        hint: either destroy the consumers first: `cdkd-destroy` with {"stacks": ["Jobs", "Web"], "region": "us-east-1"}; or remove their `Fn::ImportValue`, deploy them with `cdkd-deploy`, and start this execution again. There is no way to force it; `Fn::GetStackOutput` reads without protecting
+        hint: either destroy the consumers first: `cdkdctl destroy Jobs Web --region us-east-1`; or remove their `Fn::ImportValue`, deploy them, and start this run again. There is no way to force it; `Fn::GetStackOutput` reads without protecting
         "#);
         assert_eq!((&error.details()["stack"], &error.details()["count"]), (&json!("A"), &json!(3)));
     }

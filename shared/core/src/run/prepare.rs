@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::moves::Move;
+use super::review::Bound;
 use super::{Document, document, order};
 use crate::error::{Code, Error};
 use crate::name::{RecordKey, Region, StackName};
@@ -20,6 +22,9 @@ pub struct Prepared {
     pub released: Vec<ReleasedExport>,
     /// The results for the stacks, by their ids. A stack without held exports and warnings may be missing.
     pub stacks: BTreeMap<String, PreparedStack>,
+    /// The moves to make before the first stack is deployed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<Move>,
 }
 
 document!(Prepared, "prepared.json", execution);
@@ -36,6 +41,11 @@ pub struct PreparedStack {
     /// The exports that stay until the clean-up, because other stacks of the run import them on record.
     pub held: Vec<String>,
     pub warnings: Vec<String>,
+    /// The ids of the resources to replace although they have not changed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recreate: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bound: Option<Bound>,
 }
 
 impl Prepared {
@@ -45,7 +55,7 @@ impl Prepared {
             region: key.region.clone(),
             export: export.clone(),
         });
-        Self { execution: execution.to_owned(), released: released.collect(), stacks }
+        Self { execution: execution.to_owned(), released: released.collect(), stacks, moves: Vec::new() }
     }
 
     pub fn released(&self) -> ReleasedExports {
@@ -95,16 +105,18 @@ pub fn protection(key: &RecordKey, record: &Record) -> Option<Error> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::references::exports::Withdrawal;
     use crate::references::extract::RecordReferences;
     use crate::references::scan;
     use crate::references::testing::{consumer, key, record};
-    use serde_json::json;
 
     #[test]
     fn what_is_prepared_is_read_back() {
-        let held = PreparedStack { held: vec!["X".into()], warnings: vec!["w".into()] };
+        let held =
+            PreparedStack { held: vec!["X".into()], warnings: vec!["w".into()], ..PreparedStack::default() };
         let released: ReleasedExports = [(key("P"), "X".to_owned())].into();
         let stacks: BTreeMap<_, _> = [(order::id(&key("P")), held.clone())].into();
         let prepared = Prepared::new("e", &released, stacks);

@@ -107,6 +107,7 @@ pub(super) fn record_outputs(
     evaluation: &Evaluation,
     held: &[String],
 ) -> bool {
+    records.record.publish_arrivals();
     records.sync();
     // A nested stack that the template no longer has may still be there, but publishes nothing any more.
     let nothing = Published::default();
@@ -163,10 +164,11 @@ pub(super) fn record_deploy(
 
 #[cfg(test)]
 pub(super) mod testing {
+    use serde_json::json;
+
     use super::*;
     use crate::references::testing::key;
     use crate::state::Import;
-    use serde_json::json;
 
     pub fn import(name: &str) -> Import {
         Import { export_name: name.into(), source_stack: "O".into(), source_region: "us-east-1".into() }
@@ -204,11 +206,12 @@ pub(super) mod testing {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::testing::{evaluation, imports, plan, records};
     use super::*;
     use crate::references::testing::{key, producer, record};
     use crate::state::Row;
-    use serde_json::json;
 
     #[test]
     fn e24_old_and_new_exports_are_there_until_the_clean_up() {

@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::prepare::PreparedStack;
 use super::stack::BoundStack;
 use super::{StackRef, document};
+use crate::assembly::constructs::{path_in, shortened};
 use crate::assembly::description::AdoptedStack;
 use crate::error::Result;
 use crate::input::options::OnExportChange;
@@ -48,6 +49,8 @@ pub struct PlanDocument {
     pub kept: Vec<String>,
     pub held: Vec<String>,
     pub replaced: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moved: Vec<String>,
     pub counts: Counts,
     pub warnings: Vec<String>,
     /// The outputs and exports that a deploy will publish, by their names (rule E3). They are null for a
@@ -88,6 +91,7 @@ impl PlanDocument {
             kept: plan.kept,
             held: plan.held,
             replaced: plan.replaced,
+            moved: plan.moved,
             counts,
             warnings: plan.warnings,
             outputs,
@@ -108,6 +112,7 @@ impl PlanDocument {
             kept: self.kept,
             held: self.held,
             replaced: self.replaced,
+            moved: self.moved,
             warnings: self.warnings,
         }
     }
@@ -141,7 +146,8 @@ impl Resolved {
             // `provision` may have to read attributes that only outputs use.
             applies: plan.applies.len().max(usize::from(plan.publishes)),
             deletes: plan.deletes.len(),
-            held: !(plan.held.is_empty() && plan.replaced.is_empty()),
+            held: !(plan.held.is_empty() && plan.replaced.is_empty())
+                || plan.deletes.iter().any(Step::lets_go),
             stack,
         }
     }
@@ -185,6 +191,8 @@ pub struct UnplannedStack {
     pub adopted: Option<AdoptedStack>,
     /// The physical ids of existing resources that become part of the stack.
     pub existing: IndexMap<String, String>,
+    /// The ids of the resources to replace although they have not changed.
+    pub recreate: Vec<String>,
 }
 
 impl UnplannedStack {
@@ -214,6 +222,7 @@ impl UnplannedStack {
             on_export_change: OnExportChange::default(),
             adopted: None,
             existing: IndexMap::new(),
+            recreate: Vec::new(),
         }
     }
 
@@ -222,7 +231,7 @@ impl UnplannedStack {
     }
 
     /// Returns the stack with its nested stacks.
-    fn tree(&self) -> Result<StackTree<'_>> {
+    pub(super) fn tree(&self) -> Result<StackTree<'_>> {
         self.stack.tree(|path| {
             if let Some(row) = self.record.row(path).filter(|row| row.resource_type() == NESTED) {
                 return row.physical_id().to_owned();
@@ -267,6 +276,22 @@ impl UnplannedStack {
             .keys()
             .map(String::as_str)
             .filter(|path| !path.is_empty() && self.record.row(path).is_none())
+    }
+
+    /// Returns the records by their paths. That of the root has the rows of nested stacks.
+    pub(super) fn records(&self) -> impl Iterator<Item = (&str, &Record)> {
+        std::iter::once(("", &self.record))
+            .chain(self.nested.iter().map(|(path, record)| (path.as_str(), record)))
+    }
+
+    /// Returns the construct paths of the resources by their ids, as the templates of the last deploy have them.
+    pub fn deployed_paths(&self) -> BTreeMap<String, String> {
+        let of_template = |(path, template): (&String, &Template)| {
+            let resources = template.resources.iter();
+            let paths = resources.filter_map(|(own, it)| Some((id(path, own), path_in(&it.metadata)?)));
+            paths.map(|(id, path)| (id, shortened(path).to_owned())).collect::<Vec<_>>()
+        };
+        self.deployed.templates.iter().flat_map(of_template).collect()
     }
 
     /// Returns the record at a path, if there is one.
@@ -314,7 +339,7 @@ impl UnplannedStack {
     /// published is refused before anything is touched.
     pub fn plan(&self, imported: &Imported) -> Result<Planned> {
         let tree = self.tree()?;
-        let mut plan = plan::build_tree(&tree, &self.record, imported)?;
+        let mut plan = plan::build_recreating(&tree, &self.record, imported, &self.recreate)?;
         if let Some(adopted) = &self.adopted {
             plan::adopt(&mut plan, &self.routing.account, &adopted.resources)?;
             plan::check_adoption(&tree, &self.record, imported, &plan, &adopted.resources)?;
@@ -355,10 +380,11 @@ impl UnplannedStack {
                 );
             }
         }
-        plan.publishes = parts.iter().any(|(path, part)| match self.own(path) {
-            Some(own) => part.listing.differs(own),
-            None => part.listing.differs(&new(path)),
-        });
+        plan.publishes = !plan.moved.is_empty()
+            || parts.iter().any(|(path, part)| match self.own(path) {
+                Some(own) => part.listing.differs(own),
+                None => part.listing.differs(&new(path)),
+            });
         for path in self.nested.keys().filter(|path| tree.stack(path).is_err()) {
             let Some(before) = self.before(path) else { continue };
             let gone = StackChanges::new(
@@ -597,7 +623,11 @@ mod tests {
         let changes = StackChanges { difference, ..StackChanges::default() };
         let mut planned = Planned { plan: Plan::new(&key("P")), parts: [(String::new(), changes)].into() };
         assert_eq!(planned.released().len(), 2);
-        planned.hold(PreparedStack { held: vec!["Held".into()], warnings: vec!["w".into()] });
+        planned.hold(PreparedStack {
+            held: vec!["Held".into()],
+            warnings: vec!["w".into()],
+            ..PreparedStack::default()
+        });
         assert_eq!(planned.difference().withdrawn_names(), ["Gone"]);
         assert_eq!((planned.plan.held.len(), planned.plan.warnings.len()), (1, 1));
     }

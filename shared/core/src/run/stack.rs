@@ -72,7 +72,8 @@ impl StackInputs {
         let given = |values: &IndexMap<String, String>| {
             values.iter().map(|(name, value)| (name.clone(), Value::String(value.clone()))).collect()
         };
-        let previous = record.deploy().map(|deploy| deploy.parameters).unwrap_or_default();
+        let previous = record.deploy().filter(|_| !self.config.parameters.ignores_previous);
+        let previous = previous.map(|deploy| deploy.parameters).unwrap_or_default();
         template::bind(
             &self.template,
             &ParameterSources {

@@ -22,6 +22,7 @@ mod coerce;
 mod expand;
 mod name;
 mod path;
+pub mod properties;
 mod reference;
 mod resets;
 pub mod secret_identifier;

@@ -11,13 +11,20 @@ use super::TypeSchema;
 /// the data comes from. The table is compressed in the program, and decompressed when the first type is
 /// looked up.
 static TEXT: LazyLock<String> = LazyLock::new(|| {
-    let deflated: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/types.deflate"));
-    let mut table = String::with_capacity(env!("TYPES_LENGTH").parse().unwrap_or_default());
+    inflate(
+        include_bytes!(concat!(env!("OUT_DIR"), "/types.deflate")),
+        env!("TYPES_LENGTH").parse().unwrap_or_default(),
+    )
+});
+
+/// Decompresses a table, for which `length` bytes are reserved.
+pub(super) fn inflate(deflated: &[u8], length: usize) -> String {
+    let mut table = String::with_capacity(length);
     // This cannot fail, because `build.rs` has compressed the data. A test compares the result with the
     // original.
     let _ = DeflateDecoder::new(deflated).read_to_string(&mut table);
     table
-});
+}
 
 static ENTRIES: LazyLock<Vec<Entry>> = LazyLock::new(|| {
     let lines = TEXT.lines().filter(|line| !line.starts_with('#'));

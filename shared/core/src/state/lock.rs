@@ -166,7 +166,7 @@ impl Lock {
         let hint = if self.execution().is_some() {
             "wait for that execution or stop it; the lock of an execution that has ended is free at once"
         } else {
-            "wait for that tool. If it is surely dead, invoke `cdkd-save-state` with `{\"action\": \"unlock\", \"stack\": …, \"region\": …}`"
+            "wait for that tool. If it is surely dead, run `cdkdctl unlock` with the name of the stack"
         };
         Error::new(
             Code::StackLocked,
@@ -241,7 +241,6 @@ pub fn instant(millis: i64) -> String {
 #[cfg(test)]
 mod tests {
     use super::Liveness::{Ended, Running, Unknown};
-
     use super::*;
 
     const NOW: i64 = 1_796_070_352_000;

@@ -349,12 +349,14 @@ impl Record {
 
     /// Whether both records have the same content, apart from the order of keys and the last write (rule E6).
     pub fn says_the_same(&self, other: &Record) -> bool {
-        let without = |record: &Record| {
-            let mut document = record.document.clone();
-            document.shift_remove("lastModified");
-            Value::Object(document)
-        };
-        same(&without(self), &without(other))
+        same(&self.content(), &other.content())
+    }
+
+    /// Returns the document without the time of the last write.
+    pub fn content(&self) -> Value {
+        let mut document = self.document.clone();
+        document.shift_remove("lastModified");
+        Value::Object(document)
     }
 
     pub(super) fn field(&self, name: &str) -> Option<&Value> {

@@ -205,7 +205,7 @@ fn choose_value(name: &str, parameter: &Parameter, sources: &ParameterSources) -
         .or_else(|| Some((Source::Default, default.as_ref()?)))
         .ok_or_else(|| {
             Error::new(Code::MissingParameter, format!("parameter `{name}` has no value and no default"))
-                .hint(format!("give it a value in the input of the run, under `parameters.<stack>.{name}`"))
+                .hint(format!("give it a value with `--parameters STACK:{name}=VALUE`, or under `parameters` in the input"))
         })?;
     let node = parse_value(name, parameter, written)?;
     refuse_plaintext(name, parameter, &node, true, "value")?;

@@ -44,22 +44,22 @@ mod rules;
 pub(crate) mod sub;
 mod text;
 mod tree;
+pub mod yaml;
 
 pub use bind::{BoundParameters, ParameterSources, Source, bind};
 pub use check::check;
 pub use conditions::conditions;
 pub use evaluate::{evaluate, properties};
 pub use graph::dependencies;
+use indexmap::IndexMap;
 pub use links::{Links, links};
 pub use lookups::{Answers, Lookup, LookupResult, Lookups};
 pub use outputs::{OutputValue, exported_resources, outputs};
 pub use parameters::{Parameter, ParameterType};
 pub use reads::{Imports, NoImports, OutputRead, Reads, reads};
 pub use rules::TAGS;
-pub use tree::{MovedAssets, NestedStack, OpenedStack, RootStack, StackTree, ValueSources, nest};
-
-use indexmap::IndexMap;
 use serde_json::{Map, Value};
+pub use tree::{MovedAssets, NestedStack, OpenedStack, RootStack, StackTree, ValueSources, nest};
 
 use crate::error::{Result, TemplateLocation};
 use crate::value::Node;

@@ -117,7 +117,7 @@ fn document(bytes: &[u8]) -> Result<Map<String, Value>> {
                 Code::InvalidTemplate,
                 format!("the template is not JSON: {reason} at line {line}, column {column}"),
             )
-            .hint("write the template in JSON, as CDK does: cdkd does not read YAML")
+            .hint("correct the file, or run `cdk synth` again")
             .detail("line", line)
             .detail("column", column))
         }
@@ -381,8 +381,9 @@ impl Reader {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     #[test]
     fn every_section_is_read() {

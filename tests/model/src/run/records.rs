@@ -246,7 +246,7 @@ impl Run {
             imported.etags.insert(producer.clone(), record.etag());
         }
         let mut planned = self.changes(world, imported);
-        planned.hold(PreparedStack { held: self.part().held.clone(), warnings: Vec::new() });
+        planned.hold(PreparedStack { held: self.part().held.clone(), ..PreparedStack::default() });
         self.part_mut().planned = Some(Print::new(planned));
         Ok(())
     }

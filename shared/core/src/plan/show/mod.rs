@@ -3,19 +3,25 @@
 //! Both contain stored forms, so a secret is its dynamic reference or a mask. They contain no time and no
 //! execution, so equal plans give equal bytes.
 
+pub mod approval;
 mod page;
 mod right;
 mod text;
 
+use std::collections::BTreeMap;
+
 pub use page::page;
-pub use text::text;
-
 use serde_json::{Map, Value, json};
+pub use text::{Remarks, report, security, text};
 
+use super::losses::loses_data;
 use super::{Operation, Plan, Step, rights};
 use crate::schema::same;
 use crate::state::tree::parts;
 use crate::value::MASK;
+
+/// How many names are listed before the rest is only counted.
+const NAMED: usize = 10;
 
 /// An output or an export, before and after the deploy.
 #[derive(Clone, Debug, PartialEq)]
@@ -45,6 +51,16 @@ pub struct Around {
     pub exports: Vec<Exported>,
     /// The number of assets that a deploy publishes, or finds published.
     pub assets: usize,
+    /// The construct paths by the ids of the resources.
+    pub paths: BTreeMap<String, String>,
+    /// The moves into and out of the stack, each as `{from, to, type, physicalId}`.
+    pub moves: Vec<Value>,
+    /// The moves that would keep resources which the stack loses without them.
+    pub offered: Vec<Value>,
+    /// The resources that the stack loses although equal ones appear, each as `{from, to, type}` with lists of places.
+    pub ambiguous: Vec<Value>,
+    /// The stage of the stack, if the input names nothing in it.
+    pub unnamed_stage: Option<String>,
 }
 
 /// A difference between two sets of properties.
@@ -55,12 +71,15 @@ struct Difference {
     after: Option<Value>,
 }
 
-/// Creates the document: `{stack, region, changes, resources: [{id, nested, type, operation, identifier,
-/// because, mayReplace, policy, repoints, properties: [{path, before, after}]}], unchanged, outputs: [{name, before,
-/// after}], exports: [{name, change, before, after, because, consumers}], assets, warnings, rights: [{id, change, who,
-/// what}]}`. Fields without a value are left out. `rights` are those that a deploy widens. `changes` says whether a deploy would change anything, as far as is known.
+/// Creates the document, which `docs/run-documents.md` describes. Fields without a value are left out. `changes` says whether a
+/// deploy would change anything, as far as is known.
 pub fn document(plan: &Plan, around: &Around) -> Value {
-    let resources: Vec<Value> = plan.steps().map(resource).collect();
+    // That a record changes goes without saying for a resource that moves.
+    let is_implied =
+        |step: &Step| step.lets_go() || step.operation == Operation::Note && plan.moved.contains(&step.id);
+    let steps = plan.steps().filter(|step| around.moves.is_empty() || !is_implied(step));
+    let resources: Vec<Value> =
+        steps.map(|step| resource(step, around.paths.get(&step.logical_id))).collect();
     let changed = |it: &Published| !is_same(it.before.as_ref(), it.after.as_ref());
     let outputs: Vec<Value> = around.outputs.iter().filter(|it| changed(it)).map(published).collect();
     let exports: Vec<Value> = around
@@ -84,18 +103,28 @@ pub fn document(plan: &Plan, around: &Around) -> Value {
         .collect();
     // A resource that is only checked may well stay as it is.
     let steps = plan.steps().any(|step| step.operation != Operation::Check);
-    json!({
+    let mut document = json!({
         "stack": plan.key.stack.as_str(),
         "region": plan.key.region.as_str(),
-        "changes": steps || !outputs.is_empty() || !exports.is_empty(),
+        "changes": steps || !around.moves.is_empty() || !outputs.is_empty() || !exports.is_empty(),
         "resources": resources,
         "unchanged": plan.unchanged,
         "outputs": outputs,
         "exports": exports,
         "assets": around.assets,
         "warnings": plan.warnings,
-        "rights": rights::widened(plan),
-    })
+        "rights": rights::widened(plan), });
+    for (field, rows) in
+        [("moves", &around.moves), ("offeredMoves", &around.offered), ("ambiguousMoves", &around.ambiguous)]
+    {
+        if !rows.is_empty() {
+            document[field] = json!(rows);
+        }
+    }
+    if let Some(stage) = &around.unnamed_stage {
+        document["unnamedStage"] = json!(stage);
+    }
+    document
 }
 
 fn published(it: &Published) -> Value {
@@ -106,9 +135,10 @@ fn published(it: &Published) -> Value {
     Value::Object(row)
 }
 
-fn resource(step: &Step) -> Value {
+fn resource(step: &Step, construct: Option<&String>) -> Value {
     let mut row = Map::new();
     row.insert("id".into(), json!(step.logical_id));
+    row.extend(construct.map(|it| ("path".to_owned(), json!(it))));
     let (path, _) = parts(&step.logical_id);
     if !path.is_empty() {
         row.insert("nested".into(), json!(path));
@@ -125,6 +155,9 @@ fn resource(step: &Step) -> Value {
         row.insert("mayReplace".into(), json!(true));
         row.extend(step.policy.as_ref().map(|it| ("policy".to_owned(), json!(it))));
     }
+    if loses_data(step) {
+        row.insert("losesData".into(), json!(true));
+    }
     if step.repoints {
         row.insert("repoints".into(), json!(true));
     }
@@ -135,6 +168,8 @@ fn resource(step: &Step) -> Value {
         Operation::Update | Operation::Replace => {
             let before = before.unwrap_or_else(|| nothing.clone());
             let mut found = differences(&before, &step.desired);
+            let statements = rights::changed_statements(&before, &step.desired);
+            row.extend((!statements.is_empty()).then(|| ("statements".to_owned(), statements.into())));
             // If a secret now comes from another resource, its stored form is still the same. Only `why`
             // names the property.
             for name in &step.why {
@@ -163,13 +198,71 @@ fn resource(step: &Step) -> Value {
     Value::Object(row)
 }
 
-/// Returns the warning for a resource of the document that may be replaced.
+/// Returns the warning for a resource of the document that may be replaced, or whose data is deleted.
 fn risk(resource: &Value) -> Option<&'static str> {
-    (resource["mayReplace"] == true).then(|| match resource["policy"].as_str() {
-        Some("Retain" | "RetainExceptOnCreate") => "may be replaced, the old one would stay in AWS",
-        Some("Snapshot") => "may be replaced, data would be left only in a snapshot",
-        _ => "may be replaced, data would be lost",
+    Some(match (resource["mayReplace"] == true, resource["policy"].as_str()) {
+        (true, Some("Retain" | "RetainExceptOnCreate")) => "may be replaced, the old one would stay in AWS",
+        (true, Some("Snapshot")) => "may be replaced, data would be left only in a snapshot",
+        (true, _) => "may be replaced, data would be lost",
+        (false, _) if resource["losesData"] != true => return None,
+        (false, Some("Snapshot")) => "its data is left only in a snapshot",
+        (false, _) => "its data is lost",
     })
+}
+
+/// Returns the properties of a resource of the document, without those that its `statements` show better.
+fn other_properties(resource: &Value) -> Vec<&Value> {
+    let is_policy = |row: &Value| {
+        let mut path = word(&row["path"]).split('.');
+        let property = path.next().unwrap_or_default();
+        let is_json = word(&row["after"]).contains("\"Statement\"");
+        (is_json || path.any(|name| name == "Statement"))
+            && items(&resource["statements"]).iter().any(|it| it["property"] == property)
+    };
+    items(&resource["properties"]).iter().filter(|row| !is_policy(row)).collect()
+}
+
+/// Describes the moves in the document of a plan: those that a deploy makes, and those that it does not.
+fn moves_in_words(plan: &Value) -> Vec<String> {
+    let place = |it: &Value| format!("{}.{}", word(&it["stack"]), word(&it["logicalId"]));
+    let places = |all: &Value| items(all).iter().map(place).collect::<Vec<_>>().join(", ");
+    let made = items(&plan["moves"])
+        .iter()
+        .map(|it| format!("> {} moves to {}  {}", place(&it["from"]), place(&it["to"]), word(&it["type"])));
+    let offered = items(&plan["offeredMoves"]).iter().map(|it| {
+        format!(
+            "! {} is equal to {}: `--moves auto` keeps the resource",
+            place(&it["from"]),
+            place(&it["to"])
+        )
+    });
+    let ambiguous = items(&plan["ambiguousMoves"]).iter().map(|it| {
+        format!(
+            "! which of {} becomes which of {} is not guessed: say it with `--moves FILE`",
+            places(&it["from"]),
+            places(&it["to"])
+        )
+    });
+    made.chain(offered).chain(ambiguous).collect()
+}
+
+/// Returns the construct path of a resource of the document, or else its id.
+fn name_of(resource: &Value) -> &str {
+    word(resource.get("path").unwrap_or(&resource["id"]))
+}
+
+fn items(value: &Value) -> &[Value] {
+    value.as_array().map(Vec::as_slice).unwrap_or_default()
+}
+
+fn word(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn listed(names: &[&str]) -> String {
+    let (shown, more) = names.split_at(names.len().min(NAMED));
+    let rest = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
+    format!("{}{rest}", shown.join(", "))
 }
 
 fn is_same(before: Option<&Value>, after: Option<&Value>) -> bool {

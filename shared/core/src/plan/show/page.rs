@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use serde_json::Value;
 
-use super::right;
+use super::{items, moves_in_words, other_properties, right};
 use crate::html::{counted, escaped, fill};
 
 /// The number of properties of a resource that are shown at once. The others unfold.
@@ -15,10 +15,6 @@ pub fn page(plans: &[Value]) -> String {
     let rights: String = plans.iter().map(rights).collect();
     let stacks: String = plans.iter().map(stack).collect();
     fill(include_str!("page.html"), &[("{rights}", rights), ("{stacks}", stacks)])
-}
-
-fn items(value: &Value) -> &[Value] {
-    value.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
 fn word(value: &Value) -> String {
@@ -52,15 +48,18 @@ fn stack(plan: &Value) -> String {
     for resource in items(&plan["resources"]) {
         let operation = word(&resource["operation"]);
         let because: Vec<String> = items(&resource["because"]).iter().map(word).collect();
-        let because = if because.is_empty() {
-            super::risk(resource)
-                .map(|risk| format!("<small class=\"bad\">{risk}</small>"))
-                .unwrap_or_default()
+        let mut because = if because.is_empty() {
+            String::new()
         } else {
             format!("<small>because of {}</small>", because.join(", "))
         };
-        let (id, type_name) = (word(&resource["id"]), word(&resource["type"]));
-        let properties = properties(items(&resource["properties"]));
+        because.extend(super::risk(resource).map(|risk| format!("<small class=\"bad\">{risk}</small>")));
+        let (mut id, type_name) = (word(&resource["id"]), word(&resource["type"]));
+        id.extend(resource.get("path").map(|path| format!("<small>{}</small>", word(path))));
+        let statements = items(&resource["statements"])
+            .iter()
+            .map(|row| format!("<div>{}</div>", escaped(&right::statement_in_words(row))));
+        let properties: String = statements.chain([properties(&other_properties(resource))]).collect();
         let _ = writeln!(
             out,
             "<tr><td class=\"{operation}\">{operation}</td><td>{id}<small>{type_name}</small>{because}</td><td>{properties}</td></tr>"
@@ -82,14 +81,17 @@ fn stack(plan: &Value) -> String {
     if unchanged > 0 {
         let _ = writeln!(out, "<p>{} unchanged</p>", counted(unchanged, "resource"));
     }
+    for moved in moves_in_words(plan) {
+        let _ = writeln!(out, "<p>{}</p>", escaped(&moved));
+    }
     for warning in items(&plan["warnings"]) {
         let _ = writeln!(out, "<p class=\"bad\">{}</p>", word(warning));
     }
     out
 }
 
-fn properties(all: &[Value]) -> String {
-    let line = |row: &Value| format!("<div>{}: {}</div>", word(&row["path"]), change(row));
+fn properties(all: &[&Value]) -> String {
+    let line = |row: &&Value| format!("<div>{}: {}</div>", word(&row["path"]), change(row));
     let (first, more) = all.split_at(all.len().min(SHOWN));
     let mut out: String = first.iter().map(line).collect();
     if !more.is_empty() {
@@ -112,8 +114,9 @@ fn change(row: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     #[test]
     fn a_page_has_the_rights_first_and_no_markup_of_the_app() {

@@ -21,6 +21,18 @@ pub(super) fn in_words(right: &Value) -> String {
     }
 }
 
+/// Describes a row of the field `statements` of a resource.
+pub(super) fn statement_in_words(row: &Value) -> String {
+    let (sign, what) = row.get("after").map_or(('-', &row["before"]), |after| ('+', after));
+    let mut words = vec![sign.to_string(), text(&what["Effect"])];
+    for (field, joint) in [("Principal", ""), ("NotPrincipal", "all but ")] {
+        words.extend(what.get(field).map(|who| format!("{joint}{}:", principals(who).join(", "))));
+    }
+    words.push(statement(what));
+    words.extend(what["Sid"].as_str().map(|sid| format!("({sid})")));
+    words.join(" ")
+}
+
 /// Describes the actions, resources and conditions of a statement.
 fn statement(what: &Value) -> String {
     let except = texts(&what["NotAction"]).join(", ");
@@ -89,8 +101,9 @@ fn text(value: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     #[test]
     fn a_right_is_a_sentence() {

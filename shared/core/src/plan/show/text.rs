@@ -4,15 +4,13 @@ use std::fmt::Write as _;
 
 use serde_json::Value;
 
-use super::right;
+use super::{items, listed, moves_in_words, name_of, other_properties, right, word};
+use crate::text::several;
 
 /// The width of a terminal in columns.
 const WIDTH: usize = 80;
 /// How many properties of a new resource are shown. The document has all of them.
 const SHOWN: usize = 8;
-/// How many names are listed before the rest is only counted.
-const NAMED: usize = 10;
-
 /// Returns the character at the beginning of a resource's line.
 fn sign(operation: &str) -> char {
     match operation {
@@ -39,8 +37,33 @@ const COUNTED: [(&str, &str); 8] = [
     ("check", "that may change with others"),
 ];
 
+/// What is said about a run as a whole.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Remarks<'a> {
+    pub notices: &'a [String],
+    /// Those that the plan of a stack has are not repeated.
+    pub warnings: &'a [String],
+    /// The number of reasons for which a deploy would be refused. The warnings name them.
+    pub refusals: usize,
+    pub plan_id: Option<&'a str>,
+}
+
 /// Writes the plans of a run, in their order. `plans` are their documents.
 pub fn text(plans: &[Value]) -> String {
+    report(plans, Remarks::default())
+}
+
+/// Writes only the rights that the plans widen.
+pub fn security(plans: &[Value]) -> String {
+    let mut out = String::new();
+    for plan in plans {
+        rights(&mut out, plan);
+    }
+    if out.is_empty() { "No permissions are widened.\n".to_owned() } else { out }
+}
+
+/// Writes the plans of a run, and the remarks below them.
+pub fn report(plans: &[Value], remarks: Remarks<'_>) -> String {
     let mut out = String::new();
     for plan in plans {
         rights(&mut out, plan);
@@ -50,7 +73,22 @@ pub fn text(plans: &[Value]) -> String {
         out.push('\n');
     }
     let changed = plans.iter().filter(|plan| plan["changes"] == true).count();
+    for notice in remarks.notices {
+        whole(&mut out, 0, &format!("Note: {notice}"));
+    }
+    let is_shown = |warning: &String| {
+        plans.iter().flat_map(|plan| items(&plan["warnings"])).any(|shown| shown == warning)
+    };
+    for warning in remarks.warnings.iter().filter(|warning| !is_shown(warning)) {
+        whole(&mut out, 0, &format!("! {warning}"));
+    }
+    if remarks.refusals > 0 {
+        line(&mut out, 0, &format!("A deploy would be refused for {}.", several(remarks.refusals, "reason")));
+    } else if let Some(id) = remarks.plan_id.filter(|_| changed > 0) {
+        line(&mut out, 0, &format!("Deploy it: cdkdctl deploy --plan {id}"));
+    }
     let summary = match (changed, plans.len()) {
+        (0, 0) => "No stack is planned.".to_owned(),
         (0, 1) => "Nothing to change.".to_owned(),
         (0, all) => format!("Nothing to change in {all} stacks."),
         (1, 1) => "1 stack changes.".to_owned(),
@@ -72,16 +110,10 @@ fn rights(out: &mut String, plan: &Value) {
         let id = word(&right["id"]);
         if id != resource {
             resource = id;
-            wrapped(out, 2, id);
+            let described = items(&plan["resources"]).iter().find(|it| it["id"] == id);
+            wrapped(out, 2, described.map_or(id, name_of));
         }
-        // A long ARN is broken over lines, because nothing of it may be left out.
-        let words = right::in_words(right);
-        let words = words.split(' ').flat_map(|word| {
-            let letters: Vec<char> = word.chars().collect();
-            let parts = letters.chunks(WIDTH - 6).map(|part| part.iter().collect::<String>());
-            parts.collect::<Vec<_>>()
-        });
-        wrapped(out, 4, &words.collect::<Vec<_>>().join(" "));
+        whole(out, 4, &right::in_words(right));
     }
     out.push('\n');
 }
@@ -106,6 +138,9 @@ fn stack(out: &mut String, plan: &Value) {
             );
         }
         one(out, resource, if path.is_empty() { 2 } else { 4 });
+    }
+    for moved in moves_in_words(plan) {
+        wrapped(out, 2, &moved);
     }
     rows(out, "outputs", items(&plan["outputs"]), |out, row| {
         let change = match (row.get("before"), row.get("after")) {
@@ -134,6 +169,9 @@ fn stack(out: &mut String, plan: &Value) {
         let noun = if assets == 1 { "asset" } else { "assets" };
         line(out, 2, &format!("{assets} {noun}, published unless they are there"));
     }
+    if let Some(stage) = plan["unnamedStage"].as_str().filter(|_| plan["changes"] == true) {
+        wrapped(out, 2, &format!("! it is in the stage {stage}, which was not named"));
+    }
     for warning in items(&plan["warnings"]) {
         wrapped(out, 2, &format!("! {}", word(warning)));
     }
@@ -148,6 +186,8 @@ fn counts(plan: &Value) -> String {
             (count > 0).then(|| format!("{count} {words}"))
         })
         .collect();
+    let moves = items(&plan["moves"]).len();
+    told.extend((moves > 0).then(|| format!("{moves} to move")));
     let unchanged = plan["unchanged"].as_u64().unwrap_or(0);
     if told.is_empty() && plan["changes"] != true {
         return "nothing to change".to_owned();
@@ -163,6 +203,9 @@ fn one(out: &mut String, resource: &Value, indent: usize) {
     let id = word(&resource["id"]);
     let id = id.rsplit('~').next().unwrap_or(id);
     let mut head = format!("{} {id}  {}", sign(operation), word(&resource["type"]));
+    if let Some(path) = resource["path"].as_str() {
+        let _ = write!(head, "  {path}");
+    }
     match operation {
         "replace" => {
             let because: Vec<&str> = items(&resource["because"]).iter().map(word).collect();
@@ -180,7 +223,10 @@ fn one(out: &mut String, resource: &Value, indent: usize) {
     if let Some(risk) = super::risk(resource) {
         wrapped(out, indent + 4, &format!("! {risk}"));
     }
-    let properties = items(&resource["properties"]);
+    for statement in items(&resource["statements"]) {
+        whole(out, indent + 4, &right::statement_in_words(statement));
+    }
+    let properties = other_properties(resource);
     let most = if operation == "create" { SHOWN } else { usize::MAX };
     for property in properties.iter().take(most) {
         let change = match (property.get("before"), property.get("after")) {
@@ -202,14 +248,23 @@ fn value(out: &mut String, indent: usize, sign: char, name: &str, row: &Value) {
         (Some(before), Some(after)) if before == after => vec![format!("{after} (another secret)")],
         (before, after) => before.into_iter().chain(after).collect(),
     };
-    let whole = format!("{sign} {name}: {}", values.join(" → "));
-    if indent + width(&whole) <= WIDTH {
-        return line(out, indent, &whole);
+    let joined = format!("{sign} {name}: {}", values.join(" → "));
+    if indent + width(&joined) <= WIDTH {
+        return line(out, indent, &joined);
     }
     line(out, indent, &format!("{sign} {name}:"));
     let placeholders: &[&str] = if values.len() == 2 { &["  ", "→ "] } else { &["  "] };
+    // Long values would look the same if they were cut before their first difference.
+    let room = WIDTH.saturating_sub(indent + 4);
+    let equal = match values.as_slice() {
+        [before, after] if width(before).max(width(after)) > room => {
+            before.chars().zip(after.chars()).take_while(|(a, b)| a == b).count()
+        }
+        _ => 0,
+    };
+    let (skipped, dots) = if equal > room / 2 { (equal - room / 4, "…") } else { (0, "") };
     for (mark, value) in placeholders.iter().zip(values) {
-        line(out, indent + 2, &format!("{mark}{value}"));
+        line(out, indent + 2, &format!("{mark}{dots}{}", value.chars().skip(skipped).collect::<String>()));
     }
 }
 
@@ -228,20 +283,6 @@ fn rows(out: &mut String, title: &str, rows: &[Value], show: impl Fn(&mut String
             show(out, row);
         }
     }
-}
-
-fn items(value: &Value) -> &[Value] {
-    value.as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
-fn word(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-fn listed(names: &[&str]) -> String {
-    let (shown, more) = names.split_at(names.len().min(NAMED));
-    let rest = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
-    format!("{}{rest}", shown.join(", "))
 }
 
 fn width(text: &str) -> usize {
@@ -264,6 +305,15 @@ fn line(out: &mut String, indent: usize, text: &str) {
     out.push('\n');
 }
 
+/// Writes a text of which nothing may be left out. A long word, such as an ARN, is broken over lines.
+fn whole(out: &mut String, indent: usize, text: &str) {
+    let words = text.split(' ').flat_map(|word| {
+        let letters: Vec<char> = word.chars().collect();
+        letters.chunks(WIDTH - indent - 2).map(|part| part.iter().collect::<String>()).collect::<Vec<_>>()
+    });
+    wrapped(out, indent, &words.collect::<Vec<_>>().join(" "));
+}
+
 /// Writes a text and breaks it between words. All lines but the first are indented by two more columns.
 fn wrapped(out: &mut String, indent: usize, text: &str) {
     let mut current = String::new();
@@ -284,9 +334,10 @@ fn wrapped(out: &mut String, indent: usize, text: &str) {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
     use serde_json::json;
+
+    use super::*;
 
     fn plan(more: &Value) -> Value {
         let mut plan = json!({
@@ -349,8 +400,8 @@ Web (eu-west-1): 1 to create, 1 to update, 2 to replace, 1 to delete, 1 to leave
       ~ Environment.Variables.URL: \"u\" → (known after `Queue`)
       ~ Environment.Variables.PW: \"***\" (another secret)
       ~ Role:
-          \"arn:aws:iam::123456789012:role/service-role/a-very-long-name-of-a-ro…
-        → \"arn:aws:iam::123456789012:role/service-role/a-very-long-name-of-a-ro…
+          …that-does-not-fit\"
+        → …that-does-not-fit-2\"
       - Layers: []
   ± Table  AWS::DynamoDB::Table  new, because of KeySchema, TableName
       ~ TableName: \"a\" → \"b\"
@@ -437,5 +488,30 @@ Web (eu-west-1): 1 to create, 1 to update, 2 to replace, 1 to delete, 1 to leave
             }
             prop_assert_eq!(text(&[document]), shown);
         }
+    }
+
+    #[test]
+    fn policies_are_compared_statement_by_statement_and_long_values_from_their_first_difference() {
+        let statement =
+            |action: &str| serde_json::json!({"Effect": "Allow", "Action": action, "Resource": "*"});
+        let policy = |statements: &[Value]| serde_json::json!({"PolicyDocument": {"Statement": statements}});
+        let (before, after) = (
+            policy(&[statement("s3:GetObject"), statement("sqs:*")]),
+            policy(&[statement("sqs:*"), statement("s3:*")]),
+        );
+        let long = |end: &str| format!("{}{end}", "x".repeat(100));
+        let resource = serde_json::json!({"id": "Policy", "path": "Api/Role/Policy", "type": "AWS::IAM::Policy", "operation": "update",
+            "statements": crate::plan::rights::changed_statements(&before, &after),
+            "properties": [{"path": "PolicyDocument.Statement.0.Action"}, {"path": "Note", "before": long("old"), "after": long("new")}]});
+        let mut out = String::new();
+        one(&mut out, &resource, 0);
+        insta::assert_snapshot!(out, @r#"
+        ~ Policy  AWS::IAM::Policy  Api/Role/Policy
+            - Allow s3:GetObject on *
+            + Allow s3:* on *
+            ~ Note:
+                …xxxxxxxxxxxxxxxxxxold"
+              → …xxxxxxxxxxxxxxxxxxnew"
+        "#);
     }
 }

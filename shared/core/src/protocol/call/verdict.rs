@@ -225,7 +225,7 @@ pub(crate) fn failed_call(
             "that is what the handler of the custom resource said or did; its log tells more"
         }
         "ServiceLimitExceeded" => "raise the quota, or delete what is not needed",
-        _ => "the message is of the service; correct the cause and start the execution again",
+        _ => "the message is of the service; correct the cause and start the run again",
     };
     let (path, logical_id) = parts(id);
     // The error names a nested stack by its record (rule E8).

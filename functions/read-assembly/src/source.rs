@@ -1,0 +1,155 @@
+//! Reads an assembly from S3, where it is a zip or the objects below a prefix.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use cdkd_aws::edge::Invocation;
+use cdkd_aws::store::Listed;
+use cdkd_core::assembly::input::{DeployInput, Location};
+use cdkd_core::assembly::source::assembly_not_found;
+use cdkd_core::assembly::zip::{TAIL, ZipIndex, inflate, locate_end, read_directory};
+use cdkd_core::assembly::{AssemblyReader, Request, Selection};
+use cdkd_core::assets::mode::{CDK_JSON, opted_out};
+use cdkd_core::assets::table::{AssetRedirections, DeployTarget};
+use cdkd_core::run::assets::{FoundUpload, Listing, Upload, missing_assets, upload_changed};
+use cdkd_core::{Code, Error, Result};
+use futures::stream::{self, StreamExt, TryStreamExt};
+
+use crate::IN_FLIGHT;
+
+/// An assembly in S3.
+pub(crate) struct Source<'a> {
+    invocation: &'a Invocation,
+    location: &'a Location,
+    zip: Option<Zip>,
+}
+
+/// An upload that is one object.
+struct Zip {
+    etag: String,
+    directory: ZipIndex,
+    /// The end of the object, where the directory is. A small upload is all in it.
+    tail: Vec<u8>,
+    /// Where the tail begins.
+    offset: u64,
+}
+
+impl Zip {
+    /// Returns a part of the object, if it has been read with the directory.
+    fn known(&self, offset: u64, length: u64) -> Option<&[u8]> {
+        let start = usize::try_from(offset.checked_sub(self.offset)?).ok()?;
+        self.tail.get(start..start.checked_add(usize::try_from(length).ok()?)?)
+    }
+}
+
+impl<'a> Source<'a> {
+    pub async fn open(invocation: &'a Invocation, location: &'a Location) -> Result<Self> {
+        let mut source = Self { invocation, location, zip: None };
+        if let Location::Zip { bucket, key } = location {
+            let found = invocation.aws.store.find(bucket, key).await;
+            let found = found.map_err(|error| unreadable(location, error))?;
+            let Listed { etag, size, .. } = found.ok_or_else(|| assembly_not_found(&location.to_string()))?;
+            let mut offset = size.saturating_sub(TAIL);
+            let mut tail = source.range(&etag, offset, TAIL.min(size)).await?;
+            let directory = locate_end(&tail, size)?;
+            if !directory.within(tail.len() as u64) {
+                offset = directory.offset;
+                tail = source.range(&etag, offset, directory.len).await?;
+            }
+            source.zip = Some(Zip { directory: read_directory(&tail, size)?, etag, tail, offset });
+        }
+        Ok(source)
+    }
+
+    /// Reads a part of the zip, which has to be the one that was found first (rule U4).
+    async fn range(&self, etag: &str, offset: u64, length: u64) -> Result<Vec<u8>> {
+        let (bucket, key) = (self.location.bucket(), self.location.key_of(""));
+        let bytes = self.invocation.aws.store.range_if_match((bucket, &key, etag), offset, length).await?;
+        bytes.ok_or_else(|| upload_changed(&self.location.to_string()))
+    }
+
+    /// Returns the current version of the upload with the assets at the given paths, and a warning for each that it lacks.
+    pub async fn upload(&self, assets: &BTreeSet<String>) -> Result<(Upload, Vec<String>)> {
+        let (found, missing) = if let Some(zip) = &self.zip {
+            let files = zip.directory.entries().map(|entry| entry.path.as_str());
+            (FoundUpload::Zip(zip.etag.clone()), missing_assets(assets, files))
+        } else if assets.is_empty() {
+            (FoundUpload::Prefix(Listing::default()), Vec::new())
+        } else {
+            let prefix = self.location.key_of("");
+            let listed = self.invocation.aws.store.list(self.location.bucket(), &prefix).await?;
+            let objects =
+                listed.iter().filter_map(|it| Some((it.key.strip_prefix(&prefix)?, it.etag.as_str())));
+            (
+                FoundUpload::Prefix(Listing::new(objects.clone())),
+                missing_assets(assets, objects.map(|(path, _)| path)),
+            )
+        };
+        Ok((Upload::new(self.location.to_string(), &found, assets.iter().map(String::as_str)), missing))
+    }
+
+    /// Whether the input or the `cdk.json` of the upload says that assets stay in the storage of `cdk
+    /// bootstrap`. The file is read only if it can matter.
+    pub async fn stays_with_cdk_bootstrap(&self, input: &DeployInput, selection: &Selection) -> Result<bool> {
+        let option = input.options.use_cdk_bootstrap_assets;
+        let has_assets_there = selection.stacks.iter().any(|stack| {
+            let target = DeployTarget { account: &stack.account, region: &stack.region };
+            AssetRedirections::is_needed(&stack.asset_manifests, target)
+        });
+        let is_read = option.is_none() && has_assets_there;
+        let cdk_json = if is_read { self.document(CDK_JSON).await? } else { None };
+        opted_out(option, cdk_json.as_deref())
+    }
+
+    pub async fn select(&self, request: Request) -> Result<Selection> {
+        let mut opening = AssemblyReader::new(request);
+        let mut first = true;
+        loop {
+            let needed = opening.need();
+            if needed.is_empty() {
+                return opening.finish();
+            }
+            let reads = needed.iter().map(|path| self.document(path));
+            let documents: Vec<_> = stream::iter(reads).buffered(IN_FLIGHT).try_collect().await?;
+            for (path, document) in needed.iter().zip(documents) {
+                // If there is nothing at all below the prefix, the error is about the address, not about a
+                // missing manifest.
+                if first && document.is_none() && self.is_nothing().await? {
+                    return Err(assembly_not_found(&self.location.to_string()));
+                }
+                opening.supply(path, document)?;
+            }
+            first = false;
+        }
+    }
+
+    async fn document(&self, path: &str) -> Result<Option<Vec<u8>>> {
+        if let Some(zip) = &self.zip {
+            let Some(entry) = zip.directory.document(path)? else { return Ok(None) };
+            let (offset, length) = zip.directory.entry_range(entry);
+            let bytes = match zip.known(offset, length) {
+                Some(bytes) => Cow::Borrowed(bytes),
+                None => Cow::Owned(self.range(&zip.etag, offset, length).await?),
+            };
+            return inflate(entry, &bytes).map(Some);
+        }
+        let (bucket, place) = (self.location.bucket(), self.location.key_of(path));
+        let object = self.invocation.aws.store.get(bucket, &place).await;
+        Ok(object.map_err(|error| unreadable(self.location, error))?.map(|object| object.body))
+    }
+
+    async fn is_nothing(&self) -> Result<bool> {
+        let Location::Prefix { bucket, prefix } = self.location else { return Ok(false) };
+        Ok(self.invocation.aws.store.list(bucket, prefix).await?.is_empty())
+    }
+}
+
+/// Returns the error for an upload that cannot be read. To the user, a missing bucket or permission is a
+/// wrong address.
+fn unreadable(location: &Location, error: Error) -> Error {
+    if matches!(error.code(), Code::BucketUnavailable | Code::AccessDenied) {
+        let why = error.message().to_owned();
+        return assembly_not_found(&location.to_string()).detail("why", why);
+    }
+    error
+}

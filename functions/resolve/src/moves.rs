@@ -1,0 +1,139 @@
+//! Decides which resources of a run move, and makes the moves in the records. See [`cdkd_core::run::moves`].
+
+use cdkd_aws::edge::Invocation;
+use cdkd_aws::references::View;
+use cdkd_aws::store::stack::{Session, StackRecordStore, Then};
+use cdkd_core::input::moves::MoveResources;
+use cdkd_core::resource_types::facts;
+use cdkd_core::run::begin::note_deploy;
+use cdkd_core::run::moves::{Ambiguity, Move, Mover, changes};
+use cdkd_core::run::prepare::Prepared;
+use cdkd_core::run::resolve::UnplannedStack;
+use cdkd_core::run::review::Review;
+use cdkd_core::run::{Run, StackRef};
+use cdkd_core::{Error, Kind, Result};
+
+use crate::plans::forecast;
+use crate::{each, read};
+
+#[derive(Default)]
+pub(crate) struct Moves {
+    /// The moves that a deploy makes.
+    pub decided: Vec<Move>,
+    /// Only in a dry run: the moves that `auto` would add.
+    pub offered: Vec<Move>,
+    pub ambiguities: Vec<Ambiguity>,
+    pub refusals: Vec<Error>,
+}
+
+/// Decides the moves, and gives the stacks the records that they will have afterwards.
+pub(crate) async fn decide(
+    (invocation, run, view): (&Invocation, &Run, &View<'_>),
+    review: &Review,
+    stacks: &mut [UnplannedStack],
+) -> Result<Moves> {
+    let wanted = &review.moves;
+    let is_unfinished = stacks.iter().any(|stack| stack.record.has_unfinished_moves());
+    if !run.dry_run && !is_unfinished && *wanted == MoveResources::default() {
+        return Ok(Moves::default());
+    }
+    let mut mover = Mover::new(stacks)?;
+    for key in mover.partners() {
+        if let Some(record) = read::records(invocation, run, &key).await?.root {
+            mover.know(key, record);
+        }
+    }
+    mover.request(wanted, &invocation.settings.account)?;
+    let (mut offered, mut ambiguities) = (Vec::new(), Vec::new());
+    if wanted.auto {
+        move_equal(invocation, view, stacks, &mut mover).await?;
+        ambiguities.clone_from(&mover.ambiguities);
+    } else if run.dry_run {
+        let mut trial = mover.clone();
+        // The plan reports what is wrong with a stack.
+        if let Err(error) = move_equal(invocation, view, stacks, &mut trial).await
+            && error.kind() == Kind::Retryable
+        {
+            return Err(error);
+        }
+        offered = trial.moves.split_off(mover.moves.len());
+        ambiguities = trial.ambiguities;
+        // Within a stack, an attachment gets another logical id without harm, so nobody is asked about that alone.
+        if offered.iter().all(|it| it.from.stack == it.to.stack && facts(&it.type_name).is_attachment) {
+            offered.clear();
+        }
+    }
+    for (stack, record) in stacks.iter_mut().zip(mover.records()) {
+        stack.record.clone_from(record);
+    }
+    Ok(Moves {
+        refusals: mover.refusals(&review.allow_data_loss),
+        decided: mover.moves,
+        offered,
+        ambiguities,
+    })
+}
+
+/// Moves equal resources in rounds, because a resource can be compared only when those to which it refers have moved.
+async fn move_equal(
+    invocation: &Invocation,
+    view: &View<'_>,
+    stacks: &[UnplannedStack],
+    mover: &mut Mover,
+) -> Result<()> {
+    while mover.has_candidates() {
+        let mut forecast = forecast(stacks)?;
+        let (released, mut newcomers) = (forecast.released(), Vec::new());
+        for stack in stacks {
+            let imported = view.import(stack.key(), &stack.reads(), &forecast, &released).await?;
+            let evaluate = || mover.evaluate(stack, &imported);
+            let (new, listings) =
+                invocation.evaluate(&stack.key().region, &stack.stack.lookups, evaluate).await?;
+            newcomers.extend(new);
+            for (key, listing) in &listings {
+                forecast.plan(key, listing);
+            }
+        }
+        if !mover.move_equal(&newcomers) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Makes the moves that `prepare` has decided. Another try goes on where this one has stopped.
+pub(crate) async fn make(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<()> {
+    let moves = &invocation.documents(run).read::<Prepared>().await?.moves;
+    let with = |counts: fn(&Move, &StackRef) -> bool| -> Vec<&StackRef> {
+        stacks.iter().filter(|stack| moves.iter().any(|it| counts(it, stack))).collect()
+    };
+    let involved = with(|it, stack| it.leaves(&stack.key()) || it.enters(&stack.key()));
+    let departures = each(&involved, |stack| {
+        Session::work_on(invocation, run, stack, Then::Leave, async |session| {
+            let mut records = session.record().await?;
+            let departures = changes::departures(&session.key, &records.record, moves);
+            session.change(&mut records, departures).await?;
+            save(session, &mut records).await?;
+            Ok(changes::in_transit(&session.key, &records.record, moves))
+        })
+    });
+    let in_transit = &Error::collect(departures.await)?.concat();
+    let targets = with(|it, stack| it.enters(&stack.key()) && !it.leaves(&stack.key()));
+    let arrivals = each(&targets, |stack| {
+        Session::work_on(invocation, run, stack, Then::Leave, async |session| {
+            let mut records = session.record().await?;
+            for change in changes::arrivals(&session.key, &records.record, in_transit, moves) {
+                change.apply(&mut records.record);
+            }
+            save(session, &mut records).await
+        })
+    });
+    Error::collect(arrivals.await).map(drop)
+}
+
+async fn save(session: &Session, records: &mut StackRecordStore) -> Result<()> {
+    if records.stored("").is_none() && !records.record.is_empty() {
+        note_deploy(&mut records.record, false, &session.stack_id);
+    }
+    records.save().await.map(drop)
+}

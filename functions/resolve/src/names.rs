@@ -1,0 +1,53 @@
+//! Asks AWS in a dry run whether the fixed names of new resources are free.
+
+use std::time::Duration;
+
+use cdkd_aws::edge::Invocation;
+use cdkd_aws::store::stack::read_journal;
+use cdkd_core::Error;
+use cdkd_core::plan::Operation;
+use cdkd_core::plan::diagnostics::{FixedName, fixed_names};
+use cdkd_core::run::resolve::{Planned, UnplannedStack};
+
+use crate::each;
+
+/// How many names of a stack are asked for, and for how long. The plan must stay quick, and the deploy finds out anyway.
+const MOST: usize = 64;
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Returns an error for each name of a stack that is taken. `earlier` are the stacks before it, which may give a name up in time.
+pub(crate) async fn taken(
+    invocation: &Invocation,
+    (stack, planned): &(UnplannedStack, Planned),
+    earlier: &[(UnplannedStack, Planned)],
+) -> Vec<Error> {
+    let key = stack.key();
+    let is_given_up = |wanted: &FixedName<'_>| {
+        let mut deletes = earlier
+            .iter()
+            .filter(|(other, _)| other.key().region == key.region)
+            .flat_map(|(_, other)| &other.plan.deletes);
+        deletes.any(|step| {
+            step.operation == Operation::Delete
+                && step.type_name == wanted.step.type_name
+                && step.identifier.as_ref() == Some(&wanted.identifier)
+        })
+    };
+    let mut names = fixed_names(&planned.plan, &stack.record, &invocation.settings.account);
+    names.retain(|wanted| !is_given_up(wanted));
+    names.truncate(MOST);
+    let cloud_control = &invocation.aws.cloud_control.of(&key.region);
+    let end = tokio::time::Instant::now() + invocation.left(PATIENCE).min(PATIENCE);
+    let found = each(&names, |wanted| async move {
+        let found =
+            tokio::time::timeout_at(end, cloud_control.read(&wanted.step.type_name, &wanted.identifier))
+                .await;
+        matches!(found, Ok(Ok(Some(_)))).then(|| wanted.taken(key))
+    });
+    let taken: Vec<Error> = found.await.into_iter().flatten().collect();
+    // A run that is at work, or has died, may have created these resources for this very stack.
+    let is_settled = async || {
+        read_journal(invocation, key).await.is_ok_and(|it| it.changes.is_empty() && it.open.is_empty())
+    };
+    if taken.is_empty() || is_settled().await { taken } else { Vec::new() }
+}

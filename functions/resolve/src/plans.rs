@@ -1,0 +1,242 @@
+//! Plans all stacks of a deploy together, and finds out what speaks against these plans.
+
+use std::collections::BTreeMap;
+
+use cdkd_aws::edge::Invocation;
+use cdkd_aws::references::View;
+use cdkd_core::digest::Digest;
+use cdkd_core::name::RecordKey;
+use cdkd_core::plan::show;
+use cdkd_core::references::export_state::{ReleasedExports, lock_of};
+use cdkd_core::references::forecast::Forecast;
+use cdkd_core::references::scan::{self, Consumer, Intent as Scanned};
+use cdkd_core::run::config::RunConfig;
+use cdkd_core::run::moves::Move;
+use cdkd_core::run::order::id;
+use cdkd_core::run::prepare::{PreparedStack, held};
+use cdkd_core::run::resolve::{Planned, UnplannedStack};
+use cdkd_core::run::review::{Names, Review, is_downstream};
+use cdkd_core::run::saved_plan::{Basis, check_bases, digest_of_records};
+use cdkd_core::run::{Run, StackRef};
+use cdkd_core::state::tree::key_of;
+use cdkd_core::{Error, Result};
+use serde_json::{Value, json};
+
+use crate::moves::{self, Moves};
+use crate::{each, read};
+
+/// The plans of a whole deploy, each as if those before it were carried out.
+pub(crate) struct RunPlans<'a> {
+    pub stacks: Vec<(UnplannedStack, Planned)>,
+    pub released: ReleasedExports,
+    pub view: View<'a>,
+    keys: Vec<RecordKey>,
+    pub moves: Moves,
+    /// What the plans were made from, if they are kept or compared.
+    pub bases: Vec<(RecordKey, Basis)>,
+    invocation: &'a Invocation,
+    review: &'a Review,
+    /// The construct paths of each stack's resources, if people read the plans or name resources.
+    paths: Vec<BTreeMap<String, String>>,
+}
+
+impl<'a> RunPlans<'a> {
+    /// Plans all stacks. The error combines what is wrong with any of them.
+    pub async fn new(
+        invocation: &'a Invocation,
+        run: &'a Run,
+        config: &'a RunConfig,
+        stacks: &[StackRef],
+    ) -> Result<Self> {
+        let view = View::of_run(invocation, run, config.deploy()?);
+        let read =
+            |stack| read::stack(invocation, run, stack, config, config.early_lookups(&StackRef::key(stack)));
+        let mut unplanned = Error::collect(each(stacks, read).await)?;
+        let review = &config.deploy()?.review;
+        let is_compared = review.approved.is_some() || review.to_save.is_some();
+        let digests: Vec<Digest> = unplanned.iter().filter(|_| is_compared).map(digest_of_records).collect();
+        let moves = Box::pin(moves::decide((invocation, run, &view), review, &mut unplanned)).await?;
+        let paths = if run.dry_run || review.is_needed() {
+            paths(invocation, run, &unplanned).await?
+        } else {
+            Vec::new()
+        };
+        let named: Vec<_> = unplanned
+            .iter()
+            .zip(&paths)
+            .map(|(stack, paths)| (Names { key: stack.key(), paths }, stack))
+            .collect();
+        let recreated = review.recreated(&named)?;
+        for (stack, ids) in unplanned.iter_mut().zip(recreated) {
+            stack.recreate = ids;
+        }
+        let mut forecast = forecast(&unplanned)?;
+        let released = forecast.released();
+        let mut planned = Vec::new();
+        for stack in unplanned {
+            let plan = match view.import(stack.key(), &stack.reads(), &forecast, &released).await {
+                Ok(imported) => read::plan(invocation, &stack, &imported).await,
+                Err(error) => Err(error),
+            };
+            match &plan {
+                Ok(plan) => {
+                    for (path, part) in &plan.parts {
+                        forecast.plan(&key_of(stack.key(), path), &part.listing);
+                    }
+                }
+                Err(_) => forecast.fail(stack.key()),
+            }
+            planned.push(plan.map(|plan| (stack, plan)));
+        }
+        let keys: Vec<RecordKey> = stacks.iter().map(StackRef::key).collect();
+        let stacks = Error::collect(planned).map_err(|error| match moves.offered.first() {
+            Some(Move { from, to, .. }) => {
+                let hint = error.hint_text().map(|hint| format!(". Otherwise: {hint}")).unwrap_or_default();
+                error.hint(format!("if `{from}` has only become `{to}`, keep it with `--moves auto`{hint}"))
+            }
+            None => error,
+        })?;
+        let basis_of = |(record, (stack, planned)): (Digest, &(UnplannedStack, Planned))| {
+            (stack.key().clone(), Basis::new(record, stack, &planned.plan, &keys))
+        };
+        let bases: Vec<_> = digests.into_iter().zip(&stacks).map(basis_of).collect();
+        if let Some(approved) = &review.approved {
+            check_bases(approved, &bases)?;
+        }
+        Ok(Self { stacks, released, view, keys, moves, bases, invocation, review, paths })
+    }
+
+    /// Returns the reasons for which the review refuses the plans, apart from a missing approval.
+    pub fn refusals(&self) -> Vec<Error> {
+        let stacks = self.stacks.iter().enumerate().map(|(at, (stack, planned))| {
+            (
+                Names { key: stack.key(), paths: self.paths.get(at).unwrap_or(const { &BTreeMap::new() }) },
+                &planned.plan,
+                &stack.record,
+            )
+        });
+        let stacks: Vec<_> = stacks.collect();
+        let moves = stacks
+            .iter()
+            .flat_map(|(_, plan, _)| self.moves.decided.iter().filter_map(|it| it.check(plan).err()));
+        moves.chain(self.moves.refusals.iter().cloned()).chain(self.review.refused_losses(&stacks)).collect()
+    }
+
+    /// Returns the documents that show the plans to people.
+    pub async fn shown(&self) -> Vec<Value> {
+        let mut shown = Vec::new();
+        for ((stack, planned), paths) in self.stacks.iter().zip(&self.paths) {
+            let (key, difference) = (stack.key(), planned.difference());
+            let names: Vec<_> =
+                difference.changed.iter().cloned().chain(difference.withdrawn_names()).collect();
+            let Moves { decided, offered, ambiguities, .. } = &self.moves;
+            let around = show::Around {
+                paths: paths.clone(),
+                moves: decided
+                    .iter()
+                    .filter(|it| it.leaves(key) || it.enters(key))
+                    .map(Move::shown)
+                    .collect(),
+                offered: offered.iter().filter(|it| it.leaves(key)).map(Move::shown).collect(),
+                ambiguous: ambiguities.iter().filter(|it| it.key == *key).map(|it| json!(it)).collect(),
+                unnamed_stage: self.review.unnamed_stages.get(&id(key)).cloned(),
+                ..stack.around(planned, &self.consumers(key, &names).await)
+            };
+            shown.push(show::document(&planned.plan, &around));
+        }
+        shown
+    }
+
+    /// Returns what the steps of a stack have to know, and every reason for which other stacks forbid its plan.
+    pub async fn prepare(
+        &self,
+        (stack, planned): &(UnplannedStack, Planned),
+    ) -> Result<(PreparedStack, Vec<Error>)> {
+        let (mut prepared, errors) = self.look(planned).await;
+        prepared.bound = self.review.bound(&planned.plan);
+        if !stack.recreate.is_empty() {
+            prepared.recreate.clone_from(&stack.recreate);
+            prepared.warnings.extend(self.downstream(stack.key()).await?);
+        }
+        Ok((prepared, errors))
+    }
+
+    /// Returns a warning that names the stacks which read from a stack.
+    async fn downstream(&self, key: &RecordKey) -> Result<Option<String>> {
+        let others = self.invocation.estate().await?.records.into_iter().map(|(other, _)| other);
+        let records =
+            self.invocation.records().read_all(others.filter(|other| lock_of(other) != *key).collect()).await;
+        let readers = records
+            .iter()
+            .filter(|(_, record)| record.as_ref().is_ok_and(|record| is_downstream(record, key)));
+        let readers: Vec<String> = readers.map(|(reader, _)| reader.to_string()).collect();
+        Ok((!readers.is_empty()).then(|| {
+        format!("these stacks read from {key}, and get the values of recreated resources only when they are deployed: {}", readers.join(", "))
+    }))
+    }
+
+    /// Finds out what other stacks forbid this one to do, and which of its exports have to stay until other
+    /// stacks of the run are deployed. Returns every reason to refuse the stack, the most important one
+    /// first.
+    async fn look(&self, planned: &Planned) -> (PreparedStack, Vec<Error>) {
+        let (key, difference) = (&planned.plan.key, planned.difference());
+        let (mut of, mut errors) = (PreparedStack::default(), Vec::new());
+        for (path, part) in &planned.parts {
+            let claims = &part.difference.claims;
+            errors.extend(self.view.check_claims(&key_of(key, path), claims, &self.released).await.err());
+        }
+        let lost = difference.lost();
+        if lost.is_empty() {
+            return (of, errors);
+        }
+        let names: Vec<String> = lost.iter().map(|withdrawal| withdrawal.name.clone()).collect();
+        match self.view.consumers(key, Some(&names)).await {
+            Ok(found) => {
+                // A consumer that is a stack of the run, or nested in one, is deployed in the same run.
+                let inside = |consumer: &Consumer| self.keys.contains(&lock_of(&consumer.key));
+                of.held = held(&difference, &found, inside);
+                errors.extend(scan::refuse(key, &found.without(inside), Scanned::Withdraw(&lost)).err());
+            }
+            Err(error) => errors.push(error),
+        }
+        (of, errors)
+    }
+
+    /// Returns the consumers of a stack and of its nested stacks as `Stack (region)`, by the name of the
+    /// export. An error is ignored here, because [`Self::look`] reports it.
+    async fn consumers(&self, key: &RecordKey, names: &[String]) -> BTreeMap<String, Vec<String>> {
+        let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        if names.is_empty() {
+            return found;
+        }
+        for consumer in self.view.consumers(key, Some(names)).await.unwrap_or_default().consumers {
+            found.entry(consumer.export).or_default().push(consumer.key.to_string());
+        }
+        found
+    }
+}
+
+/// Returns the names that the stacks will export.
+pub(crate) fn forecast(stacks: &[UnplannedStack]) -> Result<Forecast> {
+    let mut forecast = Forecast::default();
+    for stack in stacks {
+        for of in stack.names()? {
+            forecast.add(&of.key, of.before.as_ref(), of.names.iter().map(String::as_str));
+        }
+    }
+    forecast.check()?;
+    Ok(forecast)
+}
+
+/// Returns the construct paths for each stack. A resource that the app no longer has keeps that of the last deploy.
+async fn paths(
+    invocation: &Invocation,
+    run: &Run,
+    stacks: &[UnplannedStack],
+) -> Result<Vec<BTreeMap<String, String>>> {
+    let constructs = invocation.documents(run).constructs().await?;
+    Ok(stacks
+        .iter()
+        .map(|stack| stack.deployed_paths().into_iter().chain(constructs.paths(stack.key())).collect())
+        .collect())
+}

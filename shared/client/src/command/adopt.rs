@@ -1,0 +1,174 @@
+//! `adopt` takes over stacks from CloudFormation, and `import` takes over single resources.
+
+use std::path::PathBuf;
+
+use cdkd_client::{Client, Machine, Result};
+use cdkd_core::Code;
+use cdkd_core::input::execution::{Adoption, StartDeploy};
+use cdkd_core::input::options::Approval;
+use clap::Args;
+use serde_json::{Map, Value, json};
+
+use crate::account::connect;
+use crate::approve::{Approver, deploy};
+use crate::request::{Request, What, by_name, parameter};
+use crate::settings::{read_json, unusable};
+use crate::terminal::Terminal;
+use crate::watch::watch;
+use crate::{Output, print, show};
+
+#[derive(Args)]
+pub struct Adopt {
+    /// All stacks that import from each other have to be named together
+    #[arg(required = true)]
+    stacks: Vec<String>,
+    /// The region of the stacks; by default that of the installation
+    #[arg(long)]
+    region: Option<String>,
+    /// A value for a parameter that CloudFormation hides
+    #[arg(long = "parameter", visible_alias = "parameters", short, value_name = "STACK:NAME=VALUE", value_parser = parameter)]
+    parameters: Vec<(String, String)>,
+    /// Shows only what would be taken over
+    #[arg(long)]
+    dry_run: bool,
+    /// Does not ask before it starts
+    #[arg(long, short)]
+    yes: bool,
+}
+
+impl Adopt {
+    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
+        let client = connect(output, terminal).await?;
+        let input = StartDeploy {
+            adopt: Some(Adoption::Stacks(true)),
+            stacks: self.stacks.clone(),
+            region: self.region.clone(),
+            parameters: by_name(&self.parameters),
+            started_by: show::person(&client.caller).to_owned(),
+            ..StartDeploy::default()
+        };
+        let question = format!(
+            "Take over {}? CloudFormation deletes these stacks, but none of their resources.",
+            self.stacks.join(", ")
+        );
+        plan_and_run(&client, input, (self.dry_run, self.yes), &question, (output, terminal)).await
+    }
+}
+
+/// Shows what a run without an app would do, and starts it once somebody has agreed.
+pub async fn plan_and_run(
+    client: &Client,
+    mut run: StartDeploy,
+    (is_dry_run, is_agreed): (bool, bool),
+    question: &str,
+    (output, terminal): (&Output, &Terminal),
+) -> Result<()> {
+    let mut input = |is_dry_run: bool| {
+        run.options.dry_run = is_dry_run;
+        json!(run)
+    };
+    if output.print {
+        print::command(output, terminal, &print::start(client, Machine::Deploy, &input(is_dry_run)));
+        return Ok(());
+    }
+    if is_dry_run || !is_agreed {
+        let execution = client.start(Machine::Deploy, &input(true)).await?;
+        let planned = watch(client, &execution, terminal).await?.succeeded()?;
+        terminal.print(&show::colored_plan(&planned.plan.unwrap_or_default(), terminal));
+    }
+    if is_dry_run || (!is_agreed && !terminal.confirm(question)?) {
+        return Ok(());
+    }
+    let execution = client.start(Machine::Deploy, &input(false)).await?;
+    let ended = watch(client, &execution, terminal).await?.succeeded()?;
+    terminal.print(&show::result(&ended.result, output.json, terminal));
+    Ok(())
+}
+
+#[derive(Args)]
+pub struct Import {
+    #[command(flatten)]
+    pub what: What,
+    /// The ids of the resources, as `cdk import --record-resource-mapping` writes them. Without it, a terminal asks for them
+    #[arg(long, short = 'm', value_name = "FILE")]
+    resource_mapping: Option<PathBuf>,
+    /// Does not ask before it starts
+    #[arg(long, short, visible_alias = "force", visible_short_alias = 'f')]
+    yes: bool,
+}
+
+impl Import {
+    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
+        let mut request = Box::pin(self.what.request(output, terminal)).await?;
+        let mut ids = match request.input.adopt.take() {
+            Some(Adoption::Resources(ids)) => ids,
+            _ => Map::new(),
+        };
+        if let Some(file) = &self.resource_mapping {
+            let stack = only_stack(&request)?;
+            let mapping = read_json(file)?;
+            let listed = listed_ids(&mapping).ok_or_else(|| {
+                unusable(file, r#"it has to have the form {"LogicalId": {"BucketName": "files"}}"#)
+            })?;
+            ids.extend(
+                listed.into_iter().map(|(logical_id, id)| (format!("{stack}:{logical_id}"), json!(id))),
+            );
+        } else if ids.is_empty() && terminal.can_ask() && !output.print {
+            ids = Box::pin(ask_for_ids(&mut request, terminal)).await?;
+        }
+        if ids.is_empty() {
+            let error =
+                cdkd_core::Error::new(Code::InvalidInput, "no resource is named that could be imported");
+            return Err(error.hint("add `--resource-mapping FILE`, or `--adopt STACK:LOGICAL_ID=ID`").into());
+        }
+        request.input.adopt = Some(Adoption::Resources(ids));
+        if output.print {
+            request.print(output, terminal);
+            return Ok(());
+        }
+        // Unlike `cdk import`, this also deploys the other changes of the app.
+        let approver = Approver { approval: Some(Approval::AnyChange), is_agreed: self.yes };
+        let ended = Box::pin(deploy(&mut request, approver, terminal)).await?.succeeded()?;
+        terminal.print(&show::result(&ended.result, output.json, terminal));
+        Ok(())
+    }
+}
+
+/// Returns the stack to which a mapping file belongs.
+fn only_stack(request: &Request) -> Result<String> {
+    let mut stacks = request.input.stacks.clone();
+    if let Some(app) = request.app.as_ref().filter(|_| stacks.is_empty()) {
+        stacks.extend(app.all_stacks()?.stacks.into_iter().map(|stack| stack.artifact.name));
+    }
+    let error = || {
+        cdkd_core::Error::new(Code::InvalidInput, "a mapping file is about one stack")
+            .hint("name that stack")
+            .into()
+    };
+    <[String; 1]>::try_from(stacks).map(|[stack]| stack).map_err(|_| error())
+}
+
+/// Returns the ids by the logical ids. The parts of an identifier are joined as `Ref` joins them.
+fn listed_ids(mapping: &Value) -> Option<Vec<(&String, String)>> {
+    let id = |parts: &Value| {
+        Some(parts.as_object()?.values().map(Value::as_str).collect::<Option<Vec<_>>>()?.join("|"))
+    };
+    mapping.as_object()?.iter().map(|(logical_id, parts)| Some((logical_id, id(parts)?))).collect()
+}
+
+/// Asks for the id of each resource that a deploy would create.
+async fn ask_for_ids(request: &mut Request, terminal: &Terminal) -> Result<Map<String, Value>> {
+    let planned = request.plan(terminal).await?.succeeded()?;
+    let mut ids = Map::new();
+    for stack in planned.shown() {
+        for resource in show::items(&stack["resources"]).filter(|it| it["operation"] == "create") {
+            let name = format!("{}:{}", show::plain(&stack["stack"]), show::plain(&resource["id"]));
+            let id = terminal.ask(&format!(
+                "The id of {name} ({}), or nothing to create it: ",
+                show::plain(&resource["type"])
+            ))?;
+            ids.extend((!id.is_empty()).then(|| (name, json!(id))));
+        }
+    }
+    Ok(ids)
+}

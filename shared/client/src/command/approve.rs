@@ -1,0 +1,145 @@
+//! Has the plan of a deploy approved, and deploys exactly that plan.
+
+use cdkd_client::Result;
+use cdkd_core::input::execution::StartDeploy;
+use cdkd_core::input::options::{Approval, OnDataLoss, Options};
+use cdkd_core::plan::show::approval;
+use cdkd_core::{Code, Error};
+use serde_json::json;
+
+use crate::request::Request;
+use crate::show;
+use crate::terminal::Terminal;
+use crate::watch::Ended;
+
+pub const LEVELS: &str = "`never`, `any-change`, `broadening` or `destructive`";
+
+/// How often a plan is made if other runs keep outdating it.
+const TRIES: usize = 3;
+
+pub fn level(text: &str) -> std::result::Result<Approval, String> {
+    serde_json::from_value(json!(text)).map_err(|_| format!("write {LEVELS}"))
+}
+
+#[derive(Clone, Copy)]
+pub struct Approver {
+    /// What a flag or `cdk.json` says.
+    pub approval: Option<Approval>,
+    /// Whether all changes are approved in advance.
+    pub is_agreed: bool,
+}
+
+impl Approver {
+    /// Returns the changes that need an approval even without a terminal.
+    pub fn demanded(self) -> Approval {
+        self.approval.filter(|_| !self.is_agreed).unwrap_or_default()
+    }
+
+    fn asks(self, terminal: &Terminal) -> bool {
+        terminal.can_ask() && !self.is_agreed && self.approval != Some(Approval::Never)
+    }
+
+    /// Returns if the plan may be deployed. Shows it if it needs an approval.
+    fn approve(self, planned: &Ended, terminal: &Terminal) -> Result<()> {
+        let show = || terminal.announce_plan(&planned.plan_text());
+        // What AWS will say is only predicted, so AWS has the last word.
+        let predicted = [Code::InvalidTemplate, Code::ProvisioningFailed].map(Code::name);
+        let (predictions, refusals): (Vec<_>, Vec<_>) =
+            planned.refusals().into_iter().partition(|it| predicted.contains(&it.code.as_str()));
+        if let Some(refusal) = refusals.into_iter().next() {
+            show();
+            return Err(refusal.into());
+        }
+        if !self.asks(terminal) {
+            let Some(reason) = approval::reason(planned.shown(), self.demanded()) else { return Ok(()) };
+            show();
+            let error =
+                Error::new(Code::ApprovalRequired, format!("the deploy needs an approval, because {reason}"));
+            let id = planned.plan_id().unwrap_or("ID");
+            return Err(error
+                .hint(format!(
+                    "there is no terminal to ask on: run `cdkdctl deploy --plan {id}`, or add `--yes`"
+                ))
+                .into());
+        }
+        let mut concerns = approval::concerns(planned.shown(), self.approval);
+        concerns.extend((!predictions.is_empty()).then(|| "AWS will probably refuse it".to_owned()));
+        if concerns.is_empty() {
+            return Ok(());
+        }
+        show();
+        terminal.announce(&format!("This deploy needs your approval, because {}.", concerns.join(", and ")));
+        if terminal.confirm("Deploy it?")? {
+            Ok(())
+        } else {
+            Err(Error::new(Code::NotConfirmed, "the deploy was not approved, and nothing was changed").into())
+        }
+    }
+}
+
+/// Whether an input relies on something that an earlier installation would ignore with a warning.
+fn needs_review(input: &StartDeploy) -> bool {
+    let guards = input.options.on_data_loss == OnDataLoss::Refuse || !input.allow_data_loss.is_empty();
+    guards || input.move_resources.is_some() || !input.recreate.is_empty()
+}
+
+/// Deploys at once if nobody has to look at the plan. Otherwise plans first.
+pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Terminal) -> Result<Ended> {
+    let plans_first =
+        approver.asks(terminal) || approver.demanded() != Approval::Never || needs_review(&request.input);
+    if request.input.plan_id.is_some() || !plans_first {
+        return request.deploy(terminal).await;
+    }
+    let mut tries = 1;
+    loop {
+        let planned = Box::pin(plan(request, approver, terminal)).await?;
+        if planned.plan_id().is_none() && !planned.shown().is_empty() && needs_review(&request.input) {
+            let error = Error::new(
+                Code::InvalidInput,
+                "the installed cdkd can neither move or recreate resources nor refuse the loss of data",
+            );
+            return Err(error.hint("run `cdkdctl upgrade`").into());
+        }
+        approver.approve(&planned, terminal)?;
+        let Some(id) = planned.plan_id() else { return request.deploy(terminal).await };
+        let of_plan = of_plan(&request.input, id);
+        let input = std::mem::replace(&mut request.input, of_plan);
+        let ended = request.deploy(terminal).await?;
+        request.input = input;
+        if tries == TRIES || ended.error.as_ref().is_none_or(|error| error.code != Code::PlanOutdated.name())
+        {
+            return Ok(ended);
+        }
+        terminal.note("something has changed since the plan was made, so it is made again");
+        tries += 1;
+    }
+}
+
+/// Makes the plan, with the moves that it offers if a person wants them.
+async fn plan(request: &mut Request, approver: Approver, terminal: &Terminal) -> Result<Ended> {
+    let planned = request.plan(terminal).await?.succeeded()?;
+    let offered = planned.shown().iter().flat_map(|stack| show::items(&stack["offeredMoves"])).count();
+    if offered == 0 || !approver.asks(terminal) {
+        return Ok(planned);
+    }
+    terminal.announce_plan(&planned.plan_text());
+    let answer = terminal.ask("Move the equal resources, so that they stay as they are? [Y/n] ")?;
+    if ["n", "no"].contains(&answer.to_lowercase().as_str()) {
+        return Ok(planned);
+    }
+    request.input.move_resources.get_or_insert_default().auto = true;
+    request.plan(terminal).await?.succeeded()
+}
+
+/// Returns the input that deploys a plan, and carries it out as `input` says.
+fn of_plan(input: &StartDeploy, id: &str) -> StartDeploy {
+    let Options { rollback, wait, service_calls, stack_concurrency, patience, .. } = input.options;
+    let options =
+        Options { rollback, wait, service_calls, stack_concurrency, patience, ..Options::default() };
+    StartDeploy {
+        plan_id: Some(id.to_owned()),
+        options,
+        started_by: input.started_by.clone(),
+        ..StartDeploy::default()
+    }
+}

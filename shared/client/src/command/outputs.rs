@@ -1,0 +1,171 @@
+//! `outputs`.
+
+use std::collections::BTreeMap;
+
+use cdkd_client::Result;
+use cdkd_core::{Code, Error};
+use clap::Args;
+use serde_json::{Map, Value};
+
+use crate::account::connect;
+use crate::app::AppOptions;
+use crate::select::Deployed;
+use crate::show::plain;
+use crate::terminal::Terminal;
+use crate::{Output, print};
+
+/// The variables on which a shell, or every program that it starts, relies. Those that end with `_` are prefixes.
+const RESERVED: &str = "BASH BASH_ CDPATH DYLD_ EDITOR ENV EUID HOME HOSTNAME IFS LANG LC_ LD_ LOGNAME NODE_OPTIONS NODE_PATH OLDPWD PAGER PATH PPID \
+    PROMPT_COMMAND PS1 PS2 PS4 PWD RANDOM SECONDS SHELL SHELLOPTS TERM TMPDIR TZ UID USER ZDOTDIR";
+
+#[derive(Args)]
+pub struct Outputs {
+    /// The name of a stack, or a construct path or a pattern, which is looked up in the app
+    stack: String,
+    /// The region of the stack, if its name is deployed in several
+    #[arg(long)]
+    region: Option<String>,
+    #[command(flatten)]
+    app: AppOptions,
+    /// Prints them as variables for a shell: `eval "$(cdkdctl outputs WebApp --env)"`
+    #[arg(long)]
+    env: bool,
+    /// What the names of these variables begin with
+    #[arg(long, requires = "env", default_value = "", hide_default_value = true)]
+    prefix: String,
+}
+
+impl Outputs {
+    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
+        let client = connect(output, terminal).await?;
+        let named = Deployed {
+            names: std::slice::from_ref(&self.stack),
+            region: self.region.as_deref(),
+            all: false,
+            options: &self.app,
+        };
+        let (stacks, region) = named.find(&client, output, terminal).await?;
+        let mut all = Vec::new();
+        for stack in &stacks {
+            if output.print {
+                let region = region.as_deref().unwrap_or(client.region.as_str());
+                let record = format!("s3://STATE-BUCKET/STATE-PREFIX/{stack}/{region}/state.json");
+                print::command(output, terminal, &format!("aws s3 cp {record} - | jq .outputs"));
+                continue;
+            }
+            let key = client.find_stack(stack, region.as_deref()).await?;
+            // The form of the result must not depend on how many stacks a pattern finds.
+            let before = if self.stack.contains(['*', '?']) { format!("{stack}.") } else { String::new() };
+            all.extend(
+                client
+                    .record(&key)
+                    .await?
+                    .outputs_of_template()
+                    .into_iter()
+                    .map(|(name, value)| (format!("{before}{name}"), value)),
+            );
+        }
+        let outputs = Map::from_iter(all);
+        let lines = match (output.json && !output.print, self.env) {
+            (true, _) => vec![format!("{:#}", Value::Object(outputs))],
+            (false, true) => exports(&outputs, &self.prefix)?,
+            (false, false) => {
+                outputs.iter().map(|(name, value)| format!("{name} = {}", plain(value))).collect()
+            }
+        };
+        for line in lines {
+            terminal.print(&line);
+        }
+        Ok(())
+    }
+}
+
+/// Returns the commands that set a variable for each output. Refuses all of them if one would do harm.
+fn exports(outputs: &Map<String, Value>, prefix: &str) -> Result<Vec<String>> {
+    let (mut taken, mut lines) = (BTreeMap::new(), Vec::new());
+    for (output, value) in outputs {
+        let name = format!("{prefix}{}", variable(output));
+        let refused = |why: &str, hint: &str| {
+            Err(Error::new(Code::InvalidInput, format!("the output `{output}` would be `{name}`, {why}"))
+                .hint(hint)
+                .into())
+        };
+        let is_reserved =
+            |reserved: &str| name == reserved || reserved.ends_with('_') && name.starts_with(reserved);
+        if name.starts_with(|first: char| first.is_ascii_digit())
+            || name.contains(|it: char| !it.is_ascii_alphanumeric() && it != '_')
+        {
+            return refused(
+                "which is no name of a variable",
+                "add a prefix of letters, such as `--prefix APP_`",
+            );
+        }
+        if RESERVED.split_whitespace().any(is_reserved) {
+            return refused("on which the shell relies", "add a prefix, such as `--prefix APP_`");
+        }
+        if let Some(other) = taken.insert(name.clone(), output) {
+            return refused(&format!("and so would `{other}`"), "rename one of them, or use `--json`");
+        }
+        lines.push(format!("export {name}={}", print::quoted(&plain(value))));
+    }
+    Ok(lines)
+}
+
+/// Returns the name of the variable for an output, such as `API_URL` for `ApiUrl`.
+fn variable(output: &str) -> String {
+    let letters: Vec<char> = output.chars().collect();
+    let mut name = String::new();
+    for (position, letter) in letters.iter().enumerate() {
+        let before = position.checked_sub(1).and_then(|before| letters.get(before));
+        let after = letters.get(position + 1);
+        let begins_word = letter.is_ascii_uppercase()
+            && before.is_some_and(|before| {
+                !before.is_ascii_uppercase() || after.is_some_and(char::is_ascii_lowercase)
+            });
+        if begins_word && !name.ends_with('_') {
+            name.push('_');
+        }
+        name.push(if letter.is_ascii_alphanumeric() { letter.to_ascii_uppercase() } else { '_' });
+    }
+    name
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn outputs_become_variables() {
+        let table = [
+            ("ApiUrl", "API_URL"),
+            ("HTTPSUrl", "HTTPS_URL"),
+            ("Bucket2Name", "BUCKET2_NAME"),
+            ("already_there", "ALREADY_THERE"),
+            ("Api_Url", "API_URL"),
+            ("ARN", "ARN"),
+        ];
+        for (output, expected) in table {
+            assert_eq!(variable(output), expected);
+        }
+    }
+
+    #[test]
+    fn no_variable_does_harm() {
+        let lines = |names: &[&str], prefix: &str| {
+            exports(&names.iter().map(|&name| (name.to_owned(), "a\x1b'b".into())).collect(), prefix)
+        };
+        for (names, why) in [
+            (&["Path"][..], "relies"),
+            (&["Home"], "relies"),
+            (&["LdPreload"], "relies"),
+            (&["2fa"], "no name"),
+            (&["ApiUrl", "APIUrl"], "so would"),
+        ] {
+            assert!(lines(names, "").unwrap_err().message.contains(why), "{names:?}");
+        }
+        assert_eq!(
+            lines(&["Path", "2fa"], "APP_").unwrap(),
+            [r"export APP_PATH=$'a\x1b\'b'", r"export APP_2FA=$'a\x1b\'b'"]
+        );
+    }
+}

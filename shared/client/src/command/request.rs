@@ -1,0 +1,283 @@
+//! Turns the arguments of `deploy`, `plan`, `import` and `publish-assets` into an upload and the input of a run.
+
+use std::path::Path;
+
+use cdkd_client::{Assembly, Client, Machine, Result};
+use cdkd_core::Code;
+use cdkd_core::assembly::input::ALL_STACKS;
+use cdkd_core::input::execution::{Adoption, StartDeploy};
+use cdkd_core::input::moves::MoveResources;
+use cdkd_core::input::options::OnDataLoss;
+use clap::Args;
+use serde_json::{Map, Value, json};
+
+use crate::account::connect_in;
+use crate::app::App;
+use crate::select::{OfApp, top_level};
+use crate::settings::{Settings, read_json, unusable};
+use crate::terminal::Terminal;
+use crate::watch::{Ended, watch};
+use crate::{Output, assignment, cdk_flags, print, show};
+
+/// Where those upload who may only plan. A deploy takes an upload from there only by the id of its plan.
+const ONLY_PLANS: &str = "plans/";
+
+/// The stacks of a run, and where their assets go.
+#[derive(Args, Debug, Default, PartialEq, Eq)]
+pub struct Which {
+    #[command(flatten)]
+    pub of: OfApp,
+    /// Takes all stacks outside of stages, as the CDK command line tool does
+    #[arg(long)]
+    all: bool,
+    /// Leaves out the stacks on which those depend
+    #[arg(long, short)]
+    exclusively: bool,
+    /// The region of the stacks that name none; by default that of the installation
+    #[arg(long)]
+    region: Option<String>,
+    /// Leaves assets in the storage of `cdk bootstrap`
+    #[arg(long)]
+    use_cdk_bootstrap_assets: bool,
+}
+
+/// Everything that decides a plan.
+#[derive(Args, Debug, Default, PartialEq, Eq)]
+pub struct What {
+    #[command(flatten)]
+    pub which: Which,
+    /// A value for a parameter of one stack, or of all
+    #[arg(long = "parameter", visible_alias = "parameters", short, value_name = "[STACK:]NAME=VALUE", value_parser = parameter)]
+    parameters: Vec<(String, String)>,
+    /// Gives parameters without a value their defaults, and not the values of the last deploy
+    #[arg(long)]
+    no_previous_parameters: bool,
+    /// A tag for all stacks. These replace the tags of the stacks in the app
+    #[arg(long, short, value_name = "KEY=VALUE", value_parser = assignment)]
+    tags: Vec<(String, String)>,
+    /// A topic that is told when the run has ended
+    #[arg(long, value_name = "ARN")]
+    notification_arns: Vec<String>,
+    /// Takes over an existing resource instead of creating it. The id is what `Ref` returns
+    #[arg(long = "adopt", value_name = "STACK:LOGICAL_ID=ID", value_parser = of_stack)]
+    existing: Vec<(String, String)>,
+    /// Keeps resources that get another logical id or stack: all equal ones, or those in a mapping file of `cdk refactor`
+    #[arg(long, value_name = "auto | FILE")]
+    moves: Vec<String>,
+    /// Replaces a resource although it has not changed
+    #[arg(long, value_name = "LOGICAL_ID")]
+    recreate: Vec<String>,
+    /// Refuses to delete or replace resources that hold data
+    #[arg(long)]
+    refuse_data_loss: bool,
+    /// Allows the loss of this resource's data, and refuses that of all others
+    #[arg(long, value_name = "LOGICAL_ID")]
+    allow_data_loss: Vec<String>,
+    /// Does not ask CloudFormation for exports and outputs that no stack of cdkd has
+    #[arg(long)]
+    no_cfn_fallback: bool,
+}
+
+pub fn parameter(text: &str) -> std::result::Result<(String, String), String> {
+    let (name, value) = assignment(text)?;
+    Ok((if name.contains(':') { name } else { format!("{ALL_STACKS}:{name}") }, value))
+}
+
+fn of_stack(text: &str) -> std::result::Result<(String, String), String> {
+    let read = assignment(text).ok().filter(|(name, _)| name.contains(':'));
+    read.ok_or_else(|| {
+        "write the stack, the logical id and the id, such as `WebApp:Files=my-bucket`".to_owned()
+    })
+}
+
+pub fn by_name(values: &[(String, String)]) -> Map<String, Value> {
+    values.iter().map(|(name, value)| (name.clone(), json!(value))).collect()
+}
+
+/// A run that is ready to start.
+pub struct Request {
+    pub client: Client,
+    pub input: StartDeploy,
+    /// There is none if the input names a plan.
+    pub app: Option<App>,
+    /// What still has to be uploaded.
+    upload: Option<Upload>,
+}
+
+enum Upload {
+    Folder(Assembly),
+    Zip(Vec<u8>),
+}
+
+impl Which {
+    /// Synthesizes and reads the app, and completes an input with it.
+    pub async fn request(
+        &self,
+        mut input: StartDeploy,
+        output: &Output,
+        terminal: &Terminal,
+    ) -> Result<Request> {
+        let app = self.of.app()?;
+        for note in cdk_flags::unused_settings(&app.settings) {
+            terminal.note(&note);
+        }
+        app.synthesize(self.region.as_deref(), output, terminal)?;
+        let upload = match app.zip()? {
+            Some(zip) => Upload::Zip(zip),
+            None => Upload::Folder(Assembly::open_telling(&app.assembly, &terminal.meter())?),
+        };
+        let client = connect_in(self.region.as_deref(), output, terminal).await?;
+        input.stacks = if self.all { top_level(&app, &client)? } else { app.stacks.clone() };
+        input.region.clone_from(&self.region);
+        input.options.exclusively = self.exclusively;
+        input.options.use_cdk_bootstrap_assets =
+            (self.use_cdk_bootstrap_assets || app.uses_cdk_bootstrap_assets()?).then_some(true);
+        show::person(&client.caller).clone_into(&mut input.started_by);
+        Ok(Request { client, input, app: Some(app), upload: Some(upload) })
+    }
+}
+
+impl What {
+    pub async fn request(&self, output: &Output, terminal: &Terminal) -> Result<Request> {
+        let mut input = StartDeploy {
+            adopt: (!self.existing.is_empty()).then(|| Adoption::Resources(by_name(&self.existing))),
+            parameters: by_name(&self.parameters),
+            move_resources: moves(&self.moves)?,
+            recreate: self.recreate.clone(),
+            allow_data_loss: self.allow_data_loss.clone(),
+            stack_tags: if self.tags.is_empty() {
+                self.which.of.app()?.settings.tags()?
+            } else {
+                self.tags.iter().cloned().collect()
+            },
+            notification_arns: self.notification_arns.clone(),
+            ..StartDeploy::default()
+        };
+        input.options.previous_parameters = !self.no_previous_parameters;
+        input.options.cfn_fallback = !self.no_cfn_fallback;
+        input.options.on_data_loss = self.on_data_loss();
+        self.which.request(input, output, terminal).await
+    }
+
+    const fn on_data_loss(&self) -> OnDataLoss {
+        if self.refuse_data_loss { OnDataLoss::Refuse } else { OnDataLoss::Allow }
+    }
+
+    /// Returns the request for a plan that was made earlier.
+    pub async fn request_of_plan(
+        mut self,
+        id: String,
+        output: &Output,
+        terminal: &Terminal,
+    ) -> Result<Request> {
+        let mut input = StartDeploy {
+            plan_id: Some(id),
+            allow_data_loss: std::mem::take(&mut self.allow_data_loss),
+            ..StartDeploy::default()
+        };
+        input.options.on_data_loss = self.on_data_loss();
+        if self != (Self { refuse_data_loss: self.refuse_data_loss, ..Self::default() }) {
+            let error = cdkd_core::Error::new(
+                Code::InvalidInput,
+                "a plan has its app, its stacks and its parameters already",
+            );
+            return Err(error
+                .hint("give these arguments to `cdkdctl plan`, and deploy the id that it prints")
+                .into());
+        }
+        let client = connect_in(None, output, terminal).await?;
+        show::person(&client.caller).clone_into(&mut input.started_by);
+        Ok(Request { client, input, app: None, upload: None })
+    }
+}
+
+/// Combines the values of `--moves`.
+fn moves(given: &[String]) -> Result<Option<MoveResources>> {
+    let mut all =
+        MoveResources { auto: given.iter().any(|value| value == "auto"), ..MoveResources::default() };
+    for file in given.iter().filter(|value| *value != "auto").map(Path::new) {
+        let form = r#"it has to have the form {"environments": [{"account", "region", "resources": {"Stack.OldId": "Stack.NewId"}}]}"#;
+        let listed: MoveResources =
+            serde_json::from_value(read_json(file)?).map_err(|_| unusable(file, form))?;
+        all.auto |= listed.auto;
+        all.environments.extend(listed.environments);
+    }
+    Ok((all != MoveResources::default()).then_some(all))
+}
+
+impl Request {
+    /// Returns a setting of the app, or of that in the current folder.
+    pub fn setting<T>(&self, get: impl FnOnce(&Settings) -> Result<T>) -> Result<T> {
+        match &self.app {
+            Some(app) => get(&app.settings),
+            None => get(&Settings::of(Path::new("."))?),
+        }
+    }
+
+    /// Prints the commands of AWS that upload the app and start the run.
+    pub fn print(mut self, output: &Output, terminal: &Terminal) {
+        if let (Some(upload), Some(app)) = (&self.upload, &self.app) {
+            let assembly = print::quoted(&app.assembly.to_string_lossy());
+            let (file, address) = match upload {
+                Upload::Zip(zip) => (assembly, self.client.address_of_zip(zip)),
+                Upload::Folder(folder) => {
+                    print::command(output, terminal, &format!("(cd {assembly} && zip -qr /tmp/app.zip .)"));
+                    ("/tmp/app.zip".to_owned(), self.client.address_of(folder))
+                }
+            };
+            print::command(output, terminal, &format!("aws s3 cp {file} {address}"));
+            self.input.assembly = Some(address);
+        }
+        print::command(output, terminal, &print::start(&self.client, Machine::Deploy, &json!(self.input)));
+    }
+
+    /// Uploads the app, unless that is done.
+    pub async fn upload(&mut self, terminal: &Terminal) -> Result<()> {
+        let Some(upload) = self.upload.take() else { return Ok(()) };
+        terminal.status("uploading the cloud assembly");
+        let tell = terminal.meter();
+        let below = async |prefix: &str| match &upload {
+            Upload::Folder(assembly) => self.client.upload_below(prefix, assembly, &tell).await,
+            Upload::Zip(zip) => self.client.upload_zip_below(prefix, zip.clone(), &tell).await,
+        };
+        let address = match below("").await {
+            Err(error) if self.input.options.dry_run && error.code == Code::AccessDenied.name() => {
+                below(ONLY_PLANS).await?
+            }
+            other => other?,
+        };
+        terminal.detail(&format!("the assembly is {address}"));
+        self.input.assembly = Some(address);
+        Ok(())
+    }
+
+    pub async fn plan(&mut self, terminal: &Terminal) -> Result<Ended> {
+        Box::pin(self.upload(terminal)).await?;
+        watch(&self.client, &self.client.start_plan(&self.input).await?, terminal).await
+    }
+
+    pub async fn deploy(&mut self, terminal: &Terminal) -> Result<Ended> {
+        Box::pin(self.upload(terminal)).await?;
+        watch(&self.client, &self.client.start(Machine::Deploy, &json!(self.input)).await?, terminal).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_parameter_is_for_one_stack_or_for_all() {
+        let table = [
+            ("WebApp:Stage=prod", Some(("WebApp:Stage", "prod"))),
+            ("WebApp:Url=https://a?b=c", Some(("WebApp:Url", "https://a?b=c"))),
+            ("WebApp:Empty=", Some(("WebApp:Empty", ""))),
+            ("Url=https://a", Some(("*:Url", "https://a"))),
+            ("WebApp:Stage", None),
+        ];
+        for (text, expected) in table {
+            let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));
+            assert_eq!(parameter(text).ok(), expected, "{text}");
+        }
+    }
+}

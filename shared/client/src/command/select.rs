@@ -1,0 +1,204 @@
+//! Finds stacks by the names that they have in an app. `list` and `synth` need nothing else.
+
+use std::collections::BTreeSet;
+
+use cdkd_client::{Client, Result};
+use cdkd_core::assembly::glob::glob_matches;
+use cdkd_core::assembly::select::{find_stacks, stack_not_found};
+use cdkd_core::assembly::tree::{Assembly, AssemblyStack};
+use cdkd_core::name::RecordKey;
+use cdkd_core::{Code, Error};
+use clap::Args;
+use serde_json::{Value, json};
+
+use crate::Output;
+use crate::app::{App, AppOptions};
+use crate::terminal::Terminal;
+
+/// An app, and stacks of it.
+#[derive(Args, Debug, Default, PartialEq, Eq)]
+pub struct OfApp {
+    /// An app with a `cdk.json`, which is synthesized first, or a cloud assembly as a folder or a zip; then the stacks. Without an
+    /// app, it is that in the current folder. Without stacks, all are meant
+    #[arg(value_name = "APP | STACK")]
+    names: Vec<String>,
+    #[command(flatten)]
+    options: AppOptions,
+}
+
+impl OfApp {
+    pub fn app(&self) -> Result<App> {
+        App::find(&self.names, &self.options)
+    }
+}
+
+#[derive(Args)]
+pub struct List {
+    #[command(flatten)]
+    pub of: OfApp,
+    /// Shows the account and the region of each stack, too
+    #[arg(long, short)]
+    long: bool,
+}
+
+impl List {
+    pub fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
+        let app = self.of.app()?;
+        app.synthesize(None, output, terminal)?;
+        let assembly = app.all_stacks()?;
+        let listed = if app.stacks.is_empty() {
+            (0..assembly.stacks.len()).collect()
+        } else {
+            with_dependencies(&assembly, named(&assembly, &app.stacks, find_stacks)?)
+        };
+        let mut rows = Vec::new();
+        for AssemblyStack { artifact, .. } in
+            listed.into_iter().filter_map(|index| assembly.stacks.get(index))
+        {
+            let (path, name, place) = (&artifact.display_name, &artifact.name, &artifact.environment);
+            rows.push(
+                json!({ "path": path, "stack": name, "account": place.account, "region": place.region }),
+            );
+            let mut line = if *name == artifact.id { path.clone() } else { format!("{path} ({name})") };
+            if self.long {
+                let [account, region] =
+                    [&place.account, &place.region].map(|part| part.as_deref().unwrap_or("any"));
+                line = format!("{line}  {account}  {region}");
+            }
+            if !output.json {
+                terminal.print(&line);
+            }
+        }
+        if output.json {
+            terminal.print(&format!("{:#}", Value::from(rows)));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the indices of the stacks that `find` has for the patterns. Each pattern has to match one at least.
+fn named(
+    assembly: &Assembly,
+    patterns: &[String],
+    find: fn(&Assembly, &str) -> Vec<usize>,
+) -> Result<BTreeSet<usize>> {
+    let mut found = BTreeSet::new();
+    for pattern in patterns {
+        let stacks = find(assembly, pattern);
+        if stacks.is_empty() {
+            return Err(stack_not_found(assembly, pattern).into());
+        }
+        found.extend(stacks);
+    }
+    Ok(found)
+}
+
+/// Compares wildcards with construct paths only, as the CDK command line tool does. So `destroy '*'` leaves stages alone.
+fn find_by_path(assembly: &Assembly, pattern: &str) -> Vec<usize> {
+    let is_meant = |stack: &AssemblyStack| {
+        !pattern.contains(['*', '?']) || glob_matches(pattern, &stack.artifact.display_name)
+    };
+    find_stacks(assembly, pattern)
+        .into_iter()
+        .filter(|index| assembly.stacks.get(*index).is_some_and(is_meant))
+        .collect()
+}
+
+fn with_dependencies(assembly: &Assembly, stacks: BTreeSet<usize>) -> BTreeSet<usize> {
+    let (mut to_visit, mut found) = (Vec::from_iter(stacks), BTreeSet::new());
+    while let Some(index) = to_visit.pop() {
+        to_visit.extend(
+            assembly
+                .stacks
+                .get(index)
+                .filter(|_| found.insert(index))
+                .into_iter()
+                .flat_map(|stack| &stack.dependencies),
+        );
+    }
+    found
+}
+
+fn is_own(stack: &AssemblyStack, client: &Client) -> bool {
+    stack.artifact.environment.account.as_ref().is_none_or(|account| *account == client.account)
+}
+
+/// Returns the construct paths of the stacks that `--all` stands for. As in the CDK command line tool, stages are left out.
+pub fn top_level(app: &App, client: &Client) -> Result<Vec<String>> {
+    if !app.stacks.is_empty() {
+        return Err(Error::new(Code::InvalidInput, "`--all` cannot be used with names of stacks")
+            .hint("leave one of them out")
+            .into());
+    }
+    let stacks =
+        app.all_stacks()?.stacks.into_iter().filter(|stack| stack.folder.is_empty() && is_own(stack, client));
+    let paths: Vec<String> = stacks.map(|stack| stack.artifact.display_name).collect();
+    if paths.is_empty() {
+        let message = format!("the app has no stack for account {} outside of stages", client.account);
+        return Err(Error::new(Code::StackNotFound, message)
+            .hint("name a stage, such as `'Dev/*'`, or all of them with `'**'`")
+            .into());
+    }
+    Ok(paths)
+}
+
+/// Deployed stacks, as the arguments of a command name them.
+pub struct Deployed<'a> {
+    pub names: &'a [String],
+    pub region: Option<&'a str>,
+    pub all: bool,
+    pub options: &'a AppOptions,
+}
+
+impl Deployed<'_> {
+    /// Returns the names of the stacks, and their region if they have one in common. Construct paths and patterns are looked up in the
+    /// app, so they never stand for a stack of another app.
+    pub async fn find(
+        &self,
+        client: &Client,
+        output: &Output,
+        terminal: &Terminal,
+    ) -> Result<(Vec<String>, Option<String>)> {
+        let has_pattern = self.names.iter().any(|name| name.contains(['/', '*', '?']));
+        if !has_pattern && !self.all && *self.options == AppOptions::default() {
+            return Ok((self.names.to_vec(), self.region.map(str::to_owned)));
+        }
+        let app = App::find(self.names, self.options)?;
+        app.synthesize(self.region, output, terminal)?;
+        let assembly = app.all_stacks()?;
+        if app.stacks.is_empty() && !self.all {
+            return Err(Error::new(Code::InvalidInput, "no stack of the app is named")
+                .hint("`cdkdctl list` shows their names")
+                .into());
+        }
+        let patterns = if self.all { top_level(&app, client)? } else { app.stacks.clone() };
+        let deployed = client.stacks().await?;
+        let mut keys = BTreeSet::new();
+        let meant = named(&assembly, &patterns, find_by_path)?;
+        for stack in meant
+            .into_iter()
+            .filter_map(|index| assembly.stacks.get(index))
+            .filter(|stack| is_own(stack, client))
+        {
+            let region = stack
+                .artifact
+                .environment
+                .region
+                .as_deref()
+                .or(self.region)
+                .unwrap_or(client.region.as_str());
+            let key = RecordKey::parse(&stack.artifact.name, region)?;
+            let is_meant =
+                self.region.is_none_or(|asked| asked == region) && deployed.iter().any(|it| it.key == key);
+            keys.extend(is_meant.then_some(key));
+        }
+        let Some(first) = keys.first() else {
+            let message = format!("no stack of the app that matches `{}` is deployed", patterns.join(" "));
+            return Err(Error::new(Code::StackNotFound, message)
+                .hint("`cdkdctl status` lists all stacks")
+                .into());
+        };
+        let region = keys.iter().all(|key| key.region == first.region).then(|| first.region.to_string());
+        Ok((keys.iter().map(|key| key.stack.to_string()).collect(), region))
+    }
+}

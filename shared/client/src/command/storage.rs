@@ -1,0 +1,101 @@
+//! `bootstrap` and `state info`: the storage of assets and of state.
+
+use cdkd_client::Result;
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+
+use crate::account::connect;
+use crate::show::{items, plain};
+use crate::terminal::{Terminal, table};
+use crate::{Output, print};
+
+const FUNCTION: &str = "cdkd-bootstrap";
+
+#[derive(Args)]
+pub struct Bootstrap {
+    /// The region; by default that of the installation
+    region: Option<String>,
+    /// The name of the bucket for files
+    #[arg(long, value_name = "NAME")]
+    asset_bucket: Option<String>,
+    /// The name of the repository for container images
+    #[arg(long, value_name = "NAME")]
+    container_repo: Option<String>,
+    /// Applies the settings to storage that exists, too
+    #[arg(long, short)]
+    force: bool,
+    /// Deletes the storage of the region, unless a stack uses it
+    #[arg(long, conflicts_with_all = ["asset_bucket", "container_repo", "force"])]
+    destroy: bool,
+    /// Does not ask before it deletes
+    #[arg(long, short)]
+    yes: bool,
+}
+
+impl Bootstrap {
+    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
+        let mut payload = json!({
+            "action": self.destroy.then_some("destroy"), "region": self.region, "assetBucket": self.asset_bucket,
+            "containerRepo": self.container_repo, "force": self.force.then_some(true),
+        });
+        payload.as_object_mut().into_iter().for_each(|fields| fields.retain(|_, value| !value.is_null()));
+        if self.destroy
+            && !self.yes
+            && !output.print
+            && !terminal.confirm("Delete the asset storage of the region?")?
+        {
+            return Ok(());
+        }
+        invoke(&payload, output, terminal).await.map(drop)
+    }
+}
+
+#[derive(Subcommand)]
+pub enum State {
+    /// Shows where state and assets are kept
+    Info,
+}
+
+pub async fn info(output: &Output, terminal: &Terminal) -> Result<()> {
+    let Some(answer) = invoke(&json!({ "action": "info" }), output, terminal).await? else { return Ok(()) };
+    let mut rows: Vec<Vec<String>> = ["stateBucket", "prefix", "region", "stacks", "records", "versions"]
+        .map(|field| vec![field.to_owned(), plain(&answer[field])])
+        .into();
+    rows.extend(items(&answer["unreadable"]).map(|record| vec!["unreadable".to_owned(), plain(record)]));
+    rows.extend(items(&answer["assets"]).map(|storage| {
+        let name = |field: &str| {
+            format!(
+                "{}{}",
+                plain(&storage[field]),
+                if storage[format!("{field}Exists")] == false { " (missing)" } else { "" }
+            )
+        };
+        let names = storage
+            .get("error")
+            .map_or_else(|| format!("{}, {}", name("assetBucket"), name("containerRepo")), plain);
+        vec![format!("assets in {}", plain(&storage["region"])), names]
+    }));
+    terminal.print(&table(&rows));
+    Ok(())
+}
+
+/// Invokes the function until it is done, and prints its message. Returns its answer if more may be said to a person.
+async fn invoke(payload: &Value, output: &Output, terminal: &Terminal) -> Result<Option<Value>> {
+    if output.print {
+        print::command(output, terminal, &print::invoke(FUNCTION, payload));
+        return Ok(None);
+    }
+    let client = connect(output, terminal).await?;
+    let answer = loop {
+        let answer = client.invoke(FUNCTION, payload).await?;
+        if answer["done"] != false {
+            break answer;
+        }
+    };
+    terminal.print(&if output.json {
+        format!("{answer:#}")
+    } else {
+        terminal.fit_result(answer["message"].as_str().unwrap_or_default())
+    });
+    Ok(Some(answer).filter(|_| !output.json))
+}

@@ -1,0 +1,83 @@
+//! Reads what the policy validation plugins of an app have found during synthesis.
+
+use serde_json::Value;
+
+use super::fields::parse_json;
+use super::selection::{MAX_LISTED, Selection};
+use crate::error::{Code, Error, Result};
+
+/// The report on all stages. It is at the root of the assembly, if the app has one.
+pub(super) const REPORT: &str = "validation-report.json";
+
+/// Refuses the selected stacks if a plugin has failed with a violation in one of them. Other violations become warnings.
+pub(super) fn check(report: &[u8], selection: &mut Selection) -> Result<()> {
+    let report = parse_json(report, Code::InvalidAssembly, &format!("the report `{REPORT}`"))?;
+    let is_selected = |path: &str| {
+        let mut inside = selection.stacks.iter().filter_map(|stack| path.strip_prefix(&stack.display_name));
+        path.is_empty() || inside.any(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
+    let (mut failures, mut warnings) = (Vec::new(), Vec::new());
+    for plugin in items(&report["pluginReports"]) {
+        for violation in items(&plugin["violations"]) {
+            let constructs = items(&violation["violatingConstructs"]);
+            let paths = constructs
+                .iter()
+                .map(|it| text(&it["constructPath"]))
+                .chain(constructs.is_empty().then_some(""));
+            for path in paths.filter(|path| is_selected(path)) {
+                let (rule, description) = (text(&violation["ruleName"]), text(&violation["description"]));
+                let place = if path.is_empty() { "the app" } else { path };
+                let line = format!("{place}: {rule} ({}): {description}", text(&plugin["pluginName"]));
+                if plugin["conclusion"] == "failure" {
+                    failures.push(line);
+                } else if !selection
+                    .warnings
+                    .iter()
+                    .any(|known| known.contains(path) && known.contains(description))
+                {
+                    warnings.push(line);
+                }
+            }
+        }
+    }
+    selection.warnings.extend(warnings);
+    let Some(first) = failures.first() else { return Ok(()) };
+    let more = if failures.len() > 1 { format!(" (and {} more)", failures.len() - 1) } else { String::new() };
+    Err(Error::new(Code::PolicyValidationFailed, format!("the policy validation has failed: {first}{more}"))
+        .hint("correct this in the app, or acknowledge the rule there, and synthesize again")
+        .detail("violations", failures.iter().take(MAX_LISTED).cloned().collect::<Vec<_>>()))
+}
+
+fn items(value: &Value) -> &[Value] {
+    value.as_array().map(Vec::as_slice).unwrap_or_default()
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::assembly::source::open;
+    use crate::assembly::testing::{app, request, stack};
+
+    #[test]
+    fn a_failed_validation_refuses_only_the_stacks_that_it_is_about() {
+        let select = |conclusion: &str, name: &str| {
+            let violation = json!({"ruleName": "closed", "description": "It is public.", "violatingConstructs": [{"constructPath": "Api/Store"}]});
+            let report = json!({"pluginReports": [{"pluginName": "Guard", "conclusion": conclusion, "violations": [violation]}]});
+            open(&app(&json!({"Api": stack(&[]), "Ap": stack(&[])})).with(REPORT, &report), request(&[name]))
+        };
+        let error = select("failure", "Api").unwrap_err();
+        assert_eq!(error.code(), Code::PolicyValidationFailed);
+        assert_eq!(
+            error.message(),
+            "the policy validation has failed: Api/Store: closed (Guard): It is public."
+        );
+        assert_eq!(select("failure", "Ap").unwrap().warnings, [""; 0]);
+        assert_eq!(select("success", "Api").unwrap().warnings, ["Api/Store: closed (Guard): It is public."]);
+    }
+}

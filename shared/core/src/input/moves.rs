@@ -1,0 +1,65 @@
+//! The moves that the input of a deploy asks for.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::options::is_default;
+
+/// The field `moveResources`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Written")]
+pub struct MoveResources {
+    /// Whether every move that the plan offers is made.
+    #[serde(skip_serializing_if = "is_default")]
+    pub auto: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub environments: Vec<Environment>,
+}
+
+/// The moves in one account and region, as a mapping file of `cdk refactor` has them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Environment {
+    /// Without an account or a region, all are meant.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub account: Option<String>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub region: Option<String>,
+    /// The new places by the old ones, each as `Stack.LogicalId`.
+    pub resources: BTreeMap<String, String>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Written {
+    Word(Word),
+    Fields(Fields),
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Word {
+    Auto,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Fields {
+    auto: bool,
+    resources: Option<BTreeMap<String, String>>,
+    environments: Vec<Environment>,
+}
+
+impl From<Written> for MoveResources {
+    fn from(written: Written) -> Self {
+        match written {
+            Written::Word(Word::Auto) => Self { auto: true, ..Self::default() },
+            Written::Fields(Fields { auto, resources, mut environments }) => {
+                environments
+                    .extend(resources.map(|resources| Environment { resources, ..Environment::default() }));
+                Self { auto, environments }
+            }
+        }
+    }
+}

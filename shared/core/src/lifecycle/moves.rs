@@ -1,0 +1,68 @@
+//! Keeps a resource safe while two stacks know of it: the one that it has left, and the one that has it now (rule P33).
+
+use super::engine::{Engine, Holder};
+use super::steps::StepEnd;
+use crate::error::{Code, Error, Result};
+use crate::name::{RecordKey, StackName};
+use crate::resource_types::facts;
+use crate::run::apply::Work;
+use crate::state::{Place, Record, Row};
+
+impl Engine<'_> {
+    /// Takes a resource off the record that has left for another stack. What it was built on here is deleted only afterwards, so
+    /// this fails until that stack has recorded what the resource needs.
+    pub(super) async fn let_go(&self, left: &Holder, to: &Place) -> Result<StepEnd> {
+        let Holder { logical_id, row, .. } = left;
+        let Some(there) = self.partner(&to.stack).await?.filter(|there| there.owns(row)) else {
+            let (type_name, id) = (row.resource_type(), row.physical_id());
+            let warning = format!(
+                "the {type_name} `{id}` of `{logical_id}` is not deleted here, because it was to become `{to}`"
+            );
+            self.log.warn(logical_id, warning);
+            return Ok(self.change(left.leaves()).await?.did(Work::Retain));
+        };
+        let is_waiting =
+            |own: &Row| own.has_same_id(row) && own.view().arrival().is_some_and(|it| !it.published);
+        if there.rows().any(|(_, own)| is_waiting(&own)) {
+            let message =
+                format!("`{logical_id}` has moved to `{to}`, and that stack has not been deployed since");
+            return Err(self.unfinished(logical_id, &to.stack, message));
+        }
+        Ok(self.change(left.leaves()).await?.did(Work::Note))
+    }
+
+    /// Refuses to create a resource again that has left for another stack. Its data is there.
+    pub(super) async fn check_departures(&self, logical_id: &str) -> Result<()> {
+        for Holder { row, .. } in self.rows_of(logical_id) {
+            let Some(to) = row.view().destination() else { continue };
+            if self.partner(&to.stack).await?.is_some_and(|there| there.owns(&row)) {
+                return Err(self.unfinished(
+                    logical_id,
+                    &to.stack,
+                    format!("`{logical_id}` has moved to `{to}`"),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses to delete a resource while its former stack has not let go of it. Resources and exports there may still name it.
+    pub(super) async fn check_former_stack(&self, Holder { logical_id, row, .. }: &Holder) -> Result<()> {
+        let former = row.view().former_stack().filter(|_| !facts(row.resource_type()).is_attachment);
+        let Some(former) = former else { return Ok(()) };
+        if self.partner(&former).await?.is_some_and(|there| there.has_departure_of(row)) {
+            let message = format!("`{logical_id}` has come from `{former}`, which may still use it");
+            return Err(self.unfinished(logical_id, &former, message));
+        }
+        Ok(())
+    }
+
+    async fn partner(&self, stack: &StackName) -> Result<Option<Record>> {
+        self.host.other_stack(&RecordKey::new(stack.clone(), self.key().region.clone())).await
+    }
+
+    fn unfinished(&self, logical_id: &str, partner: &StackName, message: String) -> Error {
+        let hint = format!("finish the move, or undo it: `cdkdctl deploy {} {partner}`", self.key().stack);
+        Error::new(Code::CannotMove, message).hint(hint).detail("logicalId", logical_id)
+    }
+}

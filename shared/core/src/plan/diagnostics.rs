@@ -1,0 +1,127 @@
+//! Finds in a plan what AWS would refuse in the middle of the deploy.
+
+use super::single_resource_stack::without_attributes;
+use super::{Operation, Plan, Provisioner, Step};
+use crate::error::{Code, Error, TemplateLocation};
+use crate::json;
+use crate::name::{Account, RecordKey};
+use crate::resource_types::facts;
+use crate::schema::properties::{Mistake, mistakes};
+use crate::schema::{self, changed};
+use crate::state::Record;
+
+/// What is wrong with the properties of a plan's resources.
+#[derive(Debug, Default)]
+pub struct PropertyFindings {
+    pub errors: Vec<Error>,
+    /// The findings that may only mean that AWS knows more than the schema.
+    pub warnings: Vec<String>,
+}
+
+/// Compares the properties that a deploy would send with the schemas of their types.
+pub fn check_properties(plan: &Plan) -> PropertyFindings {
+    let mut findings = PropertyFindings::default();
+    let sends =
+        |step: &&Step| matches!(step.operation, Operation::Create | Operation::Update | Operation::Replace);
+    for step in plan.applies.iter().filter(sends) {
+        // CloudFormation tolerates more in the types that it has not moved to the registry.
+        let is_strict = match step.provisioner {
+            Provisioner::CloudControl => true,
+            Provisioner::Service | Provisioner::SingleResourceStack | Provisioner::Expansion => false,
+            Provisioner::Nested | Provisioner::Custom => continue,
+        };
+        let (type_name, id) = (&step.type_name, &step.logical_id);
+        let before = step.before.as_ref().filter(|row| row.resource_type() == type_name);
+        // AWS has accepted what is on record.
+        let accepted = before.map(|row| mistakes(type_name, &row.properties())).unwrap_or_default();
+        let found = mistakes(type_name, &without_attributes(type_name, step.desired.clone()));
+        for mistake in found.into_iter().filter(|mistake| !accepted.contains(mistake)) {
+            let (message, hint, is_certain) = match mistake {
+                Mistake::Missing { path } => {
+                    (format!("{type_name} needs the property `{path}`"), "set it".to_owned(), true)
+                }
+                Mistake::Unknown { path, meant, is_typo } => {
+                    let hint = meant.map_or_else(
+                        || "AWS may have added it since".to_owned(),
+                        |name| format!("did you mean `{name}`?"),
+                    );
+                    (format!("the schema of {type_name} has no property `{path}`"), hint, is_typo)
+                }
+            };
+            if is_strict && is_certain {
+                findings.errors.push(
+                    Error::new(Code::InvalidTemplate, message).hint(hint).place(&place(&plan.key, step)),
+                );
+            } else {
+                findings.warnings.push(format!("`{id}`: {message}; {hint}"));
+            }
+        }
+    }
+    findings
+}
+
+/// A name from a template that has to be free, because a step creates a resource under it.
+#[derive(Clone, Debug)]
+pub struct FixedName<'p> {
+    pub step: &'p Step,
+    pub name: String,
+    /// The identifier under which Cloud Control would find a resource of this name.
+    pub identifier: String,
+}
+
+/// Returns the names that the creates of a plan need. `record` is the one from which the plan was made.
+pub fn fixed_names<'p>(plan: &'p Plan, record: &Record, account: &Account) -> Vec<FixedName<'p>> {
+    let waiting = record.pending_deletes();
+    let of_step = |step: &'p Step| {
+        let (schema, facts) = (schema::lookup(&step.type_name)?, facts(&step.type_name));
+        let is_new = step.provisioner == Provisioner::CloudControl
+            && matches!(step.operation, Operation::Create | Operation::Replace)
+            && !facts.is_attachment
+            && waiting.iter().all(|left| left.logical_id != step.logical_id);
+        let (property, name) = match &schema.name {
+            Some(rule) => (rule.property.as_str(), json::scalar(&step.desired[&rule.property])?),
+            None => (schema.primary_identifier.last()?.top(), schema::identifier(&schema, &step.desired)?),
+        };
+        // A setting of an account or of another resource can always be read, and so is never known to be free.
+        let is_name =
+            schema.name.is_some() || property.ends_with("Name") && schema.primary_identifier.len() == 1;
+        let is_kept = |row: &crate::state::Row| {
+            !changed(&row.properties(), &step.desired).iter().any(|it| it == property)
+        };
+        let is_unscoped = facts.name_scope.iter().all(|scope| step.desired[scope].is_null());
+        let identifier = match facts.identifier_of_name {
+            Some(identifier) => is_unscoped.then(|| identifier(account, &plan.key.region, &name))?,
+            None => schema::identifier(&schema, &step.desired)?,
+        };
+        let is_known = !identifier.contains("(known after");
+        (is_new && is_name && is_known && !step.before.as_ref().is_some_and(is_kept)).then_some(FixedName {
+            step,
+            name,
+            identifier,
+        })
+    };
+    plan.applies.iter().filter_map(of_step).collect()
+}
+
+impl FixedName<'_> {
+    /// Creates the error for a name that is not free.
+    pub fn taken(&self, key: &RecordKey) -> Error {
+        let Step { type_name, logical_id, .. } = self.step;
+        let hint = format!(
+            "choose another name; keep a resource that was only renamed in the app with `--moves auto`; or take over one that \
+             belongs to nobody with `--adopt {}:{logical_id}=ID`",
+            key.stack
+        );
+        Error::new(
+            Code::ProvisioningFailed,
+            format!("the name `{}` is taken by an existing {type_name}", self.name),
+        )
+        .hint(hint)
+        .detail("awsCode", "AlreadyExists")
+        .place(&place(key, self.step))
+    }
+}
+
+fn place(key: &RecordKey, step: &Step) -> TemplateLocation {
+    TemplateLocation::stack(key.stack.as_str()).at(&step.logical_id)
+}

@@ -1,0 +1,121 @@
+//! Compares the names of properties with those in the schemas.
+//!
+//! `properties.txt` has a line for each type: its name, and its objects, separated by `;`. The first object has the properties of
+//! the resource. The members of an object are separated by commas. `!` after a name says that the member is required, and `:`
+//! with a number that it is the object at this position, or a list of such objects. The member `*` allows all other names.
+
+use std::sync::LazyLock;
+
+use serde_json::Value;
+
+use super::table::inflate;
+use crate::error::nearest;
+use crate::input::spelling::typos;
+
+/// Only plans need the table, so the other functions do not contain it.
+static TABLE: LazyLock<String> =
+    LazyLock::new(|| inflate(include_bytes!(concat!(env!("OUT_DIR"), "/properties.deflate")), 0));
+
+/// A difference between properties and their schema. Its path has dots between the names, and no positions in lists.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Mistake {
+    Missing {
+        path: String,
+    },
+    Unknown {
+        path: String,
+        /// The most similar property that is not set.
+        meant: Option<&'static str>,
+        /// Whether that differs only by its case or by a letter or two, so that this is hardly a new property.
+        is_typo: bool,
+    },
+}
+
+struct Member {
+    name: &'static str,
+    is_required: bool,
+    object: Option<usize>,
+}
+
+/// Returns the mistakes in the properties of a resource. A type that the table lacks has none.
+pub fn mistakes(type_name: &str, properties: &Value) -> Vec<Mistake> {
+    let head = format!("\n{type_name} ");
+    let line = memchr::memmem::find(TABLE.as_bytes(), head.as_bytes())
+        .and_then(|at| TABLE.get(at + head.len()..)?.lines().next());
+    let objects: Vec<&'static str> = line.into_iter().flat_map(|line| line.split(';')).collect();
+    let mut found = Vec::new();
+    compare(&objects, 0, properties, "", &mut found);
+    found.dedup();
+    found
+}
+
+fn compare(objects: &[&'static str], position: usize, value: &Value, place: &str, found: &mut Vec<Mistake>) {
+    for item in value.as_array().into_iter().flatten() {
+        compare(objects, position, item, place, found);
+    }
+    let (Some(given), Some(object)) = (value.as_object(), objects.get(position)) else { return };
+    let members: Vec<Member> = object.split(',').map(member).collect();
+    let mut unset: Vec<&Member> = members.iter().filter(|it| !given.contains_key(it.name)).collect();
+    for (name, value) in given {
+        let path = format!("{place}{name}");
+        match members.iter().find(|it| it.name == name || it.name == "*") {
+            Some(Member { object: Some(inner), .. }) => {
+                compare(objects, *inner, value, &format!("{path}."), found);
+            }
+            Some(_) => {}
+            None => {
+                let typo = unset
+                    .iter()
+                    .filter_map(|it| Some((typos(name, it.name)?, it.name)))
+                    .min()
+                    .map(|(_, name)| name);
+                let meant = typo.or_else(|| nearest(name, unset.iter().map(|it| it.name)));
+                // A misspelt property is not missing as well.
+                unset.retain(|it| Some(it.name) != typo);
+                found.push(Mistake::Unknown { path, meant, is_typo: typo.is_some() });
+            }
+        }
+    }
+    let missing = unset.into_iter().filter(|it| it.is_required);
+    found.extend(missing.map(|it| Mistake::Missing { path: format!("{place}{}", it.name) }));
+}
+
+fn member(text: &'static str) -> Member {
+    let (name, object) =
+        text.split_once(':').map_or((text, None), |(name, object)| (name, object.parse().ok()));
+    Member { name: name.trim_end_matches('!'), is_required: name.ends_with('!'), object }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn names_are_compared_at_every_depth() {
+        let unknown = |path: &str, meant, is_typo| Mistake::Unknown { path: path.into(), meant, is_typo };
+        let missing = |path: &str| Mistake::Missing { path: path.into() };
+        let key = json!([{ "AttributeName": "id", "KeyType": "HASH" }]);
+        let table = [
+            (json!({ "KeySchema": key, "BillingMode": "PAY_PER_REQUEST" }), vec![]),
+            (json!({ "KeySchema": "(known after `Other`)" }), vec![]),
+            (json!({}), vec![missing("KeySchema")]),
+            (json!({ "keySchema": key }), vec![unknown("keySchema", Some("KeySchema"), true)]),
+            (
+                json!({ "KeySchema": key, "BilingMode": "x" }),
+                vec![unknown("BilingMode", Some("BillingMode"), true)],
+            ),
+            (json!({ "KeySchema": key, "Zzz": 1 }), vec![unknown("Zzz", None, false)]),
+            (
+                json!({ "KeySchema": key, "Tags": [{ "Key": "a" }, { "Key": "b" }] }),
+                vec![missing("Tags.Value")],
+            ),
+            (json!({ "KeySchema": key, "ResourcePolicy": { "PolicyDocument": { "Any": 1 } } }), vec![]),
+        ];
+        for (properties, expected) in table {
+            assert_eq!(mistakes("AWS::DynamoDB::Table", &properties), expected, "{properties}");
+        }
+        assert_eq!(mistakes("Some::Private::Type", &json!({ "Any": 1 })), []);
+    }
+}

@@ -1,0 +1,155 @@
+//! Converts a template from YAML to JSON, which is all that the other modules read.
+//!
+//! Source: AWS CloudFormation User Guide, "CloudFormation template format": YAML 1.1 without aliases and merges.
+
+use serde_json::{Map, Value, json};
+use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, Tag};
+
+use crate::error::{Code, Error, Result};
+use crate::json::{MAX_DEPTH, too_deep};
+
+/// Returns a template as JSON. One that begins as JSON does keeps its bytes.
+///
+/// # Errors
+/// Returns `InvalidTemplate` with the line. The message quotes nothing, because a template may contain a secret.
+pub fn to_json(template: Vec<u8>) -> Result<Vec<u8>> {
+    if template.trim_ascii_start().first().is_none_or(|first| b"{[".contains(first)) {
+        return Ok(template);
+    }
+    let text = String::from_utf8(template)
+        .map_err(|_| Error::new(Code::InvalidTemplate, "the template is neither in UTF-8 nor in UTF-16"))?;
+    let mut open: Vec<Collection> = Vec::new();
+    for event in Parser::new_from_str(&text) {
+        let (event, span) = event.map_err(|error| refused("a syntax error", error.marker().line()))?;
+        let value = match event {
+            Event::Scalar { value, .. } if open.last().is_some_and(Collection::wants_key) => {
+                open.last_mut().into_iter().for_each(|mapping| mapping.key = Some(value.to_string()));
+                continue;
+            }
+            Event::SequenceStart { .. } | Event::MappingStart { .. }
+                if open.last().is_some_and(Collection::wants_key) =>
+            {
+                return Err(refused("a key that is no text", span.start.line()));
+            }
+            Event::SequenceStart { .. } | Event::MappingStart { .. } if open.len() == MAX_DEPTH => {
+                return Err(Error::new(Code::InvalidTemplate, too_deep("the template")));
+            }
+            Event::SequenceStart { tag, .. } => {
+                open.push(Collection {
+                    value: json!([]),
+                    key: None,
+                    function: tag.as_deref().and_then(function),
+                });
+                continue;
+            }
+            Event::MappingStart { tag, .. } => {
+                open.push(Collection {
+                    value: json!({}),
+                    key: None,
+                    function: tag.as_deref().and_then(function),
+                });
+                continue;
+            }
+            Event::Scalar { value, style: ScalarStyle::Plain { .. }, tag: None, .. } => plain(&value),
+            Event::Scalar { value, tag, .. } => call(tag.as_deref().and_then(function), json!(value)),
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
+                open.pop().map(|it| call(it.function, it.value)).unwrap_or_default()
+            }
+            Event::Alias { .. } => {
+                return Err(refused(
+                    "an alias, which CloudFormation does not allow either,",
+                    span.start.line(),
+                ));
+            }
+            _ => continue,
+        };
+        match open.last_mut() {
+            Some(Collection { value: Value::Array(items), .. }) => items.push(value),
+            Some(Collection { value: mapping, key, .. }) => mapping[key.take().unwrap_or_default()] = value,
+            None => return Ok(value.to_string().into_bytes()),
+        }
+    }
+    Ok(Vec::new())
+}
+
+/// A sequence or mapping whose end has not been read.
+struct Collection {
+    value: Value,
+    /// The key whose value comes next.
+    key: Option<String>,
+    function: Option<String>,
+}
+
+impl Collection {
+    fn wants_key(&self) -> bool {
+        self.value.is_object() && self.key.is_none()
+    }
+}
+
+fn refused(what: &str, line: usize) -> Error {
+    Error::new(
+        Code::InvalidTemplate,
+        format!("the template is not JSON, and as YAML it has {what} in line {line}"),
+    )
+    .detail("line", line)
+}
+
+/// Returns the long name of the intrinsic function for which a tag such as `!Sub` stands.
+fn function(tag: &Tag) -> Option<String> {
+    (!tag.is_yaml_core_schema()).then(|| match tag.suffix() {
+        name @ ("Ref" | "Condition") => name.to_owned(),
+        name => format!("Fn::{name}"),
+    })
+}
+
+fn call(function: Option<String>, argument: Value) -> Value {
+    let Some(function) = function else { return argument };
+    let parts = argument
+        .as_str()
+        .filter(|_| function == "Fn::GetAtt")
+        .and_then(|text| text.split_once('.'))
+        .map(|parts| json!(parts));
+    Value::Object(Map::from_iter([(function, parts.unwrap_or(argument))]))
+}
+
+/// Reads a scalar without quotes. A number with a leading zero, such as the id of an account, stays a text.
+fn plain(text: &str) -> Value {
+    match text {
+        "" | "~" | "null" | "Null" | "NULL" => Value::Null,
+        "true" | "True" | "TRUE" | "yes" | "Yes" | "YES" | "on" | "On" | "ON" => true.into(),
+        "false" | "False" | "FALSE" | "no" | "No" | "NO" | "off" | "Off" | "OFF" => false.into(),
+        _ => serde_json::from_str(text).map_or_else(|_| text.into(), Value::Number),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(text: &str) -> Result<Value> {
+        to_json(text.into()).map(|json| serde_json::from_slice(&json).unwrap())
+    }
+
+    #[test]
+    fn short_forms_become_functions() {
+        let text = "# A comment\r\nAWSTemplateFormatVersion: 2010-09-09\r\nA: !GetAtt Db.Endpoint.Port\nB: !If [C, !Ref D, !Sub '${E}']\n\
+            C: !Base64\n  Fn::Sub: |\n    text\nD: [012345678901, 1.10, '7', yes, ~, !!str 8]\n80: !GetAZs\n";
+        let expected = r#"{"AWSTemplateFormatVersion": "2010-09-09", "A": {"Fn::GetAtt": ["Db", "Endpoint.Port"]},
+            "B": {"Fn::If": ["C", {"Ref": "D"}, {"Fn::Sub": "${E}"}]}, "C": {"Fn::Base64": {"Fn::Sub": "text\n"}},
+            "D": ["012345678901", 1.10, "7", true, null, "8"], "80": {"Fn::GetAZs": ""}}"#;
+        assert_eq!(read(text).unwrap(), read(expected).unwrap());
+    }
+
+    #[test]
+    fn errors_name_the_line_and_quote_nothing() {
+        for (text, what) in [
+            ("A: 1\nB: hunter2: x", "a syntax error in line 2"),
+            ("A: &a hunter2\nB: *a", "an alias"),
+            ("? [hunter2]\n: 1", "a key"),
+        ] {
+            let message = read(text).unwrap_err().to_string();
+            assert!(message.contains(what) && !message.contains("hunter2"), "{message}");
+        }
+        assert!(read(&format!("A: {}", "[".repeat(100))).is_err());
+    }
+}
