@@ -8,8 +8,10 @@
 
 mod accounts;
 mod adopt;
+mod approval;
 mod assets;
 mod bootstrap;
+mod cdk_users;
 mod command;
 mod custom;
 mod drift;
@@ -26,6 +28,7 @@ mod language;
 mod leaks;
 mod lifecycle;
 mod locks;
+mod moves;
 mod nested;
 mod pipelines;
 mod plans;

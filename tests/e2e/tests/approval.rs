@@ -1,0 +1,278 @@
+//! A plan says what a deploy will meet, and exactly the approved plan is deployed.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use std::io::Write as _;
+use std::process::{Command, Stdio};
+
+use cdkd_e2e::{
+    App, PARAMETER, QUEUE, Stack, World, consumer, producer, producer_of, setting, world,
+    world_of_cloud_control,
+};
+use cdkd_test_support::{Json, Query};
+use serde_json::{Value, json};
+
+use crate::command::{folder, run, text};
+
+fn plan(world: &World, app: impl Into<App>, mut input: Value) -> Value {
+    input["assembly"] = json!(world.upload(&app.into()));
+    world.run("cdkd-plan", &input).answer()
+}
+
+#[test]
+fn u8_a_plan_is_deployed_as_it_was_made_or_not_at_all() {
+    let world = world();
+    let stack = || {
+        Stack::new(
+            "Approved",
+            &json!({ "Parameters": { "V": { "Type": "String" } }, "Resources": { "P": setting(&json!({ "Ref": "V" })) } }),
+        )
+    };
+    let id = |value: &str| {
+        plan(&world, stack(), json!({ "parameters": { "*:V": value }, "options": { "dryRun": false } }))["planId"].clone()
+    };
+    let deploy = |id: &Value| world.run("cdkd-deploy", &json!({ "planId": id }));
+    let mark = world.mark();
+    let (first, second) = (id("first"), id("second"));
+    assert_eq!((world.mutations(mark), world.writes(mark, "cdkd-state-")), (vec![], vec![]));
+    assert_eq!(deploy(&first).word(), "deployed");
+    assert_eq!(world.held("Approved"), "first");
+    assert!(
+        deploy(&second).refused("PlanOutdated")["message"]
+            .as_str()
+            .unwrap()
+            .contains("its state record has changed")
+    );
+    deploy(&json!("0".repeat(40))).refused("PlanNotFound");
+    assert_eq!(world.held("Approved"), "first");
+    world.check_put_down("Approved");
+
+    world.deploy(producer("ApprovedP", &["approved-x"]));
+    let importing = plan(&world, consumer("ApprovedC", &["approved-x"]), json!({}))["planId"].clone();
+    world.deploy(producer_of(
+        "ApprovedP",
+        &["approved-x"],
+        &json!({ "QueueName": "approved-other" }),
+        &json!({}),
+    ));
+    assert!(
+        deploy(&importing).refused("PlanOutdated")["message"]
+            .as_str()
+            .unwrap()
+            .contains("a value that it imports")
+    );
+    world.check_not_on_record("ApprovedC");
+}
+
+#[test]
+fn u8_the_role_for_pull_requests_plans_and_cannot_deploy() {
+    let world = world();
+    let (api, account) = (world.aws.api(), world.aws.account());
+    let page =
+        std::fs::read_to_string(cdkd_test_support::workspace::root().join("docs/pipelines.md")).unwrap();
+    let policy = page
+        .split("```json\n")
+        .filter_map(|part| part.split_once("```"))
+        .find(|(json, _)| json.contains("/plans/*"))
+        .unwrap()
+        .0;
+    let policy = policy.replace("eu-west-1", api.region()).replace("123456789012", account);
+    let trust = json!({ "Version": "2012-10-17", "Statement": [{ "Effect": "Allow", "Action": "sts:AssumeRole", "Principal": { "AWS": "*" } }] });
+    api.query(
+        Query::Iam,
+        "CreateRole",
+        &[("RoleName", "planner"), ("AssumeRolePolicyDocument", &trust.to_string())],
+    )
+    .unwrap();
+    api.query(
+        Query::Iam,
+        "PutRolePolicy",
+        &[("RoleName", "planner"), ("PolicyName", "plan"), ("PolicyDocument", &policy)],
+    )
+    .unwrap();
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    let (app, role) = (
+        folder(&world, "proposed", &producer("Proposed", &[]).into()),
+        format!("arn:aws:iam::{account}:role/planner"),
+    );
+    let said = run(api, &["diff", text(&app), "--role-arn", &role, "-v"]);
+    assert!(said.progress.contains("/plans/"), "{}", said.progress);
+    let shown = said.shows("+ Q  AWS::SQS::Queue");
+    let id = shown.split("--plan ").nth(1).unwrap().lines().next().unwrap();
+    run(api, &["deploy", "--plan", id, "--role-arn", &role]).refuses("AccessDenied");
+    assert_eq!(world.queues("Proposed"), 0);
+    run(api, &["deploy", "--plan", id]).shows("Proposed us-east-1: deployed");
+}
+
+/// Returns Python with a script and its arguments, after which the path of the command stands.
+fn in_python(world: &World, script: &[&str]) -> Command {
+    let cdkdctl = world.aws.api().cdkdctl().unwrap();
+    let mut command = Command::new("python3");
+    for (name, value) in cdkdctl.get_envs() {
+        match value {
+            Some(value) => command.env(name, value),
+            None => command.env_remove(name),
+        };
+    }
+    command.arg("-c").args(script).arg(cdkdctl.get_program());
+    command
+}
+
+fn words(screen: &[u8]) -> String {
+    String::from_utf8_lossy(screen).split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// Runs the command on a terminal on which somebody types these answers. Returns whether it has succeeded, and the screen.
+fn on_terminal(world: &World, arguments: &[&str], answers: &str) -> (bool, String) {
+    const TERMINAL: &str =
+        "import os, pty, sys; sys.exit(os.waitstatus_to_exitcode(pty.spawn(sys.argv[1:])))";
+    let mut command = in_python(world, &[TERMINAL]);
+    command.args(arguments).arg("--no-color");
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    // A question that nobody expects is answered with no.
+    child.stdin.as_ref().unwrap().write_all(format!("{answers}n\nn\n").as_bytes()).unwrap();
+    let _open = child.stdin.take();
+    let output = child.wait_with_output().unwrap();
+    (output.status.success(), words(&output.stdout))
+}
+
+#[test]
+fn p34_a_terminal_asks_and_a_pipeline_is_refused() {
+    let world = world();
+    let api = world.aws.api();
+    let app = |id: &str, action: &str| {
+        let trust = json!({ "Statement": [{ "Effect": "Allow", "Action": "sts:AssumeRole", "Principal": { "Service": "lambda.amazonaws.com" } }] });
+        let policy = json!({ "Version": "2012-10-17", "Statement": [{ "Effect": "Allow", "Action": action, "Resource": "*" }] });
+        let role = json!({ "AssumeRolePolicyDocument": trust, "Policies": [{ "PolicyName": "own", "PolicyDocument": policy }] });
+        let queue =
+            json!({ "Type": QUEUE, "Metadata": { "aws:cdk:path": format!("Asked/Reports/{id}/Resource") } });
+        App::from(Stack::with(
+            "Asked",
+            &json!({ id: queue, "Role": { "Type": "AWS::IAM::Role", "Properties": role } }),
+        ))
+    };
+    let first = folder(&world, "first", &app("Old", "s3:GetObject"));
+    let said = run(api, &["deploy", text(&first)]);
+    assert!(
+        said.progress.contains("Asked/Reports/Old  AWS::SQS::Queue"),
+        "without a terminal nothing is asked: {}",
+        said.progress
+    );
+    let url = world.physical_id("Asked", "Old");
+
+    let wider = folder(&world, "wider", &app("Old", "s3:*"));
+    world
+        .deploy_with(app("Old", "s3:*"), json!({ "options": { "requireApproval": "broadening" } }))
+        .refused("ApprovalRequired");
+    let said =
+        run(api, &["deploy", text(&wider), "--require-approval", "broadening"]).refuses("ApprovalRequired");
+    assert!(said.contains("- Allow s3:GetObject on *") && said.contains("+ Allow s3:* on *"), "{said}");
+    run(api, &["diff", text(&wider), "--security-only", "--fail"]).refuses("widens permissions in Asked");
+    let (is_deployed, screen) = on_terminal(&world, &["deploy", text(&wider)], "y\n");
+    assert!(is_deployed && screen.contains("needs your approval, because it widens permissions"), "{screen}");
+
+    let renamed = folder(&world, "renamed", &app("New", "s3:*"));
+    run(api, &["deploy", text(&renamed), "--refuse-data-loss"]).refuses("--allow-data-loss Asked.Old");
+    let (is_deployed, screen) = on_terminal(&world, &["deploy", text(&renamed)], "n\nn\n");
+    assert!(!is_deployed && screen.contains("it may delete the data in Asked/Reports/Old"), "{screen}");
+    let (is_deployed, screen) = on_terminal(&world, &["deploy", text(&renamed)], "\n");
+    assert!(
+        is_deployed && screen.contains("1 moved") && world.queue_lives(&url) && world.queues("Asked") == 1,
+        "{screen}"
+    );
+
+    let last = folder(&world, "last", &app("Last", "s3:*"));
+    run(api, &["deploy", text(&last), "--allow-data-loss", "Asked/Reports/New"]).shows("1 deleted");
+    assert!(!world.queue_lives(&url));
+}
+
+#[test]
+fn a_secret_among_the_parameters_of_a_kept_plan_is_scrubbed() {
+    let world = world();
+    let secret = json!({ "Name": "planned/secret", "SecretString": "plain-of-a-kept-plan" });
+    world.aws.api().json(Json::SecretsManager, "CreateSecret", &secret).unwrap();
+    let resources = json!({ "P": setting(&json!("{{resolve:secretsmanager:planned/secret}}")) });
+    let stack = || {
+        Stack::new(
+            "KeptPlan",
+            &json!({ "Parameters": { "V": { "Type": "String", "Default": "-" } }, "Resources": resources }),
+        )
+    };
+    world.deploy(stack());
+    plan(&world, stack(), json!({ "parameters": { "KeptPlan:V": "plain-of-a-kept-plan" } }));
+    assert!(world.find("plain-of-a-kept-plan").iter().any(|key| key.contains("runs/~")));
+    world.run("cdkd-scrub", &json!({})).answer();
+    assert_eq!(world.find("plain-of-a-kept-plan"), [""; 0]);
+}
+
+#[test]
+fn a_plan_tells_what_the_deploy_will_meet() {
+    let world = world();
+    let named = json!({ "Type": QUEUE, "Properties": { "QueueName": "met-taken" } });
+    world.deploy(Stack::with("MetOwner", &json!({ "Q": named })));
+    let typo = json!({ "Type": QUEUE, "Properties": { "VisibiltyTimeout": 5 }, "Metadata": { "aws:cdk:path": "Met/Jobs/Resource" } });
+    let resources = json!({ "Typo": typo, "Taken": named, "Bare": { "Type": PARAMETER, "Properties": { "Type": "String" } } });
+    let place = json!({ "d": { "bucketName": "swapped-assets", "objectKey": "gone.zip" } });
+    let app = App::from([Stack::with("Met", &resources), producer("MetFar", &[]).environment("aws://444455556666/us-east-1")])
+        .assets("Met", &json!({ "gone": { "source": { "path": "asset.gone", "packaging": "zip" }, "destinations": place } }))
+        .manifest(|manifest| {
+            let entries = json!([{ "type": "aws:cdk:warning", "data": "old \u{1b}[2Jruntime" }, { "type": "aws:cdk:creationStack", "data": ["new Met (lib/met.ts:7:5)"] }]);
+            manifest["artifacts"]["Met"]["metadata"] = json!({ "/Met/Jobs": entries });
+        });
+    let said = run(world.aws.api(), &["plan", text(&folder(&world, "met", &app))]);
+    let shown = said.result.split_whitespace().collect::<Vec<_>>().join(" ");
+    for part in [
+        "did you mean `VisibilityTimeout`?",
+        "[Met/Jobs, at lib/met.ts:7:5]",
+        "needs the property `Value`",
+        "the name `met-taken` is taken",
+        "lacks the asset `asset.gone`",
+        "[2Jruntime",
+        "`MetFar` is left out",
+        "refused for 3 reasons",
+    ] {
+        assert!(shown.contains(part) && !shown.contains('\u{1b}'), "{part}: {shown}\n{}", said.progress);
+    }
+    said.refuses("InvalidTemplate");
+    assert_eq!(run(world.aws.api(), &["plan", text(&folder(&world, "met", &app)), "Nope"]).result, "");
+}
+
+/// Types keys on a terminal when their texts appear. Its arguments are the pairs as JSON, and then the command.
+const TYPIST: &str = r"
+import json, os, pty, signal, sys
+pid, terminal = pty.fork()
+if not pid:
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
+    os.execv(sys.argv[2], sys.argv[2:])
+signal.alarm(120)
+steps, screen = json.loads(sys.argv[1]), b''
+try:
+    while piece := os.read(terminal, 4096):
+        screen += piece
+        if steps and steps[0][0].encode() in screen:
+            os.write(terminal, steps.pop(0)[1].encode())
+except OSError:
+    pass
+sys.stdout.buffer.write(screen)
+sys.exit(abs(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])))
+";
+
+#[test]
+fn ctrl_c_ends_a_question_and_a_stopped_run_says_what_remains() {
+    let world = world_of_cloud_control();
+    let app = App::from(Stack::with("Interrupted", &json!({ "Q": { "Type": QUEUE } })));
+    let app = folder(&world, "interrupted", &app);
+    let typed = |flag: &str, keys: Value| {
+        let mut python = in_python(&world, &[TYPIST, &keys.to_string()]);
+        let output = python.args(["deploy", text(&app), flag, "--no-color"]).output().unwrap();
+        (output.status.code(), words(&output.stdout))
+    };
+    let (code, screen) = typed("--require-approval=any-change", json!([["Deploy it?", "\u{3}"]]));
+    assert_eq!((code, world.queues("Interrupted")), (Some(2), 0), "the signal has ended it: {screen}");
+
+    world.fault(&json!({ "type": QUEUE, "operation": "CREATE", "mode": "delay", "delay": 8 }));
+    let (code, screen) = typed("--yes", json!([["creating", "\u{3}"], ["Stop the run", "s\n"]]));
+    assert!(code == Some(1) && screen.contains("the run was stopped"), "{screen}");
+    run(world.aws.api(), &["deploy", text(&app)]).shows("Interrupted us-east-1: deployed");
+    assert_eq!(world.queues("Interrupted"), 1);
+}

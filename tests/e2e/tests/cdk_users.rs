@@ -1,0 +1,112 @@
+//! The commands, flags, settings and files that users of the CDK command line tool bring along.
+
+#![cfg(unix)]
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+
+use cdkd_e2e::{App, QUEUE, Stack, producer, setting, world};
+use cdkd_test_support::Json;
+use serde_json::{Value, json};
+
+use crate::command::{Said, folder, run, text};
+
+/// Stands for the command line tool of CDK, which needs Node.js. It copies an assembly to the folder that it is told.
+const CDK: &str = "#!/bin/sh\necho \"cdk $*\"\nwhile [ \"$1\" != --output ]; do shift; done\nmkdir -p \"$2\"\ncp -r synthesized/. \"$2\"\n";
+
+fn utf16(text: &str) -> Vec<u8> {
+    format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect()
+}
+
+#[test]
+fn an_app_with_a_stage_is_used_as_with_cdk() {
+    let world = world();
+    let yaml = "Parameters:\r\n  Word: {Type: String, Default: usual}\r\nResources:\r\n  P:\r\n    Type: AWS::SSM::Parameter\r\n    \
+        Properties: {Type: String, Value: !Sub '${Word}-text'}\r\nOutputs:\r\n  Path: {Value: \"a\\eb\"}\r\n";
+    let artifact = json!({ "type": "aws:cloudformation:stack", "environment": "aws://unknown-account/unknown-region",
+        "displayName": "Dev/Api", "properties": { "templateFile": "api.yaml", "stackName": "Dev-Api" } });
+    let app = App::from(Stack::with("UsualTop", &json!({ "Q": { "Type": QUEUE } })))
+        .manifest(|manifest| {
+            manifest["artifacts"]["Dev"] =
+                json!({ "type": "cdk:cloud-assembly", "properties": { "directoryName": "dev" } });
+        })
+        .file(
+            "dev/manifest.json",
+            &utf16(&json!({ "version": "36.0.0", "artifacts": { "DevApi": artifact } }).to_string()),
+        )
+        .file("dev/api.yaml", &utf16(yaml));
+    let home = folder(&world, "usual/synthesized", &app).parent().unwrap().to_owned();
+    let settings = json!({ "tags": [{ "Key": "team", "Value": "shop" }], "outputsFile": "made/outputs.json", "hotswap": {} });
+    fs::write(home.join("cdk.json"), utf16(&settings.to_string())).unwrap();
+    let cdk = home.join("node_modules/.bin/cdk");
+    fs::create_dir_all(cdk.parent().unwrap()).unwrap();
+    fs::write(&cdk, CDK).unwrap();
+    fs::set_permissions(&cdk, fs::Permissions::from_mode(0o755)).unwrap();
+    let run = |line: &str| {
+        Said::of(
+            world
+                .aws
+                .api()
+                .cdkdctl()
+                .unwrap()
+                .current_dir(&home)
+                .env("CDK_OUTPUT", "other")
+                .args(line.split(' ')),
+        )
+    };
+
+    assert_eq!(run("ls").shows(""), "UsualTop\nDev/Api (Dev-Api)\n");
+    assert!(home.join("other/manifest.json").is_file() && !home.join("cdk.out").exists());
+    run("synth Dev/Api -c size=2 -o elsewhere").shows("elsewhere --context size=2");
+    run("diff").shows("it is in the stage Dev, which was not named");
+    let said = run("deploy --all --concurrency 1");
+    assert!(said.progress.contains("the setting `hotswap` of CDK has no effect"), "{}", said.progress);
+    assert!(!said.shows("UsualTop us-east-1: deployed").contains("Dev-Api"));
+    let queue = json!({ "QueueUrl": world.physical_id("UsualTop", "Q") });
+    assert_eq!(world.aws.api().json(Json::Sqs, "ListQueueTags", &queue).unwrap()["Tags"]["team"], "shop");
+
+    run("deploy Dev/Api --parameters Word=given -y --ci").shows("Path = a\\u001bb");
+    assert_eq!(world.held("Dev-Api"), "given-text");
+    run("deploy Dev/* UsualTop --no-previous-parameters").shows("1 updated");
+    assert_eq!(world.held("Dev-Api"), "usual-text");
+    let written: Value = serde_json::from_slice(&fs::read(home.join("made/outputs.json")).unwrap()).unwrap();
+    assert_eq!(written, json!({ "Dev-Api": { "Path": "a\u{1b}b" } }));
+
+    run("outputs Dev/Api --env").refuses("`--prefix APP_`");
+    run("outputs Dev/Api --env --prefix APP_").shows(r"export APP_PATH=$'a\x1bb'");
+    run("drift Dev/* --fail").shows("");
+    run("deploy --hotswap").refuses("cdkd always calls the services directly");
+    run("help").shows("publish-assets");
+    run("state info").shows("cdkd-state-");
+    run("destroy Dev* -f").refuses("StackNotFound");
+    run("destroy * -f").shows("UsualTop us-east-1: destroyed");
+    assert_eq!((world.queues("UsualTop"), world.held("Dev-Api").as_str()), (0, "usual-text"));
+    run("destroy Dev/* -f").shows("Dev-Api us-east-1: destroyed");
+}
+
+#[test]
+fn a_zip_is_planned_and_a_resource_is_imported() {
+    let world = world();
+    let api = world.aws.api();
+    let made = api.json(Json::Sqs, "CreateQueue", &json!({ "QueueName": "usual-existing" })).unwrap();
+    let resources = json!({ "Q": { "Type": QUEUE, "Properties": { "QueueName": "usual-existing" } }, "P": setting(&json!({ "Ref": "Q" })) });
+    let (zip, mapping) = (world.aws.folder().join("app.zip"), world.aws.folder().join("mapping.json"));
+    fs::write(&zip, App::from(Stack::with("UsualImport", &resources)).zip()).unwrap();
+    fs::write(&mapping, json!({ "Q": { "QueueUrl": made["QueueUrl"] } }).to_string()).unwrap();
+    run(api, &["plan", text(&zip)]).refuses("the name `usual-existing` is taken");
+    run(api, &["publish-assets", text(&zip)]).shows("0 published");
+    run(api, &["import", text(&zip), "-m", text(&mapping)]).refuses("ApprovalRequired");
+    run(api, &["import", text(&zip), "-m", text(&mapping), "-f"]).shows("1 taken over");
+    assert_eq!(world.held("UsualImport"), made["QueueUrl"]);
+}
+
+#[test]
+fn stacks_are_deployed_one_by_one_if_the_input_says_so() {
+    let world = world();
+    let app = App::from(["SingleA", "SingleB", "SingleC"].map(|name| producer(name, &[])));
+    let run = world.deploy_with(app, json!({ "options": { "stackConcurrency": 1 } }));
+    let entered = run.history.iter().filter_map(|event| event["stateEnteredEventDetails"]["name"].as_str());
+    let order: Vec<&str> = entered.filter(|name| ["Resolve", "Publish and commit"].contains(name)).collect();
+    assert_eq!(order, ["Resolve", "Publish and commit"].repeat(3));
+}

@@ -1,0 +1,130 @@
+//! Resources that get another logical id or stack stay what they are in AWS.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use cdkd_e2e::{App, Gate, QUEUE, Stack, World, consumer, import, setting, world};
+use cdkd_fault_proxy::{Rule, When};
+use cdkd_test_support::Json;
+use serde_json::{Value, json};
+
+/// Returns a stack that has a queue under a logical id, and exports its ARN.
+fn with_queue(stack: &str, id: &str, export: &str) -> Stack {
+    let outputs = json!({ "Arn": { "Value": { "Fn::GetAtt": [id, "Arn"] }, "Export": { "Name": export } } });
+    let resources = json!({ id: { "Type": QUEUE, "Properties": { "VisibilityTimeout": 41 } }, "P": setting(&json!({ "Ref": id })) });
+    Stack::new(stack, &json!({ "Resources": resources, "Outputs": outputs }))
+}
+
+/// Puts a message into a queue, and returns a check that it is still there.
+fn fill<'w>(world: &'w World, url: &'w str) -> impl Fn() + 'w {
+    world
+        .aws
+        .api()
+        .json(Json::Sqs, "SendMessage", &json!({ "QueueUrl": url, "MessageBody": "order" }))
+        .unwrap();
+    move || assert_eq!(world.aws.api().queue(url).unwrap().unwrap()["ApproximateNumberOfMessages"], "1")
+}
+
+fn auto() -> Value {
+    json!({ "moveResources": "auto" })
+}
+
+#[test]
+fn p33_a_renamed_resource_stays_with_its_data_and_its_consumers() {
+    let world = world();
+    let app =
+        |id: &str| App::from([with_queue("RenameP", id, "rename-x"), consumer("RenameC", &["rename-x"])]);
+    world.deploy(app("Old"));
+    let url = world.physical_id("RenameP", "Old");
+    let check = fill(&world, &url);
+
+    let planned = world.deploy_with(app("New"), json!({ "options": { "dryRun": true } }));
+    assert_eq!(world.result(&planned)["shown"][0]["offeredMoves"][0]["to"]["logicalId"], "New");
+    world
+        .deploy_with(app("New"), json!({ "options": { "onDataLoss": "refuse" } }))
+        .refused("DataLossRefused");
+
+    let mark = world.mark();
+    let moved = world.deploy_with(app("New"), auto());
+    assert_eq!(moved.answer()["stacks"][0]["counts"]["move"], 1, "{}", moved.outcome);
+    let file = json!({ "environments": [{ "region": "us-east-1", "resources": { "RenameP.New": "RenameP.Third" } }] });
+    for outcome in ["deployed", "unchanged"] {
+        assert_eq!(world.deploy_with(app("Third"), json!({ "moveResources": file })).word(), outcome);
+    }
+    assert_eq!(world.mutations(mark), [""; 0]);
+    check();
+    assert_eq!((world.queues("RenameP"), world.held("RenameP")), (1, url.clone()));
+    world.check_as_deployed(&["RenameP", "RenameC"]);
+    world.destroy_all(&["RenameP", "RenameC"]);
+    assert!(!world.queue_lives(&url));
+}
+
+#[test]
+fn p33_a_stopped_move_to_a_new_stack_is_finished_by_the_next_run() {
+    let world = world();
+    // The run is stopped when the resource has left, when it has arrived, and when its new stack is being published.
+    for (number, (nth, when)) in
+        [(1, When::Before), (1, When::After), (2, When::After)].into_iter().enumerate()
+    {
+        let [from, to, user, export] = ["From", "To", "User", "x"].map(|name| format!("Cross{number}{name}"));
+        world.deploy([with_queue(&from, "Jobs", &export), consumer(&user, &[&export])]);
+        let (url, arn) = (world.physical_id(&from, "Jobs"), world.held(&user));
+        let check = fill(&world, &url);
+        let left = Stack::with(&from, &json!({ "P": setting(&import(&export)) }));
+        let app = App::from([left, with_queue(&to, "Moved", &export), consumer(&user, &[&export])]);
+        {
+            let writes = Rule::on("s3", "PutObject").resource(&format!("cdkd/{to}/us-east-1/state.json"));
+            let gate = Gate::at(&world, writes, nth, when);
+            let execution = world.start_deploy(app.clone(), auto());
+            gate.wait();
+            world.aws.api().stop_execution(&execution).unwrap();
+        }
+        // No option is needed to finish a move.
+        let next = world.deploy_with(app, json!({ "options": { "lockWaitSeconds": 120 } }));
+        assert_eq!(next.word(), "deployed");
+        check();
+        assert_eq!((world.queues(&to), world.held(&to), world.held(&from)), (0, url.clone(), arn));
+        assert_eq!(world.imports(&user), [format!("{export}<{to}")]);
+        world.destroy(&from);
+        check();
+        world.try_destroy(&[&to]).refused("StackHasActiveImportsError");
+        world.destroy_all(&[&to, &user]);
+        assert!(!world.queue_lives(&url));
+    }
+}
+
+#[test]
+fn p33_a_resource_moves_into_a_nested_stack_and_out_again() {
+    let world = world();
+    let queue = json!({ "Type": QUEUE, "Properties": { "VisibilityTimeout": 42 } });
+    let flat = || Stack::with("Deeper", &json!({ "Jobs": queue }));
+    let nested = json!({ "Type": "AWS::CloudFormation::Stack", "Properties": { "TemplateURL": "https://example.com/inner.json" },
+        "Metadata": { "aws:asset:path": "inner.json" } });
+    let inner = json!({ "Resources": { "Work": queue } }).to_string();
+    world.deploy(flat());
+    let url = world.physical_id("Deeper", "Jobs");
+    let (check, mark) = (fill(&world, &url), world.mark());
+    let deeper =
+        App::from(Stack::with("Deeper", &json!({ "Inner": nested }))).file("inner.json", inner.as_bytes());
+    assert_eq!(world.deploy_with(deeper, auto()).word(), "deployed");
+    assert_eq!(world.physical_id("Deeper~Inner", "Work"), url);
+    assert_eq!(world.deploy_with(flat(), auto()).word(), "deployed");
+    assert_eq!((world.mutations(mark), world.aws.record("Deeper~Inner").unwrap()), (vec![], None));
+    check();
+}
+
+#[test]
+fn a_recreated_resource_is_a_new_one_and_the_stacks_downstream_are_named() {
+    let world = world();
+    let app =
+        || App::from([with_queue("RecreateP", "Jobs", "recreate-x"), consumer("RecreateC", &["recreate-x"])]);
+    world.deploy(app());
+    let (url, arn) = (world.physical_id("RecreateP", "Jobs"), world.held("RecreateC"));
+    let cause = world.deploy_with(app(), json!({ "recreate": ["Jbos"] })).refused("InvalidInput");
+    assert_eq!(cause["hint"], "did you mean `Jobs`?");
+    world
+        .deploy_with(app(), json!({ "recreate": ["Jobs"], "stacks": ["RecreateP"] }))
+        .refused("StackHasActiveImportsError");
+    let run = world.deploy_with(app(), json!({ "recreate": ["Jobs"] }));
+    assert!(run.answer()["warnings"].to_string().contains("RecreateC (us-east-1)"), "{}", run.outcome);
+    assert!(!world.queue_lives(&url) && world.queues("RecreateP") == 1 && world.held("RecreateC") != arn);
+}
