@@ -27,7 +27,9 @@ pub(crate) async fn follow<T>(
             // Once a document says what runs, another one says at once that it has ended.
             let has_ended = tokio::time::timeout(INTERVAL, ended.notified()).await.is_ok();
             let now = log.progress(&session.run.execution);
-            if now == last || (has_ended && !is_written) {
+            // A step may have begun before the first look, and still be the only one.
+            let is_known = now == last && (is_written || now.running.is_empty());
+            if is_known || (has_ended && !is_written) {
                 continue;
             }
             if let Err(error) = documents.write_of(stack, &now).await {
