@@ -91,22 +91,23 @@ impl Archive {
     /// Returns the bytes of the archive. `level` goes from 1, which is fast, to 9, which is small.
     pub fn zip(&self, level: u32) -> Result<Vec<u8>> {
         let entries = self.entries.iter().map(|(name, (mode, content))| (name.as_str(), *mode, content));
-        zip_at(0, level, entries, |content, writer| writer.write_all(content))
+        let mut bytes = Vec::new();
+        zip_at(&mut bytes, (0, level), entries, |content, writer| writer.write_all(content))?;
+        Ok(bytes)
     }
 }
 
-/// Returns an archive that begins at `offset` of a longer file. Each entry has a name, a mode, and something from which `write`
+/// Writes an archive that begins at `offset` of a longer file. Each entry has a name, a mode, and something from which `write`
 /// writes its content, so that the contents need not be in memory.
 pub fn zip_at<'n, T>(
-    offset: u64,
-    level: u32,
+    out: &mut dyn io::Write,
+    (offset, level): (u64, u32),
     entries: impl Iterator<Item = (&'n str, u32, T)>,
     mut write: impl FnMut(T, &mut dyn io::Write) -> io::Result<()>,
-) -> Result<Vec<u8>> {
+) -> Result<()> {
     let failed = |error: &dyn fmt::Display| Error(format!("zip: {error}"));
     let time = UtcDateTime::from_components(1980, 1, 1, 0, 0, 0, 0).ok_or_else(|| failed(&"no such time"))?;
-    let mut bytes = Vec::new();
-    let mut zip = ZipArchiveWriter::builder().with_offset(offset).build(&mut bytes);
+    let mut zip = ZipArchiveWriter::builder().with_offset(offset).build(out);
     for (name, mode, content) in entries {
         if mode == FOLDER {
             let folder = zip.new_dir(name).last_modified(time).unix_permissions(mode);
@@ -122,8 +123,7 @@ pub fn zip_at<'n, T>(
         encoder.finish().map_err(|error| failed(&error))?;
         entry.finish(written).map_err(|error| failed(&error))?;
     }
-    zip.finish().map_err(|error| failed(&error))?;
-    Ok(bytes)
+    zip.finish().map_err(|error| failed(&error))?.flush().map_err(|error| failed(&error))
 }
 
 /// Reads all files below a folder. The keys are their paths in it.

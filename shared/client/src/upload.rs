@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io::{BufRead as _, BufReader};
+use std::io::{BufRead as _, BufReader, BufWriter, Cursor, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
 use aws_sdk_s3::primitives::{ByteStream, DateTime};
@@ -37,11 +37,30 @@ const LARGEST_OFFSET: u64 = u32::MAX as u64;
 const MOST_FILES: usize = u16::MAX as usize;
 
 /// An archive that is larger than this goes in parts of this size, several at once.
-const PART: usize = 16 << 20;
+const PART: u64 = 8 << 20;
 const PARTS_AT_ONCE: usize = 4;
 
 /// Is told what is being done, how many bytes of it are done, and how many there are.
 pub type Tell<'a> = &'a (dyn Fn(&str, u64, u64) + Sync);
+
+/// The bytes of an upload.
+trait Content: Read + Seek + Send {
+    /// Returns their number, and goes back to their beginning.
+    fn size(&mut self) -> Result<u64> {
+        let size = self.seek(std::io::SeekFrom::End(0)).and_then(|size| self.rewind().map(|()| size));
+        size.map_err(|error| unusable(Path::new("the archive"), &error))
+    }
+
+    fn next_part(&mut self) -> Result<Vec<u8>> {
+        let mut part = Vec::new();
+        Read::take(self, PART)
+            .read_to_end(&mut part)
+            .map_err(|error| unusable(Path::new("the archive"), &error))?;
+        Ok(part)
+    }
+}
+
+impl<T: Read + Seek + Send> Content for T {}
 
 /// Counts the bytes of one kind of work.
 struct Meter<'a> {
@@ -192,11 +211,33 @@ impl Assembly {
         is_wanted: impl Fn(&str, &File) -> bool,
         tell: Tell<'_>,
     ) -> Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        self.write_zip(&mut bytes, offset, is_wanted, tell)?;
+        Ok(bytes)
+    }
+
+    /// Returns an archive with all files. That of a large assembly is in a temporary file, which has no name.
+    fn archive(&self, tell: Tell<'_>) -> Result<Box<dyn Content>> {
+        if self.files.values().map(|file| file.size).sum::<u64>() <= PART {
+            return Ok(Box::new(Cursor::new(self.zip_at(0, |_, _| true, tell)?)));
+        }
+        let file = tempfile::tempfile().map_err(|error| unusable(&std::env::temp_dir(), &error))?;
+        self.write_zip(&mut BufWriter::new(&file), 0, |_, _| true, tell)?;
+        Ok(Box::new(file))
+    }
+
+    fn write_zip(
+        &self,
+        out: &mut dyn Write,
+        offset: u64,
+        is_wanted: impl Fn(&str, &File) -> bool,
+        tell: Tell<'_>,
+    ) -> Result<()> {
         let wanted = || self.files.iter().filter(|(name, file)| is_wanted(name, file));
         let mut meter =
             Meter { doing: "compressing", done: 0, total: wanted().map(|(_, file)| file.size).sum(), tell };
         let entries = wanted().map(|(name, file)| (name.as_str(), file.mode, file));
-        let zipped = zip_at(offset, LEVEL, entries, |file, writer| {
+        let zipped = zip_at(out, (offset, LEVEL), entries, |file, writer| {
             file.read(&mut meter, |piece| writer.write_all(piece))
         });
         zipped.map_err(|error| unusable(Path::new("the cloud assembly"), &error))
@@ -346,11 +387,14 @@ impl Client {
         if let Some((earlier, index, offset)) =
             self.last_archive(&bucket, &format!("{prefix}{}", assembly.app)).await
             && let Some(rest) = assembly.continue_archive(&index, offset, tell)?
-            && self.upload_parts((&bucket, &key), Some((&earlier, offset)), &rest, tell).await.is_ok()
+            && self
+                .upload_parts((&bucket, &key), Some((&earlier, offset)), Box::new(Cursor::new(rest)), tell)
+                .await
+                .is_ok()
         {
             return Ok(address);
         }
-        self.put(&bucket, &key, assembly.zip_at(0, |_, _| true, tell)?, tell).await?;
+        self.put(&bucket, &key, assembly.archive(tell)?, tell).await?;
         Ok(address)
     }
 
@@ -373,17 +417,18 @@ impl Client {
     /// Fails as [`Client::upload`].
     pub async fn upload_zip_below(&self, prefix: &str, zip: Vec<u8>, tell: Tell<'_>) -> Result<String> {
         let (bucket, key) = (self.bucket("uploads"), format!("{prefix}{}.zip", Digest::of(&zip)));
-        self.put(&bucket, &key, zip, tell).await?;
+        self.put(&bucket, &key, Box::new(Cursor::new(zip)), tell).await?;
         Ok(format!("s3://{bucket}/{key}"))
     }
 
-    async fn put(&self, bucket: &str, key: &str, body: Vec<u8>, tell: Tell<'_>) -> Result<()> {
-        if body.len() > PART {
-            return self.upload_parts((bucket, key), None, &body, tell).await;
+    async fn put(&self, bucket: &str, key: &str, mut body: Box<dyn Content>, tell: Tell<'_>) -> Result<()> {
+        let size = body.size()?;
+        if size > PART {
+            return self.upload_parts((bucket, key), None, body, tell).await;
         }
-        tell("uploading", 0, body.len() as u64);
+        tell("uploading", 0, size);
         let put = self.s3.put_object().bucket(bucket).key(key).expected_bucket_owner(&self.account);
-        let sent = put.body(ByteStream::from(body)).send().await;
+        let sent = put.body(ByteStream::from(body.next_part()?)).send().await;
         sent.map(drop)
             .map_err(|error| self.explain(Failure::of(&error), &format!("upload the assembly to `{bucket}`")))
     }
@@ -411,7 +456,7 @@ impl Client {
         &self,
         (bucket, key): (&str, &str),
         earlier: Option<(&str, u64)>,
-        rest: &[u8],
+        mut rest: Box<dyn Content>,
         tell: Tell<'_>,
     ) -> Result<()> {
         let doing = &format!("upload the assembly to `{bucket}`");
@@ -429,20 +474,21 @@ impl Client {
             let copied = copy.send().await.map_err(|error| Error::of_sdk(&error, doing))?;
             Ok(Some(part(1, copied.copy_part_result.and_then(|part| part.e_tag))))
         };
-        let mut meter = Meter { doing: "uploading", done: 0, total: rest.len() as u64, tell };
+        let total = rest.size()?;
+        let mut meter = Meter { doing: "uploading", done: 0, total, tell };
         meter.add(0);
-        let mut sends = Vec::new();
-        for (number, piece) in (1 + i32::from(earlier.is_some())..).zip(rest.chunks(PART)) {
-            sends.push(async move {
+        // A part is read when its turn comes.
+        let numbers = (1 + i32::from(earlier.is_some())..).zip(0..total.div_ceil(PART));
+        let sends = numbers.map(move |(number, _)| {
+            let piece = rest.next_part();
+            async move {
+                let (length, piece) = piece.map(|piece| (piece.len(), ByteStream::from(piece)))?;
                 let request = self.s3.upload_part().bucket(bucket).key(key).upload_id(id).part_number(number);
-                let answer = request
-                    .body(ByteStream::from(piece.to_vec()))
-                    .send()
-                    .await
-                    .map_err(|error| Error::of_sdk(&error, doing))?;
-                Ok::<_, Error>((part(number, answer.e_tag), piece.len()))
-            });
-        }
+                let answer =
+                    request.body(piece).send().await.map_err(|error| Error::of_sdk(&error, doing))?;
+                Ok::<_, Error>((part(number, answer.e_tag), length))
+            }
+        });
         let uploaded = stream::iter(sends).buffered(PARTS_AT_ONCE).map_ok(|(part, length)| {
             meter.add(length);
             part

@@ -247,7 +247,7 @@ fn only_what_has_changed_is_uploaded() {
         seed = seed.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
         seed.to_be_bytes()[0]
     })
-    .take(6 << 20)
+    .take(9 << 20)
     .collect();
     let app = |value: &str| {
         let parameter = json!({ "P": { "Type": "AWS::SSM::Parameter", "Properties": { "Type": "String", "Value": value } } });
@@ -265,7 +265,7 @@ fn only_what_has_changed_is_uploaded() {
         let uploads = world.since(mark).into_iter().filter(|it| it.resource.starts_with("cdkd-uploads-"));
         uploads.map(|it| it.request_bytes).sum::<u64>()
     };
-    assert!(sent_by("first") > 6 << 20);
+    assert!(sent_by("first") > 9 << 20);
     let second = sent_by("second");
     assert!((1..20_000).contains(&second), "{second} bytes were sent");
     assert_eq!(sent_by("second"), 0);
