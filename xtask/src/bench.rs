@@ -1,6 +1,7 @@
 //! `cargo xtask bench` makes measurements and compares them with their bounds.
 
 mod build;
+mod change;
 mod deploy;
 mod drift;
 mod garbage;
@@ -38,6 +39,8 @@ enum Bench {
     Assets,
     /// The demo, the package, a change and `.ci/run`, each in a fresh clone of the last commit
     Build(build::Arguments),
+    /// New code for one function with `cdkdctl`, on an emulator that takes as long as the real one; memory of a large upload
+    Change,
     /// First deploys of six applications on an emulator that takes as long as the real one
     Deploy,
     /// A search for changes in 10,000 stacks: time, requests, reads a second
@@ -61,6 +64,7 @@ pub fn run(arguments: &Arguments) -> Result<(), String> {
             .map(|measure| measure())
             .collect::<Result<Vec<_>, _>>()?
             .concat(),
+        Bench::Change => change::measure()?,
         Bench::Deploy => deploy::measure()?,
         Bench::Drift => drift::measure()?,
         Bench::Start => start::measure()?,

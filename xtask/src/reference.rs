@@ -26,10 +26,14 @@ fn the_generated_page_of_errors_is_current() {
 /// Returns the heading under which a type is listed, with its explanation.
 fn way(type_name: &str) -> (&'static str, &'static str) {
     match provisioner(type_name).map(|(provisioner, _)| provisioner) {
-        Ok(Provisioner::CloudControl) if services::knows(type_name) => (
-            "Calls to the service, or Cloud Control",
-            "cdkd calls the service if it knows all properties of a change, and Cloud Control otherwise.",
-        ),
+        Ok(Provisioner::CloudControl)
+            if services::knows(type_name) || services::has_everyday_updates(type_name) =>
+        {
+            (
+                "Calls to the service, or Cloud Control",
+                "cdkd calls the service if it knows all properties of a change, and Cloud Control otherwise.",
+            )
+        }
         Ok(Provisioner::Service) => ("Calls to the service", "Cloud Control does not support these types."),
         Ok(Provisioner::Expansion) => {
             ("Divided into parts", "cdkd makes one inline policy for each target of such a resource.")

@@ -9,9 +9,9 @@ REQUIRED_MINISTACK = "1.5.33"
 
 def install() -> None:
     """Applies all corrections. Call it once, after the environment is set and before the server starts."""
-    from . import (admin, cloudcontrol, cloudformation, codebuild, durations, ec2, ecr, events, expressions,
-                   function_logs, functions, guardrails, iam, kms, provisioners, quotas, rds, recent, rotation,
-                   runtimes, s3, sns, speed, sqs, ssm, stack_policy, stepfunctions, waits)
+    from . import (admin, cloudcontrol, cloudformation, code_updates, codebuild, durations, ec2, ecr, events,
+                   expressions, function_logs, functions, guardrails, iam, kms, provisioners, quotas, rds, recent,
+                   rotation, runtimes, s3, sns, speed, sqs, ssm, stack_policy, stepfunctions, waits)
 
     speed.install()
     provisioners.install()
@@ -40,4 +40,5 @@ def install() -> None:
     admin.install()
     waits.install()
     recent.install()
+    code_updates.install()
     durations.install()

@@ -12,6 +12,7 @@ mod approval;
 mod assets;
 mod bootstrap;
 mod cdk_users;
+mod code_updates;
 mod command;
 mod custom;
 mod drift;

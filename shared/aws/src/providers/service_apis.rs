@@ -26,7 +26,7 @@ use cdkd_core::services::{
     Next, Refusal, ServiceAnswer, ServiceRequest, Task, next, next_to_find, next_to_look, region_to_look,
 };
 use cdkd_http::{self as http, Request, xml};
-use serde_json::Value;
+use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use crate::clients;
@@ -35,6 +35,8 @@ use crate::providers::cloud_control::refused;
 
 /// How long to wait until a service knows a resource that it has just created.
 const NOT_KNOWN_YET: Duration = Duration::from_secs(1);
+/// How long to wait until Lambda is asked again whether new code is live.
+const NOT_LIVE_YET: Duration = Duration::from_millis(250);
 
 /// The APIs of all services, in every region.
 pub struct ServiceApis {
@@ -95,7 +97,12 @@ impl ServiceApis {
     ) -> Answer<Progress> {
         let ask = async |request: &ServiceRequest, is_later: bool| {
             if is_later {
-                tokio::time::sleep(NOT_KNOWN_YET).await;
+                tokio::time::sleep(if request.service == Service::Lambda {
+                    NOT_LIVE_YET
+                } else {
+                    NOT_KNOWN_YET
+                })
+                .await;
             }
             match self.ask(request, task.region).await {
                 Ok(output) => Ok(Ok(output)),
@@ -142,6 +149,7 @@ impl ServiceApis {
                 Service::Fsx => json(config, region, ("fsx", "AWSSimbaAPIService_v20180301"), request).await,
                 Service::Events => json(config, region, ("events", "AWSEvents"), request).await,
                 Service::Kms => json(config, region, ("kms", "TrentService"), request).await,
+                Service::Lambda => lambda(config, region, request).await,
                 Service::Logs => json(config, region, ("logs", "Logs_20140328"), request).await,
                 Service::Sqs => json(config, region, ("sqs", "AmazonSQS"), request).await,
             }
@@ -281,6 +289,38 @@ fn flatten(form: &mut form_urlencoded::Serializer<'_, String>, of: Service, name
     }
 }
 
+/// Sends a request about a function, with the protocol REST-JSON. Only the status of its last update is passed on, because the
+/// response also has its environment variables, which may be secrets.
+async fn lambda(config: &SdkConfig, region: &Region, request: &ServiceRequest) -> Result<Value, Failure> {
+    let mut input = request.input.as_object().cloned().unwrap_or_default();
+    let name = input.shift_remove("FunctionName").unwrap_or_default();
+    let (method, rest, body) = match request.action {
+        "GetFunction" => ("GET", "", String::new()),
+        "UpdateFunctionCode" => ("PUT", "/code", Value::Object(input).to_string()),
+        other => return Err(unknown_action(other, "Lambda")),
+    };
+    let config = config_for(request, config, region);
+    let host = format!("https://lambda.{region}.{}", region.partition().url_suffix);
+    let name: String =
+        form_urlencoded::byte_serialize(name.as_str().unwrap_or_default().as_bytes()).collect();
+    let wire = Request {
+        method,
+        endpoint: config.endpoint_url().map_or(host, str::to_owned),
+        path: format!("/2015-03-31/functions/{name}{rest}"),
+        headers: vec![("content-type", "application/json".to_owned())],
+        body,
+    };
+    let answer = http::send(&config, Some("lambda"), wire, http::json_error).await?.json()?;
+    let status = ["LastUpdateStatus", "LastUpdateStatusReason"]
+        .map(|field| (field, answer["Configuration"][field].clone()));
+    Ok(json!({ "Configuration": Value::from_iter(status) }))
+}
+
+fn unknown_action(action: &str, service: &str) -> Failure {
+    let message = format!("cdkd does not know how to send `{action}` to {service}");
+    Failure { status: Some(400), code: "UnknownAction".to_owned(), message }
+}
+
 /// Returns the method and the query of an action on a bucket.
 fn route_of_s3(action: &str) -> Result<(&'static str, &'static str), Failure> {
     Ok(match action {
@@ -291,10 +331,7 @@ fn route_of_s3(action: &str) -> Result<(&'static str, &'static str), Failure> {
         "PutBucketTagging" => ("PUT", "?tagging"),
         "PutBucketVersioning" => ("PUT", "?versioning"),
         "PutPublicAccessBlock" => ("PUT", "?publicAccessBlock"),
-        _ => {
-            let message = format!("cdkd does not know how to send `{action}` to S3");
-            return Err(Failure { status: Some(400), code: "UnknownAction".to_owned(), message });
-        }
+        _ => return Err(unknown_action(action, "S3")),
     })
 }
 

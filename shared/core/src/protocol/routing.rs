@@ -142,7 +142,9 @@ impl Routing {
             ProviderKind::Service
         } else if is_stack || is_in_single_resource_stack(type_name, &intent.then) {
             ProviderKind::SingleResourceStack
-        } else if let (None, Ok(body)) = (&open.request_token, &Node::from_document(&intent.body)) {
+        } else if let (None, Ok(body)) = (&open.request_token, &Node::from_document(&intent.body))
+            && !services::has_everyday_updates(type_name)
+        {
             self.choose(Question { operation: intent.operation, type_name, identifier, body, row })
         } else {
             ProviderKind::CloudControl

@@ -161,6 +161,7 @@ pub enum Service {
     Fsx,
     Iam,
     Kms,
+    Lambda,
     Logs,
     Rds,
     Redshift,

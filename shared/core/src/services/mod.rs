@@ -36,6 +36,7 @@ mod iam_instance_profile;
 mod iam_role;
 mod kms_alias;
 mod kms_key;
+mod lambda_function;
 mod logs_log_group;
 #[cfg(test)]
 mod look_tests;
@@ -110,7 +111,7 @@ pub struct Task<'t> {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Next {
     Ask(ServiceRequest),
-    /// The same request again after a pause, because the service does not know the new resource yet.
+    /// The same request again after a pause, because the service does not know the new resource yet, or is not done.
     AskLater(ServiceRequest),
     /// The resource is as it shall be. `model` has at least the attributes that only AWS knows.
     Done {
@@ -145,7 +146,7 @@ struct ServiceType {
     properties: &'static [&'static str],
     /// Creates the resource and returns its attributes.
     create: Option<fn(&mut Calls<'_>, &Value) -> Step<Value>>,
-    update: Option<fn(&mut Calls<'_>, &Change<'_>) -> Step<()>>,
+    update: Option<Update>,
     /// Deletes the resource with this identifier. It is no error if the resource does not exist.
     delete: Option<fn(&mut Calls<'_>, &str) -> Step<()>>,
 }
@@ -173,6 +174,11 @@ const TYPES: &[ServiceType] = &[
     sns_topic::TYPE,
     sqs_queue::TYPE,
 ];
+
+type Update = fn(&mut Calls<'_>, &Change<'_>) -> Step<()>;
+
+/// The types of which the service only gets the updates that people make every day.
+const EVERYDAY_UPDATES: &[(&str, Update)] = &[(lambda_function::NAME, lambda_function::update)];
 
 /// What is needed beside the [`ServiceType`] of a type that Cloud Control does not support.
 struct ServiceOnly {
@@ -243,6 +249,11 @@ pub fn knows(type_name: &str) -> bool {
     TYPES.iter().any(|known| known.name == type_name)
 }
 
+/// Whether the service gets some updates of a type, and no other calls.
+pub fn has_everyday_updates(type_name: &str) -> bool {
+    EVERYDAY_UPDATES.iter().any(|(name, _)| *name == type_name)
+}
+
 /// Whether Cloud Control does not support this type, so that the API of its service is the only way.
 pub fn is_only_way(type_name: &str) -> bool {
     ONLY.iter().any(|only| only.name == type_name)
@@ -303,20 +314,27 @@ pub fn next_to_find(task: &Task<'_>, answers: &[ServiceAnswer]) -> Next {
 /// Returns what follows after the answers so far. [`Next::ByCloudControl`] comes only before the first request,
 /// so `next(task, &[])` tells who carries out a task.
 pub fn next(task: &Task<'_>, answers: &[ServiceAnswer]) -> Next {
-    let known = TYPES.iter().find(|known| known.name == task.type_name);
-    let Some(known) = known.filter(|known| known.knows_all(task.desired)) else {
-        return Next::ByCloudControl;
-    };
+    let known = TYPES.iter().find(|known| known.name == task.type_name && known.knows_all(task.desired));
+    let everyday =
+        EVERYDAY_UPDATES.iter().find(|(name, _)| *name == task.type_name).map(|(_, update)| *update);
     let mut calls = Calls { task, answers: answers.iter(), made: None };
-    let done = match (task.operation, known.create, known.update, known.delete) {
-        (Operation::Create, Some(create), ..) => create(&mut calls, task.desired),
-        (Operation::Update, _, Some(update), _) if !known.loses_unknown(task.before) => {
-            let change = Change { identifier: task.identifier, before: task.before, desired: task.desired };
-            update(&mut calls, &change).map(|()| task.before.clone())
+    let done = match task.operation {
+        Operation::Create => {
+            known.and_then(|known| known.create).map(|create| create(&mut calls, task.desired))
         }
-        (Operation::Delete, .., Some(delete)) => delete(&mut calls, task.identifier).map(|()| Value::Null),
-        _ => Err(Stop::ByCloudControl),
+        Operation::Update => {
+            let change = Change { identifier: task.identifier, before: task.before, desired: task.desired };
+            let update = known
+                .filter(|known| !known.loses_unknown(task.before))
+                .and_then(|known| known.update)
+                .or(everyday);
+            update.map(|update| update(&mut calls, &change).map(|()| task.before.clone()))
+        }
+        Operation::Delete => known
+            .and_then(|known| known.delete)
+            .map(|delete| delete(&mut calls, task.identifier).map(|()| Value::Null)),
     };
+    let Some(done) = done else { return Next::ByCloudControl };
     match done {
         Ok(attributes) => {
             let mut model = task.desired.clone();
@@ -370,12 +388,18 @@ fn handler_code(refusal: &Refusal) -> &'static str {
         }
         "Throttling" | "ThrottlingException" | "RequestLimitExceeded" | "RequestThrottled" => "Throttling",
         "ConcurrentModification" | "ConcurrentModificationException" => "ConcurrentModificationException",
-        "DeleteConflict" => "ResourceConflict",
+        "DeleteConflict" | "ResourceConflictException" => "ResourceConflict",
+        NOT_FOUND => "NotFound",
+        NOT_STABILIZED => NOT_STABILIZED,
         "LimitExceeded" | "LimitExceededException" => "ServiceLimitExceeded",
         "ServiceFailure" | "InternalException" | "InternalError" => "ServiceInternalError",
         _ => "InvalidRequest",
     }
 }
+
+/// The codes for a resource that is gone, and for one that has accepted a change but does not come to use it.
+const NOT_FOUND: &str = "ResourceNotFound";
+const NOT_STABILIZED: &str = "NotStabilized";
 
 /// The code for a policy that IAM will never accept.
 const MALFORMED: &str = "MalformedPolicyDocument";

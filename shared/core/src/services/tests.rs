@@ -46,6 +46,7 @@ fn output(action: &str) -> Value {
              "cidrBlock": "10.0.0.0/8", "portRange": {"from": "80", "to": "90"}},
         ]}]}),
         "DescribeVpcs" => json!({"vpcSet": [{"vpcId": "vpc-there"}]}),
+        "GetFunction" => json!({"Configuration": {"LastUpdateStatus": "Successful"}}),
         "CreateTopic" => json!({"TopicArn": "arn:topic"}),
         "Subscribe" => json!({"SubscriptionArn": "arn:subscription"}),
         "GetSubscriptionAttributes" => {
@@ -110,6 +111,52 @@ type Case = ((Operation, &'static str, &'static str), Value, Value, Vec<(&'stati
 
 fn tags() -> Value {
     json!([{"Key": "team", "Value": "web"}, {"Key": "cdkd:token", "Value": "m"}])
+}
+
+const FUNCTION: &str = "AWS::Lambda::Function";
+
+fn function(key: &str) -> Value {
+    json!({"Code": {"S3Bucket": "assets", "S3Key": key}, "Architectures": ["arm64"], "Timeout": 3})
+}
+
+#[test]
+fn only_new_code_of_a_function_goes_to_lambda_and_is_done_when_it_is_live() {
+    let (account, region) = ("123456789012".parse().unwrap(), "eu-west-1".parse().unwrap());
+    let mut before = function("old.zip");
+    before["Arn"] = json!("arn:f");
+    before["FunctionName"] = json!("f");
+    let after = |desired: &Value, answers: &[ServiceAnswer]| {
+        let reading = crate::protocol::routing::reading((&account, &region), (FUNCTION, "f"), desired);
+        next(&Task { operation: UPDATE, before: &before, ..reading }, answers)
+    };
+    let new = function("new.zip");
+    for (property, value) in [
+        ("Timeout", json!(4)),
+        ("Layers", json!([])),
+        ("Code", json!({"ZipFile": "x"})),
+        ("Code", json!({"ImageUri": "i"})),
+    ] {
+        let mut desired = new.clone();
+        desired[property] = value;
+        assert_eq!(after(&desired, &[]), Next::ByCloudControl, "{desired}");
+    }
+    assert_eq!(after(&json!({"Code": new["Code"]}), &[]), Next::ByCloudControl, "properties are removed");
+
+    let status = |status: &str| Ok(json!({"Configuration": {"LastUpdateStatus": status}}));
+    let refusal = |code: &str| Err(Refusal { code: code.to_owned(), message: String::new() });
+    let end = |last: &str| {
+        after(&new, &[Ok(Value::Null), status("InProgress"), refusal("Throttling"), status(last)])
+    };
+    assert!(matches!(end("InProgress"), Next::AskLater(_)) && matches!(end("Successful"), Next::Done { .. }));
+    assert!(matches!(end("Failed"), Next::Failed { code: "NotStabilized", .. }));
+    assert!(matches!(
+        after(&new, &[refusal("ResourceConflictException")]),
+        Next::Failed { code: "ResourceConflict", .. }
+    ));
+    assert!(matches!(
+        after(&new, &[refusal("ResourceNotFoundException")]),
+        Next::Failed { code: "NotFound", .. }
+    ));
 }
 
 /// A project of CodeBuild with the properties that are required.
@@ -454,6 +501,7 @@ fn the_requests_for_each_type() {
         ),
         ((UPDATE, "AWS::Logs::LogGroup", "g"), group(7), group(14), vec![]),
         ((DELETE, "AWS::Logs::LogGroup", "g"), none(), Value::Null, vec![]),
+        ((UPDATE, FUNCTION, "f"), function("old.zip"), function("new.zip"), vec![]),
     ];
     let told = table.into_iter().map(|(task, before, desired, refusals)| {
         check_that_the_way_is_chosen_first(task, (&before, &desired), &refusals);

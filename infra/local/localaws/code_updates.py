@@ -1,0 +1,58 @@
+"""New code of a function is not live at once, and the function takes no other code until it is.
+
+Source: AWS Lambda Developer Guide, "Lambda function states". The duration is that of a whole ``cdk deploy --hotswap``
+in the CDK workshop, without the synthesis. No public source has that of the update alone.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import time
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from . import admin
+
+#: The seconds until new code is live, if the setting ``time_factor`` is 1.
+DURATION = 3.1
+
+_PATH = re.compile(r"/2015-03-31/functions/(?P<name>[^/]+)(?P<rest>/code|/configuration|)/?")
+_REGION = re.compile(r"Credential=[^/]+/\d+/([^/]+)/")
+
+#: When the update of a function ends, by its region and name.
+_ends: dict[tuple[str, str], float] = {}
+
+
+def _in_progress(body: bytes) -> bytes:
+    """Returns the description of a function as it is during an update."""
+    function = json.loads(body)
+    function.get("Configuration", function)["LastUpdateStatus"] = "InProgress"
+    return json.dumps(function).encode()
+
+
+def install() -> None:
+    from ministack import app
+    from ministack.core.responses import error_response_json
+
+    original: Callable[..., Awaitable[Any]] = app._dispatch_service_request
+
+    async def dispatch(method: str, path: str, headers: dict[str, str], *rest: Any) -> Any:
+        place = _PATH.fullmatch(path)
+        region = _REGION.search(headers.get("authorization", ""))
+        if place is None or region is None:
+            return await original(method, path, headers, *rest)
+        function = (region[1], place["name"])
+        is_updating = time.monotonic() < _ends.get(function, 0)
+        is_new_code = method == "PUT" and place["rest"] == "/code"
+        if is_new_code and is_updating:
+            message = f"An update is in progress for the function {place['name']}."
+            return error_response_json("ResourceConflictException", message, 409)
+        status, answer_headers, body = await original(method, path, headers, *rest)
+        if status == 200 and is_new_code:
+            _ends[function] = time.monotonic() + DURATION * admin.settings.time_factor
+        elif status == 200 and method == "GET" and is_updating:
+            body = _in_progress(body)
+        return status, answer_headers, body
+
+    app._dispatch_service_request = dispatch
