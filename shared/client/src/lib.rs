@@ -16,6 +16,7 @@
 
 mod connection;
 mod error;
+mod function_logs;
 mod functions;
 mod installation;
 mod mfa;
@@ -31,6 +32,7 @@ use cdkd_core::Code;
 use cdkd_core::name::Region;
 use cdkd_http::Failure;
 pub use error::{Error, Result};
+pub use function_logs::FunctionLogs;
 pub use functions::Consumer;
 pub use installation::{ArtifactStorage, InstallOptions, Installation};
 pub use package::Package;

@@ -5,6 +5,7 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 
 use cdkd_e2e::{App, QUEUE, Stack, producer, setting, world};
 use cdkd_test_support::Json;
@@ -14,6 +15,13 @@ use crate::command::{Said, folder, run, text};
 
 /// Stands for the command line tool of CDK, which needs Node.js. It copies an assembly to the folder that it is told.
 const CDK: &str = "#!/bin/sh\necho \"cdk $*\"\nwhile [ \"$1\" != --output ]; do shift; done\nmkdir -p \"$2\"\ncp -r synthesized/. \"$2\"\n";
+
+pub(crate) fn install_cdk(app: &Path) {
+    let cdk = app.join("node_modules/.bin/cdk");
+    fs::create_dir_all(cdk.parent().unwrap()).unwrap();
+    fs::write(&cdk, CDK).unwrap();
+    fs::set_permissions(&cdk, fs::Permissions::from_mode(0o755)).unwrap();
+}
 
 fn utf16(text: &str) -> Vec<u8> {
     format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect()
@@ -39,10 +47,7 @@ fn an_app_with_a_stage_is_used_as_with_cdk() {
     let home = folder(&world, "usual/synthesized", &app).parent().unwrap().to_owned();
     let settings = json!({ "tags": [{ "Key": "team", "Value": "shop" }], "outputsFile": "made/outputs.json", "hotswap": {} });
     fs::write(home.join("cdk.json"), utf16(&settings.to_string())).unwrap();
-    let cdk = home.join("node_modules/.bin/cdk");
-    fs::create_dir_all(cdk.parent().unwrap()).unwrap();
-    fs::write(&cdk, CDK).unwrap();
-    fs::set_permissions(&cdk, fs::Permissions::from_mode(0o755)).unwrap();
+    install_cdk(&home);
     let run = |line: &str| {
         Said::of(
             world
@@ -76,7 +81,7 @@ fn an_app_with_a_stage_is_used_as_with_cdk() {
     run("outputs Dev/Api --env").refuses("`--prefix APP_`");
     run("outputs Dev/Api --env --prefix APP_").shows(r"export APP_PATH=$'a\x1bb'");
     run("drift Dev/* --fail").shows("");
-    run("deploy --hotswap").refuses("cdkd always calls the services directly");
+    run("deploy --express").refuses("cdkd has one way to deploy");
     run("help").shows("publish-assets");
     run("state info").shows("cdkd-state-");
     run("destroy Dev* -f").refuses("StackNotFound");

@@ -54,4 +54,5 @@ mod stops;
 mod timeline;
 mod trust;
 mod upgrade;
+mod watch;
 mod webapp;

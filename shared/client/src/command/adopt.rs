@@ -11,10 +11,10 @@ use serde_json::{Map, Value, json};
 
 use crate::account::connect;
 use crate::approve::{Approver, deploy};
+use crate::follow::follow;
 use crate::request::{Request, What, by_name, parameter};
 use crate::settings::{read_json, unusable};
 use crate::terminal::Terminal;
-use crate::watch::watch;
 use crate::{Output, print, show};
 
 #[derive(Args)]
@@ -73,14 +73,14 @@ pub async fn plan_and_run(
     }
     if is_dry_run || !is_agreed {
         let execution = client.start(Machine::Deploy, &input(true)).await?;
-        let planned = watch(client, &execution, terminal).await?.succeeded()?;
+        let planned = follow(client, &execution, terminal).await?.succeeded()?;
         terminal.print(&show::colored_plan(&planned.plan.unwrap_or_default(), terminal));
     }
     if is_dry_run || (!is_agreed && !terminal.confirm(question)?) {
         return Ok(());
     }
     let execution = client.start(Machine::Deploy, &input(false)).await?;
-    let ended = watch(client, &execution, terminal).await?.succeeded()?;
+    let ended = follow(client, &execution, terminal).await?.succeeded()?;
     terminal.print(&show::result(&ended.result, output.json, terminal));
     Ok(())
 }

@@ -7,10 +7,10 @@ use cdkd_core::plan::show::approval;
 use cdkd_core::{Code, Error};
 use serde_json::json;
 
+use crate::follow::Ended;
 use crate::request::Request;
 use crate::show;
 use crate::terminal::Terminal;
-use crate::watch::Ended;
 
 pub const LEVELS: &str = "`never`, `any-change`, `broadening` or `destructive`";
 
@@ -35,7 +35,7 @@ impl Approver {
         self.approval.filter(|_| !self.is_agreed).unwrap_or_default()
     }
 
-    fn asks(self, terminal: &Terminal) -> bool {
+    pub fn asks(self, terminal: &Terminal) -> bool {
         terminal.can_ask() && !self.is_agreed && self.approval != Some(Approval::Never)
     }
 

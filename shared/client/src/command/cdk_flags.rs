@@ -31,7 +31,7 @@ pub const INSTEAD: &[(&str, &str, &str)] = &[
         "leave it out: `cdkdctl` shows no notices and sends no telemetry",
     ),
     (
-        "--progress --logs",
+        "--progress",
         "progress",
         "use `--quiet` for less, `--ci` for plain lines, and `cdkdctl logs` afterwards",
     ),
@@ -54,11 +54,11 @@ pub const INSTEAD: &[(&str, &str, &str)] = &[
         "cdkd needs no stack of `cdk bootstrap`; `cdkdctl bootstrap` creates its storage",
     ),
     (
-        "--hotswap --hotswap-fallback --hotswap-ecs-minimum-healthy-percent --hotswap-ecs-maximum-healthy-percent --hotswap-ecs-stabilization-timeout-seconds --express",
+        "--hotswap-ecs-minimum-healthy-percent --hotswap-ecs-maximum-healthy-percent --hotswap-ecs-stabilization-timeout-seconds --express",
         "hotswap",
-        "deploy without it: cdkd always calls the services directly, and keeps its records true",
+        "deploy without it: cdkd has one way to deploy, which keeps its records true",
     ),
-    ("--watch", "", "let a program that watches files run `cdkdctl deploy`"),
+    ("--logs", "", "leave it out: `cdkdctl watch` shows the logs unless it has `--no-logs`"),
     (
         "--rollback-trigger-alarm-arns --monitoring-time-minutes",
         "",

@@ -3,17 +3,24 @@
 use std::num::NonZero;
 use std::path::PathBuf;
 
-use cdkd_client::Result;
+use cdkd_client::{Client, Result};
 use cdkd_core::input::execution::StartDeploy;
-use cdkd_core::input::options::{Approval, Patience, Wait};
+use cdkd_core::input::options::{Approval, OnDataLoss, Patience, Wait};
 use clap::Args;
+use serde_json::Value;
 
 use crate::approve::{Approver, LEVELS, deploy, level};
 use crate::plan::Plan;
 use crate::request::{Request, What, Which};
-use crate::settings::{variable, write};
+use crate::settings::{Settings, variable, write};
 use crate::terminal::Terminal;
+use crate::watch::watch;
 use crate::{Output, show};
+
+const FORCE: &str = "`--force` changes nothing, because cdkd never skips a stack. `--recreate` replaces a resource, \
+    and `cdkdctl drift --revert` undoes changes by hand.";
+const HOTSWAP: &str = "`--hotswap` is not needed: each deploy sends new code of a function straight to Lambda, \
+    keeps the record true, and can be rolled back.";
 
 #[derive(Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
@@ -34,7 +41,7 @@ pub struct Deploy {
     force: bool,
     /// Shows only what would change, as `plan` does
     #[arg(long)]
-    dry_run: bool,
+    pub dry_run: bool,
     /// Keeps what a failed deploy has created
     #[arg(long, short = 'R')]
     no_rollback: bool,
@@ -56,26 +63,54 @@ pub struct Deploy {
     /// Writes the outputs of the stacks to a file, as the CDK command line tool does
     #[arg(long, short = 'O', value_name = "FILE")]
     outputs_file: Option<PathBuf>,
+    /// Deploys again whenever files of the app change, as `watch` does
+    #[arg(long)]
+    watch: bool,
+    /// Does not show the logs of functions while it watches
+    #[arg(long)]
+    pub no_logs: bool,
+    /// Is accepted, and not needed: each deploy updates code directly
+    #[arg(long, alias = "hotswap-fallback")]
+    hotswap: bool,
 }
 
 impl Deploy {
-    pub async fn run(mut self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let what = std::mem::take(&mut self.what);
-        if self.dry_run {
-            return Plan { what, ..Plan::default() }.run(output, terminal).await;
-        }
+    pub fn watching(self) -> Self {
+        Self { watch: true, ..self }
+    }
+
+    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
         if self.force {
-            terminal.note("`--force` changes nothing, because cdkd never skips a stack. `--recreate` replaces a resource, and `cdkdctl drift --revert` undoes changes by hand.");
+            terminal.note(FORCE);
         }
-        let mut request = match self.plan.take() {
-            Some(id) => Box::pin(what.request_of_plan(id, output, terminal)).await?,
-            None => Box::pin(what.request(output, terminal)).await?,
+        if self.hotswap {
+            terminal.note(HOTSWAP);
+        }
+        if self.watch {
+            Box::pin(watch(&self, output, terminal)).await
+        } else if self.dry_run {
+            Box::pin(Plan { what: self.what, ..Plan::default() }.run(output, terminal)).await
+        } else {
+            Box::pin(self.once(output, terminal)).await.map(drop)
+        }
+    }
+
+    /// Deploys, and prints what became of it. Returns the client and the result of the run, unless only commands are printed.
+    pub async fn once(&self, output: &Output, terminal: &Terminal) -> Result<Option<(Client, Value)>> {
+        let mut request = match self.plan.clone() {
+            Some(id) => Box::pin(self.what.request_of_plan(id, output, terminal)).await?,
+            None => Box::pin(self.what.request(output, terminal)).await?,
         };
-        let (approver, outputs_file) = self.complete(&mut request)?;
+        let outputs_file = request.setting(|settings| self.outputs_file(settings))?;
+        let approver = self.complete(&mut request)?;
+        // Saving a file is no consent to the loss of data.
+        if self.watch && !approver.asks(terminal) {
+            request.input.options.on_data_loss = OnDataLoss::Refuse;
+        }
         if output.print {
             request.input.options.require_approval = approver.demanded();
             request.print(output, terminal);
-            return Ok(());
+            return Ok(None);
         }
         let ended = Box::pin(deploy(&mut request, approver, terminal)).await?;
         let outputs = show::outputs_of_stacks(&ended.result);
@@ -86,19 +121,19 @@ impl Deploy {
             return Err(error);
         }
         terminal.print(&show::result(&ended.result, output.json, terminal));
-        written
+        written.map(|()| Some((request.client, ended.result)))
     }
 
-    /// Adds how the plan is carried out. A flag wins over `cdk.json`. Returns who approves, and the file for the outputs.
-    fn complete(self, request: &mut Request) -> Result<(Approver, Option<PathBuf>)> {
-        let (approval, rollback, outputs_file) = request.setting(|settings| {
-            let outputs_file = settings.text("outputsFile")?.map(|file| settings.folder.join(file));
-            Ok((
-                settings.get("requireApproval", LEVELS)?,
-                settings.get("rollback", "true or false")?,
-                outputs_file,
-            ))
-        })?;
+    /// Returns the file for the outputs. A flag wins over `cdk.json`.
+    pub fn outputs_file(&self, settings: &Settings) -> Result<Option<PathBuf>> {
+        let of_settings = settings.text("outputsFile")?.map(|file| settings.folder.join(file));
+        Ok(self.outputs_file.clone().or(of_settings))
+    }
+
+    /// Adds how the plan is carried out, and returns who approves it. A flag wins over `cdk.json`.
+    fn complete(&self, request: &mut Request) -> Result<Approver> {
+        let approval = request.setting(|settings| settings.get("requireApproval", LEVELS))?;
+        let rollback = request.setting(|settings| settings.get("rollback", "true or false"))?;
         let of_environment = variable("CDK_REQUIRE_APPROVAL").map(|text| level(&text)).transpose();
         let of_environment = of_environment
             .map_err(|why| cdkd_client::Error::new("InvalidInput", format!("CDK_REQUIRE_APPROVAL: {why}")))?;
@@ -108,9 +143,7 @@ impl Deploy {
         options.stack_concurrency = self.stack_concurrency;
         options.patience =
             Patience { lock_wait_seconds: self.wait_in_line.unwrap_or(0), supersede: self.supersede };
-        let approver =
-            Approver { approval: self.require_approval.or(of_environment).or(approval), is_agreed: self.yes };
-        Ok((approver, self.outputs_file.or(outputs_file)))
+        Ok(Approver { approval: self.require_approval.or(of_environment).or(approval), is_agreed: self.yes })
     }
 }
 

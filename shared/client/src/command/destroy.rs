@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 
 use crate::account::connect;
 use crate::app::AppOptions;
+use crate::follow::{Ended, follow};
 use crate::select::Deployed;
 use crate::terminal::{Color, Terminal};
-use crate::watch::{Ended, watch};
 use crate::{Output, print, show};
 
 /// How many resources of a stack are listed before it is destroyed.
@@ -92,7 +92,7 @@ impl Destroy {
         if self.dry_run
             && let Some(execution) = start_dry_run(&client, &input, terminal).await?
         {
-            let ended = watch(&client, &execution, terminal).await?.succeeded()?;
+            let ended = follow(&client, &execution, terminal).await?.succeeded()?;
             return self.show_dry_run(&ended, output, terminal);
         }
         if self.dry_run || !self.yes {
@@ -116,7 +116,7 @@ impl Destroy {
             return Ok(());
         }
         let execution = client.start(Machine::Destroy, &input).await?;
-        let ended = watch(&client, &execution, terminal).await?.succeeded()?;
+        let ended = follow(&client, &execution, terminal).await?.succeeded()?;
         terminal.print(&show::result(&ended.result, output.json, terminal));
         Ok(())
     }

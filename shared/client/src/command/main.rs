@@ -13,6 +13,7 @@ mod deploy;
 mod destroy;
 mod estimate;
 mod find_package;
+mod follow;
 mod installation;
 mod interrupt;
 mod outputs;
@@ -28,6 +29,7 @@ mod storage;
 mod terminal;
 mod upkeep;
 mod watch;
+mod watched_files;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -84,6 +86,8 @@ struct Output {
 enum Command {
     /// Deploys an app, or some of its stacks
     Deploy(deploy::Deploy),
+    /// Deploys an app whenever its files change, and shows its logs
+    Watch(deploy::Deploy),
     /// Shows what a deploy would change
     #[command(visible_alias = "diff")]
     Plan(plan::Plan),
@@ -148,8 +152,7 @@ async fn main() -> ExitCode {
     match Box::pin(run(arguments.command, arguments.output, &terminal)).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            terminal.clear();
-            eprintln!("{}", terminal.error(&error));
+            terminal.show_error(&error);
             ExitCode::FAILURE
         }
     }
@@ -174,6 +177,7 @@ fn profile(command: &Command, given: Option<String>) -> Result<Option<String>> {
     let named = match command {
         Command::Explain(_) | Command::Completions { .. } => return Ok(None),
         Command::Deploy(deploy::Deploy { what, plan: None, .. })
+        | Command::Watch(deploy::Deploy { what, .. })
         | Command::Plan(plan::Plan { what, .. })
         | Command::Import(adopt::Import { what, .. }) => what.which.of.app()?.source,
         Command::PublishAssets(request::Which { of, .. })
@@ -190,6 +194,7 @@ async fn run(command: Command, given: Output, terminal: &Terminal) -> Result<()>
     let output = &Output { profile: profile(&command, given.profile)?, role_arn, ..given };
     match command {
         Command::Deploy(arguments) => Box::pin(arguments.run(output, terminal)).await,
+        Command::Watch(arguments) => Box::pin(arguments.watching().run(output, terminal)).await,
         Command::Plan(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::Destroy(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::List(arguments) => arguments.run(output, terminal),

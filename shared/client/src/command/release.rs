@@ -13,8 +13,8 @@ use serde_json::json;
 
 use crate::account::connect;
 use crate::adopt::plan_and_run;
+use crate::follow::follow;
 use crate::terminal::Terminal;
-use crate::watch::watch;
 use crate::{Output, show};
 
 #[derive(Args)]
@@ -88,7 +88,7 @@ impl Release {
                 ..StartDestroy::default()
             };
             let execution = client.start(Machine::Destroy, &json!(forget)).await?;
-            watch(&client, &execution, terminal).await?.succeeded()?;
+            follow(&client, &execution, terminal).await?.succeeded()?;
         }
         let mut waiting = keys;
         while !waiting.is_empty() {

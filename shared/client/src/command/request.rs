@@ -13,10 +13,10 @@ use serde_json::{Map, Value, json};
 
 use crate::account::connect_in;
 use crate::app::App;
+use crate::follow::{Ended, follow};
 use crate::select::{OfApp, top_level};
 use crate::settings::{Settings, read_json, unusable};
 use crate::terminal::Terminal;
-use crate::watch::{Ended, watch};
 use crate::{Output, assignment, cdk_flags, print, show};
 
 /// Where those upload who may only plan. A deploy takes an upload from there only by the id of its plan.
@@ -164,19 +164,15 @@ impl What {
     }
 
     /// Returns the request for a plan that was made earlier.
-    pub async fn request_of_plan(
-        mut self,
-        id: String,
-        output: &Output,
-        terminal: &Terminal,
-    ) -> Result<Request> {
+    pub async fn request_of_plan(&self, id: String, output: &Output, terminal: &Terminal) -> Result<Request> {
         let mut input = StartDeploy {
             plan_id: Some(id),
-            allow_data_loss: std::mem::take(&mut self.allow_data_loss),
+            allow_data_loss: self.allow_data_loss.clone(),
             ..StartDeploy::default()
         };
         input.options.on_data_loss = self.on_data_loss();
-        if self != (Self { refuse_data_loss: self.refuse_data_loss, ..Self::default() }) {
+        let allow_data_loss = self.allow_data_loss.clone();
+        if *self != (Self { refuse_data_loss: self.refuse_data_loss, allow_data_loss, ..Self::default() }) {
             let error = cdkd_core::Error::new(
                 Code::InvalidInput,
                 "a plan has its app, its stacks and its parameters already",
@@ -253,12 +249,12 @@ impl Request {
 
     pub async fn plan(&mut self, terminal: &Terminal) -> Result<Ended> {
         Box::pin(self.upload(terminal)).await?;
-        watch(&self.client, &self.client.start_plan(&self.input).await?, terminal).await
+        follow(&self.client, &self.client.start_plan(&self.input).await?, terminal).await
     }
 
     pub async fn deploy(&mut self, terminal: &Terminal) -> Result<Ended> {
         Box::pin(self.upload(terminal)).await?;
-        watch(&self.client, &self.client.start(Machine::Deploy, &json!(self.input)).await?, terminal).await
+        follow(&self.client, &self.client.start(Machine::Deploy, &json!(self.input)).await?, terminal).await
     }
 }
 

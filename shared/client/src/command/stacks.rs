@@ -8,9 +8,9 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use crate::account::connect;
+use crate::follow::{folder_of, follow, read_result};
 use crate::show::{RunRow, plain};
 use crate::terminal::{Color, Terminal, span, table};
-use crate::watch::{folder_of, read_result, watch};
 use crate::{Output, print, show};
 
 pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
@@ -224,7 +224,7 @@ impl Logs {
         }
         let ended = match client.look(&execution).await? {
             Some(outcome) => read_result(&client, &folder_of(&execution), &outcome).await,
-            None => watch(&client, &execution, terminal).await?,
+            None => follow(&client, &execution, terminal).await?,
         };
         terminal.print(&show::result(&ended.result, output.json, terminal));
         let Some(error) = ended.error.filter(|_| !output.json) else { return Ok(()) };

@@ -262,6 +262,11 @@ impl Terminal {
         }
     }
 
+    pub fn show_error(&self, error: &Error) {
+        self.clear();
+        eprintln!("{}", self.error(error));
+    }
+
     pub fn error(&self, error: &Error) -> String {
         let mut lines = vec![format!("{}: {}", self.paint(Color::Red, &error.code), error.message)];
         lines

@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 
 use crate::account::connect;
 use crate::app::AppOptions;
+use crate::follow::follow;
 use crate::select::Deployed;
 use crate::terminal::{Terminal, table};
-use crate::watch::watch;
 use crate::{Output, print, show};
 
 #[derive(Args)]
@@ -164,7 +164,7 @@ impl Drift {
             let redeploy =
                 StartDeploy { redeploy: true, stacks, region, started_by, ..StartDeploy::default() };
             let execution = client.start(Machine::Deploy, &json!(redeploy)).await?;
-            let ended = watch(client, &execution, terminal).await?.succeeded()?;
+            let ended = follow(client, &execution, terminal).await?.succeeded()?;
             terminal.print(&show::result(&ended.result, output.json, terminal));
         }
         Ok(())

@@ -1,428 +1,115 @@
-//! Follows a run, and shows what it does.
+//! `watch` deploys an app whenever its files change, and shows the logs of its functions in between.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io::IsTerminal as _;
+use std::time::{Duration, Instant};
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-
-use cdkd_client::{Client, Error, Machine, Result};
-use cdkd_core::Code;
-use cdkd_core::error::Cause;
-use cdkd_core::plan::show::{Remarks, report};
-use cdkd_core::run::Run;
-use cdkd_core::run::apply::{DoneStep, Work};
-use cdkd_core::run::constructs::Constructs;
-use cdkd_core::run::progress::Progress;
-use serde::Deserialize as _;
+use cdkd_client::{Client, FunctionLogs, Result};
+use cdkd_core::name::RecordKey;
+use cdkd_core::{Code, Error};
 use serde_json::Value;
 
-use crate::estimate::Estimates;
-use crate::interrupt::Interrupts;
-use crate::show::{self, items};
-use crate::terminal::{Color, Terminal, span, table};
+use crate::Output;
+use crate::deploy::Deploy;
+use crate::follow::now;
+use crate::show::items;
+use crate::terminal::{Color, Terminal};
+use crate::watched_files::{Stamps, WatchedFiles, changed};
 
-/// The time between two looks at a run that has just begun, and the longest one. All runs of an account share a quota of 10 looks
-/// per second (AWS Step Functions Developer Guide, "Service quotas", `DescribeExecution`).
-const INTERVALS: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(5)];
-/// How many earlier runs tell how long this one will take.
-const EARLIER: i32 = 5;
-/// How many resources at work are shown. The others are counted.
-const SHOWN: usize = 8;
-/// Without a terminal, a resource is told only when it has ended, unless it takes longer than this. Some pipelines stop jobs
-/// that say nothing for long.
-const LONG: i64 = 20_000;
+/// The time between two looks at the files. They have to stay the same for as long, because an editor may save several.
+const FILES: Duration = Duration::from_millis(200);
+/// The time between two looks at the logs.
+const LOGS: Duration = Duration::from_secs(2);
 
-/// A run that has ended.
-pub struct Ended {
-    /// The document `result.json`, or the answer of the execution if it cannot be read.
-    pub result: Value,
-    /// The plan of a dry run as text.
-    pub plan: Option<String>,
-    /// Why the run has failed.
-    pub error: Option<Error>,
-}
-
-impl Ended {
-    /// Returns the documents of the plans of a dry run.
-    pub fn shown(&self) -> &[Value] {
-        self.result["shown"].as_array().map(Vec::as_slice).unwrap_or_default()
+/// Returns only with an error. One deploy runs at a time, and the next one has everything that was saved meanwhile.
+pub async fn watch(deploy: &Deploy, output: &Output, terminal: &Terminal) -> Result<()> {
+    let app = deploy.what.which.of.app()?;
+    if app.source.is_none() || deploy.plan.is_some() || deploy.dry_run || output.print {
+        let message = "`watch` needs an app with a `cdk.json`, and cannot be used with `--plan`, `--dry-run` or `--print`";
+        return Err(Error::new(Code::InvalidInput, message).into());
     }
-
-    pub fn plan_id(&self) -> Option<&str> {
-        self.result["answer"]["planId"].as_str()
-    }
-
-    /// Returns the errors that a deploy would meet.
-    pub fn refusals(&self) -> Vec<Cause> {
-        Vec::deserialize(&self.result["answer"]["refusals"]).unwrap_or_default()
-    }
-
-    pub fn plan_text(&self) -> String {
-        self.plan.clone().unwrap_or_else(|| {
-            let [notices, warnings] = ["notices", "warnings"]
-                .map(|field| Vec::<String>::deserialize(&self.result[field]).unwrap_or_default());
-            report(
-                self.shown(),
-                Remarks {
-                    notices: &notices,
-                    warnings: &warnings,
-                    refusals: self.refusals().len(),
-                    plan_id: self.plan_id(),
-                },
-            )
-        })
-    }
-
-    /// Returns the run if it has succeeded.
-    ///
-    /// # Errors
-    /// Returns the error of the run.
-    pub fn succeeded(self) -> Result<Self> {
-        match &self.error {
-            Some(error) => Err(error.clone()),
-            None => Ok(self),
+    let outputs_file = deploy.outputs_file(&app.settings)?;
+    let written: Vec<_> = [app.assembly.as_path()].into_iter().chain(outputs_file.as_deref()).collect();
+    let files = WatchedFiles::new(&app.settings, &written)?;
+    let mut logs = Logs { functions: FunctionLogs::since(now()), client: None, failure: None };
+    let mut deployed = files.stamps();
+    loop {
+        match Box::pin(deploy.once(output, terminal)).await {
+            Ok(Some((client, result))) if !deploy.no_logs => logs.add(client, &result, terminal).await,
+            Ok(_) => {}
+            Err(error) if error.code == Code::StillRunning.name() => return Err(error),
+            Err(error) => terminal.show_error(&error),
         }
+        terminal.clear();
+        terminal.announce(&format!("watching {} files; Ctrl-C ends it", deployed.len()));
+        deployed = next_change(&files, &deployed, &mut logs, terminal).await;
     }
 }
 
-/// Waits for the end of a run, and shows its progress in the meantime.
-///
-/// # Errors
-/// Fails if the person has ended the waiting, or if Step Functions does not answer. The error of the run is in the result.
-pub async fn watch(client: &Client, execution: &str, terminal: &Terminal) -> Result<Ended> {
-    let name = execution.rsplit(':').next().unwrap_or_default();
-    let folder = folder_of(execution);
-    terminal.detail(&format!("the execution is {execution}, and its documents are in {folder}/"));
-    terminal.note(&terminal.paint(Color::Gray, &format!("run {}", show::short(name))));
-    let interrupts = Interrupts::catch();
-    let earlier = tokio::spawn(earlier_runs(client.clone()));
-    let mut earlier = Some(earlier);
-    let mut work = RunView::default();
-    let (began, mut seen) = (Instant::now(), Instant::now());
-    let outcome = loop {
-        if let Some(outcome) = client.look_patiently(execution, &mut seen).await? {
-            break outcome;
+/// Waits until files have changed and stay as they are, and shows the logs until then.
+async fn next_change(
+    files: &WatchedFiles,
+    deployed: &Stamps,
+    logs: &mut Logs,
+    terminal: &Terminal,
+) -> Stamps {
+    let (mut last, mut next_logs) = (files.stamps(), Instant::now());
+    loop {
+        tokio::time::sleep(FILES).await;
+        let stamps = files.stamps();
+        match changed(deployed, &stamps) {
+            Some(file) if stamps == last => {
+                terminal.announce(&format!("{file} has changed"));
+                return stamps;
+            }
+            None if Instant::now() >= next_logs => {
+                logs.show(terminal).await;
+                next_logs = Instant::now() + LOGS;
+            }
+            _ => {}
         }
-        if interrupts.take() {
-            leave(client, execution, terminal).await?;
-        }
-        if let Some(found) = earlier.take_if(|found| found.is_finished()) {
-            work.estimates = found.await.unwrap_or_default();
-        }
-        // Without the right to read the progress, the run is followed all the same.
-        for (stack, progress) in progress(client, &folder, &mut work).await.unwrap_or_default() {
-            work.update(&stack, progress, terminal);
-        }
-        terminal.status(&work.status(began.elapsed(), terminal));
-        let [shortest, longest] = INTERVALS;
-        tokio::time::sleep((began.elapsed() / 50).clamp(shortest, longest)).await;
-    };
-    drop(interrupts);
-    terminal.clear();
-    let ended = read_result(client, &folder, &outcome).await;
-    if work.stacks.is_none() && items(&ended.result["stacks"]).any(|stack| stack["steps"].is_array()) {
-        work.constructs = constructs(client, &folder).await;
-    }
-    // The last steps, and all of a quick run, were never in a document of the progress.
-    for stack in items(&ended.result["stacks"]) {
-        let name = format!("{}/{}", text(&stack["stack"]), text(&stack["region"]));
-        work.tell_ended(&name, stack, terminal);
-    }
-    Ok(ended)
-}
-
-/// Returns the folder of a run in the runs bucket.
-pub fn folder_of(execution: &str) -> String {
-    let name = execution.rsplit(':').next().unwrap_or_default();
-    format!("runs/{}", Run::of_execution(execution).map_or_else(|| name.to_owned(), |run| run.name))
-}
-
-async fn constructs(client: &Client, folder: &str) -> Constructs {
-    let document = client.document(&format!("{folder}/constructs.json")).await.ok().flatten();
-    document.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-/// Reads what a run has left in the runs bucket.
-pub async fn read_result(client: &Client, folder: &str, outcome: &cdkd_client::Outcome) -> Ended {
-    let answer = &outcome.output;
-    let read = async |key: &str| client.document(key).await.ok().flatten();
-    let plan = match answer["plan"].as_str() {
-        Some(key) => read(key).await.map(|text| String::from_utf8_lossy(&text).into_owned()),
-        None => None,
-    };
-    let key = answer["result"].as_str().map_or_else(|| format!("{folder}/result.json"), str::to_owned);
-    let result = read(&key).await.and_then(|text| serde_json::from_slice(&text).ok());
-    Ended { result: result.unwrap_or_else(|| answer.clone()), plan, error: outcome.error.clone() }
-}
-
-/// Reads how long steps took in earlier runs.
-async fn earlier_runs(client: Client) -> Estimates {
-    let runs = client.executions(Machine::Deploy, EARLIER).await.unwrap_or_default();
-    let mut results = Vec::new();
-    for run in runs.iter().filter(|run| !run.is_at_work()) {
-        let document = client.document(&format!("runs/{}/result.json", run.name())).await.ok().flatten();
-        results.extend(document.and_then(|text| serde_json::from_slice(&text).ok()));
-    }
-    Estimates::of(&results)
-}
-
-/// Asks whether a run is to be stopped, or only the waiting. Returns if neither.
-async fn leave(client: &Client, execution: &str, terminal: &Terminal) -> Result<()> {
-    let name = show::short(execution.rsplit(':').next().unwrap_or_default());
-    let goes_on = || {
-        Error::from(cdkd_core::Error::new(Code::StillRunning, "the run goes on").hint(format!(
-            "`cdkdctl logs {name}` shows it again; `aws stepfunctions stop-execution --execution-arn {execution}` stops it"
-        )))
-    };
-    if !std::io::stdin().is_terminal() {
-        return Err(goes_on());
-    }
-    match terminal.ask("Stop the run (s), leave it alone (l), or go on watching (Enter)? ")?.as_str() {
-        "s" => client.stop(execution).await,
-        "l" => Err(goes_on()),
-        _ => Ok(()),
+        last = stamps;
     }
 }
 
-/// Reads what the run does in each of its stacks.
-async fn progress(
-    client: &Client,
-    folder: &str,
-    RunView { stacks, constructs: names, .. }: &mut RunView,
-) -> Result<Vec<(String, Progress)>> {
-    if stacks.is_none() {
-        let run = client.document(&format!("{folder}/run.json")).await?;
-        let run: Option<Value> = run.and_then(|text| serde_json::from_slice(&text).ok());
-        if run.is_some() {
-            *names = constructs(client, folder).await;
-        }
-        *stacks = run.map(|run| {
-            let all = items(&run["levels"]).flat_map(items);
-            all.map(|stack| format!("{}/{}", text(&stack["stack"]), text(&stack["region"]))).collect()
-        });
-    }
-    let mut found = Vec::new();
-    for stack in stacks.iter().flatten() {
-        let document = client.document(&format!("{folder}/{stack}/progress.json")).await?;
-        found.extend(document.and_then(|text| Some((stack.clone(), serde_json::from_slice(&text).ok()?))));
-    }
-    Ok(found)
+/// Logs that cannot be read do not end the command.
+struct Logs {
+    functions: FunctionLogs,
+    client: Option<Client>,
+    /// The code of the last failure, so that one which lasts is told once.
+    failure: Option<String>,
 }
 
-/// What a run has done so far.
-#[derive(Default)]
-struct RunView {
-    /// The folders of the stacks, once they are known.
-    stacks: Option<Vec<String>>,
-    progress: BTreeMap<String, Progress>,
-    estimates: Estimates,
-    constructs: Constructs,
-    /// The steps that were told, as stack, logical id and start.
-    told: BTreeSet<(String, String, i64)>,
-}
-
-impl RunView {
-    /// Takes what `progress.json` of a stack says, and tells what is new.
-    fn update(&mut self, stack: &str, progress: Progress, terminal: &Terminal) {
-        for line in self.news(stack, &progress, now(), terminal) {
-            terminal.row(&line);
-        }
-        self.progress.insert(stack.to_owned(), progress);
-    }
-
-    /// Returns a line for each step that has ended since the last call. If there is no other way to see that a step takes
-    /// long, there is a line for that, too.
-    fn news(&mut self, stack: &str, progress: &Progress, now: i64, terminal: &Terminal) -> Vec<String> {
-        let ended = progress.ended.iter().map(|step| (step, false));
-        let ended = ended.chain(progress.failed.iter().map(|step| (step, true)));
-        let mut lines = self.ended(stack, ended, terminal);
-        let is_hidden = !terminal.is_interactive();
-        for step in progress.running.iter().filter(|step| is_hidden && now - step.started > LONG) {
-            if self.told.insert((stack.to_owned(), step.logical_id.clone(), -step.started)) {
-                let type_name = step.type_name.as_deref().unwrap_or_default();
-                let takes = span(self.estimates.step(step.type_name.as_deref(), step.operation) / 1000);
-                let name = name_of(stack);
-                lines.push(format!(
-                    "{name}  working on {} ({type_name}), which takes about {takes}",
-                    self.constructs.name(stack, &step.logical_id)
-                ));
+impl Logs {
+    async fn add(&mut self, client: Client, result: &Value, terminal: &Terminal) {
+        let key = |stack: &Value| RecordKey::parse(stack["stack"].as_str()?, stack["region"].as_str()?).ok();
+        for key in items(&result["stacks"]).filter_map(key) {
+            // A stack without resources has no record.
+            match self.functions.add_stack(&client, key).await {
+                Err(error) if error.code != Code::StackNotFound.name() => self.tell(error, terminal),
+                _ => {}
             }
         }
-        lines
+        self.client = Some(client);
     }
 
-    /// Returns a line for each of these steps that was not told yet.
-    fn ended<'s>(
-        &mut self,
-        stack: &str,
-        steps: impl Iterator<Item = (&'s DoneStep, bool)>,
-        terminal: &Terminal,
-    ) -> Vec<String> {
-        let mut steps: Vec<(&DoneStep, bool)> = steps.collect();
-        steps.sort_by_key(|(step, _)| step.started + step.milliseconds);
-        let new = steps
-            .into_iter()
-            .filter(|(step, _)| self.told.insert((stack.to_owned(), step.logical_id.clone(), step.started)));
-        new.filter_map(|(step, has_failed)| {
-            line((name_of(stack), self.constructs.name(stack, &step.logical_id)), step, has_failed, terminal)
-        })
-        .collect()
-    }
-
-    /// Tells the steps of a stack that has come to its end, as `result.json` has them.
-    fn tell_ended(&mut self, stack: &str, result: &Value, terminal: &Terminal) {
-        let read = |list: &Value| {
-            items(list).filter_map(|step| DoneStep::deserialize(step).ok()).collect::<Vec<_>>()
+    async fn show(&mut self, terminal: &Terminal) {
+        let Some(client) = &self.client else { return };
+        let tell = |function: &str, message: &str| {
+            for line in message.lines() {
+                terminal.print(&format!(
+                    "{}  {}",
+                    terminal.paint_result(Color::Gray, function),
+                    line.replace('\t', " ")
+                ));
+            }
         };
-        let (done, failed) = (read(&result["steps"]), read(&result["failed"]));
-        let steps = done.iter().map(|step| (step, false)).chain(failed.iter().map(|step| (step, true)));
-        for line in self.ended(stack, steps, terminal) {
-            terminal.row(&line);
+        if let Err(error) = self.functions.read(client, now(), tell).await {
+            self.tell(error, terminal);
         }
     }
 
-    /// Describes what is done at the moment: the resources at work, of which the one that has begun first stands at the
-    /// top, and how far the run is.
-    fn status(&self, elapsed: Duration, terminal: &Terminal) -> String {
-        let elapsed = i64::try_from(elapsed.as_secs()).unwrap_or_default();
-        let now = now();
-        let steps = self
-            .progress
-            .iter()
-            .flat_map(|(stack, progress)| progress.running.iter().map(move |step| (stack, step)));
-        let mut running: Vec<_> = steps.collect();
-        running.sort_by_key(|(_, step)| step.started);
-        let rows: Vec<Vec<String>> = running
-            .iter()
-            .take(SHOWN)
-            .map(|(stack, step)| {
-                let type_name = step.type_name.as_deref();
-                let about = self.estimates.step(type_name, step.operation) / 1000;
-                let took = (now - step.started) / 1000;
-                // Nobody needs to know that three seconds are almost over.
-                let time =
-                    if about > 9 { format!("{} of about {}", span(took), span(about)) } else { span(took) };
-                let doing = step.operation.and_then(words).map_or("working on", |(_, _, doing)| doing);
-                let what = format!(
-                    "{}  {}",
-                    self.constructs.name(stack, &step.logical_id),
-                    type_name.unwrap_or_default()
-                );
-                vec![String::new(), doing.to_owned(), time, what]
-            })
-            .collect();
-        let others = match running.len().checked_sub(SHOWN) {
-            Some(count @ 1..) => format!("  and {count} more\n"),
-            _ => String::new(),
-        };
-        let sum = |count: fn(&Progress) -> usize| self.progress.values().map(count).sum::<usize>();
-        let (done, left) = (sum(|progress| progress.done), sum(|progress| progress.left));
-        let last = if done + left == 0 {
-            format!("at work for {}", span(elapsed))
-        } else {
-            let rest = self.progress.values().map(|progress| self.estimates.left(progress, now)).max();
-            let rest = rest.map_or(0, |rest| rest / 1000);
-            let rest = if rest > 9 { format!(", about {} left", span(rest)) } else { String::new() };
-            format!("{done} of {} steps done after {}{rest}", done + left, span(elapsed))
-        };
-        table(&rows) + &others + &terminal.paint(Color::Gray, &last)
-    }
-}
-
-/// Returns the time in milliseconds since 1970.
-fn now() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(now.as_millis()).unwrap_or_default()
-}
-
-/// Returns the name of a stack from `name/region`.
-fn name_of(stack: &str) -> &str {
-    stack.split('/').next().unwrap_or(stack)
-}
-
-/// Returns the words for an operation: what it has done, what it could not do, and what it is doing. Those that only change
-/// the record have none.
-const fn words(operation: Work) -> Option<(&'static str, &'static str, &'static str)> {
-    match operation {
-        Work::Create => Some(("created", "create", "creating")),
-        Work::Adopt => Some(("adopted", "adopt", "adopting")),
-        Work::Update => Some(("updated", "update", "updating")),
-        Work::Replace => Some(("replaced", "replace", "replacing")),
-        Work::Delete => Some(("deleted", "delete", "deleting")),
-        Work::Restore => Some(("restored", "restore", "restoring")),
-        Work::Settle => Some(("finished", "finish", "finishing")),
-        Work::Note | Work::Retain => None,
-    }
-}
-
-/// Says in a line what a step has done. Returns `None` if it has only changed the record.
-fn line(
-    (stack, resource): (&str, &str),
-    step: &DoneStep,
-    has_failed: bool,
-    terminal: &Terminal,
-) -> Option<String> {
-    let (past, present, _) = words(step.operation)?;
-    // Columns of the same width stand at the front, because rows are told one by one.
-    let did = if has_failed {
-        terminal.paint(Color::Red, &format!("could not {present}"))
-    } else {
-        terminal.paint(Color::Green, &format!("{past:8}"))
-    };
-    let type_name = terminal.paint(Color::Gray, step.type_name.as_deref().unwrap_or_default());
-    let took = if step.milliseconds < 10_000 {
-        format!("{}.{} s", step.milliseconds / 1000, step.milliseconds % 1000 / 100)
-    } else {
-        span(step.milliseconds / 1000)
-    };
-    Some(format!("{stack}  {did}  {took:>6}  {resource}  {type_name}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    fn step(id: &str, operation: &str, started: i64, milliseconds: i64) -> Value {
-        json!({
-            "logicalId": id, "operation": operation, "type": "AWS::SQS::Queue", "physicalId": id, "started": started,
-            "milliseconds": milliseconds,
-        })
-    }
-
-    #[test]
-    fn each_step_is_told_once() {
-        let mut view = RunView::default();
-        let plain = Terminal::plain();
-        let progress = |document: Value| serde_json::from_value::<Progress>(document).unwrap();
-        let running = json!([{ "logicalId": "Db", "type": "AWS::RDS::DBInstance", "operation": "create", "since": "", "started": 0 }]);
-        let first = progress(json!({
-            "execution": "e", "done": 2, "left": 1, "running": running, "waiting": [],
-            "ended": [step("B", "create", 5, 1250), step("A", "note", 4, 1)], "failed": [step("C", "update", 6, 61_000)],
-        }));
-        let told = [
-            "Web  created    1.2 s  B  AWS::SQS::Queue",
-            "Web  could not update  1 min 1 s  C  AWS::SQS::Queue",
-        ];
-        assert_eq!(view.news("Web/eu-west-1", &first, 1000, &plain), told);
-        let long = ["Web  working on Db (AWS::RDS::DBInstance), which takes about 5 min 39 s"];
-        assert_eq!(view.news("Web/eu-west-1", &first, 30_000, &plain), long);
-        assert_eq!(view.news("Web/eu-west-1", &first, 60_000, &plain), [""; 0]);
-
-        let last: Vec<DoneStep> = [step("B", "create", 5, 1250), step("D", "delete", 9, 80)]
-            .map(|it| DoneStep::deserialize(&it).unwrap())
-            .into();
-        let told = view.ended("Web/eu-west-1", last.iter().map(|step| (step, false)), &plain);
-        assert_eq!(told, ["Web  deleted    0.0 s  D  AWS::SQS::Queue"]);
-
-        view.progress.insert("Web/eu-west-1".to_owned(), first);
-        let shown = view.status(Duration::from_secs(62), &plain);
-        assert!(shown.contains("  Db  AWS::RDS::DBInstance\n"), "{shown}");
-        assert!(shown.ends_with("2 of 3 steps done after 1 min 2 s"), "{shown}");
+    fn tell(&mut self, error: cdkd_client::Error, terminal: &Terminal) {
+        if self.failure.replace(error.code.clone()).as_ref() != Some(&error.code) {
+            terminal.show_error(&error.hint("logs may be missing; `--no-logs` does not ask for them"));
+        }
     }
 }

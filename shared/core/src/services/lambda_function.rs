@@ -49,6 +49,14 @@ pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     Err(refused(NOT_STABILIZED, "Lambda has not taken the new code into use"))
 }
 
+/// Returns the log group of a resource, if it is a function.
+pub fn log_group_of_function(type_name: &str, name: &str, properties: &Value) -> Option<String> {
+    (type_name == NAME).then(|| {
+        let own = properties["LoggingConfig"]["LogGroup"].as_str().map(str::to_owned);
+        own.unwrap_or_else(|| format!("/aws/lambda/{name}"))
+    })
+}
+
 fn refused(code: &str, message: &str) -> Stop {
     Stop::Refused(Refusal { code: code.to_owned(), message: message.to_owned() })
 }

@@ -20,6 +20,7 @@ use crate::resource_types::Service;
 use crate::schema;
 
 pub use ec2_security_group::{is_same_rule, knows_rules, rules_of_new_group};
+pub use lambda_function::log_group_of_function;
 
 mod codebuild_project;
 pub mod deletes;

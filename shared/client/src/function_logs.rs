@@ -1,0 +1,95 @@
+//! Reads what the Lambda functions of deployed stacks log.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::services::log_group_of_function;
+use cdkd_core::state::tree;
+use serde_json::json;
+
+use crate::{Client, Error, Result};
+
+/// How many milliseconds an event may need until CloudWatch Logs has it.
+const DELAY: i64 = 30_000;
+
+/// The logs of functions from a point in time on. Each event is returned once.
+#[derive(Debug)]
+pub struct FunctionLogs {
+    began: i64,
+    groups: BTreeMap<(Region, String), Group>,
+}
+
+#[derive(Debug)]
+struct Group {
+    /// The logical id of a function that writes to it.
+    function: String,
+    /// The time before which all events were returned.
+    since: i64,
+    /// The times and ids of the later events that were returned.
+    returned: BTreeSet<(i64, String)>,
+}
+
+impl FunctionLogs {
+    /// `began` is in milliseconds since 1970, as are all times here.
+    pub const fn since(began: i64) -> Self {
+        Self { began, groups: BTreeMap::new() }
+    }
+
+    /// Adds the functions of a stack and of the stacks that are nested in it.
+    ///
+    /// # Errors
+    /// Fails if a record cannot be read.
+    pub async fn add_stack(&mut self, client: &Client, stack: RecordKey) -> Result<()> {
+        let mut keys = vec![stack];
+        while let Some(key) = keys.pop() {
+            let record = client.record(&key).await?;
+            keys.extend(tree::paths(&record).iter().map(|path| tree::key_of(&key, path)));
+            for (id, row) in record.rows() {
+                let name = log_group_of_function(row.resource_type(), row.physical_id(), &row.properties());
+                let Some(name) = name else { continue };
+                let group = Group { function: id.to_owned(), since: self.began, returned: BTreeSet::new() };
+                self.groups.entry((key.region.clone(), name)).or_insert(group);
+            }
+        }
+        Ok(())
+    }
+
+    /// Hands each new message to `tell`, with the logical id of its function.
+    ///
+    /// # Errors
+    /// Fails if CloudWatch Logs refuses a request. The next call goes on where this one has ended.
+    pub async fn read(&mut self, client: &Client, now: i64, tell: impl Fn(&str, &str)) -> Result<()> {
+        for ((region, name), group) in &mut self.groups {
+            let mut input = json!({ "logGroupName": name, "startTime": group.since });
+            loop {
+                let page = match cdkd_http::json(
+                    &client.config,
+                    region,
+                    "logs",
+                    "Logs_20140328.FilterLogEvents",
+                    &input,
+                )
+                .await
+                {
+                    // Lambda creates the group when the function logs for the first time.
+                    Err(failure) if failure.code == "ResourceNotFoundException" => break,
+                    page => page.map_err(|failure| {
+                        Error::of_failure(failure, &format!("read the log group {name}"))
+                    })?,
+                };
+                for event in page["events"].as_array().into_iter().flatten() {
+                    let message = event["message"].as_str().unwrap_or_default();
+                    let id = event["eventId"].as_str().unwrap_or(message).to_owned();
+                    if group.returned.insert((event["timestamp"].as_i64().unwrap_or_default(), id)) {
+                        tell(&group.function, message);
+                    }
+                }
+                let Some(token) = page["nextToken"].as_str() else { break };
+                input["nextToken"] = json!(token);
+            }
+            group.since = group.since.max(now - DELAY);
+            group.returned = group.returned.split_off(&(group.since, String::new()));
+        }
+        Ok(())
+    }
+}
