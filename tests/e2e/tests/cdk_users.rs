@@ -115,3 +115,22 @@ fn stacks_are_deployed_one_by_one_if_the_input_says_so() {
     let order: Vec<&str> = entered.filter(|name| ["Resolve", "Publish and commit"].contains(name)).collect();
     assert_eq!(order, ["Resolve", "Publish and commit"].repeat(3));
 }
+
+#[test]
+fn flags_and_settings_reach_the_input_also_for_a_synthesized_app() {
+    let world = world();
+    let api = world.aws.api();
+    let app = App::from(["GivenBase", "GivenOther", "GivenWeb"].map(|name| producer(name, &[])))
+        .manifest(|manifest| manifest["artifacts"]["GivenWeb"]["dependencies"] = json!(["GivenBase"]));
+    let assembly = folder(&world, "given/cdk.out", &app);
+    assert_eq!(run(api, &["ls", text(&assembly), "GivenWeb"]).shows(""), "GivenBase\nGivenWeb\n");
+
+    let settings = json!({ "context": { "cdkd": { "useCdkBootstrapAssets": true } } });
+    fs::write(assembly.with_file_name("cdk.json"), settings.to_string()).unwrap();
+    let topic = "arn:aws:sns:us-east-1:123456789012:deploys";
+    let arguments = ["deploy", text(&assembly), "--print", "--no-cfn-fallback", "--notification-arns", topic];
+    let command = run(api, &arguments).shows("start-execution");
+    let input: Value = serde_json::from_str(command.rsplit('\'').nth(1).unwrap()).unwrap();
+    assert_eq!(input["options"], json!({ "cfnFallback": false, "useCdkBootstrapAssets": true }));
+    assert_eq!(input["notificationArns"], json!([topic]));
+}
