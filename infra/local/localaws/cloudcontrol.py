@@ -244,12 +244,25 @@ def _visible_event(event: dict[str, Any]) -> dict[str, Any]:
             "RetryAfter": event["_done_at"]}
 
 
+#: By account and region, the final events of operations that may still be in progress.
+_recent_events: dict[tuple[str, str], list[dict[str, Any]]] = {}
+
+
+def _recent_requests() -> list[dict[str, Any]]:
+    """Returns the events of the operations that are in progress or have just ended. A search of all would be slow."""
+    from ministack.core.responses import get_account_id, get_region
+
+    events, limit = _recent_events.setdefault((get_account_id(), get_region()), []), time.time() - 0.5
+    events[:] = [event for event in events if event["_done_at"] > limit]
+    return events
+
+
 def _is_in_progress(type_name: str, identifier: str | None) -> bool:
     now = time.time()
     return identifier is not None and any(
         event["TypeName"] == type_name and event["_done_at"] > now and event["OperationStatus"] != "CANCEL_COMPLETE"
         and identifier in (event.get("Identifier"), event["_identifier"])
-        for event in _emulated_service()._requests.values())
+        for event in _recent_requests())
 
 
 def _is_being_created(type_name: str, identifier: str) -> bool:
@@ -264,14 +277,14 @@ def _is_being_created(type_name: str, identifier: str) -> bool:
         event["Operation"] == "CREATE" and event["TypeName"] == type_name and event.get("Identifier") == identifier
         and now < event["_done_at"] + late
         and (now < event["_usable_at"] or not admin.settings.early_reads)
-        for event in _emulated_service()._requests.values())
+        for event in _recent_requests())
 
 
 def _refuse_unfinished_resource(schema: Schema, desired: Model) -> None:
     """Refuses a resource that needs another one which is still being created."""
     now = time.time()
     resource_types.refuse_unfinished_resource(schema.type_name, desired, (
-        (event["TypeName"], event["Identifier"]) for event in _emulated_service()._requests.values()
+        (event["TypeName"], event["Identifier"]) for event in _recent_requests()
         if event["Operation"] == "CREATE" and event["OperationStatus"] == "SUCCESS" and now < event["_done_at"]))
 
 
@@ -279,7 +292,7 @@ def _refuse_concurrent_change(schema: Schema, model: Model) -> None:
     """Refuses to change a resource while another one of the same function or API changes."""
     now = time.time()
     resource_types.refuse_concurrent_change(schema, model, (
-        (event["TypeName"], event["Identifier"]) for event in _emulated_service()._requests.values()
+        (event["TypeName"], event["Identifier"]) for event in _recent_requests()
         if event["_done_at"] > now and event["OperationStatus"] == "SUCCESS"))
 
 
@@ -309,6 +322,7 @@ def _submit(operation: str, schema: Schema, data: dict[str, Any], identifier: st
     event["EventTime"] = event["_done_at"] = event["_requested"] + delay
     event["_usable_at"] = event["_requested"] + durations.until_identifier(schema.type_name, delay)
     _emulated_service()._requests[event["RequestToken"]] = event
+    _recent_requests().append(event)
     if data.get("ClientToken"):
         _tokens()[data["ClientToken"]] = {"signature": signature, "request": event["RequestToken"],
                                           "time": time.time()}
@@ -451,6 +465,8 @@ def update(data: dict[str, Any]) -> dict[str, Any]:
         old = schemas.without(current if is_secret else full, schema.read_only)
         if schema.type_name == "AWS::Lambda::Function" and not desired.get("Code"):
             desired["Code"] = old.get("Code", {})  # An update without `Code` keeps the code of the function.
+        elif schema.type_name == "AWS::Lambda::Function":
+            old["Code"] = {}  # The code is write-only, so a handler cannot know that it is the same.
         resource_types.keep_hidden_values(schema, old, desired)
         echoes.check_update(schema.type_name, old, desired)
         attributes = _update_with_provisioner(schema, record, old, desired)

@@ -1,7 +1,7 @@
-"""New code of a function is not live at once, and the function takes no other code until it is.
+"""New code or settings of a function are not live at once, and the function takes no other update until they are.
 
 Source: AWS Lambda Developer Guide, "Lambda function states". The duration is that of a whole ``cdk deploy --hotswap``
-in the CDK workshop, without the synthesis. No public source has that of the update alone.
+in the CDK workshop, without the synthesis. A hotswap sends new settings in the same way.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Any
 
 from . import admin
 
-#: The seconds until new code is live, if the setting ``time_factor`` is 1.
+#: The seconds until an update is live, if the setting ``time_factor`` is 1.
 DURATION = 3.1
 
 _PATH = re.compile(r"/2015-03-31/functions/(?P<name>[^/]+)(?P<rest>/code|/configuration|)/?")
@@ -44,12 +44,12 @@ def install() -> None:
             return await original(method, path, headers, *rest)
         function = (region[1], place["name"])
         is_updating = time.monotonic() < _ends.get(function, 0)
-        is_new_code = method == "PUT" and place["rest"] == "/code"
-        if is_new_code and is_updating:
+        is_update = method == "PUT" and place["rest"] in ("/code", "/configuration")
+        if is_update and is_updating:
             message = f"An update is in progress for the function {place['name']}."
             return error_response_json("ResourceConflictException", message, 409)
         status, answer_headers, body = await original(method, path, headers, *rest)
-        if status == 200 and is_new_code:
+        if status == 200 and is_update:
             _ends[function] = time.monotonic() + DURATION * admin.settings.time_factor
         elif status == 200 and method == "GET" and is_updating:
             body = _in_progress(body)

@@ -1,10 +1,10 @@
-//! New code of a function goes to Lambda directly, and is as safe as any other update.
+//! New code and settings of a function go to Lambda directly, and are as safe as any other update.
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{Stack, world};
 use cdkd_fault_proxy::Rule;
-use cdkd_test_support::Archive;
+use cdkd_test_support::{Archive, Json};
 use serde_json::json;
 
 use crate::lifecycle::resources::trust;
@@ -60,10 +60,44 @@ fn new_code_is_live_when_the_deploy_ends_and_is_rolled_back_with_it() {
     roll_back(&world, "Everyday", resources(3, 20));
     assert_eq!(live(), 2);
     world.try_deploy(Stack::with("Everyday", &resources(9, 20))).refused("ProvisioningFailed");
-    // Cloud Control goes on from what the service has.
-    deploy(2, 21);
-    assert_eq!(live(), 2);
+    let configuration = || {
+        let path = format!("/2015-03-31/functions/{name}/configuration");
+        let answer = api.rest_ok("lambda", http::Method::GET, &path, &[], &[]).unwrap();
+        let function: serde_json::Value = serde_json::from_slice(&answer.body).unwrap();
+        json!([
+            function["Timeout"],
+            function["Environment"]["Variables"]["MODE"],
+            function["Runtime"],
+            live()
+        ])
+    };
+    let with = |version: u32, timeout: u32, property: &str, value: serde_json::Value| {
+        let (mut resources, mark) = (resources(version, timeout), world.mark());
+        resources["It"]["Properties"][property] = value;
+        world.deploy(Stack::with("Everyday", &resources));
+        let mut calls: Vec<_> =
+            world.mutations(mark).iter().map(|call| call.split(' ').next().unwrap().to_owned()).collect();
+        calls.dedup();
+        calls
+    };
+    let calls = with(4, 21, "Environment", json!({ "Variables": { "MODE": 1 } }));
+    assert_eq!(calls, ["UpdateFunctionConfiguration", "UpdateFunctionCode"]);
+    assert_eq!(configuration(), json!([21, "1", "python3.13", 4]));
     deploy(4, 22);
-    assert_eq!(live(), 4);
+    assert_eq!(configuration(), json!([22, null, "python3.13", 4]));
+    // Cloud Control goes on from what the service has. It also gets every function with a secret.
+    assert_eq!(with(4, 22, "Runtime", json!("python3.12")), ["UpdateResource"]);
+    assert_eq!(configuration(), json!([22, null, "python3.12", 4]));
+    deploy(4, 22);
+    api.json(
+        Json::SecretsManager,
+        "CreateSecret",
+        &json!({ "Name": "everyday", "SecretString": "Correct-Horse-9" }),
+    )
+    .unwrap();
+    let secret = json!({ "Variables": { "MODE": "{{resolve:secretsmanager:everyday}}" } });
+    assert_eq!(with(4, 22, "Environment", secret), ["UpdateResource"]);
+    assert_eq!(configuration()[1], "Correct-Horse-9");
+    deploy(4, 22);
     world.check_as_deployed(&["Everyday"]);
 }

@@ -112,8 +112,11 @@ impl<'w, S: Subject> Case<'w, S> {
     }
 
     fn a_lost_response_makes_nothing_twice(&self) {
-        let drop_answer = |action: &str| self.world.rule(Rule::on(S::SERVICE, action).nth(1).drop_after());
         let [create, update, delete] = S::ACTIONS;
+        let drop_answer = |action: &str| {
+            let service = if action == update { S::SERVICE_OF_UPDATES } else { S::SERVICE };
+            self.world.rule(Rule::on(service, action).nth(1).drop_after())
+        };
         for (action, value) in [(create, 1), (update, 2)] {
             let lost = drop_answer(action);
             self.world.deploy(self.app(value));
@@ -185,3 +188,14 @@ suite!(service, Role);
 suite!(cloud_control, Parameter);
 suite!(single_resource_stack, Cluster);
 suite!(custom, Custom);
+// Only the updates of a function go to its service.
+suite!(function_code, FunctionCode:
+    creates_keeps_updates_and_deletes "CodeLives",
+    a_failed_update_is_undone "CodeUndoes",
+    a_lost_response_makes_nothing_twice "CodeLoses"
+);
+suite!(function_settings, FunctionSettings:
+    creates_keeps_updates_and_deletes "SettingLives",
+    a_failed_update_is_undone "SettingUndoes",
+    a_lost_response_makes_nothing_twice "SettingLoses"
+);

@@ -35,8 +35,8 @@ use crate::providers::cloud_control::refused;
 
 /// How long to wait until a service knows a resource that it has just created.
 const NOT_KNOWN_YET: Duration = Duration::from_secs(1);
-/// How long to wait until Lambda is asked again whether new code is live.
-const NOT_LIVE_YET: Duration = Duration::from_millis(250);
+/// How long to wait until Lambda is asked again whether an update is live.
+const NOT_LIVE_YET: Duration = Duration::from_millis(100);
 
 /// The APIs of all services, in every region.
 pub struct ServiceApis {
@@ -297,6 +297,7 @@ async fn lambda(config: &SdkConfig, region: &Region, request: &ServiceRequest) -
     let (method, rest, body) = match request.action {
         "GetFunction" => ("GET", "", String::new()),
         "UpdateFunctionCode" => ("PUT", "/code", Value::Object(input).to_string()),
+        "UpdateFunctionConfiguration" => ("PUT", "/configuration", Value::Object(input).to_string()),
         other => return Err(unknown_action(other, "Lambda")),
     };
     let config = config_for(request, config, region);

@@ -120,7 +120,7 @@ fn function(key: &str) -> Value {
 }
 
 #[test]
-fn only_new_code_of_a_function_goes_to_lambda_and_is_done_when_it_is_live() {
+fn only_code_and_settings_of_a_function_go_to_lambda_and_are_done_when_they_are_live() {
     let (account, region) = ("123456789012".parse().unwrap(), "eu-west-1".parse().unwrap());
     let mut before = function("old.zip");
     before["Arn"] = json!("arn:f");
@@ -131,7 +131,7 @@ fn only_new_code_of_a_function_goes_to_lambda_and_is_done_when_it_is_live() {
     };
     let new = function("new.zip");
     for (property, value) in [
-        ("Timeout", json!(4)),
+        ("Runtime", json!("python3.14")),
         ("Layers", json!([])),
         ("Code", json!({"ZipFile": "x"})),
         ("Code", json!({"ImageUri": "i"})),
@@ -143,6 +143,15 @@ fn only_new_code_of_a_function_goes_to_lambda_and_is_done_when_it_is_live() {
     assert_eq!(after(&json!({"Code": new["Code"]}), &[]), Next::ByCloudControl, "properties are removed");
 
     let status = |status: &str| Ok(json!({"Configuration": {"LastUpdateStatus": status}}));
+    let asked = |desired: &Value, answers: &[ServiceAnswer]| match after(desired, answers) {
+        Next::Ask(request) => json!([request.action, request.input]),
+        other => panic!("{other:?}"),
+    };
+    let both = json!({"Code": new["Code"], "Architectures": ["arm64"], "Environment": {}, "MemorySize": 256});
+    let settings =
+        json!({"Environment": {"Variables": {}}, "MemorySize": 256, "Timeout": 3, "FunctionName": "f"});
+    assert_eq!(asked(&both, &[]), json!(["UpdateFunctionConfiguration", settings]));
+    assert_eq!(asked(&both, &[Ok(Value::Null), status("Successful")])[0], "UpdateFunctionCode");
     let refusal = |code: &str| Err(Refusal { code: code.to_owned(), message: String::new() });
     let end = |last: &str| {
         after(&new, &[Ok(Value::Null), status("InProgress"), refusal("Throttling"), status(last)])

@@ -5,10 +5,11 @@ use std::sync::{Arc, Mutex};
 
 use cdkd_e2e::{Handler, PARAMETER, World, setting, success};
 use cdkd_fault_proxy::Rule;
-use cdkd_test_support::{Json, Query, Xml};
+use cdkd_test_support::{Archive, Json, Query, Xml};
 use serde_json::{Value, json};
 
 use crate::lifecycle::resources::{malformed_policies, resource, trust};
+use http::Method;
 
 /// A resource without a name, and with a number that can be changed in place.
 pub(super) trait Subject {
@@ -17,6 +18,7 @@ pub(super) trait Subject {
     /// The service that the provider calls, and its actions that create, update and delete.
     const SERVICE: &str;
     const ACTIONS: [&str; 3];
+    const SERVICE_OF_UPDATES: &str = Self::SERVICE;
 
     fn new(world: &World, stack: &str) -> Self;
 
@@ -70,6 +72,96 @@ impl Subject for Role {
 
     fn remove(&self, world: &World, id: &str) {
         world.aws.api().query(Query::Iam, "DeleteRole", &[("RoleName", id)]).unwrap();
+    }
+}
+
+/// A function whose value is what its code returns, or else its description.
+pub(super) struct Function<const IN_CODE: bool> {
+    name: String,
+    role: Value,
+}
+
+pub(super) type FunctionCode = Function<true>;
+pub(super) type FunctionSettings = Function<false>;
+
+impl<const IN_CODE: bool> Subject for Function<IN_CODE> {
+    const PROVIDER: &str = "service";
+    const SERVICE: &str = "cloudcontrol";
+    const ACTIONS: [&str; 3] = [
+        "CreateResource",
+        if IN_CODE { "UpdateFunctionCode" } else { "UpdateFunctionConfiguration" },
+        "DeleteResource",
+    ];
+    const SERVICE_OF_UPDATES: &str = "lambda";
+
+    fn new(world: &World, stack: &str) -> Self {
+        let (api, name) = (world.aws.api(), stack.to_lowercase());
+        // A new role could not be assumed at once.
+        let other = api
+            .rest_ok(
+                "lambda",
+                Method::GET,
+                "/2015-03-31/functions/cdkd-strong-ref-scan/configuration",
+                &[],
+                &[],
+            )
+            .unwrap();
+        let role = serde_json::from_slice::<Value>(&other.body).unwrap()["Role"].take();
+        api.create_bucket(&name).unwrap();
+        for value in 1..=3 {
+            let code = format!("def handler(event, context):\n    return {value}\n");
+            api.put_object(
+                &name,
+                &value.to_string(),
+                &Archive::default().file("index.py", code.into()).zip(1).unwrap(),
+            )
+            .unwrap();
+        }
+        Self { name, role }
+    }
+
+    fn resource(&self, value: u32) -> Value {
+        let (code, description) = if IN_CODE { (value, 0) } else { (1, value) };
+        let function = json!({
+            "Code": { "S3Bucket": self.name, "S3Key": code.to_string() }, "Description": description.to_string(), "Timeout": 20,
+            "Handler": "index.handler", "Runtime": "python3.13", "Role": self.role,
+        });
+        resource("AWS::Lambda::Function", &function)
+    }
+
+    /// Lambda takes the update, and then refuses to say whether it is live.
+    fn failing(&self, world: &World, _: &str, value: u32) -> Value {
+        world.aws.fault_proxy().rule(Rule::on("lambda", "GetFunction").nth(1).answer(
+            400,
+            "InvalidParameterValueException",
+            "not today",
+        ));
+        self.resource(value)
+    }
+
+    fn things(&self, world: &World, stack: &str) -> Vec<(String, String)> {
+        let api = world.aws.api();
+        let listed =
+            api.rest_ok("lambda", Method::GET, "/2015-03-31/functions?MaxItems=1000", &[], &[]).unwrap();
+        let listed: Value = serde_json::from_slice(&listed.body).unwrap();
+        let thing = |function: &Value| {
+            let name = function["FunctionName"].as_str().filter(|name| name.starts_with(stack))?;
+            let value = if IN_CODE {
+                api.invoke(name, &json!({})).unwrap().to_string()
+            } else {
+                function["Description"].as_str()?.to_owned()
+            };
+            Some((name.to_owned(), value))
+        };
+        listed["Functions"].as_array().unwrap().iter().filter_map(thing).collect()
+    }
+
+    fn remove(&self, world: &World, id: &str) {
+        world
+            .aws
+            .api()
+            .rest_ok("lambda", Method::DELETE, &format!("/2015-03-31/functions/{id}"), &[], &[])
+            .unwrap();
     }
 }
 
