@@ -224,10 +224,10 @@ def _arguments(state: State, value: Any, ctx: Context) -> Any:
 def _task(state: State, value: Any, execution: Execution, ctx: Context) -> tuple[Any, str | None]:
     if sf._sfn_mock_config:
         return _ministack_task(state, value, execution, ctx)
-    if ".waitForTaskToken" in state["Resource"]:
-        ctx["Task"] = {"Token": str(uuid.uuid4())}
 
     def attempt() -> tuple[Any, str | None]:
+        if ".waitForTaskToken" in state["Resource"]:
+            ctx["Task"] = {"Token": str(uuid.uuid4())}
         arguments = _arguments(state, value, ctx)
         _checked_text(arguments, ctx["State"]["Name"])
         result = _call_with_events(state, arguments, value, execution, ctx)
@@ -267,12 +267,36 @@ def _call_with_events(state: State, arguments: Any, value: Any, execution: Execu
 
 
 def _invoke(state: State, resource: str, arguments: Any, value: Any, execution: Execution, ctx: Context) -> Any:
+    timeout = _number(state, "TimeoutSeconds", value, ctx)
+    if resource == f"{_LAMBDA_INVOKE}.waitForTaskToken":
+        return _invoke_and_wait(arguments, ctx["Task"]["Token"], timeout, execution)
     if ".waitForTaskToken" in resource:
         return sf._invoke_with_callback(resource, arguments, ctx["Task"]["Token"], state)
-    timeout = _number(state, "TimeoutSeconds", value, ctx)
     if timeout is None or ":activity:" in resource:
         return sf._invoke_resource(resource, arguments)
     return sf._invoke_resource_with_timeout(resource, arguments, timeout)
+
+
+def _invoke_and_wait(arguments: Any, token: str, timeout: float | None, execution: Execution) -> Any:
+    """Invokes a function, and waits until the token comes back. An error of the function fails the task.
+
+    Source: Step Functions Developer Guide, "Wait for a Callback with Task Token".
+    """
+    task: dict[str, Any] = {"event": threading.Event(), "result": None, "error": None, "heartbeat": None}
+    sf._task_tokens[token] = task
+    began = time.monotonic()
+    try:
+        submitted = _to_json(sf._invoke_resource(_LAMBDA_INVOKE, arguments))
+        add_event(execution, "TaskSubmitted", {"taskSubmittedEventDetails": {"output": submitted}})
+        while not task["event"].wait(0.05):
+            _check_running(execution)
+            if timeout is not None and time.monotonic() - began > timeout:
+                raise Failure("States.Timeout", "")
+    finally:
+        del sf._task_tokens[token]
+    if task["error"]:
+        raise Failure(task["error"]["Error"], task["error"]["Cause"])
+    return json.loads(task["result"])
 
 
 def _number(state: State, field: str, value: Any, ctx: Context) -> float | None:
