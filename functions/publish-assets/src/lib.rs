@@ -76,7 +76,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let storages = all.clone().map(|address| address.storage.clone()).collect();
     let regions = payload.stacks.iter().map(|stack| &stack.region).collect();
     let (source, index, again) = futures::try_join!(
-        Source::open(&invocation, &upload),
+        Source::open(&invocation, &upload, &assets),
         PublishedIndex::read(&invocation, storages),
         keep(&invocation, regions, &assets),
     )?;

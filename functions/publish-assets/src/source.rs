@@ -1,15 +1,18 @@
-//! This module reads the assembly that contains the assets: ranges of a zip, or objects below a prefix.
+//! This module reads the assembly that contains the assets: ranges of zips, or objects below a prefix.
 
 use std::rc::Rc;
 
+use cdkd_aws::assets::uploaded_zip::UploadedZip;
 use cdkd_aws::edge::Invocation;
 use cdkd_core::assembly::input::Location;
 use cdkd_core::assembly::limits::MAX_ENTRIES;
+use cdkd_core::assembly::parts::{ZipObject, is_within};
 use cdkd_core::assembly::path::canonical;
 use cdkd_core::assembly::source::assembly_not_found;
-use cdkd_core::assembly::zip::{TAIL, ZipEntry, damaged, inflate, locate_end, read_directory};
+use cdkd_core::assembly::zip::{ZipEntry, damaged, inflate};
 use cdkd_core::assets::spans::spans;
 use cdkd_core::assets::tree::FileTree;
+use cdkd_core::run::assets::Assets;
 use cdkd_core::run::assets::{FoundUpload, Listing, Upload, upload_changed};
 use cdkd_core::{Code, Error, Result};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -42,9 +45,16 @@ pub(crate) struct SourceFile {
 pub(crate) struct Object {
     pub key: String,
     pub etag: String,
+    /// Its bytes, if they were read with its directory.
+    pub content: Option<Vec<u8>>,
 }
 
 impl SourceFile {
+    /// Whether both files are entries of the same zip.
+    pub fn is_beside(&self, other: &Self) -> bool {
+        self.entry.is_some() && Rc::ptr_eq(&self.object, &other.object)
+    }
+
     /// The size of the file in bytes.
     pub fn size(&self) -> u64 {
         self.entry.as_ref().map_or(self.len, |entry| entry.size)
@@ -53,12 +63,12 @@ impl SourceFile {
 
 impl Source {
     /// Opens the assembly. Fails with `RunDocumentChanged` if it is not the upload with which the run began.
-    pub async fn open(invocation: &Invocation, upload: &Upload) -> Result<Self> {
+    pub async fn open(invocation: &Invocation, upload: &Upload, assets: &Assets) -> Result<Self> {
         let location = Location::parse(&upload.address).ok_or_else(|| {
             Error::new(Code::InvalidState, format!("`{}` is no address of an assembly", upload.address))
         })?;
         let tree = match &location {
-            Location::Zip { bucket, key } => zip(invocation, upload, bucket, key).await?,
+            Location::Zip { bucket, key } => zips(invocation, (upload, assets), bucket, key).await?,
             Location::Prefix { bucket, prefix } => objects(invocation, upload, bucket, prefix).await?,
         };
         Ok(Self { bucket: location.bucket().to_owned(), tree })
@@ -72,6 +82,10 @@ impl Source {
         offset: u64,
         len: u64,
     ) -> Result<Vec<u8>> {
+        if let Some(content) = &of.object.content {
+            let [offset, len] = [offset, len].map(|it| usize::try_from(it).unwrap_or(usize::MAX));
+            return Ok(content.iter().skip(offset).take(len).copied().collect());
+        }
         fetch(invocation, (&self.bucket, &of.object.key, &of.object.etag), offset, len).await
     }
 }
@@ -81,28 +95,45 @@ async fn fetch(invocation: &Invocation, of: (&str, &str, &str), offset: u64, len
     bytes.ok_or_else(|| upload_changed(&format!("s3://{}/{}", of.0, of.1)))
 }
 
-async fn zip(
+/// Lists the files of a zipped assembly, and of those of its parts that the assets need.
+async fn zips(
     invocation: &Invocation,
-    upload: &Upload,
+    (upload, assets): (&Upload, &Assets),
     bucket: &str,
     key: &str,
 ) -> Result<FileTree<SourceFile>> {
-    let object = invocation.aws.store.find(bucket, key).await?;
-    let object = object.ok_or_else(|| assembly_not_found(&upload.address))?;
-    upload.check(&FoundUpload::Zip(object.etag.clone()))?;
-    let of = (bucket, key, object.etag.as_str());
-    let offset = object.size.saturating_sub(TAIL);
-    let mut tail = fetch(invocation, of, offset, TAIL.min(object.size)).await?;
-    let directory = locate_end(&tail, object.size)?;
-    if !directory.within(tail.len() as u64) {
-        tail = fetch(invocation, of, directory.offset, directory.len).await?;
+    let first = UploadedZip::find(invocation, bucket, key)
+        .await?
+        .ok_or_else(|| assembly_not_found(&upload.address))?;
+    upload.check(&FoundUpload::Zip(first.object.etag.clone()))?;
+    let (mut tree, mut parts) = (FileTree::default(), first.parts().await?.parts);
+    add(invocation, bucket, (first, ""), &mut tree).await?;
+    parts.retain(|asset, _| assets.paths().any(|path| is_within(path, asset) || is_within(asset, path)));
+    let opened = parts.into_iter().map(|(asset, part)| async move {
+        Ok::<_, Error>((UploadedZip::open(invocation, bucket, part).await?, asset))
+    });
+    let mut opened = stream::iter(opened).buffer_unordered(AHEAD);
+    while let Some((part, asset)) = opened.try_next().await? {
+        add(invocation, bucket, (part, &asset), &mut tree).await?;
+        check_count(&tree)?;
     }
-    let index = read_directory(&tail, object.size)?;
-    drop(tail);
+    Ok(tree)
+}
+
+/// Adds the files of a zip that are at a path or below it.
+async fn add(
+    invocation: &Invocation,
+    bucket: &str,
+    (zip, asset): (UploadedZip<'_>, &str),
+    tree: &mut FileTree<SourceFile>,
+) -> Result<()> {
+    let content = zip.whole();
+    let UploadedZip { object: ZipObject { key, etag, .. }, directory: index, .. } = zip;
     // All entries share the object, because there may be a hundred thousand.
-    let whole = Rc::new(Object { key: key.to_owned(), etag: object.etag.clone() });
-    let (mut tree, mut links) = (FileTree::default(), Vec::new());
-    for entry in index.entries().chain(index.folders()) {
+    let whole = Rc::new(Object { key, etag, content });
+    let of = (bucket, whole.key.as_str(), whole.etag.as_str());
+    let mut links = Vec::new();
+    for entry in index.entries().chain(index.folders()).filter(|entry| is_within(&entry.path, asset)) {
         let (offset, len) = index.entry_range(entry);
         let held = SourceFile { object: Rc::clone(&whole), offset, len, entry: Some(entry.clone()) };
         if entry.link {
@@ -132,7 +163,7 @@ async fn zip(
             tree.link(entry.path.clone(), content);
         }
     }
-    Ok(tree)
+    Ok(())
 }
 
 async fn objects(
@@ -153,15 +184,17 @@ async fn objects(
         }
         let path = canonical(path.as_bytes())?;
         let len = object.size;
-        let object = Rc::new(Object { key: object.key, etag: object.etag });
+        let object = Rc::new(Object { key: object.key, etag: object.etag, content: None });
         tree.file(path, SourceFile { object, offset: 0, len, entry: None });
-        if tree.len() as u64 > MAX_ENTRIES {
-            return Err(Error::new(
-                Code::AssemblyTooLarge,
-                format!("the assembly has more than {MAX_ENTRIES} files"),
-            )
-            .hint("is this the folder `cdk.out` that `cdk synth` wrote?"));
-        }
+        check_count(&tree)?;
     }
     Ok(tree)
+}
+
+fn check_count(tree: &FileTree<SourceFile>) -> Result<()> {
+    if tree.len() as u64 <= MAX_ENTRIES {
+        return Ok(());
+    }
+    Err(Error::new(Code::AssemblyTooLarge, format!("the assembly has more than {MAX_ENTRIES} files"))
+        .hint("is this the folder `cdk.out` that `cdk synth` wrote?"))
 }

@@ -64,13 +64,18 @@ impl<'a> Publishing<'a> {
         let copies = copies.iter().map(|(job, held)| self.copy(job, held));
         stream::iter(copies).buffer_unordered(COPIES).collect::<()>().await;
 
-        small.sort_by_key(|(extent, _)| *extent);
+        let zip_of = |job: &Job<'a>| sources(&job.body).next().map(|held| &held.object.key);
+        small.sort_by_key(|(extent, job)| (zip_of(job), *extent));
         let (extents, small): (Vec<_>, Vec<_>) = small.into_iter().unzip();
+        let (mut extents, mut groups) = (extents.into_iter(), Vec::new());
+        for jobs in small.chunk_by(|one, other| zip_of(one) == zip_of(other)) {
+            let extents: Vec<_> = extents.by_ref().take(jobs.len()).collect();
+            groups.extend(spans(&extents).into_iter().map(|span| (span, jobs)));
+        }
         let memory = Semaphore::new(MEMORY as usize);
-        let groups = spans(&extents);
-        let groups = groups
-            .iter()
-            .map(|span| self.together(span, small.get(span.items.clone()).unwrap_or_default(), &memory));
+        let groups = groups.iter().map(|(span, jobs)| {
+            self.together(span, jobs.get(span.items.clone()).unwrap_or_default(), &memory)
+        });
         stream::iter(groups).buffer_unordered(GROUPS).collect::<()>().await;
 
         let streams = large.iter().map(|job| self.alone(job));
@@ -239,11 +244,14 @@ fn object<'a>(body: &Body<'a>) -> Option<&'a SourceFile> {
 }
 
 /// Returns the offset and the length of the range in the zip that contains a whole body. `None` means that it
-/// is not in a zip.
+/// is not in one zip.
 fn extent(body: &Body<'_>) -> Option<(u64, u64)> {
     let (mut start, mut end) = (u64::MAX, 0);
+    let first = sources(body).next()?;
     for held in sources(body) {
-        held.entry.as_ref()?;
+        if !held.is_beside(first) {
+            return None;
+        }
         start = start.min(held.offset);
         end = end.max(held.offset + held.len);
     }
@@ -293,8 +301,8 @@ pub(crate) struct StreamRead<'a> {
 
 /// Returns the reads for these files, in their order.
 fn pulls<'a>(files: &[&'a SourceFile]) -> Vec<StreamRead<'a>> {
-    // Files below a prefix are separate objects.
-    if files.iter().any(|held| held.entry.is_none()) {
+    // Files below a prefix, and those of different zips, are in separate objects.
+    if !files.iter().all(|held| files.first().is_some_and(|first| held.is_beside(first))) {
         return files.iter().enumerate().flat_map(|(n, held)| piecemeal(n, held)).collect();
     }
     let ranges: Vec<(u64, u64)> = files.iter().map(|held| (held.offset, held.len)).collect();

@@ -1,17 +1,17 @@
 //! Reads an assembly from S3, where it is a zip or the objects below a prefix.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use cdkd_aws::assets::uploaded_zip::UploadedZip;
 use cdkd_aws::edge::Invocation;
-use cdkd_aws::store::Listed;
+
 use cdkd_core::assembly::input::{DeployInput, Location};
+use cdkd_core::assembly::parts::Parts;
 use cdkd_core::assembly::source::assembly_not_found;
-use cdkd_core::assembly::zip::{TAIL, ZipIndex, inflate, locate_end, read_directory};
 use cdkd_core::assembly::{AssemblyReader, Request, Selection};
 use cdkd_core::assets::mode::{CDK_JSON, opted_out};
 use cdkd_core::assets::table::{AssetRedirections, DeployTarget};
-use cdkd_core::run::assets::{FoundUpload, Listing, Upload, missing_assets, upload_changed};
+use cdkd_core::run::assets::{FoundUpload, Listing, Upload, missing_assets};
 use cdkd_core::{Code, Error, Result};
 use futures::stream::{self, StreamExt, TryStreamExt};
 
@@ -21,58 +21,30 @@ use crate::IN_FLIGHT;
 pub(crate) struct Source<'a> {
     invocation: &'a Invocation,
     location: &'a Location,
-    zip: Option<Zip>,
-}
-
-/// An upload that is one object.
-struct Zip {
-    etag: String,
-    directory: ZipIndex,
-    /// The end of the object, where the directory is. A small upload is all in it.
-    tail: Vec<u8>,
-    /// Where the tail begins.
-    offset: u64,
-}
-
-impl Zip {
-    /// Returns a part of the object, if it has been read with the directory.
-    fn known(&self, offset: u64, length: u64) -> Option<&[u8]> {
-        let start = usize::try_from(offset.checked_sub(self.offset)?).ok()?;
-        self.tail.get(start..start.checked_add(usize::try_from(length).ok()?)?)
-    }
+    zip: Option<UploadedZip<'a>>,
+    parts: Parts,
 }
 
 impl<'a> Source<'a> {
     pub async fn open(invocation: &'a Invocation, location: &'a Location) -> Result<Self> {
-        let mut source = Self { invocation, location, zip: None };
+        let mut source = Self { invocation, location, zip: None, parts: Parts::default() };
         if let Location::Zip { bucket, key } = location {
-            let found = invocation.aws.store.find(bucket, key).await;
-            let found = found.map_err(|error| unreadable(location, error))?;
-            let Listed { etag, size, .. } = found.ok_or_else(|| assembly_not_found(&location.to_string()))?;
-            let mut offset = size.saturating_sub(TAIL);
-            let mut tail = source.range(&etag, offset, TAIL.min(size)).await?;
-            let directory = locate_end(&tail, size)?;
-            if !directory.within(tail.len() as u64) {
-                offset = directory.offset;
-                tail = source.range(&etag, offset, directory.len).await?;
-            }
-            source.zip = Some(Zip { directory: read_directory(&tail, size)?, etag, tail, offset });
+            let zip = UploadedZip::find(invocation, bucket, key)
+                .await
+                .map_err(|error| unreadable(location, error))?;
+            let zip = zip.ok_or_else(|| assembly_not_found(&location.to_string()))?;
+            source.parts = zip.parts().await?;
+            source.zip = Some(zip);
         }
         Ok(source)
-    }
-
-    /// Reads a part of the zip, which has to be the one that was found first (rule U4).
-    async fn range(&self, etag: &str, offset: u64, length: u64) -> Result<Vec<u8>> {
-        let (bucket, key) = (self.location.bucket(), self.location.key_of(""));
-        let bytes = self.invocation.aws.store.range_if_match((bucket, &key, etag), offset, length).await?;
-        bytes.ok_or_else(|| upload_changed(&self.location.to_string()))
     }
 
     /// Returns the current version of the upload with the assets at the given paths, and a warning for each that it lacks.
     pub async fn upload(&self, assets: &BTreeSet<String>) -> Result<(Upload, Vec<String>)> {
         let (found, missing) = if let Some(zip) = &self.zip {
             let files = zip.directory.entries().map(|entry| entry.path.as_str());
-            (FoundUpload::Zip(zip.etag.clone()), missing_assets(assets, files))
+            let missing = assets.iter().filter(|path| self.parts.of(path).is_none()).cloned().collect();
+            (FoundUpload::Zip(zip.object.etag.clone()), missing_assets(&missing, files))
         } else if assets.is_empty() {
             (FoundUpload::Prefix(Listing::default()), Vec::new())
         } else {
@@ -124,14 +96,14 @@ impl<'a> Source<'a> {
     }
 
     async fn document(&self, path: &str) -> Result<Option<Vec<u8>>> {
+        if let Some(part) = self.parts.of(path) {
+            return UploadedZip::open(self.invocation, self.location.bucket(), part.clone())
+                .await?
+                .document(path)
+                .await;
+        }
         if let Some(zip) = &self.zip {
-            let Some(entry) = zip.directory.document(path)? else { return Ok(None) };
-            let (offset, length) = zip.directory.entry_range(entry);
-            let bytes = match zip.known(offset, length) {
-                Some(bytes) => Cow::Borrowed(bytes),
-                None => Cow::Owned(self.range(&zip.etag, offset, length).await?),
-            };
-            return inflate(entry, &bytes).map(Some);
+            return zip.document(path).await;
         }
         let (bucket, place) = (self.location.bucket(), self.location.key_of(path));
         let object = self.invocation.aws.store.get(bucket, &place).await;

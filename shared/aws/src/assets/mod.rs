@@ -5,3 +5,4 @@ pub mod garbage;
 pub mod image_builder;
 pub mod images;
 pub mod registry;
+pub mod uploaded_zip;

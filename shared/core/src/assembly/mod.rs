@@ -20,6 +20,7 @@ pub mod manifest;
 pub mod metadata;
 mod nested;
 mod order;
+pub mod parts;
 pub mod path;
 pub mod reader;
 pub mod select;

@@ -1,0 +1,97 @@
+//! Reads a zip of an uploaded assembly in ranges.
+
+use std::borrow::Cow;
+
+use cdkd_core::Result;
+use cdkd_core::assembly::parts::{self, Parts, ZipObject};
+use cdkd_core::assembly::zip::{TAIL, ZipIndex, inflate, locate_end, read_directory};
+use cdkd_core::run::assets::upload_changed;
+
+use crate::edge::Invocation;
+
+/// A zip whose directory has been read. A read fails with `RunDocumentChanged` if the object has changed (rule U4).
+pub struct UploadedZip<'a> {
+    invocation: &'a Invocation,
+    bucket: &'a str,
+    pub object: ZipObject,
+    pub directory: ZipIndex,
+    /// The end of the object, where the directory is. A small zip is all in it.
+    tail: Vec<u8>,
+    /// Where the tail begins.
+    offset: u64,
+}
+
+impl<'a> UploadedZip<'a> {
+    /// Opens the version that is there now. Returns `None` if there is none.
+    pub async fn find(invocation: &'a Invocation, bucket: &'a str, key: &str) -> Result<Option<Self>> {
+        let store = &invocation.aws.store;
+        let found = match store.tail(bucket, key, TAIL).await? {
+            Some(found) => Some(found),
+            None => store.find(bucket, key).await?.map(|empty| (Vec::new(), empty.etag, 0)),
+        };
+        let Some((tail, etag, size)) = found else { return Ok(None) };
+        Self::with_tail(invocation, bucket, ZipObject { key: key.to_owned(), etag, size }, tail)
+            .await
+            .map(Some)
+    }
+
+    pub async fn open(invocation: &'a Invocation, bucket: &'a str, object: ZipObject) -> Result<Self> {
+        let tail =
+            range(invocation, bucket, &object, (object.size.saturating_sub(TAIL), TAIL.min(object.size)))
+                .await?;
+        Self::with_tail(invocation, bucket, object, tail).await
+    }
+
+    async fn with_tail(
+        invocation: &'a Invocation,
+        bucket: &'a str,
+        object: ZipObject,
+        mut tail: Vec<u8>,
+    ) -> Result<Self> {
+        let mut offset = object.size.saturating_sub(TAIL);
+        let place = locate_end(&tail, object.size)?;
+        if !place.within(tail.len() as u64) {
+            offset = place.offset;
+            tail = range(invocation, bucket, &object, (offset, place.len)).await?;
+        }
+        Ok(Self { invocation, bucket, directory: read_directory(&tail, object.size)?, object, tail, offset })
+    }
+
+    /// Returns the content of a file, if the zip has it.
+    pub async fn document(&self, path: &str) -> Result<Option<Vec<u8>>> {
+        let Some(entry) = self.directory.document(path)? else { return Ok(None) };
+        let (offset, length) = self.directory.entry_range(entry);
+        let bytes = match self.in_tail(offset, length) {
+            Some(bytes) => Cow::Borrowed(bytes),
+            None => Cow::Owned(range(self.invocation, self.bucket, &self.object, (offset, length)).await?),
+        };
+        inflate(entry, &bytes).map(Some)
+    }
+
+    /// Returns the other zips of the assembly.
+    pub async fn parts(&self) -> Result<Parts> {
+        self.document(parts::LIST).await?.map_or_else(|| Ok(Parts::default()), |list| Parts::parse(&list))
+    }
+
+    /// Returns the bytes of the zip if it is so small that all have been read.
+    pub fn whole(&self) -> Option<Vec<u8>> {
+        (self.object.size <= TAIL).then(|| self.tail.clone())
+    }
+
+    fn in_tail(&self, offset: u64, length: u64) -> Option<&[u8]> {
+        let start = usize::try_from(offset.checked_sub(self.offset)?).ok()?;
+        self.tail.get(start..start.checked_add(usize::try_from(length).ok()?)?)
+    }
+}
+
+/// Reads so many bytes of an uploaded object from an offset. Returns fewer only if the object ends earlier.
+async fn range(
+    invocation: &Invocation,
+    bucket: &str,
+    object: &ZipObject,
+    (offset, length): (u64, u64),
+) -> Result<Vec<u8>> {
+    let bytes =
+        invocation.aws.store.range_if_match((bucket, &object.key, &object.etag), offset, length).await?;
+    bytes.ok_or_else(|| upload_changed(&format!("s3://{bucket}/{}", object.key)))
+}

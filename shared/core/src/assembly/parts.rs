@@ -1,0 +1,95 @@
+//! A zipped assembly may keep assets in other zips of its bucket, its parts. So an asset that has not changed is uploaded and
+//! stored only once.
+//!
+//! The list of the parts is a file of the first zip. It has their `ETag`s, so the `ETag` of that zip stands for all (rule U4).
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::error::{Code, Error, Result};
+use crate::format::{self, Format};
+
+/// The name of the list in a zip.
+pub const LIST: &str = "cdkd.parts.json";
+
+/// How many bytes of assets stay in the first zip. A part of their own would cost more than it saves.
+const INLINE: u64 = 512 << 10;
+
+/// The parts of an assembly.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Parts {
+    /// The zips by the path of the file or folder that they have. Paths in a part are those of the whole assembly.
+    pub parts: BTreeMap<String, ZipObject>,
+}
+
+impl Format for Parts {
+    const VERSION: u64 = 1;
+}
+
+/// One version of a zip in S3.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ZipObject {
+    pub key: String,
+    pub etag: String,
+    pub size: u64,
+}
+
+impl Parts {
+    /// Parses the list.
+    ///
+    /// # Errors
+    /// Returns `InvalidAssembly` if it is malformed, or has a later version.
+    pub fn parse(list: &[u8]) -> Result<Self> {
+        format::read(list).map_err(|unreadable| {
+            let error =
+                unreadable.into_error(&format!("`{LIST}` in the assembly"), "upload the assembly again");
+            Error::new(Code::InvalidAssembly, error.message()).hint(error.hint_text().unwrap_or_default())
+        })
+    }
+
+    /// Returns the part that has a path.
+    pub fn of(&self, path: &str) -> Option<&ZipObject> {
+        self.parts.iter().find(|(asset, _)| is_within(path, asset)).map(|(_, part)| part)
+    }
+}
+
+/// Whether a path is that of a file or folder, or below it.
+pub fn is_within(path: &str, asset: &str) -> bool {
+    asset.is_empty() || path.strip_prefix(asset).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// Returns those of the assets, each given with its bytes, that get a part. The smallest do not.
+pub fn worth_a_part<A: Ord>(assets: impl IntoIterator<Item = (A, u64)>) -> Vec<A> {
+    let mut assets: Vec<(u64, A)> = assets.into_iter().map(|(asset, size)| (size, asset)).collect();
+    assets.sort();
+    let mut sum = 0;
+    assets.retain(|(size, _)| {
+        sum += size;
+        sum > INLINE
+    });
+    assets.into_iter().map(|(_, asset)| asset).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_assets_stay_in_the_first_zip_only_up_to_a_sum() {
+        assert_eq!(worth_a_part([("large", 1 << 30), ("code", 900), ("layer", 400 << 10)]), ["large"]);
+        assert_eq!(worth_a_part((0..100).map(|asset| (asset, 100 << 10))).len(), 95);
+    }
+
+    #[test]
+    fn a_part_has_only_its_own_paths() {
+        let parts = Parts::parse(br#"{"parts": {"asset.1": {"key": "k", "etag": "e", "size": 7}}}"#).unwrap();
+        let found = ["asset.1", "asset.1/a/b", "asset.12", "asset.1.zip", "manifest.json"]
+            .map(|path| parts.of(path).is_some());
+        assert_eq!(found, [true, true, false, false, false]);
+        assert_eq!(Parts::parse(&format::write(&parts)).unwrap(), parts);
+        for list in [r#"{"formatVersion": 2, "parts": {}}"#, "[]"] {
+            assert_eq!(Parts::parse(list.as_bytes()).unwrap_err().code(), Code::InvalidAssembly);
+        }
+    }
+}
