@@ -23,7 +23,9 @@ use crate::terminal::{Color, Terminal, span, table};
 
 /// The time between two looks at a run that has just begun, and the longest one. All runs of an account share a quota of 10 looks
 /// per second (AWS Step Functions Developer Guide, "Service quotas", `DescribeExecution`).
-const INTERVALS: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(5)];
+const INTERVALS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(5)];
+/// The shortest time between two reads of the progress.
+const PROGRESS: Duration = Duration::from_millis(500);
 /// How many earlier runs tell how long this one will take.
 const EARLIER: i32 = 5;
 /// How many resources at work are shown. The others are counted.
@@ -98,24 +100,40 @@ pub async fn follow(client: &Client, execution: &str, terminal: &Terminal) -> Re
     let earlier = tokio::spawn(earlier_runs(client.clone()));
     let mut earlier = Some(earlier);
     let mut work = RunView::default();
-    let (began, mut seen) = (Instant::now(), Instant::now());
-    let outcome = loop {
-        if let Some(outcome) = client.look_patiently(execution, &mut seen).await? {
-            break outcome;
+    let began = Instant::now();
+    let [shortest, longest] = INTERVALS;
+    let pause = || (began.elapsed() / 50).clamp(shortest, longest);
+    let wait = async {
+        let mut seen = Instant::now();
+        loop {
+            if let Some(outcome) = client.look_patiently(execution, &mut seen).await? {
+                break Ok::<_, Error>(outcome);
+            }
+            tokio::time::sleep(pause()).await;
         }
-        if interrupts.take() {
-            leave(client, execution, terminal).await?;
+    };
+    // The progress of many stacks takes long to read, and must not delay the end.
+    let show = async {
+        loop {
+            if interrupts.take()
+                && let Err(error) = leave(client, execution, terminal).await
+            {
+                break error;
+            }
+            if let Some(found) = earlier.take_if(|found| found.is_finished()) {
+                work.estimates = found.await.unwrap_or_default();
+            }
+            // Without the right to read the progress, the run is followed all the same.
+            for (stack, progress) in progress(client, &folder, &mut work).await.unwrap_or_default() {
+                work.update(&stack, progress, terminal);
+            }
+            terminal.status(&work.status(began.elapsed(), terminal));
+            tokio::time::sleep(pause().max(PROGRESS)).await;
         }
-        if let Some(found) = earlier.take_if(|found| found.is_finished()) {
-            work.estimates = found.await.unwrap_or_default();
-        }
-        // Without the right to read the progress, the run is followed all the same.
-        for (stack, progress) in progress(client, &folder, &mut work).await.unwrap_or_default() {
-            work.update(&stack, progress, terminal);
-        }
-        terminal.status(&work.status(began.elapsed(), terminal));
-        let [shortest, longest] = INTERVALS;
-        tokio::time::sleep((began.elapsed() / 50).clamp(shortest, longest)).await;
+    };
+    let outcome = tokio::select! {
+        outcome = wait => outcome?,
+        error = show => return Err(error),
     };
     drop(interrupts);
     terminal.clear();
