@@ -1218,6 +1218,11 @@ Resources:
                   - !Sub "arn:${AWS::Partition}:states:*:${AWS::AccountId}:execution:cdkd-destroy:*"
                   - !Sub "arn:${AWS::Partition}:states:*:${AWS::AccountId}:execution:cdkd-drift:*"
                   - !Sub "arn:${AWS::Partition}:states:*:${AWS::AccountId}:execution:cdkd-scrub:*"
+              # Wakes a stack that waits for others of its run. The action has no resource types, and needs the token of a task.
+              - Sid: Turns
+                Effect: Allow
+                Action: states:SendTaskSuccess
+                Resource: "*"
               # Apps name the topics that are told when a run has ended (`notificationArns`).
               - Sid: Topics
                 Effect: Allow

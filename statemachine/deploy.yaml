@@ -5,12 +5,13 @@ steps:
 
 # Nothing is locked yet.
 - on error: Explain error
-- Read assembly: Opens and checks the assembly, and orders its stacks in levels
+# By the file name in this comment, `cdkdctl` knows that an installation reads parts.
+- Read assembly: Opens and checks the assembly with the parts in its cdkd.parts.json, and orders its stacks
   call: read-assembly
   payload: {execution: $execution.Id, name: $execution.Name, input: $execution.Input}
-  Assign: {run: $answer.run, stacks: $stacksOfLevels, depth: $count($answer.levels), level: 0, rows: [], error: null,
+  Assign: {run: $answer.run, stacks: $stacksOfLevels, phase: deploy, rows: [], error: null,
     publish: [], publishOnly: $answer.publishOnly, cloudFormationStacks: "[$answer.cloudFormationStacks]", published: 0, skipped: 0,
-    applied: [], cleanedUp: []}
+    applied: [], held: [], cleanedUp: []}
   Output: {notices: $answer.notices, warnings: $answer.warnings}
 - Anything to deploy?: The assembly, or what the input selects of it, may be empty
   choose:
@@ -32,6 +33,7 @@ steps:
     $count($publish) > 0: Publish assets
     $publishOnly: Published assets
     $count($cloudFormationStacks) > 0: Plan adoption
+    $mayAllBeUnchanged: Check for changes
     else: Lock stacks
 - Plan: "Dry run: says what a deploy would do. No lock, nothing recorded"
   call: resolve
@@ -44,10 +46,16 @@ steps:
     skipped: "$max([$skipped, $answer.skipped - $published])", published: $published + $answer.published}
   Output: {notices: $input.notices, warnings: $input.warnings, done: $answer.done}
 - All published?: An invocation that ran out of time says so; the next goes on where it stood
-  choose: {$not($input.done): Publish assets, $publishOnly: Published assets, else: Lock stacks}
+  choose: {$not($input.done): Publish assets, $publishOnly: Published assets, $mayAllBeUnchanged: Check for changes,
+    else: Lock stacks}
 - Published assets: The run was asked to publish and nothing else
   end: {outcome: published, stacks: $publishedRows, counts: {published: $published, skipped: $skipped},
     notices: $input.notices, warnings: $input.warnings, result: null}
+- Check for changes: Gives the rows of all stacks if none has a change and no other run is at work on them
+  call: resolve check
+  Assign: {run: $answer.run, rows: "[$answer.unchanged]"}
+- Is everything unchanged?: Then no stack has to be locked
+  choose: {$count($rows) > 0: Finish, else: Lock stacks}
 - Plan adoption: Refuses stacks that cdkd cannot take over, before CloudFormation gives anything up
   call: resolve adopt
 - Retain in CloudFormation: Before cdkd records the resources of adopted stacks, CloudFormation must not change or delete them
@@ -66,30 +74,39 @@ steps:
   Output: {wait: $answer.wait, recover: $answer.recover}
 - May the run go on?:
   like: May the run go on?
-  choose: {$reviews: Review, $count($stacks) = 1: Deploy level}    # one stack alone is refused by its own `Resolve`
+  choose: {$count($stacks) = 1 and $not($reviews): Deploy stacks}    # one stack alone is refused by its own `Resolve`
 - Wait in line
 - Recover stacks
 - Did all recover?:
   like: Did all recover?
-  choose: {$reviews: Review, $count($stacks) = 1: Deploy level}
-- Review: Also refuses a plan that is outdated, not approved or loses data, and decides which resources move
+  choose: {$count($stacks) = 1 and $not($reviews): Deploy stacks}
+- Prepare: Also refuses a plan that is outdated, not approved or loses data, and finds moves and unchanged stacks
   like: Prepare
+  Assign: {stacks: $stacksAfterPreparing, rows: "[$answer.unchanged]", applied: $idsOfUnchanged, cleanedUp: $idsOfUnchanged}
   Output: {moves: $exists($answer.moves)}
-- Anything to move?: Without moves, no record has changed so far
-  choose: {$input.moves: Move resources, else: Deploy level}
+- What has it found?: Without moves, no record has changed so far
+  choose: {$input.moves: Move resources, $count($rows) > 0: Release unchanged stacks, else: Deploy stacks}
 - Move resources: Gives resources their new logical ids and stacks; only the records change
   call: resolve move
-  Next: Deploy level
-- Prepare
+  Next: Deploy stacks
+- Release unchanged stacks: They skip all later steps, and other runs may have them
+  call: save-state release
+  payload: {run: $run, stacks: "[$stacks[id in $applied].ref]"}
 
-- Deploy level: Stacks of one level are independent; one is started if all that it needs is applied
-  Items: $stacksToDeploy
-  Assign: {stacks: $stacksAfterMap, level: $level + 1, applied: "[$applied, $states.result.applied]",
+- Deploy stacks: A stack is started as soon as all that it needs are applied
+  Items: "[$stacks[$not(id in $applied)]]"
+  ItemSelector: $turnToDeploy
+  Assign: {stacks: $stacksAfterMap, phase: cleanUp, applied: "[$applied, $states.result.applied]", held: "[$states.result.held]",
     cleanedUp: "[$cleanedUp, $states.result.cleanedUp]", rows: "[$rows, $states.result.row]"}
   steps:
   - on error: Abort apply
+  - Does it have to wait?: {like: "Does it have to wait?", choose: {else: Resolve}}
+  - Wait for its turn
+  - Are its producers applied?: Otherwise the stack stays as it is
+    choose: {$input.go: Resolve, else: Not started}
+  - Not started
   - Resolve: Compares the template with the record and plans the steps
-    like: Resolve
+    call: resolve
     Assign: {deletes: $answer.deletes, cleanUpLater: $answer.held}
     Output: $answer
   - Anything to change?: Creates and updates first, then deletes
@@ -105,14 +122,14 @@ steps:
     choose: {$cleanUpLater or $deletes > 0: Publish, else: Publish and commit}
   - Publish and commit: Makes outputs and exports visible, saves the record and unlocks the stack
     call: save-state commit
-    payload: {run: $run, stack: $item.ref, cleaned: true}
-    end: {ref: $answer.stack, applied: {id: $item.id, cleanUpLater: false}, row: $answer.row, cleanedUp: $item.id}
+    payload: {run: $run, stack: $item.ref, cleaned: true, turn: $turn}
+    result: {ref: $answer.stack, succeeded: true, applied: $item.id, row: $answer.row, cleanedUp: $item.id}
   - Publish: "Makes outputs and exports visible: from here on nothing is rolled back"
     call: save-state publish
   - Does the run still use it?: What other stacks of the run still import is deleted when they are through
     choose: {$cleanUpLater: Applied, $deletes > 0: Clean up at once, else: Commit at once}
   - Applied: Consumers may start; deletes and commit follow when they are through
-    end: {ref: $item.ref, applied: {id: $item.id, rank: $item.rank, cleanUpLater: true}}
+    result: {ref: $item.ref, succeeded: true, applied: $item.id, held: $item.id}
 
   - on error: Abort clean-up at once
   - Clean up at once: Deletes what the template no longer has
@@ -120,46 +137,56 @@ steps:
     until: Cleaned up at once?
   - Commit at once: Saves the record and unlocks the stack; consumers may start
     call: save-state commit
-    payload: {run: $run, stack: $item.ref, cleaned: true}
-    end: {ref: $answer.stack, applied: {id: $item.id, cleanUpLater: false}, row: $answer.row, cleanedUp: $item.id}
+    payload: {run: $run, stack: $item.ref, cleaned: true, turn: $turn}
+    result: {ref: $answer.stack, succeeded: true, applied: $item.id, row: $answer.row, cleanedUp: $item.id}
 
   - Abort clean-up at once: {like: Abort stack}
   - Clean-up at once failed: "It is deployed: consumers may start; its deletes wait for the next run"
     like: Stack failed
-    end: {applied: {id: $item.id, cleanUpLater: false}}
+    result: {succeeded: true, applied: $item.id}
   - Abort apply: {like: Abort stack}
   - Apply failed: Stacks that need this one are not started
     like: Stack failed
-- Another level?: Producers first; then what is held is cleaned up, consumers first
-  choose:
-    $level < $depth: Deploy level
-    $count($applied[cleanUpLater]) > 0: {Assign: {rank: "$min($applied[cleanUpLater].rank)"}, Next: Clean up level}
-    $count($notStarted) > 0: Release
-    else: Finish
+  - Does any stack wait for it?
+  - Signal followers
+  - Stack ended
+- Is any clean-up held?: What is held is cleaned up now, consumers first
+  choose: {$count($held) > 0: Clean up stacks, $count($notStarted) > 0: Release, else: Finish}
 
-- Clean up level: Deletes wait for the next run if a stack that uses or needs this one is not through
+- Clean up stacks: Deletes wait for the next run if a stack that uses or needs this one is not through
   Items: $stacksToCleanUp
-  Assign: {stacks: $stacksAfterMap, cleanedUp: "[$cleanedUp, $states.result.cleanedUp]", rows: "[$rows, $states.result.row]"}
+  ItemSelector: $turnToCleanUp
+  Assign: {stacks: $stacksAfterMap, rows: "[$rows, $states.result.row]"}
   steps:
   - on error: Abort clean-up
   - May it be cleaned up?: What is held back stays on record
-    choose: {$input.cleaned: {Assign: {item: $input}, Next: Clean up}, else: Commit}
+    choose:
+      $not($input.cleaned): {Assign: {item: $input}, Next: Commit}
+      $count($input.after) > 0: {Assign: {item: $input}, Next: Wait for consumers}
+      else: Clean up
     Assign: {item: $input}
+  - Wait for consumers: {like: Wait for its turn}
+  - Are its consumers cleaned up?: Otherwise they may still use what it would delete
+    choose: {$input.go: Clean up, else: Commit}
+    Assign: {item: "$merge([$item, {'cleaned': false}])"}
   - Clean up: Scans for consumers again, then deletes
     call: provision cleanUp
     until: Cleaned up?
   - Commit: Saves the record and unlocks the stack
     call: save-state commit
-    payload: {run: $run, stack: $item.ref, cleaned: $item.cleaned}
-    end: {ref: $answer.stack, row: $answer.row, cleanedUp: "$item.cleaned ? [$item.id] : []"}
+    payload: {run: $run, stack: $item.ref, cleaned: $item.cleaned, turn: $turn}
+    result: {ref: $answer.stack, succeeded: $item.cleaned, row: $answer.row}
+    Next: Does any clean-up wait for it?
   - Abort clean-up: {like: Abort stack}
   - Clean-up failed: Deletes of the stacks that this one used wait for the next run
     like: Stack failed
-- Another level to clean up?: A stack without a row was not started
-  choose:
-    $count($stillToCleanUp) > 0: {Assign: {rank: $min($stillToCleanUp.rank)}, Next: Clean up level}
-    $count($notStarted) > 0: Release
-    else: Finish
+    Next: Does any clean-up wait for it?
+  - Does any clean-up wait for it?: All paths of a clean-up end here
+    choose: {$count($item.followers) > 0: Signal producers, else: Clean-up ended}
+  - Signal producers: {like: Signal followers}
+  - Clean-up ended: {like: Stack ended}
+- Were all started?: A stack without a row was not
+  choose: {$count($notStarted) > 0: Release, else: Finish}
 
 - Release
 - Finish

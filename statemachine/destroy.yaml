@@ -7,8 +7,8 @@ steps:
     locks nothing
   call: save-state begin
   payload: {execution: $execution.Id, name: $execution.Name, input: $execution.Input, started: $started}
-  Assign: {run: $answer.run, stacks: $lockedStacksOfLevels, depth: $count($answer.levels), level: 0, rows: [],
-    error: null, gone: [], causeLimit: $causeLimitFor($answer.stacks)}
+  Assign: {run: $answer.run, stacks: $lockedStacksOfLevels, phase: destroy, rows: [],
+    error: null, causeLimit: $causeLimitFor($answer.stacks)}
   Output: {wait: $answer.wait, recover: $answer.recover}
   # `Abort all` needs a run and its stacks, and there are none yet.
   on error: {Assign: {stacks: [],
@@ -25,23 +25,33 @@ steps:
 - Did all recover?
 - Prepare
 
-- Destroy level: Stacks of one level are independent; one is started if all that need it are gone
-  Items: $stacksToDestroy
-  Assign: {stacks: $stacksAfterMap, level: $level + 1, gone: "[$gone, $states.result.gone]", rows: "[$rows, $states.result.row]"}
+- Destroy stacks: A stack is started as soon as all that need it are gone
+  Items: $stacks
+  ItemSelector: $turnToDestroy
+  Assign: {stacks: $stacksAfterMap, rows: "[$rows, $states.result.row]"}
   steps:
   - on error: Abort stack
+  - Does it have to wait?: {like: "Does it have to wait?", choose: {else: Resolve}}
+  - Wait for its turn
+  - Are its consumers gone?: Otherwise the stack stays
+    choose: {$input.go: Resolve, else: Not started}
+  - Not started
   - Resolve: Plans the deletes, consumers before producers
-    like: Resolve
+    call: resolve
   - Clean up: Deletes the resources; what the stack retains leaves only the record
     call: provision cleanUp
     until: Cleaned up?
   - Commit: Removes the record and unlocks the stack
     call: save-state commit
-    end: {ref: $answer.stack, row: $answer.row, gone: $item.id}
+    payload: {run: $run, stack: $item.ref, turn: $turn}
+    result: {ref: $answer.stack, succeeded: true, row: $answer.row}
   - Abort stack
   - Stack failed
-- Another level?: Consumers first; a stack without a row was not started
-  choose: {$level < $depth: Destroy level, $count($notStarted) > 0: Release, else: Finish}
+  - Does any stack wait for it?
+  - Signal followers
+  - Stack ended
+- Were all started?: A stack without a row was not
+  choose: {$count($notStarted) > 0: Release, else: Finish}
 
 - Release
 - Finish

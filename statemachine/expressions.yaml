@@ -22,12 +22,12 @@ stacksAtOnce: |
 byId($list): |
   $merge([$map($list, function($one) { {$one.stack & '/' & $one.region: $one} })])
 
-# The stacks of all levels of the answer, as one list.
+# The stacks of all levels of the answer, as one list. Each comes after those that have their turn before it.
 stacksOfLevels: |
-  [$reduce($answer.levels, function($all, $of, $index) {
+  [$reduce($answer.levels, function($all, $of) {
     $append($all, $map($of, function($stack) {
       {'id': $stack.stack & '/' & $stack.region, 'ref': {'stack': $stack.stack, 'region': $stack.region},
-       'level': $index, 'needs': $stack.needs}
+       'needs': $stack.needs}
     }))
   }, [])]
 
@@ -48,25 +48,34 @@ stacksAfterMap: "( $updated($states.result.{'ref': ref}) [$map($stacks, $update)
 # In a Map: a stack, as the function that was called for it has answered it.
 answered($stack): "$merge([$stack, {'ref': $answer.stack}])"
 
-# The stacks of this level for which every stack that they need is applied.
-stacksToDeploy: |
-  ( $done := $merge([$map($applied, function($one) { {$one.id: true} })]);
-    [$filter($stacks[level = $level], function($stack) {
-      $count($stack.needs[$not($exists($lookup($done, $)))]) = 0
-    })] )
-# The stacks of this level for which every stack that needs them is gone.
-stacksToDestroy: |
-  ( $needed := $stacks[$not(id in $gone)].needs; [$stacks[level = $level and $not(id in $needed)]] )
-# The stacks of this rank whose clean-up had to wait. `cleaned` says whether it may happen now: every stack that needs
-# this one is applied, and every stack that uses it is cleaned up.
-stacksToCleanUp: |
-  ( $waiting := $stacks[$not(id in $applied.id)].needs;
-    $later := $applied[cleanUpLater and rank = $rank].id;
-    [$map($stacks[id in $later], function($stack) {
-      $merge([$stack, {'cleaned': $not($stack.id in $waiting) and $count($stack.users[$not($ in $cleanedUp)]) = 0}])
-    })] )
-# The stacks of higher ranks whose clean-up had to wait.
-stillToCleanUp: $applied[cleanUpLater and rank > $rank]
+# Whether it is worth a step to look for changes before the stacks are locked. A new asset nearly always is one.
+mayAllBeUnchanged: $count($stacks) > 1 and $published = 0 and $count($cloudFormationStacks) = 0
+# After `prepare`: the stacks, of which none needs an unchanged one.
+stacksAfterPreparing: |
+  [$map($stacks, function($stack) {
+    ( $needs := $lookup($merge([{}, $answer.needs]), $stack.id);
+      $exists($needs) ? $merge([$stack, {'needs': $needs}]) : $stack )
+  })]
+# After `prepare`: the ids of the unchanged stacks.
+idsOfUnchanged: "[$answer.unchanged.(stack & '/' & region)]"
+
+# ---- Turns: in a Map, a stack waits for those in its `after`, and its `followers` wait for it
+
+mapped: $states.context.Map.Item.Value
+# In a deploy, a stack waits for those that it needs. In a destroy, they wait for it.
+needing: "([$stacks[$mapped.id in needs].id])"
+turnToDeploy: "{'id': $mapped.id, 'ref': $mapped.ref, 'after': [$mapped.needs], 'followers': [$needing[$not($ in $applied)]]}"
+turnToDestroy: "{'id': $mapped.id, 'ref': $mapped.ref, 'after': $needing, 'followers': [$mapped.needs]}"
+# What a function needs to wake the followers of the stack.
+turn: "{'phase': $phase, 'followers': $item.followers}"
+# The stacks whose clean-up had to wait, each after those that use it.
+stacksToCleanUp: "[$sort($stacks[id in $held], function($one, $other) { $one.rank > $other.rank })]"
+# `cleaned` says whether nothing has ruled the clean-up out so far: every stack that needs this one is applied, and every stack
+# that uses it is cleaned up, or is about to be.
+turnToCleanUp: |
+  {'id': $mapped.id, 'ref': $mapped.ref, 'after': [$held[$ in $mapped.users]],
+   'followers': [$stacks[id in $held and $mapped.id in users].id],
+   'cleaned': $count($needing[$not($ in $applied)]) = 0 and $count($mapped.users[$not($ in $cleanedUp or $ in $held)]) = 0}
 
 # ---- Rows: how a stack ended, {stack, region, outcome, …}
 

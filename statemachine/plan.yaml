@@ -3,7 +3,8 @@ Comment: "Says what a deploy would do, and changes nothing. Payloads: docs/contr
 steps:
 
 - on error: Explain error
-- Read assembly: Opens and checks the assembly; the ARN of the execution makes the run a dry run
+# By the file name in this comment, `cdkdctl` knows that an installation reads parts.
+- Read assembly: Opens and checks the assembly with the parts in its cdkd.parts.json; the ARN of the execution makes a dry run
   call: read-assembly
   payload: {execution: $execution.Id, name: $execution.Name, input: $execution.Input}
   Assign: {run: $answer.run, stacks: $stacksOfLevels}

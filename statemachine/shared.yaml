@@ -33,6 +33,9 @@ defaults:
   # The Choice that `until` adds looks at the answer.
   until:
     Output: $answer
+  # A step that says how a stack has ended.
+  result:
+    Next: Does any stack wait for it?
   Map:
     MaxConcurrency: $stacksAtOnce
     Assign: {error: $firstErrorOfStacks}
@@ -82,19 +85,38 @@ states:
 
 # ---- One stack
 
-- Resolve:
-  call: resolve
-  payload: {run: $run, stack: $input.ref}
-  Assign: {item: $answered($input)}
-  on error: {Assign: {item: $input}}
+- Does it have to wait?: Only the stacks before it count, whatever the others do
+  choose: {$count($input.after) > 0: {Assign: {item: $input}, Next: Wait for its turn}}
+  Assign: {item: $input}
+- Wait for its turn: No function runs meanwhile; the last stack before this one hands the token back
+  call: save-state wait
+  Resource: arn:${Partition}:states:::lambda:invoke.waitForTaskToken
+  payload: {run: $run, stack: $item.ref, phase: $phase, after: $item.after, token: $states.context.Task.Token}
+  # A stack may take 36 hours for a single resource. Each try looks again.
+  TimeoutSeconds: 86400
+  Assign: null
+  Output: $states.result
+- Not started: A stack before it has failed; `Release` unlocks it
+  result: {ref: $item.ref, succeeded: false}
+- Does any stack wait for it?: All paths of a stack end here
+  choose: {$count($item.followers) > 0: Signal followers, else: Stack ended}
+- Signal followers: If they cannot be told, the whole run ends, because they would wait for ever
+  call: save-state signal
+  payload: {run: $run, stack: $item.ref, succeeded: $result.succeeded, turn: $turn}
+  on error: null
+  end: $result
+- Stack ended: No other stack waits for it
+  end: $result
+
 - Abort stack: Saves what is true of the stack and unlocks it; the other stacks go on
   call: save-state abort
   payload: {run: $run, stack: $item.ref, error: $failure}
   Assign: {outcome: $answer.outcome, failure: {Error: $answer.error, Cause: $answer.cause}}
   Catch: [{ErrorEquals: [States.ALL], Assign: {outcome: failed}, Next: below}]    # `failure` stays what it was
 - Stack failed: Stacks that this one needs are not started
-  end:
+  result:
     ref: $item.ref
+    succeeded: false
     row: {stack: $item.ref.stack, region: $item.ref.region, outcome: $outcome}
     error: {Error: $failure.Error, Cause: $shortCause($failure)}
 

@@ -9,8 +9,8 @@ use serde_json::{Map, Value, json};
 const MACHINES: [&str; 5] = ["deploy", "destroy", "drift", "plan", "scrub"];
 
 /// The order of the fields of a state. Others follow in the order in which they come.
-const ORDER: &str = "Comment Type Resource TimeoutSeconds Arguments Items MaxConcurrency ItemProcessor Choices \
-    Assign Output Retry Catch Default Next";
+const ORDER: &str = "Comment Type Resource TimeoutSeconds Arguments Items ItemSelector MaxConcurrency \
+    ItemProcessor Choices Assign Output Retry Catch Default Next";
 
 /// The names that Step Functions knows after a `$` in JSONata.
 const BUILT_IN: &str = "states \
@@ -168,14 +168,19 @@ impl Shared {
         let kind =
             kinds.iter().find(|(field, _)| fields.contains_key(*field)).map_or("Pass", |(_, kind)| kind);
         let kind = text(fields.entry("Type").or_insert(kind.into()))?.to_owned();
-        let until = if fields.contains_key("until") { "until" } else { "" };
+        let special =
+            ["until", "result"].into_iter().find(|field| fields.contains_key(*field)).unwrap_or_default();
         let mut complete = Fields::new();
-        for defaults in [&kind, &format!("{kind} of {subject}"), until] {
+        for defaults in [&kind, &format!("{kind} of {subject}"), special] {
             if let Some(Value::Object(defaults)) = self.defaults.get(defaults) {
                 lay_over(&mut complete, defaults.clone());
             }
         }
         lay_over(&mut complete, fields);
+        if let Some(result) = complete.shift_remove("result") {
+            lay_over(&mut complete, self::fields([("Assign", json!({ "result": result }))]));
+        }
+        complete.retain(|_, value| !value.is_null());
         Ok(complete)
     }
 

@@ -65,6 +65,11 @@ fn names(entries: &Value) -> BTreeSet<&str> {
         .collect()
 }
 
+/// Whether a task tells other stacks to go on. If it fails, its whole Map has to fail, or they would wait for ever.
+fn is_signal(state: &Value) -> bool {
+    state["Arguments"]["Payload"]["action"] == "signal"
+}
+
 #[test]
 fn every_task_retries_what_may_pass_and_catches_the_rest() {
     let retryable = Code::ALL.iter().filter(|code| code.kind() == Kind::Retryable).map(|code| code.name());
@@ -83,7 +88,8 @@ fn every_task_retries_what_may_pass_and_catches_the_rest() {
             assert!(missing.is_empty(), "{machine}, {name}: does not retry {missing:?}");
             let vain: Vec<_> = retry.intersection(&final_codes).collect();
             assert!(vain.is_empty(), "{machine}, {name}: retries {vain:?} in vain");
-            assert_eq!(names(&state["Catch"]), BTreeSet::from(["States.ALL"]), "{machine}, {name}");
+            let caught = BTreeSet::from_iter((!is_signal(state)).then_some("States.ALL"));
+            assert_eq!(names(&state["Catch"]), caught, "{machine}, {name}");
             assert!(state["TimeoutSeconds"].is_u64(), "{machine}, {name}: waits for ever");
         }
     }
@@ -97,6 +103,7 @@ fn every_failure_under_the_lock_is_aborted() {
         "Rewrite templates",
         "Plan",
         "Publish assets",
+        "Check for changes",
         "Plan adoption",
         "Retain in CloudFormation",
         "Release",
@@ -110,14 +117,16 @@ fn every_failure_under_the_lock_is_aborted() {
         for (depth, scope) in scopes.iter().enumerate() {
             let fallible =
                 scope.iter().filter(|(_, state)| ["Task", "Map"].iter().any(|it| state["Type"] == *it));
-            for (name, state) in fallible {
+            for (name, state) in fallible.filter(|(_, state)| !is_signal(state)) {
                 let next = state["Catch"][0]["Next"].as_str().unwrap();
                 let aborts = if depth == 0 {
                     without_lock.contains(&name.as_str()) || next == "Abort all"
                 } else {
                     // An iteration handles the errors of its stack and never fails, so no other stack is interrupted.
                     let action = &scope[next]["Arguments"]["Payload"]["action"];
-                    let told = scope[next]["Type"] == "Pass" && scope[next]["End"] == true;
+                    let then = scope[next]["Next"].as_str().map(|then| &scope[then]["Choices"][0]["Next"]);
+                    let signals = then.and_then(Value::as_str).is_some_and(|task| is_signal(&scope[task]));
+                    let told = scope[next]["Type"] == "Pass" && (scope[next]["End"] == true || signals);
                     action == "abort" || (told && (name.starts_with("Abort ") || name == "Recover"))
                 };
                 assert!(aborts, "{machine}, {name}: a failure leads to {next}");

@@ -78,7 +78,7 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
         }));
     };
     let storage = &marker.storage;
-    invocation.check_storage(&region, storage).await?;
+    invocation.check_storage(&region, storage, true).await?;
     let Some(used) = invocation.used_hashes(margin).await? else {
         return Ok(json!({
             "message": "Not done yet: invoke the function again with the same payload. It continues from here.",

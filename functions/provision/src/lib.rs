@@ -37,6 +37,8 @@ use tokio::sync::Notify;
 
 use crate::context::Context;
 use crate::host::AwsHost;
+use cdkd_core::run::Document as _;
+use cdkd_core::run::resolve::PlanDocument;
 
 #[derive(Deserialize)]
 struct Payload {
@@ -118,7 +120,12 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     });
     let worked = match action {
         Action::Recover => worked.await,
-        _ => invocation.documents(&run).while_reading_ahead(&stack, Box::pin(worked)).await,
+        _ => {
+            invocation
+                .documents(&run)
+                .while_reading_ahead(&stack, |name| name == PlanDocument::NAME, Box::pin(worked))
+                .await
+        }
     };
     answer(&worked??)
 }
@@ -131,7 +138,11 @@ async fn save(
     log: &StepLog,
     records: &mut StackRecordStore,
 ) -> Result<StackRef> {
-    records.save().await?;
+    let (saved, written) = futures::join!(records.save(), write_done(session, stack, log));
+    saved.and(written)
+}
+
+async fn write_done(session: &Session, stack: &StackRef, log: &StepLog) -> Result<StackRef> {
     let (steps, failed) = (log.done.take(), log.failed.take());
     // An earlier try of this slice may have done all of its work, and written that down.
     if steps.is_empty() && failed.is_empty() && session.found.intents == 0 {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use cdkd_aws::edge::Invocation;
+use cdkd_aws::store::Object;
 use cdkd_core::Result;
 use cdkd_core::assets::published::{AssetToPublish, PublishedAssets};
 use futures::future::{join_all, try_join_all};
@@ -19,6 +20,8 @@ pub(crate) struct PublishedIndex<'a> {
     invocation: &'a Invocation,
     /// What the documents said when the invocation began, by bucket or repository.
     earlier: BTreeMap<String, PublishedAssets>,
+    /// Those documents as they were read, until they are written.
+    read: RefCell<BTreeMap<String, Object>>,
     /// What is to be written.
     later: RefCell<BTreeMap<String, PublishedAssets>>,
     written: Cell<Instant>,
@@ -29,11 +32,21 @@ impl<'a> PublishedIndex<'a> {
         let read = |storage: String| async move {
             let place = PublishedAssets::place(&storage);
             let found = invocation.aws.store.get(&invocation.settings.runs_bucket, &place).await?;
-            let published = found.map(|object| PublishedAssets::parse(&object.body)).unwrap_or_default();
-            Ok::<_, cdkd_core::Error>((storage, published))
+            Ok::<_, cdkd_core::Error>(found.map(|object| (storage, object)))
         };
-        let earlier = try_join_all(storages.into_iter().map(read)).await?.into_iter().collect();
-        Ok(Self { invocation, earlier, later: RefCell::default(), written: Cell::new(Instant::now()) })
+        let read: BTreeMap<_, _> =
+            try_join_all(storages.into_iter().map(read)).await?.into_iter().flatten().collect();
+        let earlier = read
+            .iter()
+            .map(|(storage, object)| (storage.clone(), PublishedAssets::parse(&object.body)))
+            .collect();
+        Ok(Self {
+            invocation,
+            earlier,
+            read: read.into(),
+            later: RefCell::default(),
+            written: Cell::new(Instant::now()),
+        })
     }
 
     /// Returns what was published to a bucket or repository before this invocation.
@@ -56,9 +69,11 @@ impl<'a> PublishedIndex<'a> {
         let later = self.later.take();
         let writes = later.iter().map(|(storage, new)| async move {
             let place = PublishedAssets::place(storage);
-            let written = self.invocation.aws.store.change(
+            let known = self.read.borrow_mut().remove(storage);
+            let written = self.invocation.aws.store.change_known(
                 &self.invocation.settings.runs_bucket,
                 &place,
+                known,
                 async |body| {
                     let mut all = body.map(PublishedAssets::parse).unwrap_or_default();
                     let before = all.clone();

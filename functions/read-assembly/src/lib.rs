@@ -33,7 +33,7 @@ use cdkd_core::run::saved_plan::SavedPlan;
 use cdkd_core::run::{Run, RunOperation};
 use cdkd_core::template::{self, Lookups, ParameterSources, RootStack, StackTree, Template, ValueSources};
 use cdkd_core::{Code, Error, Result, TemplateLocation};
-use futures::stream::{self, StreamExt, TryStreamExt};
+use futures::stream::{self, StreamExt};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -105,14 +105,15 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     } else if dry_run && matches!(input.source, AssemblySource::Upload(_)) {
         review.to_save = Some(SavedPlan::new(&given, upload.version.clone())?);
     }
+    let (stacks, templates) = stack_configs(&run, &input, (&selection, &adoption));
     let document = AssemblyDocument {
         publish_only: input.options.publish_only,
         use_cdk_bootstrap_assets: source.stays_with_cdk_bootstrap(&input, &selection).await?,
         upload,
         assets: selection.stacks.iter().map(|stack| (id(&stack.key()), stack.into())).collect(),
-        config: config(&invocation, &run, &input, (&selection, &adoption), review).await?,
+        config: config(&run, &input, (&selection, &adoption), review, stacks),
     };
-    let run = Box::pin(write(&invocation, &run, &document, &constructs)).await?;
+    let run = Box::pin(write(&invocation, &run, (&document, &constructs), templates)).await?;
     answer(&Answer {
         run,
         publish_only: document.publish_only,
@@ -159,15 +160,15 @@ async fn review(invocation: &Invocation, selection: &Selection, input: &DeployIn
     Ok(review)
 }
 
-/// Writes the templates, and returns what the run has to do.
-async fn config(
-    invocation: &Invocation,
+/// Returns what the run has to do.
+fn config(
     run: &Run,
     input: &DeployInput,
     (selection, adoption): (&Selection, &Adoption),
     review: Review,
-) -> Result<RunConfig> {
-    Ok(RunConfig {
+    stacks: Vec<StackConfig>,
+) -> RunConfig {
+    RunConfig {
         run: run.clone(),
         task: Task::Deploy(DeployTask {
             // The rollback of a deploy deletes what it has created. This run has created nothing.
@@ -179,26 +180,27 @@ async fn config(
             service_calls: input.options.service_calls,
             patience: input.options.patience,
             review,
-            stacks: write_templates(invocation, run, input, (selection, adoption)).await?,
+            stacks,
         }),
         levels: levels(selection),
         notices: selection.notices.clone(),
         warnings: input.warnings.iter().chain(&selection.warnings).cloned().collect(),
-    })
+    }
 }
 
 /// Writes the documents of this step. Returns the run with their digests.
 async fn write(
     invocation: &Invocation,
     run: &Run,
-    document: &AssemblyDocument,
-    constructs: &Constructs,
+    (document, constructs): (&AssemblyDocument, &Constructs),
+    templates: Vec<(String, Vec<u8>)>,
 ) -> Result<Run> {
     let documents = invocation.documents(run);
     let named = async {
         if constructs.stacks.is_empty() { Ok(run.clone()) } else { documents.write(constructs).await }
     };
-    let (mut run, named) = futures::try_join!(documents.write(document), named)?;
+    let (mut run, named, ()) =
+        futures::try_join!(documents.write(document), named, documents.write_templates(templates))?;
     run.documents.extend(named.documents);
     Ok(run)
 }
@@ -224,16 +226,14 @@ fn levels(selection: &Selection) -> Vec<Vec<StackOfLevel>> {
     selection.levels().iter().map(|level| level.iter().map(stack).collect()).collect()
 }
 
-/// Writes the templates of all stacks, byte for byte as they are in the assembly. Returns what the run's
-/// document says about each stack.
-async fn write_templates(
-    invocation: &Invocation,
+/// Returns what the run's document says about each stack, and the templates to write, byte for byte as they are in the assembly.
+fn stack_configs(
     run: &Run,
     input: &DeployInput,
     (selection, adoption): (&Selection, &Adoption),
-) -> Result<Vec<StackConfig>> {
-    let documents = &invocation.documents(run);
-    let writes = selection.stacks.iter().map(|stack| async move {
+) -> (Vec<StackConfig>, Vec<(String, Vec<u8>)>) {
+    let mut to_write = Vec::new();
+    let configs = selection.stacks.iter().map(|stack| {
         let given = GivenParameters {
             run: input.parameters.of(stack.names()),
             manifest: stack.parameters.clone(),
@@ -253,11 +253,11 @@ async fn write_templates(
         if !input.options.publish_only {
             let nested = stack.nested.iter().map(|(path, nested)| (path.clone(), nested.template.clone()));
             let templates = std::iter::once((String::new(), stack.template.clone())).chain(nested);
-            config.templates.digests = documents.write_templates(&config, templates).await?;
+            to_write.extend(config.set_templates(run, templates));
         }
-        Ok(config)
+        config
     });
-    stream::iter(writes).buffered(IN_FLIGHT).try_collect().await
+    (configs.collect(), to_write)
 }
 
 /// Leaves out stacks without resources (rule T16). If one is on record, the run is refused with a hint how to

@@ -3,6 +3,7 @@
 //!
 //! | payload | does |
 //! |---|---|
+//! | `{action: "check", run, stacks}` | finds out without locks whether the run has nothing to do |
 //! | `{action: "prepare", run, stacks}` | plans the run, and refuses it at once if stacks outside of it or its review forbid it |
 //! | `{action: "move", run, stacks}` | gives resources their new logical ids and stacks in the records |
 //! | `{action: "adopt", run, stacks}` | plans the adoption of stacks, so that one that cannot be taken over is refused before CloudFormation gives anything up |
@@ -12,6 +13,7 @@
 //! `provision` reads the plan from `plan.json` in the runs bucket. It is in stored form, so it contains no
 //! secret.
 
+mod check;
 mod dry_run;
 mod intent;
 mod moves;
@@ -41,9 +43,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::plans::RunPlans;
+use crate::prepare::PrepareAnswer;
 
 /// How many stacks are worked on at once. Each reads and writes a few documents.
-const AT_ONCE: usize = 16;
+const AT_ONCE: usize = 40;
 
 #[derive(Deserialize)]
 #[serde(untagged)]
@@ -56,17 +59,10 @@ enum Payload {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 enum Action {
+    Check,
     Prepare,
     Adopt,
     Move,
-}
-
-#[derive(Serialize)]
-struct PrepareAnswer {
-    run: Run,
-    /// How many resources have to be moved next.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    moves: Option<usize>,
 }
 
 #[derive(Serialize)]
@@ -79,28 +75,31 @@ struct DryRunAnswer {
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let payload: Payload = serde_json::from_value(payload).map_err(|error| {
         Error::new(Code::InvalidInput, format!("the payload of resolve: {error}")).hint(
-            "it has `run` and `stack` or `stacks`; `action`, if there is one, is prepare, adopt or move",
+            "it has `run` and `stack` or `stacks`; `action`, if there is one, is check, prepare, adopt or move",
         )
     })?;
     match payload {
+        Payload::Prepare { action: Action::Check, run, stacks } => {
+            answer(&check::check(&invocation, &run, &stacks).await?)
+        }
         Payload::Prepare { action: Action::Adopt, run, stacks } => {
             let config = invocation.documents(&run).read::<RunConfig>().await?;
             // Nothing is locked yet, as in a dry run.
             let unlocked = Run { dry_run: true, ..run.clone() };
             Box::pin(RunPlans::new(&invocation, &unlocked, &config, &stacks)).await?;
-            answer(&PrepareAnswer { run, moves: None })
+            answer(&PrepareAnswer::from(run))
+        }
+        Payload::Prepare { action: Action::Prepare, run, stacks }
+            if run.operation == RunOperation::Destroy =>
+        {
+            answer(&PrepareAnswer::from(prepare::destroy(&invocation, &run, &stacks).await?))
         }
         Payload::Prepare { action: Action::Prepare, run, stacks } => {
-            let (run, moves) = if run.operation == RunOperation::Destroy {
-                (prepare::destroy(&invocation, &run, &stacks).await?, 0)
-            } else {
-                Box::pin(prepare::deploy(&invocation, &run, &stacks)).await?
-            };
-            answer(&PrepareAnswer { run, moves: (moves > 0).then_some(moves) })
+            answer(&Box::pin(prepare::deploy(&invocation, &run, &stacks)).await?)
         }
         Payload::Prepare { action: Action::Move, run, stacks } => {
             Box::pin(moves::make(&invocation, &run, &stacks)).await?;
-            answer(&PrepareAnswer { run, moves: None })
+            answer(&PrepareAnswer::from(run))
         }
         Payload::One { run, stack } if run.operation == RunOperation::Destroy => {
             answer(&Box::pin(destroy(&invocation, &run, &stack)).await?)
@@ -160,10 +159,11 @@ async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<
     released.extend(planned.released());
     planned.hold(of_stack);
     if !unplanned.is_idle(&planned) {
-        let stacks = config.stacks();
+        let mut stacks = config.stacks();
         if stacks.len() == 1 {
             intent::check_consumers_early(invocation, &planned).await?;
         }
+        stacks.retain(|key| !prepared.of(key).unchanged);
         let looked = intent::run_handshake(invocation, run, stack, &planned, (stacks, released)).await?;
         planned.plan.warnings.extend(looked.warnings);
         planned.plan.replaced = looked.replaced;

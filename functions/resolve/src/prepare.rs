@@ -1,6 +1,7 @@
-//! `prepare` refuses a run that consumers outside of it forbid, before anything is touched.
+//! `prepare` refuses a run that consumers outside of it forbid, before anything is touched. It also finds the
+//! stacks that have nothing to do.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::store::protocol::drive;
@@ -19,12 +20,67 @@ use cdkd_core::{Error, Result};
 use crate::intent::{HandshakeEffects, Participant};
 use crate::plans::RunPlans;
 use crate::{each, read};
+use cdkd_core::run::Document as _;
+use cdkd_core::run::assets::UnpublishedAssets;
+use cdkd_core::run::finish::StackSummary;
+use cdkd_core::run::unchanged::{Certainty, UnchangedStacks, idle_commit};
+use serde::Serialize;
+
+/// What later steps have to know.
+#[derive(Serialize)]
+pub(crate) struct PrepareAnswer {
+    /// The run, with the digests of its new documents.
+    pub run: Run,
+    /// How many resources have to be moved next.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub moves: Option<usize>,
+    /// The rows of the stacks that skip all later steps.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unchanged: Vec<StackSummary>,
+    /// The stacks that needed one of those, with what they need instead.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub needs: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl From<Run> for PrepareAnswer {
+    fn from(run: Run) -> Self {
+        Self { run, moves: None, unchanged: Vec::new(), needs: BTreeMap::new() }
+    }
+}
 
 /// Plans all stacks, and refuses the run if stacks outside of it forbid it. Writes only to the runs bucket.
-/// Returns the run with the digests of its new documents, for later steps, and the number of resources to move.
-pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<(Run, usize)> {
+pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<PrepareAnswer> {
     let config = invocation.documents(run).read::<RunConfig>().await?;
     let outlook = Box::pin(RunPlans::new(invocation, run, &config, stacks)).await?;
+    let unchanged = Box::pin(find_unchanged(invocation, run, &outlook, stacks)).await;
+    let mut prepared = judge(&outlook, &config).await?;
+    for (row, _) in &unchanged.stacks {
+        prepared.entry(id(&row.key())).or_default().unchanged = true;
+    }
+    let known = outlook.view.keep_foreign_exports(run.clone()).await?;
+    let prepared = Prepared {
+        moves: outlook.moves.decided,
+        ..Prepared::new(&run.execution, &outlook.released, prepared)
+    };
+    let documents = invocation.documents(&known);
+    let listed = async {
+        if unchanged.stacks.is_empty() { Ok(known.clone()) } else { documents.write(&unchanged).await }
+    };
+    let (mut run, listed) = futures::try_join!(documents.write(&prepared), listed)?;
+    run.documents.extend(listed.documents);
+    Ok(PrepareAnswer {
+        run,
+        moves: Some(prepared.moves.len()).filter(|count| *count > 0),
+        needs: unchanged.bypass(&config.levels).into_iter().map(|(key, needs)| (id(&key), needs)).collect(),
+        unchanged: unchanged.stacks.into_iter().map(|(row, _)| row).collect(),
+    })
+}
+
+/// Refuses what other stacks or the review forbid. Returns what the steps of the stacks have to know, by their ids.
+pub(crate) async fn judge(
+    outlook: &RunPlans<'_>,
+    config: &RunConfig,
+) -> Result<BTreeMap<String, PreparedStack>> {
     let (mut prepared, mut refused) = (BTreeMap::new(), Vec::new());
     for stack in &outlook.stacks {
         let (of, errors) = outlook.prepare(stack).await?;
@@ -39,12 +95,32 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stacks: &[StackRe
     if review.require_approval != Approval::Never {
         review.check_approval(&outlook.shown().await)?;
     }
-    let known = outlook.view.keep_foreign_exports(run.clone()).await?;
-    let prepared = Prepared {
-        moves: outlook.moves.decided,
-        ..Prepared::new(&run.execution, &outlook.released, prepared)
-    };
-    Ok((invocation.documents(&known).write(&prepared).await?, prepared.moves.len()))
+    Ok(prepared)
+}
+
+/// Returns the stacks that can skip their steps. A stack that cannot be evaluated reports that in its own steps.
+pub(crate) async fn find_unchanged(
+    invocation: &Invocation,
+    run: &Run,
+    plans: &RunPlans<'_>,
+    stacks: &[StackRef],
+) -> UnchangedStacks {
+    let mut unchanged = UnchangedStacks { execution: run.execution.clone(), stacks: Vec::new() };
+    // The plans were made from records that have the moves only in memory.
+    if !plans.moves.decided.is_empty() {
+        return unchanged;
+    }
+    let keys: Vec<RecordKey> = stacks.iter().map(StackRef::key).collect();
+    let mut certainty = Certainty::new(&keys);
+    for ((stack, planned), given) in plans.stacks.iter().zip(stacks) {
+        let idle =
+            invocation.evaluate(&given.region, &stack.stack.lookups, || idle_commit(stack, planned)).await;
+        let idle = idle.ok().flatten().filter(|_| !given.documents.contains_key(UnpublishedAssets::NAME));
+        if certainty.add(stack, planned, idle.is_some()) {
+            unchanged.stacks.extend(idle);
+        }
+    }
+    unchanged
 }
 
 /// Before any stack is destroyed, withdraws the exports of all of them and scans for consumers outside of the

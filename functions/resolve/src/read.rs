@@ -30,13 +30,14 @@ pub(crate) async fn stack(
     // A dry run has not begun with the stack.
     let begun =
         async { if run.dry_run { Ok(None) } else { documents.read_of::<Begun>(stack).await.map(Some) } };
-    let (inputs, found, begun) = futures::try_join!(
+    let (inputs, found, begun, kept) = futures::try_join!(
         Box::pin(documents.inputs(config, &key)),
         Box::pin(records(invocation, run, &key)),
         begun,
+        kept_template(invocation, &key),
     )?;
     let deployed = match found.root {
-        Some(_) => deployed_templates(invocation, &key, &found.nested, &inputs).await?,
+        Some(_) => deployed_templates(invocation, (&key, kept), &found.nested, &inputs).await?,
         None => DeployedTemplates::default(),
     };
     let stack_id = match (found.root.as_ref().and_then(Record::deploy), begun) {
@@ -108,27 +109,30 @@ async fn not_retained(invocation: &Invocation, key: &RecordKey, new: &[&str]) ->
     Error::all(errors.collect())
 }
 
-/// Reads the templates of the last deploy, which are kept beside the records.
+/// Reads the template of the last deploy, which is kept beside the record.
+async fn kept_template(invocation: &Invocation, key: &RecordKey) -> Result<Option<Vec<u8>>> {
+    let settings = &invocation.settings;
+    let place = key.deployed_template(&settings.prefix);
+    let object = Box::pin(invocation.aws.store.get(&settings.state_bucket, &place)).await?;
+    Ok(object.map(|object| object.body))
+}
+
+/// Returns the templates of the last deploy. `root` is that of the stack itself.
 async fn deployed_templates(
     invocation: &Invocation,
-    key: &RecordKey,
+    (key, root): (&RecordKey, Option<Vec<u8>>),
     nested: &BTreeMap<String, Record>,
     inputs: &StackInputs,
 ) -> Result<DeployedTemplates> {
-    let settings = &invocation.settings;
-    let paths = std::iter::once("").chain(nested.keys().map(String::as_str));
-    let reads = paths.map(|path| async move {
-        let key = key_of(key, path);
-        let place = key.deployed_template(&settings.prefix);
-        let object = invocation.aws.store.get(&settings.state_bucket, &place).await?;
-        let Some(object) = object else { return Ok((path, None, false)) };
-        let same = inputs.kept_template(path).is_some_and(|ours| ours == object.body);
-        // A template that cannot be parsed any more is ignored. The record still has ids and attributes.
-        Ok::<_, Error>((path, Template::parse(&object.body, key.stack.as_str()).ok(), same))
+    let reads = nested.keys().map(|path| async move {
+        Ok::<_, Error>((path.as_str(), kept_template(invocation, &key_of(key, path)).await?))
     });
     let mut deployed = DeployedTemplates::default();
-    for (path, template, same) in futures::future::try_join_all(reads).await? {
-        deployed.same.extend(same.then(|| path.to_owned()));
+    for (path, body) in std::iter::once(("", root)).chain(futures::future::try_join_all(reads).await?) {
+        let Some(body) = body else { continue };
+        deployed.same.extend((inputs.kept_template(path) == Some(&body)).then(|| path.to_owned()));
+        // A template that cannot be parsed any more is ignored. The record still has ids and attributes.
+        let template = Template::parse(&body, key_of(key, path).stack.as_str()).ok();
         deployed.templates.extend(template.map(|template| (path.to_owned(), template)));
     }
     Ok(deployed)

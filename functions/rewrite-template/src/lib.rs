@@ -50,39 +50,67 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let assembly = documents.read::<AssemblyDocument>().await?;
     let settings = &invocation.settings;
     let markers = read_markers(&invocation, &assembly).await?;
+    let has_images =
+        assembly.assets.values().flat_map(|assets| &assets.manifests).any(|it| !it.images.is_empty());
+    let check = try_join_all(
+        markers.clone().into_iter().filter_map(|(region, storage)| Some((region, storage?))).map(
+            |(region, storage)| {
+                let invocation = &invocation;
+                async move { invocation.check_storage(&region, &storage, has_images).await }
+            },
+        ),
+    );
     let own_storage =
         OwnStorage { allowed: &settings.own_asset_storage, reserved: &settings.reserved_buckets() };
     let storages = AssetStorages::new(&assembly, &settings.account, markers, own_storage);
-    let stacks = match rewrite_all(&invocation, &run, &assembly, &storages).await {
+    let (checked, written) = futures::join!(check, Box::pin(write(&invocation, &run, &assembly, &storages)));
+    checked?;
+    answer(&written?)
+}
+
+/// Rewrites the templates, and writes all documents of this step.
+async fn write(
+    invocation: &Invocation,
+    run: &Run,
+    assembly: &AssemblyDocument,
+    storages: &AssetStorages<'_>,
+) -> Result<Answer> {
+    let documents = &invocation.documents(run);
+    let mut stacks = match rewrite_all(invocation, run, assembly, storages).await {
         Ok(stacks) => stacks,
         Err(error) => return Err(documents.locate(error).await),
     };
-
+    let templates = stacks.iter_mut().flat_map(|stack| std::mem::take(&mut stack.templates)).collect();
     let mut config = assembly.config.clone();
     let with_assets = stacks.iter().filter(|stack| !stack.assets.is_empty());
     config.notices.extend(storages.notices(with_assets.map(|stack| &stack.key)));
     config.warnings.extend(stacks.iter().flat_map(|stack| stack.warnings.iter().cloned()));
-    let publish =
-        if run.dry_run { Vec::new() } else { write_assets(&invocation, &run, &assembly, &stacks).await? };
+    let publish = write_assets(invocation, run, assembly, if run.dry_run { &[] } else { &stacks });
     let refused = stacks.iter().filter_map(|stack| Some((stack, stack.refused.as_ref()?)));
     let refused = refused.map(|(stack, error)| {
         let unpublished = UnpublishedAssets { execution: run.execution.clone(), error: error.cause() };
         async move { documents.write_of(&StackRef::from(&stack.key), &unpublished).await }
     });
-    let refused = try_join_all(refused).await?;
+
     if let Task::Deploy(task) = &mut config.task {
-        task.stacks = stacks.into_iter().map(|stack| stack.config).collect();
+        task.stacks = stacks.iter().map(|stack| stack.config.clone()).collect();
     }
-    answer(&Answer {
-        run: documents.write(&config).await?,
+    let (run, publish, stacks, ()) = futures::try_join!(
+        documents.write(&config),
         publish,
-        stacks: refused,
+        try_join_all(refused),
+        documents.write_templates(templates)
+    )?;
+    Ok(Answer {
+        run,
+        publish,
+        stacks,
         notices: first_items(&config.notices),
         warnings: first_items(&config.warnings),
     })
 }
 
-/// Reads the markers of the regions that may have storage of cdkd's own, and checks that the storage exists.
+/// Reads the markers of the regions that may have storage of cdkd's own.
 async fn read_markers(
     invocation: &Invocation,
     assembly: &AssemblyDocument,
@@ -93,11 +121,7 @@ async fn read_markers(
             Err(error) if assembly.publish_only && error.code() == Code::BucketUnavailable => None,
             other => other?,
         };
-        let storage = marker.map(|marker| marker.storage);
-        if let Some(storage) = &storage {
-            invocation.check_storage(&region, storage).await?;
-        }
-        Ok::<_, Error>((region, storage))
+        Ok::<_, Error>((region, marker.map(|marker| marker.storage)))
     };
     let regions = regions_to_check(assembly, &invocation.settings.account);
     Ok(try_join_all(regions.into_iter().map(read)).await?.into_iter().collect())
@@ -107,6 +131,8 @@ async fn read_markers(
 struct RewrittenStack {
     key: RecordKey,
     config: StackConfig,
+    /// The rewritten templates, with their keys.
+    templates: Vec<(String, Vec<u8>)>,
     assets: Assets,
     /// Why an asset cannot be published. The stack is not deployed then.
     refused: Option<Error>,
@@ -137,12 +163,19 @@ async fn rewrite_stack(
         // The other stacks of the run can be deployed.
         Err(error) if !run.dry_run && !assembly.publish_only && assembly.config.stacks().len() > 1 => {
             let (assets, warnings) = (Assets::default(), Vec::new());
-            return Ok(RewrittenStack { key, config, assets, refused: Some(error), warnings });
+            return Ok(RewrittenStack {
+                key,
+                config,
+                templates: Vec::new(),
+                assets,
+                refused: Some(error),
+                warnings,
+            });
         }
         Err(error) => return Err(error),
     };
     config.templates.asset_count = assets.len();
-    let mut warnings = Vec::new();
+    let (mut warnings, mut to_write) = (Vec::new(), Vec::new());
     if !redirections.is_empty() && !assembly.publish_only {
         let documents = invocation.documents(run);
         let inputs = documents.inputs(&assembly.config, &key).await?;
@@ -155,9 +188,9 @@ async fn rewrite_stack(
             invocation.evaluate(&key.region, &stack.lookups, || rewrite(&stack, &redirections)).await?;
         warnings = templates.warnings;
         config.templates.assets = templates.redirections;
-        config.templates.digests = documents.write_templates(&config, templates.documents).await?;
+        to_write = config.set_templates(run, templates.documents);
     }
-    Ok(RewrittenStack { key, config, assets, refused: None, warnings })
+    Ok(RewrittenStack { key, config, templates: to_write, assets, refused: None, warnings })
 }
 
 /// Writes the list of assets of each stack that has any, for `publish-assets`. Returns these stacks.

@@ -1,5 +1,5 @@
-//! `abort` ends a run that has failed, or its part in one stack, and `release` unlocks stacks that were not
-//! started. The records then say what exists, the locks are released, and the execution gets the error with
+//! `abort` ends a run that has failed, or its part in one stack, and `release` unlocks stacks that are unchanged
+//! or were not started. The records then say what exists, the locks are released, and the execution gets the error with
 //! which it fails.
 //!
 //! Only the locks decide which stacks are unlocked: those that name the execution. The documents of the run
@@ -24,6 +24,7 @@ use crate::line::{self, held_by};
 use crate::steps::steps_to_tell;
 use crate::tidy::tidy;
 use crate::{all_of, each, ignore_if_changed, templates};
+use cdkd_core::run::unchanged::UnchangedStacks;
 
 /// With `stack`, the run ends only in that stack, and otherwise in all of them.
 #[derive(Deserialize)]
@@ -129,8 +130,11 @@ pub(crate) async fn abort_all(
     error: &Error,
     cause: Cause,
 ) -> Result<Vec<StackSummary>> {
+    let unchanged = ignore_if_changed(invocation.documents(run).own::<UnchangedStacks>().await)?
+        .flatten()
+        .unwrap_or_default();
     // This must not depend on locks, because a retry does not find those that the first try has released.
-    let found = each(stacks, |stack| look(invocation, run, stack)).await;
+    let found = each(stacks, |stack| look(invocation, run, stack, &unchanged)).await;
     let (parts, reports): (Vec<StackProgress>, Vec<Option<StackReport>>) =
         found.into_iter().collect::<Result<Vec<_>>>()?.into_iter().unzip();
     let (rows, keep): (Vec<StackSummary>, Vec<Keep>) = abort::abort_all(&parts, error).into_iter().unzip();
@@ -148,12 +152,14 @@ async fn look(
     invocation: &Invocation,
     run: &Run,
     stack: &StackRef,
+    unchanged: &UnchangedStacks,
 ) -> Result<(StackProgress, Option<StackReport>)> {
     let (documents, key) = (invocation.documents(run), stack.key());
     let ended = ignore_if_changed(documents.own_of::<Ended>(&key).await)?.flatten();
+    let ended = ended.map(|ended| (ended.row, ended.report)).or_else(|| unchanged.of(&key).cloned());
     let started = ended.is_some()
         || ignore_if_changed(documents.own_of::<PlanDocument>(&key).await)?.flatten().is_some();
-    let (row, report) = ended.map(|ended| (ended.row, ended.report)).unzip();
+    let (row, report) = ended.unzip();
     Ok((StackProgress { key, ended: row, started }, report))
 }
 
@@ -166,7 +172,7 @@ pub(crate) async fn config(invocation: &Invocation, run: &Run) -> Result<Option<
     Ok(ignore_if_changed(documents.own().await)?.flatten())
 }
 
-/// Unlocks stacks that were not started.
+/// Unlocks stacks that are unchanged or were not started.
 pub(crate) async fn release(payload: &Release, invocation: &Invocation) -> Result<()> {
     let Release { run, stacks } = payload;
     all_of(each(stacks, |stack| close_unfinished(invocation, run, stack, Keep::Journal)).await)
@@ -243,7 +249,8 @@ async fn keep_attempt(session: &Session, records: &StackRecordStore, left: Unfin
         && let Ok(Some(config)) = config(invocation, run).await
         && let Ok(inputs) = invocation.documents(run).inputs(&config, &session.key).await
     {
-        templates::keep(invocation, records, &inputs, &[], place).await?;
+        templates::purge(invocation, &templates::write(invocation, records, &inputs, &[], place).await?)
+            .await?;
     }
     Ok(())
 }

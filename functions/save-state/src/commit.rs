@@ -19,6 +19,10 @@ use serde::{Deserialize, Serialize};
 use crate::settling;
 use crate::steps::steps;
 use crate::templates;
+use crate::turn::Turn;
+use cdkd_core::run::Document as _;
+use cdkd_core::run::assets::StackAssets;
+use futures::channel::oneshot;
 
 #[derive(Deserialize)]
 pub(crate) struct Payload {
@@ -28,6 +32,8 @@ pub(crate) struct Payload {
     /// clean-up always comes first.
     #[serde(default = "yes")]
     cleaned: bool,
+    /// The stacks to wake as soon as the record is saved.
+    turn: Option<Turn>,
 }
 
 fn yes() -> bool {
@@ -75,7 +81,7 @@ async fn evaluate(
     let planned = invocation.documents(&session.run).planned(config, stack, &stack_id).await?;
     let evaluation = {
         let tree = planned.tree()?;
-        let evaluate = || Evaluation::of(&planned, &tree, &records.record, &stack_id);
+        let evaluate = || Evaluation::of((&planned.plan, &planned.stack), &tree, &records.record, &stack_id);
         invocation.evaluate(&session.key.region, &planned.stack.lookups, evaluate).await?
     };
     Ok((planned, evaluation))
@@ -83,22 +89,33 @@ async fn evaluate(
 
 /// Ends the run's part in a stack: saves its record and template, and unlocks it.
 pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<CommitAnswer> {
-    let Payload { run, stack, cleaned } = payload;
+    let Payload { run, stack, cleaned, turn } = payload;
+    let (saved, is_saved) = oneshot::channel();
     let documents = invocation.documents(&run);
     let work = Session::work_on(invocation, &run, &stack, Then::Close, async |session| {
-        if let Some(earlier) = documents.read_earlier_try::<Ended>(&stack).await? {
+        let (earlier, records) =
+            futures::join!(documents.read_earlier_try::<Ended>(&stack), session.record());
+        if let Some(earlier) = earlier? {
             return Ok(earlier);
         }
         let (row, report) = if run.operation == RunOperation::Destroy {
-            destroyed(session, documents, &stack).await?
+            destroyed(session, documents, &stack, records?).await?
         } else {
-            Box::pin(deployed(session, documents, &stack, cleaned)).await?
+            Box::pin(deployed(session, documents, &stack, (records?, cleaned))).await?
         };
+        let _told = saved.send(());
         let ended = Ended { execution: run.execution.clone(), row, report };
         let stack = documents.write_of(&stack, &ended).await?;
         Ok((ended, stack))
     });
-    let committed = documents.while_reading_ahead(&stack, Box::pin(work)).await;
+    // The others need not wait until the stack is unlocked. If this fails, the step `signal` tells them.
+    let signal = async {
+        if let (Ok(()), Some(turn)) = (is_saved.await, &turn) {
+            let _signalled = Box::pin(turn.signal(invocation, &run, &stack, cleaned)).await;
+        }
+    };
+    let committed = documents.while_reading_ahead(&stack, |name| name != StackAssets::NAME, Box::pin(work));
+    let (committed, ()) = futures::join!(committed, signal);
     let (ended, stack) = match committed {
         Err(error) if error.code() == Code::LockLostError => {
             // An earlier try has finished the commit, or nearly, but its answer was lost.
@@ -116,62 +133,74 @@ async fn deployed(
     session: &Session,
     documents: RunDocuments<'_>,
     stack: &StackRef,
-    cleaned: bool,
+    (mut records, cleaned): (StackRecordStore, bool),
 ) -> Result<(StackSummary, StackReport)> {
     let (invocation, key) = (&session.invocation, &session.key);
-    let (config, begun, steps, mut records) = futures::try_join!(
+    let (config, begun, steps) = futures::try_join!(
         documents.read::<RunConfig>(),
         documents.read_of::<Begun>(stack),
         steps(documents, stack),
-        session.record(),
     )?;
     let (planned, evaluation) = evaluate(session, &config, stack, &records).await?;
     let plan = &planned.plan;
-    let mut warnings = plan.warnings.clone();
-    warnings.extend(plan.retained_unreported(&records.record, &steps));
-    warnings.extend(steps.iter().filter_map(|step| step.warning.clone()));
-    warnings.extend(evaluation.warnings().cloned());
-    warnings.extend(planned.stack.parameters.unmatched.iter().map(|name| {
-        format!("parameter `{name}`: its AllowedPattern is not understood here and was not checked")
-    }));
+    let mut warnings = commit::warnings((plan, &planned.stack), &evaluation, &records.record, &steps);
     let left_over = commit::commit(&mut records, plan, &evaluation, cleaned);
     // The templates are written before the record. Once the record says that everything is deployed, the next
     // run finds nothing to do, and would not write them.
     let inputs = &planned.stack.inputs;
-    templates::keep(invocation, &records, inputs, &plan.kept, RecordKey::deployed_template).await?;
+    let kept =
+        templates::write(invocation, &records, inputs, &plan.kept, RecordKey::deployed_template).await?;
     for path in begun.nested().filter(|path| records.own().all(|(own, _)| own != *path)) {
         templates::forget(invocation, &key_of(key, path)).await?;
     }
-    let before = importable(&records);
-    // The schedule is told before the record is saved. A retry after that would find no change to save.
-    settling::note(invocation, key, &records.record).await?;
-    let changed = records.save().await?;
     let migrated = begun.migrated();
-    if migrated.is_some() && !changed {
-        // The first deploy after an upgrade raises the version of a record, even if nothing else changes.
-        records.rewrite().await?;
-    }
-    // `publish` may have failed to update the index. If this fails again, there is a warning.
-    let exports = !(before.is_empty() && importable(&records).is_empty());
-    if exports && (changed || migrated.is_some()) {
-        warnings.extend(records.index().await);
-    }
+    let (changed, purged) = futures::join!(
+        save(session, &mut records, migrated.is_some(), &mut warnings),
+        templates::purge(invocation, &kept)
+    );
+    let changed = purged.and(changed)?;
     let row = Committed { plan, steps: &steps, cleaned, left_over, changed, migrated }.row(&records.record);
     let outputs = Some(records.record.outputs_of_template());
     let settling = settling_resources(&records.record);
     Ok((row, StackReport { warnings, outputs, settling, steps, ..StackReport::default() }))
 }
 
+/// Saves the records, and updates what is derived from them. Returns whether they have changed.
+async fn save(
+    session: &Session,
+    records: &mut StackRecordStore,
+    is_migrated: bool,
+    warnings: &mut Vec<String>,
+) -> Result<bool> {
+    let before = importable(records);
+    // The schedule is told before the record is saved. A retry after that would find no change to save.
+    settling::note(&session.invocation, &session.key, &records.record).await?;
+    let changed = records.save().await?;
+    if is_migrated && !changed {
+        // The first deploy after an upgrade raises the version of a record, even if nothing else changes.
+        records.rewrite().await?;
+    }
+    // `publish` may have failed to update the index. If this fails again, there is a warning.
+    let exports = !(before.is_empty() && importable(records).is_empty());
+    if exports && (changed || is_migrated) {
+        warnings.extend(records.index().await);
+    }
+    Ok(changed)
+}
+
 async fn destroyed(
     session: &Session,
     documents: RunDocuments<'_>,
     stack: &StackRef,
+    mut records: StackRecordStore,
 ) -> Result<(StackSummary, StackReport)> {
     let (invocation, key) = (&session.invocation, &session.key);
-    let plan = documents.read_of::<PlanDocument>(stack).await?.into_plan();
-    let begun = documents.read_of::<Begun>(stack).await?;
-    let steps = steps(documents, stack).await?;
-    let mut records = session.record().await?;
+    let (plan, begun, steps) = futures::try_join!(
+        documents.read_of::<PlanDocument>(stack),
+        documents.read_of::<Begun>(stack),
+        steps(documents, stack)
+    )?;
+    let plan = plan.into_plan();
     if let Err(error) = check_destroyed(key, &records.record) {
         records.save().await?;
         return Err(error);

@@ -13,6 +13,7 @@ use crate::abort::AbortAnswer;
 use crate::each;
 use crate::steps::steps_to_tell;
 use crate::tidy::tidy;
+use cdkd_core::run::unchanged::UnchangedStacks;
 
 #[derive(Deserialize)]
 pub(crate) struct Payload {
@@ -34,24 +35,39 @@ pub(crate) enum FinishAnswer {
 
 pub(crate) async fn finish(payload: Payload, invocation: &Invocation) -> Result<FinishAnswer> {
     let Payload { run, stacks, rows, error } = payload;
-    let documents = invocation.documents(&run);
-    let config = documents.read::<RunConfig>().await?;
-    let keys = config.stacks();
     // If no stack has changed, no handler was called, so there are no answers to delete. The sweep deletes
     // secrets that a recovery has kept.
     let called = rows.iter().any(|row| row.outcome != Outcome::Unchanged);
+    let keys: Vec<_> = rows.iter().map(StackSummary::key).collect();
     let tidied = async { if called { tidy(invocation, &run, &keys).await } else { Ok(()) } };
-    let (reports, tidied) = futures::join!(each(&rows, |row| report(invocation, &run, &stacks, row)), tidied);
-    tidied?;
-    let reports = reports.into_iter().collect::<Result<Vec<_>>>()?;
+    let (answer, tidied) =
+        futures::join!(Box::pin(conclude(invocation, &run, (&stacks, &rows), error)), tidied);
+    tidied.and(answer)
+}
+
+async fn conclude(
+    invocation: &Invocation,
+    run: &Run,
+    (stacks, rows): (&[StackRef], &[StackSummary]),
+    error: Option<CaughtError>,
+) -> Result<FinishAnswer> {
+    let documents = invocation.documents(run);
+    let reports = async {
+        let unchanged = &documents.read_if_written::<UnchangedStacks>().await?.unwrap_or_default();
+        each(rows, |row| report(invocation, run, (stacks, unchanged), row))
+            .await
+            .into_iter()
+            .collect::<Result<Vec<_>>>()
+    };
+    let (config, reports) = futures::try_join!(documents.read::<RunConfig>(), reports)?;
     let parts = rows.iter().cloned().zip(reports).collect();
-    let ending = Ending { run: &run, config: Some(&config), stacks: parts };
+    let ending = Ending { run, config: Some(&config), stacks: parts };
     if let Some(error) = error.as_ref().map(CaughtError::explain) {
-        write_result(invocation, &run, Some(&config), &ending.failed(Cause::from(&error))).await?;
-        return Ok(FinishAnswer::Failed(AbortAnswer::new(&error, &rows)));
+        write_result(invocation, run, Some(&config), &ending.failed(Cause::from(&error))).await?;
+        return Ok(FinishAnswer::Failed(AbortAnswer::new(&error, rows)));
     }
     let (answer, result) = ending.succeeded();
-    write_result(invocation, &run, Some(&config), &result).await?;
+    write_result(invocation, run, Some(&config), &result).await?;
     Ok(FinishAnswer::Succeeded { answer: Box::new(answer) })
 }
 
@@ -80,10 +96,13 @@ pub(crate) async fn write_result(
 async fn report(
     invocation: &Invocation,
     run: &Run,
-    stacks: &[StackRef],
+    (stacks, unchanged): (&[StackRef], &UnchangedStacks),
     row: &StackSummary,
 ) -> Result<Option<StackReport>> {
     let (documents, key) = (invocation.documents(run), row.key());
+    if let Some((_, report)) = unchanged.of(&key) {
+        return Ok(Some(report.clone()));
+    }
     let stack = stacks.iter().find(|stack| stack.key() == key);
     if let Some(stack) = stack.filter(|stack| stack.documents.contains_key(Ended::NAME)) {
         return Ok(Some(documents.read_of::<Ended>(stack).await?.report));

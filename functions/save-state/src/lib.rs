@@ -3,10 +3,12 @@
 //! | action | does |
 //! |---|---|
 //! | `begin` | locks the stacks and reads their records: all or none; or says how long the run has to wait |
+//! | `wait` | lets a stack wait for those before it |
+//! | `signal` | tells the stacks that wait for one how it has ended |
 //! | `publish` | makes the outputs of a stack visible after its apply |
 //! | `commit` | saves the record and the template of a stack, and unlocks it |
 //! | `abort` | records the actual state of one stack or of all, unlocks, and returns the error of the execution |
-//! | `release` | unlocks stacks that were not started |
+//! | `release` | unlocks stacks that are unchanged or were not started |
 //! | `finish` | writes the result, and returns the answer of the execution |
 //! | `unlock` | breaks a lock for a person |
 //! | `sweep` | unlocks the stacks of one execution, or of any, that ended without doing so |
@@ -25,6 +27,7 @@ mod steps;
 mod sweep;
 mod templates;
 mod tidy;
+mod turn;
 mod unlock;
 
 use cdkd_aws::edge::{Invocation, answer};
@@ -36,12 +39,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// How many stacks are worked on at once. Each reads and writes a few documents.
-const AT_ONCE: usize = 16;
+const AT_ONCE: usize = 40;
 
 #[derive(Deserialize)]
 #[serde(tag = "action", rename_all = "camelCase")]
 enum Payload {
     Begin(begin::Payload),
+    Wait(turn::WaitPayload),
+    Signal(turn::SignalPayload),
     Publish(OnStack),
     Commit(commit::Payload),
     Abort(abort::Payload),
@@ -73,10 +78,12 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     };
     let payload: Payload = serde_json::from_value(payload).map_err(|error| {
         Error::new(Code::InvalidInput, format!("the payload of save-state: {error}"))
-            .hint("`action` is one of begin, publish, commit, abort, release, finish, unlock, sweep, notify")
+            .hint("`action` is one of begin, wait, signal, publish, commit, abort, release, finish, unlock, sweep, notify")
     })?;
     let answered = match payload {
         Payload::Begin(payload) => answer(&begin::begin(payload, &invocation).await?),
+        Payload::Wait(payload) => answer(&turn::wait(payload, &invocation).await.map(|()| Nothing {})?),
+        Payload::Signal(payload) => answer(&turn::signal(&payload, &invocation).await.map(|()| Nothing {})?),
         Payload::Publish(on) => answer(&Box::pin(commit::publish(&invocation, &on.run, on.stack)).await?),
         Payload::Commit(payload) => answer(&Box::pin(commit::commit(payload, &invocation)).await?),
         Payload::Abort(payload) => answer(&abort::abort(payload, &invocation).await?),
@@ -130,6 +137,8 @@ mod tests {
         let payloads = [
             json!({"action": "begin", "run": run, "stacks": [stack], "started": 7}),
             json!({"action": "begin", "execution": "arn:e", "name": "e", "input": {"stacks": ["Web"]}, "started": 7}),
+            json!({"action": "wait", "run": run, "stack": stack, "phase": "cleanUp", "after": ["Db/us-east-1"], "token": "t"}),
+            json!({"action": "signal", "run": run, "stack": stack, "succeeded": true, "turn": {"phase": "deploy", "followers": []}}),
             json!({"action": "publish", "run": run, "stack": stack}),
             json!({"action": "commit", "run": run, "stack": stack}),
             json!({"action": "abort", "run": run, "stack": stack, "error": caught}),

@@ -8,16 +8,16 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::run::stack::StackInputs;
 use cdkd_core::state::stack_records::StackRecords;
 
-/// Keeps the templates of a stack and of its nested stacks as they are, without evaluating them. `already`
+/// Writes the templates of a stack and of its nested stacks as they are, without evaluating them. `already`
 /// contains the paths of those that are kept already. `place` returns the key of a template beside its
-/// record.
-pub(crate) async fn keep(
+/// record. Returns the keys, whose earlier versions have to be [purged](purge).
+pub(crate) async fn write(
     invocation: &Invocation,
     records: &StackRecords,
     inputs: &StackInputs,
     already: &[String],
     place: impl Fn(&RecordKey, &str) -> String,
-) -> Result<()> {
+) -> Result<Vec<String>> {
     let settings = &invocation.settings;
     let left = records.own().filter(|(path, _)| !already.iter().any(|kept| kept == path));
     let left = left.filter_map(|(path, _)| {
@@ -25,9 +25,16 @@ pub(crate) async fn keep(
     });
     let writes = left.map(|(place, body)| async move {
         invocation.aws.store.put(&settings.state_bucket, &place, body, Condition::Always).await?;
-        invocation.aws.store.purge(&settings.state_bucket, &place, true).await
+        Ok(place)
     });
-    futures::future::try_join_all(writes).await.map(drop)
+    futures::future::try_join_all(writes).await
+}
+
+/// Deletes the earlier versions of templates.
+pub(crate) async fn purge(invocation: &Invocation, keys: &[String]) -> Result<()> {
+    let purges =
+        keys.iter().map(|key| invocation.aws.store.purge(&invocation.settings.state_bucket, key, true));
+    futures::future::try_join_all(purges).await.map(drop)
 }
 
 /// Removes the templates of a stack that no longer exists.

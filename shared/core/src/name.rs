@@ -227,7 +227,12 @@ impl RecordKey {
 
     /// Returns the folder of the journal: `cdkd-journal/{prefix}/{stack}/{region}/`.
     pub fn journal(&self, prefix: &str) -> String {
-        format!("cdkd-journal/{prefix}/{}/{}/", self.stack, self.region)
+        format!("{}{}/{}/", Self::journals(prefix), self.stack, self.region)
+    }
+
+    /// Returns the folder of all journals.
+    pub fn journals(prefix: &str) -> String {
+        format!("cdkd-journal/{prefix}/")
     }
 
     /// Returns the folder of the deployed template: `cdkd-templates/{prefix}/{stack}/{region}/`.

@@ -336,7 +336,7 @@ impl World {
             let is_own = match it.service.as_str() {
                 "s3" => buckets.contains(&it.resource.split('/').next().unwrap_or_default()),
                 "ssm" => it.resource.starts_with("/cdkd/"),
-                "stepfunctions" => it.resource.contains(":cdkd-"),
+                "stepfunctions" => it.resource.contains(":cdkd-") || it.operation == "SendTaskSuccess",
                 "sts" => true,
                 _ => false,
             };

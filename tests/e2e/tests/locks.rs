@@ -483,7 +483,7 @@ fn l14_a_step_that_finds_the_lock_not_its_own_stops_before_any_call() {
             let mut writes = world.writes(mark, "Overtaken");
             // The function of the run is still at work.
             let key = |write: &str| write.split_once('/').map(|(_, key)| key.to_owned()).unwrap_or_default();
-            writes.retain(|write| !is_renewal(&world, &key(write)));
+            writes.retain(|write| !is_renewal(&world, &key(write)) && !write.ends_with("/progress.json"));
             assert_eq!(writes, [""; 0], "{function} {action}");
         }
     }

@@ -53,6 +53,7 @@ mod single_resource_stacks;
 mod stops;
 mod timeline;
 mod trust;
+mod turns;
 mod upgrade;
 mod watch;
 mod webapp;

@@ -369,14 +369,14 @@ fn e19_an_import_costs_one_look_at_the_index_and_one_at_each_producer() {
         let expected: BTreeSet<String> = expected.concat().into_iter().map(str::to_owned).collect();
         assert_eq!(asked(&world, mark), expected, "{more}");
     }
-    // In a run of two stacks, `prepare` looks at the producers once for both, before anything is changed.
+    // In a run of two stacks, `check` and `prepare` each look at the producers once for both, before anything is changed.
     // Each stack looks again when its turn comes, which may be much later, and uses the values of that
     // moment.
     let mark = world.mark();
     world.deploy([app("CostReader", "three"), app("CostReaderB", "one")]);
     let expected = [
-        "9 GetObject CostP*/state.json 200",
-        "3 GetObject exports.json 200",
+        "12 GetObject CostP*/state.json 200",
+        "4 GetObject exports.json 200",
         "6 ListObjectsV2 CostP*/lock.json 200",
         "6 GetObject CostP*/state.json 304",
         "1 PutObject CostReaderB/state.json 200",

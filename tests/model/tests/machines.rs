@@ -183,8 +183,8 @@ fn l11_a_fence_that_came_too_late_is_taken_away() {
     let mut world = world();
     put_lock(&mut world, "P", "old");
     let mut old = Worker::new("P", &world, Enter::new(lease("P", "old", NOW + 60_000)), nothing);
-    old.act(&mut world); // reads the lock
     old.act(&mut world); // reads the journal
+    old.act(&mut world); // reads the lock
     put_lock(&mut world, "P", "new");
     while old.end.is_none() {
         old.act(&mut world);

@@ -55,14 +55,15 @@ impl Invocation {
     }
 
     /// Checks that the storage of a marker exists and belongs to this account (rules A14, A24). If not, the
-    /// run fails. Assets never go to other storage silently.
+    /// run fails. Assets never go to other storage silently. The repository counts only if there are images.
     ///
     /// Fails with `AssetStorageMissing`, and with `BucketUnavailable` if the bucket belongs to another
     /// account.
-    pub async fn check_storage(&self, region: &Region, storage: &Storage) -> Result<()> {
+    pub async fn check_storage(&self, region: &Region, storage: &Storage, has_images: bool) -> Result<()> {
         let bucket = Bucket::of_assets(self, &storage.bucket, region);
         let repository = Repository::new(self, &storage.repository, region);
-        let (has_bucket, has_repository) = futures::try_join!(bucket.exists(), repository.exists())?;
+        let has_repository = async { if has_images { repository.exists().await } else { Ok(true) } };
+        let (has_bucket, has_repository) = futures::try_join!(bucket.exists(), has_repository)?;
         let gone: Vec<String> = [
             (!has_bucket).then(|| format!("bucket `{}`", storage.bucket)),
             (!has_repository).then(|| format!("repository `{}`", storage.repository)),

@@ -1,4 +1,4 @@
-//! Asks Step Functions whether an execution is still running.
+//! Asks Step Functions whether an execution is still running, and lets one of its tasks go on.
 
 use aws_config::SdkConfig;
 use cdkd_core::Result;
@@ -8,6 +8,8 @@ use serde_json::json;
 
 use crate::clients;
 use crate::clients::failure::Failure;
+use cdkd_core::name::Region;
+use serde_json::Value;
 
 /// A client of Step Functions that asks in the region of each execution.
 pub struct Executions {
@@ -36,6 +38,20 @@ impl Executions {
     /// Fails as [`Self::liveness`].
     pub async fn ended(&self, arn: &str) -> Result<Option<EndedExecution>> {
         Ok(self.describe(arn).await?.filter(|execution| is_end(&execution.status)))
+    }
+
+    /// Ends a task that waits for its token with this output. It does no harm if the task has ended already.
+    pub async fn resume(&self, region: &Region, token: &str, output: &Value) -> Result<()> {
+        let (config, input) = (
+            clients::patient(&self.config, region),
+            json!({ "taskToken": token, "output": output.to_string() }),
+        );
+        match cdkd_http::json(&config, region, "states", "AWSStepFunctions.SendTaskSuccess", &input).await {
+            Err(failure) if !["TaskTimedOut", "TaskDoesNotExist"].contains(&failure.code.as_str()) => {
+                Err(failure.into_error("let a stack go on that waits for others"))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Describes an execution, in the region of its ARN. Returns `None` if Step Functions refuses to tell of

@@ -316,6 +316,18 @@ impl Store {
         Ok(Some(bytes))
     }
 
+    /// Reads the last bytes of an object. Returns them with its `ETag` and its size, or `None` if it does not exist or is empty.
+    pub async fn tail(&self, bucket: &str, key: &str, length: u64) -> Result<Option<(Vec<u8>, String, u64)>> {
+        let Found::Yes(answer) = self.read(bucket, key, |get| get.range(format!("bytes=-{length}"))).await?
+        else {
+            return Ok(None);
+        };
+        let size = answer.content_range.as_deref().and_then(|range| range.rsplit('/').next()?.parse().ok());
+        let bytes = collect(answer.body, bucket, key).await?;
+        let size = size.unwrap_or(bytes.len() as u64);
+        Ok(Some((bytes, answer.e_tag.unwrap_or_default(), size)))
+    }
+
     /// Begins to read an object. `ask` adds what the request wants besides.
     async fn read(
         &self,
@@ -441,10 +453,21 @@ impl Store {
         &self,
         bucket: &str,
         key: &str,
+        change: impl AsyncFnMut(Option<&[u8]>) -> Result<Option<Vec<u8>>>,
+    ) -> Result<bool> {
+        self.change_known(bucket, key, None, change).await
+    }
+
+    /// Does the same as [`Self::change`], but first tries it with a version that was read earlier.
+    pub async fn change_known(
+        &self,
+        bucket: &str,
+        key: &str,
+        mut known: Option<Object>,
         mut change: impl AsyncFnMut(Option<&[u8]>) -> Result<Option<Vec<u8>>>,
     ) -> Result<bool> {
         for attempt in 0..CHANGE_TRIES {
-            let found = self.get(bucket, key).await?;
+            let found = if known.is_some() { known.take() } else { self.get(bucket, key).await? };
             let Some(body) = change(found.as_ref().map(|object| object.body.as_slice())).await? else {
                 return Ok(false);
             };

@@ -19,7 +19,7 @@ use cdkd_core::template::Lookups;
 use cdkd_core::{Code, Error, Result};
 use futures::future::{self, Either};
 use futures::{StreamExt as _, TryStreamExt as _};
-use indexmap::IndexMap;
+
 use serde::Serialize;
 
 use crate::edge::Invocation;
@@ -154,17 +154,22 @@ impl RunDocuments<'_> {
         run::read(key, &self.body(key).await?, digest)
     }
 
-    /// Does work on a stack, and meanwhile reads the documents that [`planned`](Self::planned) will need. They are
+    /// Does work on a stack, and meanwhile reads its templates and the documents about it whose names are `wanted`. They are
     /// checked when they are used. One that has not been read by then is read again, and the work never waits for
     /// one that it does not use.
-    pub async fn while_reading_ahead<T>(&self, stack: &StackRef, work: impl Future<Output = T>) -> T {
-        match future::select(pin!(work), pin!(self.read_ahead(stack))).await {
+    pub async fn while_reading_ahead<T>(
+        &self,
+        stack: &StackRef,
+        wanted: fn(&str) -> bool,
+        work: impl Future<Output = T>,
+    ) -> T {
+        match future::select(pin!(work), pin!(self.read_ahead(stack, wanted))).await {
             Either::Left((done, _)) => done,
             Either::Right(((), work)) => work.await,
         }
     }
 
-    async fn read_ahead(&self, stack: &StackRef) {
+    async fn read_ahead(&self, stack: &StackRef, wanted: fn(&str) -> bool) {
         let read_ahead = &self.invocation.read_ahead;
         let read = async |key: String| {
             if let Ok(Some(body)) = self.find(&key).await {
@@ -183,8 +188,9 @@ impl RunDocuments<'_> {
                 templates.digests.keys().map(|path| read(templates.key_of(self.run, &key_of(&root, path))));
             futures::stream::iter(reads).buffered(IN_FLIGHT).collect::<()>().await;
         };
-        let plan = read(self.run.stack_document(&stack.key(), PlanDocument::NAME));
-        futures::join!(plan, templates);
+        let names = stack.documents.keys().filter(|name| wanted(name));
+        let documents = future::join_all(names.map(|name| read(self.run.stack_document(&stack.key(), name))));
+        futures::join!(documents, templates);
     }
 
     async fn body(&self, key: &str) -> Result<Vec<u8>> {
@@ -331,21 +337,10 @@ impl RunDocuments<'_> {
         Ok((document, stack.clone().with_document(name, digest)))
     }
 
-    /// Writes the templates of a stack, and returns their digests. Both are listed by path, as in
-    /// [`Templates::digests`](cdkd_core::run::config::Templates::digests).
-    pub async fn write_templates(
-        &self,
-        stack: &StackConfig,
-        templates: impl IntoIterator<Item = (String, Vec<u8>)>,
-    ) -> Result<IndexMap<String, Digest>> {
-        let root = RecordKey::new(stack.stack.clone(), stack.region.clone());
-        let writes = templates.into_iter().map(|(path, template)| {
-            let key = stack.templates.key_of(self.run, &key_of(&root, &path));
-            async move {
-                let digest = Digest::of(&template);
-                self.put_body(&key, template, Condition::Always).await?;
-                Ok::<_, Error>((path, digest))
-            }
+    /// Writes templates, each with its key ([`StackConfig::set_templates`]).
+    pub async fn write_templates(&self, templates: Vec<(String, Vec<u8>)>) -> Result<()> {
+        let writes = templates.into_iter().map(|(key, template)| async move {
+            self.put_body(&key, template, Condition::Always).await.map(drop)
         });
         futures::stream::iter(writes).buffered(IN_FLIGHT).try_collect().await
     }

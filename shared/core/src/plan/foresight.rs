@@ -69,7 +69,7 @@ impl<'a> PlannedResources<'a> {
     }
 
     /// Evaluates something as if every value that may change did change.
-    pub(super) fn at_worst<T>(&self, evaluate: impl FnOnce() -> T) -> T {
+    pub(crate) fn at_worst<T>(&self, evaluate: impl FnOnce() -> T) -> T {
         self.assumes_change.set(true);
         let evaluated = evaluate();
         self.assumes_change.set(false);

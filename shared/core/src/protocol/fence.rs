@@ -83,6 +83,8 @@ enum Entering {
     Starting {
         hold: bool,
     },
+    /// The journal is read together with the first look at the lock.
+    Looking(Hold),
     Holding(Hold),
     Reading,
     /// The journal as it was read, the end of the fence that is being stored, and that of the last fence of others.
@@ -108,6 +110,26 @@ impl Enter {
     fn on(mut self, doing: Entering, effect: Effect) -> Next<Self> {
         self.doing = doing;
         Next::go(self, effect)
+    }
+
+    fn look(mut self, now: i64) -> Next<Self> {
+        match self.lease.hold().step(now, Vec::new()) {
+            Next::Go(hold, effects) => {
+                self.doing = Entering::Looking(hold);
+                Next::Go(self, [vec![Effect::ReadJournal], effects].concat())
+            }
+            ended @ Next::End(_) => self.holding(ended),
+        }
+    }
+
+    /// Goes on with the journal that was read, unless the lock needs more than a look.
+    fn looked(self, now: i64, hold: Hold, replies: Vec<Reply>) -> Next<Self> {
+        let mut replies = replies.into_iter();
+        match (replies.next(), hold.step(now, replies.collect())) {
+            (Some(Reply::Journal(journal)), Next::End(Ok(_))) => self.fence(now, journal),
+            (Some(Reply::Failed(error)), Next::End(Ok(_))) => Next::failed(error),
+            (_, next) => self.holding(next),
+        }
     }
 
     fn read(mut self) -> Next<Self> {
@@ -258,9 +280,9 @@ impl Machine for Enter {
         let doing = self.doing.clone();
         match doing {
             Entering::Starting { hold: true } => {
-                let hold = self.lease.hold();
-                return self.holding(hold.step(now, Vec::new()));
+                return self.look(now);
             }
+            Entering::Looking(hold) => return self.looked(now, hold, replies),
             Entering::Starting { hold: false } => return self.read(),
             Entering::Holding(hold) => return self.holding(hold.step(now, replies)),
             Entering::HoldingOn(entered, hold) => return self.holding_on(hold.step(now, replies), entered),

@@ -3,6 +3,7 @@
 use super::apply::{DoneStep, Work};
 use super::finish::{Outcome, StackSummary};
 use super::publish::{Evaluation, record_deploy, record_outputs, record_reads};
+use super::stack::BoundStack;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::plan::{Operation, Plan};
@@ -19,6 +20,23 @@ pub fn commit(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, 
     record_deploy(records, plan, evaluation, true);
     records.record.finish_arrivals();
     evaluation.left_over || exports_left
+}
+
+/// Returns the warnings about a stack that is deployed. `record` is its record before the commit.
+pub fn warnings(
+    (plan, stack): (&Plan, &BoundStack),
+    evaluation: &Evaluation,
+    record: &Record,
+    steps: &[DoneStep],
+) -> Vec<String> {
+    let mut warnings = plan.warnings.clone();
+    warnings.extend(plan.retained_unreported(record, steps));
+    warnings.extend(steps.iter().filter_map(|step| step.warning.clone()));
+    warnings.extend(evaluation.warnings().cloned());
+    warnings.extend(stack.parameters.unmatched.iter().map(|name| {
+        format!("parameter `{name}`: its AllowedPattern is not understood here and was not checked")
+    }));
+    warnings
 }
 
 /// The facts from which the row of a deployed stack is made.

@@ -14,6 +14,7 @@ use crate::error::{Cause, Code, Error, Result};
 use crate::input::options::{OnExportChange, Patience, Wait, is_default};
 use crate::name::{LogicalId, RecordKey, Region, StackName};
 use crate::plan::Retained;
+use crate::state::tree::key_of;
 use crate::template::Lookups;
 
 /// What a run has to do.
@@ -212,6 +213,24 @@ impl DeployTask {
     pub fn stack(&self, key: &RecordKey) -> Result<&StackConfig> {
         let found = self.stacks.iter().find(|stack| stack.stack == key.stack && stack.region == key.region);
         found.ok_or_else(|| Error::new(Code::InvalidState, format!("the run has no stack {key}")))
+    }
+}
+
+impl StackConfig {
+    /// Notes the digests of the templates, which are given by path. Returns them with the keys under which they have to be written.
+    pub fn set_templates(
+        &mut self,
+        run: &Run,
+        templates: impl IntoIterator<Item = (String, Vec<u8>)>,
+    ) -> Vec<(String, Vec<u8>)> {
+        let (root, mut placed) = (RecordKey::new(self.stack.clone(), self.region.clone()), Vec::new());
+        self.templates.digests.clear();
+        for (path, template) in templates {
+            let key = self.templates.key_of(run, &key_of(&root, &path));
+            self.templates.digests.insert(path, Digest::of(&template));
+            placed.push((key, template));
+        }
+        placed
     }
 }
 

@@ -12,7 +12,9 @@
 //! | [`rewrite`] | [`config`], [`assets`] | where assets go, and the references to them |
 //! | [`begin`] | `begun.json` | whether the run waits in line ([`line`]), and the order of its clean-up ([`order`]) |
 //! | [`prepare`] | `prepared.json` | which exports stay until the clean-up |
+//! | `prepare` of a deploy | `unchanged.json` | which stacks skip all later steps ([`unchanged`]) |
 //! | [`review`] | `prepared.json` | whether the plan is approved ([`saved_plan`]), and which resources move ([`moves`]) |
+//! | `wait`, `signal` | `waiter.json`, `signal.json` | when a stack takes its [`turn`] |
 //! | [`resolve`] | `plan.json` | the plan of a stack, and what its records say before it is carried out ([`intent`]) |
 //! | `resolve` of a dry run | `plan.txt`, `result.json` | what a destroy would delete, retain and be refused for ([`destroy`]) |
 //! | [`apply`] | `done/` | what happens after a resource failed |
@@ -55,6 +57,8 @@ pub mod saved_plan;
 pub mod settling;
 pub mod stack;
 pub mod timeline;
+pub mod turn;
+pub mod unchanged;
 
 use std::collections::BTreeMap;
 use std::fmt;

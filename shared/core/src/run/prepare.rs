@@ -46,6 +46,9 @@ pub struct PreparedStack {
     pub recreate: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bound: Option<Bound>,
+    /// Whether the stack skips all later steps. For the others, it counts as a stack outside of the run.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unchanged: bool,
 }
 
 impl Prepared {

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value};
 
 use super::begin::stack_id_of;
-use super::stack::PlannedStack;
+use super::stack::BoundStack;
 use crate::error::Result;
 use crate::name::RecordKey;
 use crate::plan::{Plan, Recorded, is_wanted_in};
@@ -55,8 +55,13 @@ impl Evaluation {
     ///
     /// # Errors
     /// Returns the errors of [`StackTree::outputs`] and [`exports::publish`].
-    pub fn of(planned: &PlannedStack, tree: &StackTree<'_>, record: &Record, stack_id: &str) -> Result<Self> {
-        let known = ValueSources { resources: &Recorded(record), imports: &planned.plan.imports };
+    pub fn of(
+        (plan, bound): (&Plan, &BoundStack),
+        tree: &StackTree<'_>,
+        record: &Record,
+        stack_id: &str,
+    ) -> Result<Self> {
+        let known = ValueSources { resources: &Recorded(record), imports: &plan.imports };
         let mut stacks = BTreeMap::new();
         for (path, stack) in tree.stacks() {
             let root = path.is_empty();
@@ -64,13 +69,13 @@ impl Evaluation {
                 stack_id: if root { stack_id_of(record, stack_id) } else { stack.pseudo.stack_id.clone() },
                 parameters: tree.parameters(path, known)?.stored(),
                 tags: tree.tags(path, known)?,
-                termination_protection: root && planned.stack.inputs.config.termination_protection,
+                termination_protection: root && bound.inputs.config.termination_protection,
                 ..Deploy::default()
             };
             let reads = tree.reads(path, ValueSources::nothing())?;
             let evaluated = StackEvaluation {
                 published: exports::publish(&tree.outputs(path, known)?)?,
-                reads: planned.plan.imports.of(&reads, &stack.pseudo.account),
+                reads: plan.imports.of(&reads, &stack.pseudo.account),
                 deploy,
             };
             stacks.insert(path.to_owned(), evaluated);

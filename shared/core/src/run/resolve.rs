@@ -374,10 +374,14 @@ impl UnplannedStack {
                     exports.retain(|name| listing.export_names().any(|kept| kept == name));
                     step.exports.extend(exports);
                 }
-                parts.insert(
-                    path.to_owned(),
-                    StackChanges::new(&before, listing, &references, &doomed, reads),
+                let mut changes = StackChanges::new(&before, listing, &references, &doomed, reads);
+                // Outputs that cannot be evaluated without the values that may change are not certain either.
+                let at_worst = foreseen.at_worst(|| tree.outputs(path, known));
+                changes.find_certain(
+                    &at_worst.map(|outputs| exports::listing(&outputs)).unwrap_or_default(),
+                    &plan,
                 );
+                parts.insert(path.to_owned(), changes);
             }
         }
         plan.publishes = !plan.moved.is_empty()
@@ -497,6 +501,8 @@ pub struct StackChanges {
     pub difference: Difference,
     /// What the stack reads from others, as its record will list it.
     pub reads: imports::Reads,
+    /// The outputs and exports whose values no step can change or take away.
+    pub certain: BTreeSet<String>,
 }
 
 impl StackChanges {
@@ -511,7 +517,18 @@ impl StackChanges {
         reads: imports::Reads,
     ) -> Self {
         let difference = exports::difference(before, &listing, references, doomed);
-        Self { listing, difference, reads }
+        Self { listing, difference, reads, certain: BTreeSet::new() }
+    }
+
+    /// `at_worst` is the listing in which all values are unknown that the plan may change.
+    fn find_certain(&mut self, at_worst: &OutputRows, plan: &Plan) {
+        let known = at_worst.rows.iter().filter(|(_, row)| row.value.stored().is_ok());
+        self.certain = known.map(|(name, _)| name.clone()).collect();
+        let lost = self.difference.lost();
+        let at_risk = plan.applies.iter().flat_map(|step| &step.exports);
+        for name in lost.iter().map(|lost| &lost.name).chain(&self.difference.changed).chain(at_risk) {
+            self.certain.remove(name);
+        }
     }
 }
 

@@ -83,6 +83,16 @@ impl Lookups {
         })
     }
 
+    /// Whether an SSM parameter was asked for that does not exist yet.
+    pub fn lacks_parameters(&self) -> bool {
+        self.missing.as_ref().is_some_and(|missing| !missing.borrow().is_empty())
+    }
+
+    /// Whether an answer depends on resources, which a deploy may change.
+    pub fn reads_resources(&self) -> bool {
+        self.known.borrow().keys().any(|lookup| !matches!(lookup, Lookup::Zones(_)))
+    }
+
     /// Returns the open questions and forgets them.
     pub fn take_asked(&self) -> BTreeSet<Lookup> {
         self.asked.take()

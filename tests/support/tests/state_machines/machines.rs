@@ -8,6 +8,11 @@ use serde_json::{Value, json};
 
 const ROLE: &str = "arn:aws:iam::123456789012:role/stub";
 
+/// The states with which stacks take turns. A route leaves them out, and [`Run::turns`] shows what they did.
+const TURNS: &str = "Does it have to wait?, Wait for its turn, Are its producers applied?, Are its consumers gone?, \
+    Does any stack wait for it?, Signal followers, Stack ended, Wait for consumers, Are its consumers cleaned up?, \
+    Does any clean-up wait for it?, Signal producers, Clean-up ended";
+
 /// All state machines on an emulator of their own.
 pub struct Machines {
     pub aws: LocalAws,
@@ -27,7 +32,7 @@ impl Machines {
             {"Effect": "Allow", "Principal": services, "Action": "sts:AssumeRole"}
         ]});
         let rights = json!({"Version": "2012-10-17", "Statement": [
-            {"Effect": "Allow", "Action": ["lambda:InvokeFunction", "states:StartExecution"], "Resource": "*"}
+            {"Effect": "Allow", "Action": ["lambda:InvokeFunction", "states:StartExecution", "states:SendTaskSuccess"], "Resource": "*"}
         ]});
         let (trust, rights) = (trust.to_string(), rights.to_string());
         api.query(Query::Iam, "CreateRole", &[("RoleName", "stub"), ("AssumeRolePolicyDocument", &trust)])?;
@@ -125,7 +130,7 @@ impl Run {
                             .unwrap();
                     route.push(format!("{}:", input["ref"]["stack"].as_str().unwrap()));
                 }
-                route.push(name.to_owned());
+                route.extend(TURNS.split(", ").all(|turn| turn != name).then(|| name.to_owned()));
                 if event["type"] == "MapStateEntered" {
                     maps.insert(name.to_owned(), id);
                 }
@@ -146,7 +151,9 @@ impl Run {
             let id = entered.next().unwrap()["id"].as_u64().unwrap();
             let iterations: Vec<String> = order
                 .range((id, 0)..(id + 1, 0))
-                .map(|(_, iteration)| routes[&Some(*iteration)].join(", ").replacen(":,", ":", 1))
+                // An iteration may have been ended before it did anything.
+                .filter_map(|(_, iteration)| routes.get(&Some(*iteration)).filter(|route| route.len() > 1))
+                .map(|route| route.join(", ").replacen(":,", ":", 1))
                 .collect();
             route.push(if iterations.is_empty() {
                 name
@@ -211,6 +218,22 @@ impl Run {
             }
         }
         largest
+    }
+
+    /// Returns the stacks that have waited in a phase, each with those for which it has waited: `"Jobs Db, Web Db"`.
+    pub fn turns(&self, phase: &str) -> String {
+        let waits = self.payloads("save-state", "wait").into_iter().filter(|it| it["phase"] == phase);
+        let mut turns: Vec<String> = waits
+            .map(|wait| {
+                let ids = wait["after"].as_array().unwrap().iter().chain([&wait["stack"]["stack"]]);
+                let mut names: Vec<_> =
+                    ids.map(|id| id.as_str().unwrap().split('/').next().unwrap()).collect();
+                names.rotate_right(1);
+                names.join(" ")
+            })
+            .collect();
+        turns.sort();
+        turns.join(", ")
     }
 
     /// Returns the outcome of each stack that `save-state` learns at the end.

@@ -44,8 +44,8 @@ fn locked(stack: &str) -> Value {
 
 const LOCKED: &str = "Read assembly, Anything to deploy?, Rewrite templates, What is to be done?, Lock stacks, May the run go on?";
 /// The first states of a run of several stacks. A single stack is not prepared.
-const HEAD: &str = "Read assembly, Anything to deploy?, Rewrite templates, What is to be done?, Lock stacks, \
-                    May the run go on?, Prepare";
+const HEAD: &str = "Read assembly, Anything to deploy?, Rewrite templates, What is to be done?, Check for changes, \
+                    Is everything unchanged?, Lock stacks, May the run go on?, Prepare";
 const APPLY: &str = "Resolve, Anything to change?, Apply, Applied?, Is anything left to delete?, Publish, \
                      Does the run still use it?";
 /// The states of a stack without deletes, which is committed as soon as it is applied.
@@ -54,8 +54,8 @@ const COMMITTED: &str =
 const AT_ONCE: &str = "Clean up at once, Cleaned up at once?, Commit at once";
 const CLEAN_UP: &str = "May it be cleaned up?, Clean up, Cleaned up?, Commit";
 const HOLD_BACK: &str = "May it be cleaned up?, Commit";
-const NEXT: &str = "Another level?";
-const NEXT_UP: &str = "Another level to clean up?";
+const ANY_HELD: &str = "Is any clean-up held?";
+const ALL_STARTED: &str = "Were all started?";
 const GOOD: &str = "Finish, Did every stack succeed?, Deployed";
 const BAD: &str = "Finish, Did every stack succeed?, Deploy failed";
 
@@ -71,7 +71,7 @@ fn held() -> String {
 
 /// Returns the route of a deploy of `Web` alone.
 fn alone(states: &str) -> String {
-    format!("{LOCKED}, Deploy level [Web: {states}], {NEXT}, {GOOD}")
+    format!("{LOCKED}, Deploy stacks [Web: {states}], {ANY_HELD}, {GOOD}")
 }
 
 #[test]
@@ -146,7 +146,7 @@ fn deploys_of_one_stack() {
         &alone(published),
     );
     let not_applied = |states: &str| {
-        format!("{LOCKED}, Deploy level [Web: {states}, Abort apply, Apply failed], {NEXT}, {BAD}")
+        format!("{LOCKED}, Deploy stacks [Web: {states}, Abort apply, Apply failed], {ANY_HELD}, {BAD}")
     };
     let run = deploy(json!({"resolve": [failure("Throttled")]}), &not_applied("Resolve"));
     assert_eq!(run.outcome.error.as_deref(), Some("Throttled"));
@@ -177,7 +177,7 @@ fn deploys_of_one_stack() {
     // The clean-up fails, then the commit.
     let not_cleaned = |states: &str| {
         format!(
-            "{LOCKED}, Deploy level [Web: {states}, Abort clean-up at once, Clean-up at once failed], {NEXT}, {BAD}"
+            "{LOCKED}, Deploy stacks [Web: {states}, Abort clean-up at once, Clean-up at once failed], {ANY_HELD}, {BAD}"
         )
     };
     let run = deploy(
@@ -299,7 +299,7 @@ fn deploys_that_end_early() {
     let two = levels("Db; Web Db");
     let run = deploy(
         json!({"levels": two, "script": {"save-state begin": [failure("StackLocked")]}}),
-        "Read assembly, Anything to deploy?, Rewrite templates, What is to be done?, Lock stacks, Abort all, Deploy failed",
+        &HEAD.replace("May the run go on?, Prepare", "Abort all, Deploy failed"),
     );
     assert_eq!(run.outcome.error.as_deref(), Some("StackLocked"));
     let abort = run.payload("save-state", "abort");
@@ -314,9 +314,11 @@ fn deploys_that_end_early() {
     let run = deploy(
         json!({"levels": two, "script": {"save-state begin": [{"recover": true}],
                "provision recover Db": [failed("m")]}}),
-        "Read assembly, Anything to deploy?, Rewrite templates, What is to be done?, Lock stacks, May the run go on?, Recover stacks \
-         [Db: Recover, Recovered?, Stack not recovered; Web: Recover, Recovered?, Stack recovered], \
-         Did all recover?, Abort all, Deploy failed",
+        &HEAD.replace(
+            "Prepare",
+            "Recover stacks [Db: Recover, Recovered?, Stack not recovered; Web: Recover, Recovered?, \
+             Stack recovered], Did all recover?, Abort all, Deploy failed",
+        ),
     );
     assert_eq!(run.outcome.error.as_deref(), Some("ProvisioningFailed"));
     let run = deploy(
@@ -326,11 +328,11 @@ fn deploys_that_end_early() {
     );
     assert_eq!(run.outcome.error.as_deref(), Some("StackHasActiveImportsError"));
 
-    // An error that no `Catch` inside a level handles ends the whole run, and every lock is released.
+    // An error that no `Catch` inside a Map handles ends the whole run, and every lock is released.
     let run = deploy(
         json!({"levels": two, "script": {"provision apply": [{"status": null}]}}),
         &format!(
-            "{HEAD}, Deploy level [Db: Resolve, Anything to change?, Apply, Applied?], Abort all, Deploy failed"
+            "{HEAD}, What has it found?, Deploy stacks [Db: Resolve, Anything to change?, Apply, Applied?], Abort all, Deploy failed"
         ),
     );
     assert_eq!(run.outcome.error.as_deref(), Some("States.NoChoiceMatched"));
@@ -350,11 +352,12 @@ fn deploys_of_several_stacks() {
         "Db; Web Db, Jobs Db",
         json!({"provision apply Db": [{"deletes": 1}], "provision apply Jobs": [{"deletes": 2}]}),
         &format!(
-            "{HEAD}, Deploy level [Db: {cleaned}], {NEXT}, Deploy level [Web: {committed}; Jobs: {cleaned}], {NEXT}, \
+            "{HEAD}, What has it found?, Deploy stacks [Db: {cleaned}; Web: {committed}; Jobs: {cleaned}], {ANY_HELD}, \
              {GOOD}"
         ),
     );
     assert_eq!(run.outcomes(), "Db deployed, Web deployed, Jobs deployed");
+    assert_eq!(run.turns("deploy"), "Jobs Db, Web Db");
     assert!(run.payloads("save-state", "release").is_empty());
     assert_eq!(run.payload("resolve", "prepare")["stacks"], json!(["Db", "Web", "Jobs"].map(locked)));
 
@@ -365,12 +368,13 @@ fn deploys_of_several_stacks() {
         "Db; Web Db; Edge Web",
         json!({"users": {"Web": ["Db"], "Edge": ["Web"]}, "resolve Web": holding, "resolve Edge": holding}),
         &format!(
-            "{HEAD}, Deploy level [Db: {committed}], {NEXT}, Deploy level [Web: {held}], {NEXT}, \
-             Deploy level [Edge: {held}], {NEXT}, Clean up level [Web: {CLEAN_UP}], {NEXT_UP}, \
-             Clean up level [Edge: {CLEAN_UP}], {NEXT_UP}, {GOOD}"
+            "{HEAD}, What has it found?, Deploy stacks [Db: {committed}; Web: {held}; \
+             Edge: {held}], {ANY_HELD}, Clean up stacks [Web: {CLEAN_UP}; \
+             Edge: {CLEAN_UP}], {ALL_STARTED}, {GOOD}"
         ),
     );
     assert_eq!(run.outcomes(), "Db deployed, Web deployed, Edge deployed");
+    assert_eq!(run.turns("cleanUp"), "Edge Web");
     let commit = run.payloads("save-state", "commit");
     assert_eq!(commit.iter().map(|it| &it["cleaned"]).collect::<Vec<_>>(), [true, true, true]);
 
@@ -381,8 +385,8 @@ fn deploys_of_several_stacks() {
         json!({"provision apply Db": [failed("m")], "resolve Mail": [{"deletes": 1}],
                "provision apply Mail": [{"deletes": 1}], "resolve Jobs": holding, "users": {"Jobs": ["Edge"]}}),
         &format!(
-            "{HEAD}, Deploy level [Db: {failing}; Mail: {cleaned}], {NEXT}, Deploy level [Jobs: {held}], {NEXT}, \
-             Deploy level, {NEXT}, Clean up level [Jobs: {HOLD_BACK}], {NEXT_UP}, Release, {BAD}"
+            "{HEAD}, What has it found?, Deploy stacks [Db: {failing}; Mail: {cleaned}; Web: Not started; Jobs: {held}; \
+             Edge: Not started], {ANY_HELD}, Clean up stacks [Jobs: {HOLD_BACK}], {ALL_STARTED}, Release, {BAD}"
         ),
     );
     assert_eq!(run.outcome.status, "FAILED");
@@ -403,9 +407,9 @@ fn deploys_of_several_stacks() {
                "resolve Mail": holding, "provision apply Web": [{"deletes": 1}],
                "provision cleanUp Web": [failed("m")], "save-state abort Web": [{"outcome": "deletesPending"}]}),
         &format!(
-            "{HEAD}, Deploy level [Db: {held}; Mail: {held}], {NEXT}, Deploy level [Web: {APPLY}, Clean up at once, \
+            "{HEAD}, What has it found?, Deploy stacks [Db: {held}; Mail: {held}; Web: {APPLY}, Clean up at once, \
              Cleaned up at once?, Abort clean-up at once, Clean-up at once failed; Jobs: {committed}], \
-             {NEXT}, Clean up level [Db: {HOLD_BACK}; Mail: {CLEAN_UP}], {NEXT_UP}, {BAD}"
+             {ANY_HELD}, Clean up stacks [Mail: {CLEAN_UP}; Db: {HOLD_BACK}], {ALL_STARTED}, {BAD}"
         ),
     );
     assert_eq!(run.outcomes(), "Db deletesPending, Mail deployed, Web deletesPending, Jobs deployed");
@@ -421,20 +425,21 @@ fn deploys_of_several_stacks() {
         json!({"users": {"Net": ["Db"], "Db": ["Web"]}, "resolve Net": holding, "resolve Db": holding,
                "provision cleanUp Db": [failed("m")], "save-state abort Db": [{"outcome": "deletesPending"}]}),
         &format!(
-            "{HEAD}, Deploy level [Net: {held}], {NEXT}, Deploy level [Db: {held}], {NEXT}, \
-             Deploy level [Web: {committed}], {NEXT}, Clean up level [Db: May it be cleaned up?, Clean up, Cleaned up?, \
-             Abort clean-up, Clean-up failed], {NEXT_UP}, Clean up level [Net: {HOLD_BACK}], {NEXT_UP}, {BAD}"
+            "{HEAD}, What has it found?, Deploy stacks [Net: {held}; Db: {held}; \
+             Web: {committed}], {ANY_HELD}, Clean up stacks [Db: May it be cleaned up?, Clean up, Cleaned up?, \
+             Abort clean-up, Clean-up failed; Net: {HOLD_BACK}], {ALL_STARTED}, {BAD}"
         ),
     );
     assert_eq!(run.outcomes(), "Net deletesPending, Db deletesPending, Web deployed");
 
-    // Two stacks fail in two levels. The run reports the first error, although the locks could not be released either.
+    // Two stacks fail. The run reports the first error, although the locks could not be released either.
     let run = deploy(
         "Db, Mail; Web Db, Jobs Mail",
         json!({"provision apply Db": [failed("first")], "provision apply Jobs": [failed("second")],
                "save-state release": [failure("InternalError")]}),
         &format!(
-            "{HEAD}, Deploy level [Db: {failing}; Mail: {committed}], {NEXT}, Deploy level [Jobs: {failing}], {NEXT}, \
+            "{HEAD}, What has it found?, Deploy stacks [Db: {failing}; Mail: {committed}; Web: Not started; \
+             Jobs: {failing}], {ANY_HELD}, \
              Release, {BAD}"
         ),
     );
@@ -452,6 +457,53 @@ fn deploys_of_several_stacks() {
     let regions: Vec<_> =
         rows.as_array().unwrap().iter().map(|row| row["region"].as_str().unwrap()).collect();
     assert_eq!(regions, ["us-east-1", "eu-west-1"]);
+}
+
+#[test]
+fn turns_and_unchanged_stacks() {
+    let machines = Machines::start().unwrap();
+    let deploy = |levels_: &str, script: Value, route: &str| {
+        let route = format!("{HEAD}, What has it found?, {route}");
+        machines.check("cdkd-deploy", &json!({"levels": levels(levels_), "script": script}), &route)
+    };
+    let unchanged = |stack: &str| json!({"stack": stack, "region": "us-east-1", "outcome": "unchanged"});
+
+    let script = json!({"resolve check": [{"unchanged": [unchanged("Db"), unchanged("Web")]}]});
+    let route = HEAD.replace("Lock stacks, May the run go on?, Prepare", GOOD);
+    let run =
+        machines.check("cdkd-deploy", &json!({"levels": levels("Db; Web Db"), "script": script}), &route);
+    assert_eq!(run.outcomes(), "Db unchanged, Web unchanged");
+    let script = json!({"resolve prepare": [{"unchanged": [unchanged("Db"), unchanged("Web")]}]});
+    let run =
+        deploy("Db; Web Db", script, &format!("Release unchanged stacks, Deploy stacks, {ANY_HELD}, {GOOD}"));
+    assert_eq!(run.outcomes(), "Db unchanged, Web unchanged");
+
+    // An unchanged stack counts as cleaned up, and the stack after it waits for the one before it.
+    let needs = json!({"Web/us-east-1": ["Net/us-east-1"], "Jobs/us-east-1": []});
+    let run = deploy(
+        "Net, Mail; Db Net, Jobs Mail; Web Db",
+        json!({"resolve prepare": [{"unchanged": [unchanged("Db"), unchanged("Mail")], "needs": needs}],
+               "resolve Net": [{"held": true}], "users": {"Net": ["Db"]}}),
+        &format!(
+            "Release unchanged stacks, Deploy stacks [Net: {}; Jobs: {COMMITTED}; Web: {COMMITTED}], {ANY_HELD}, \
+             Clean up stacks [Net: {CLEAN_UP}], {ALL_STARTED}, {GOOD}",
+            held()
+        ),
+    );
+    assert_eq!(run.payload("save-state", "release")["stacks"], json!([locked("Mail"), locked("Db")]));
+    assert_eq!(run.turns("deploy"), "Web Net");
+
+    // A stack that cannot wait fails alone. If one cannot tell those that wait, the run ends.
+    let run = deploy(
+        "Db; Web Db",
+        json!({"save-state wait": [failure("AccessDenied")]}),
+        &format!("Deploy stacks [Db: {COMMITTED}; Web: Abort apply, Apply failed], {ANY_HELD}, {BAD}"),
+    );
+    assert_eq!(run.outcome.error.as_deref(), Some("AccessDenied"));
+    let script = json!({"save-state signal": [failure("AccessDenied")]});
+    let run = machines.run("cdkd-deploy", &json!({"levels": levels("Db; Web Db"), "script": script}));
+    assert!(run.route().ends_with("Abort all, Deploy failed"), "{}", run.route());
+    assert_eq!(run.outcome.error.as_deref(), Some("AccessDenied"));
 }
 
 /// Rule U4: each step gets the digests of all documents that the steps before have written.
@@ -503,7 +555,7 @@ fn destroys() {
         "Web",
         json!({"provision cleanUp": [{"status": "more"}, {"status": "done"}]}),
         &format!(
-            "{head}, Destroy level [Web: Resolve, Clean up, Cleaned up?, Clean up, Cleaned up?, Commit], {NEXT}, {good}"
+            "{head}, Destroy stacks [Web: Resolve, Clean up, Cleaned up?, Clean up, Cleaned up?, Commit], {ALL_STARTED}, {good}"
         ),
     );
     assert_eq!(run.outcome.output.as_ref().unwrap()["stacks"][0]["outcome"], "destroyed");
@@ -512,7 +564,7 @@ fn destroys() {
         "Web",
         json!({"save-state begin": [{"wait": 2}, {}]}),
         &format!(
-            "Lock stacks, May the run go on?, Wait in line, {head}, Destroy level [Web: {gone}], {NEXT}, {good}"
+            "Lock stacks, May the run go on?, Wait in line, {head}, Destroy stacks [Web: {gone}], {ALL_STARTED}, {good}"
         ),
     );
     destroy(
@@ -520,7 +572,7 @@ fn destroys() {
         json!({"save-state begin": [{"recover": true}]}),
         &format!(
             "Lock stacks, May the run go on?, Recover stacks [Web: Recover, Recovered?, Stack recovered], \
-             Did all recover?, Prepare, Destroy level [Web: {gone}], {NEXT}, {good}"
+             Did all recover?, Prepare, Destroy stacks [Web: {gone}], {ALL_STARTED}, {good}"
         ),
     );
 
@@ -535,19 +587,20 @@ fn destroys() {
         "Edge Web; Web Db; Db",
         json!({}),
         &format!(
-            "{head}, Destroy level [Edge: {gone}], {NEXT}, Destroy level [Web: {gone}], {NEXT}, \
-             Destroy level [Db: {gone}], {NEXT}, {good}"
+            "{head}, Destroy stacks [Edge: {gone}; Web: {gone}; \
+             Db: {gone}], {ALL_STARTED}, {good}"
         ),
     );
     assert_eq!(run.outcomes(), "Edge destroyed, Web destroyed, Db destroyed");
+    assert_eq!(run.turns("destroy"), "Db Web, Web Edge");
 
     // The consumer fails, so neither its producer nor the producer of that one is destroyed. The other stacks are.
     let run = destroy(
         "Web Db, Jobs Mail; Db Net, Mail; Net",
         json!({"provision cleanUp Web": [failed("m")]}),
         &format!(
-            "{head}, Destroy level [Web: Resolve, Clean up, Cleaned up?, Abort stack, Stack failed; Jobs: {gone}], \
-             {NEXT}, Destroy level [Mail: {gone}], {NEXT}, Destroy level, {NEXT}, Release, {bad}"
+            "{head}, Destroy stacks [Web: Resolve, Clean up, Cleaned up?, Abort stack, Stack failed; Jobs: {gone}; \
+             Db: Not started; Mail: {gone}; Net: Not started], {ALL_STARTED}, Release, {bad}"
         ),
     );
     assert_eq!(
@@ -671,10 +724,10 @@ fn a_hundred_stacks() {
     };
     let deploys = "cdkd-deploy";
     let unchanged = json!({"resolve": [{"outcome": "unchanged", "applies": 0}]});
-    let run = check(deploys, "unchanged", &ten, unchanged, 40);
+    let run = check(deploys, "unchanged", &ten, unchanged, 60);
     assert!(run.outcome.succeeded(), "{}", run.outcome);
     let changed = json!({"provision apply": [{"deletes": 1}]});
-    let run = check(deploys, "changed, in a chain", &chain, changed, 60);
+    let run = check(deploys, "changed, in a chain", &chain, changed, 80);
     assert!(run.outcome.succeeded(), "{}", run.outcome);
     assert_eq!(run.outcome.output.unwrap()["stacks"].as_array().unwrap().len(), 100);
     let run = check("cdkd-destroy", "destroyed", &consumers_first, json!({}), 60);

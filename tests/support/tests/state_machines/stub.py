@@ -5,7 +5,8 @@ each call writes one document.
 
 A script maps "function", "function action" or "function action Stack" to a list of answers, one for each call. The
 last answer repeats. A field that is null is left out of the usual answer, and {"raise": [type, message]} fails the
-call. "users" in the script maps a stack to those whose records import from it.
+call. "users" in the script maps a stack to those whose records import from it. The actions "wait" and "signal" work as
+the real ones, with files in the place of documents.
 
 The input of an execution may also contain the "levels" of the run. Without them there is only the stack Web.
 "publish" is what rewrite-template answers, and "publishOnly" and "cloudFormationStacks" what read-assembly answers.
@@ -14,9 +15,13 @@ This program speaks the Runtime API itself, because a managed runtime of the emu
 failures.
 """
 
+import hashlib
+import hmac
 import json
 import os
 import tempfile
+import time
+import urllib.error
 import urllib.request
 
 WEB = {"stack": "Web", "region": "us-east-1", "needs": []}
@@ -38,11 +43,15 @@ def usual(function, action, event, run):
         return of_search(action, event, run)
     if function == "publish-assets":
         return {"done": True, "published": 2, "skipped": 1, "left": 0, "stacks": []}
+    if action in ("wait", "signal"):
+        return take_turns({**event, **event.get("turn", {})}, run)
     if "stack" in event:
         stack = written(event["stack"], f"{function} {action}".strip())
         return {**of_stack(function, action, event, run), "stack": stack}
     if action == "release":
         return {}
+    if action == "check":
+        return {"run": run}
     if action == "prepare":
         return {"run": written(run, "prepare")}
     if action == "begin":
@@ -64,6 +73,54 @@ def usual(function, action, event, run):
     if action == "finish":
         return {"answer": {"outcome": run["operation"], "stacks": event["rows"]}}
     return {"answer": {"outcome": "planned", "stacks": event["stacks"]}}
+
+
+def take_turns(event, run):
+    def path(kind, stack):
+        return os.path.join(tempfile.gettempdir(), f"{run['name']} {event['phase']} {kind} {stack.replace('/', ' ')}")
+
+    def read(kind, stack):
+        try:
+            with open(path(kind, stack)) as file:
+                return json.load(file)
+        except FileNotFoundError:
+            return None
+
+    own = f"{event['stack']['stack']}/{event['stack']['region']}"
+    with open(path("new", own), "w") as file:
+        json.dump(event, file)
+    os.rename(path("new", own), path(event["action"], own))
+    for waiter in filter(None, (read("wait", stack) for stack in event.get("followers", [own]))):
+        before = [(read("signal", stack) or {}).get("succeeded") for stack in waiter["after"]]
+        if False in before or None not in before:
+            resume(waiter["token"], {"go": False not in before})
+    return {}
+
+
+def signed(headers, body):
+    now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+    headers = {**headers, "host": os.environ["AWS_ENDPOINT_URL"].split("/")[2], "x-amz-date": now,
+               "x-amz-security-token": os.environ["AWS_SESSION_TOKEN"]}
+    names, scope = ";".join(sorted(headers)), f"{now[:8]}/us-east-1/states/aws4_request"
+    lines = [f"{name}:{value}" for name, value in sorted(headers.items())]
+    request = "\n".join(["POST", "/", "", *lines, "", names, hashlib.sha256(body).hexdigest()])
+    text = "\n".join(["AWS4-HMAC-SHA256", now, scope, hashlib.sha256(request.encode()).hexdigest()])
+    key = f"AWS4{os.environ['AWS_SECRET_ACCESS_KEY']}".encode()
+    for part in [*scope.split("/"), text]:
+        key = hmac.digest(key, part.encode(), "sha256")
+    fields = f"Credential={os.environ['AWS_ACCESS_KEY_ID']}/{scope}, SignedHeaders={names}, Signature={key.hex()}"
+    return {**headers, "authorization": f"AWS4-HMAC-SHA256 {fields}"}
+
+
+def resume(token, output):
+    body = json.dumps({"taskToken": token, "output": json.dumps(output)}).encode()
+    target = {"x-amz-target": "AWSStepFunctions.SendTaskSuccess", "content-type": "application/x-amz-json-1.0"}
+    headers = signed(target, body)
+    try:
+        urllib.request.urlopen(urllib.request.Request(os.environ["AWS_ENDPOINT_URL"], body, headers)).close()
+    except urllib.error.HTTPError as error:
+        if b"TaskDoesNotExist" not in (said := error.read()):
+            raise Failure("AccessDenied", said.decode()) from None
 
 
 def of_search(action, event, run):

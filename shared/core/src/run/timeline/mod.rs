@@ -6,8 +6,12 @@
 mod page;
 
 use super::apply::DoneStep;
+use std::collections::BTreeSet;
+
 use super::config::StackOfLevel;
-use super::finish::{RunResult, StackResult};
+use super::finish::RunResult;
+use super::order::id;
+use crate::schedule::reachable;
 
 /// The last part of the key of the page.
 pub const NAME: &str = "timeline.html";
@@ -24,6 +28,7 @@ struct Timeline<'r> {
     bars: Vec<Bar<'r>>,
     /// The positions of the bars on the critical path, from the first to the last.
     critical_path: Vec<usize>,
+    related: Pairs,
 }
 
 /// A step as the page shows it.
@@ -32,7 +37,6 @@ struct Bar<'r> {
     failed: bool,
     /// The position of the stack in the result.
     stack: usize,
-    level: Option<usize>,
 }
 
 impl Bar<'_> {
@@ -45,14 +49,13 @@ impl<'r> Timeline<'r> {
     fn of(result: &'r RunResult, levels: &[Vec<StackOfLevel>]) -> Self {
         let mut bars = Vec::new();
         for (stack, row) in result.stacks.iter().enumerate() {
-            let level = levels.iter().position(|level| level.iter().any(|other| is_same(other, row)));
             let done = row.steps.iter().flatten().map(|step| (step, false));
             let failed = row.failed.iter().map(|step| (step, true));
-            bars.extend(done.chain(failed).map(|(step, failed)| Bar { step, failed, stack, level }));
+            bars.extend(done.chain(failed).map(|(step, failed)| Bar { step, failed, stack }));
         }
         bars.sort_by_key(|bar| (bar.step.started, bar.end()));
-        let critical_path = critical_path(&bars);
-        Self { bars, critical_path }
+        let related = related(result, levels);
+        Self { critical_path: critical_path(&bars, &related), bars, related }
     }
 
     fn start(&self) -> i64 {
@@ -64,31 +67,49 @@ impl<'r> Timeline<'r> {
     }
 }
 
-fn is_same(stack: &StackOfLevel, row: &StackResult) -> bool {
-    stack.stack == row.row.stack && stack.region == row.row.region
+/// Pairs of positions of stacks in the result.
+type Pairs = BTreeSet<(usize, usize)>;
+
+/// Returns the stacks of which one needs the other, directly or through others. Only those wait for each other.
+fn related(result: &RunResult, levels: &[Vec<StackOfLevel>]) -> Pairs {
+    let ids: Vec<String> = result.stacks.iter().map(|stack| id(&stack.row.key())).collect();
+    let needs = |position: &usize| {
+        let row = result.stacks.get(*position).map(|stack| &stack.row);
+        let is_it =
+            |it: &&StackOfLevel| row.is_some_and(|row| row.stack == it.stack && row.region == it.region);
+        let needs = levels.iter().flatten().filter(is_it).flat_map(|stack| &stack.needs);
+        needs.filter_map(|need| ids.iter().position(|id| id == need)).collect()
+    };
+    let direct: Vec<Vec<usize>> = (0..ids.len()).map(|position| needs(&position)).collect();
+    let of = |stack: usize| {
+        let others = reachable([stack], |it: &usize| direct.get(*it).cloned().unwrap_or_default());
+        others.into_iter().flat_map(move |other| [(stack, other), (other, stack)])
+    };
+    (0..ids.len()).flat_map(of).collect()
 }
 
 /// Returns the steps that decided how long the run took: the one that ended last, the one because of which it
 /// did not start earlier, and so on, the first one first.
-fn critical_path(bars: &[Bar<'_>]) -> Vec<usize> {
+fn critical_path(bars: &[Bar<'_>], related: &Pairs) -> Vec<usize> {
     let last = (0..bars.len()).max_by_key(|position| bars.get(*position).map(Bar::end));
-    let mut path: Vec<usize> = std::iter::successors(last, |position| reason(bars, *position)).collect();
+    let mut path: Vec<usize> =
+        std::iter::successors(last, |position| reason(bars, related, *position)).collect();
     path.reverse();
     path
 }
 
 /// Returns the step because of which another one did not start earlier. It comes before that one in `bars`.
-fn reason(bars: &[Bar<'_>], position: usize) -> Option<usize> {
+fn reason(bars: &[Bar<'_>], related: &Pairs, position: usize) -> Option<usize> {
     let (earlier, later) = bars.split_at_checked(position)?;
     let bar = later.first()?;
     let waited_for = bar.step.waited_for.as_ref();
     let needed = |other: &Bar<'_>| other.stack == bar.stack && Some(&other.step.logical_id) == waited_for;
     earlier.iter().rposition(needed).or_else(|| {
-        // The step waited for its turn, for the deletes or the rollback to begin, or for the stacks of other
-        // levels. All of this ends when another step does. Stacks of the same level do not wait for each
-        // other.
+        // The step waited for its turn, for the deletes or the rollback to begin, or for a related stack. All of this ends when
+        // another step does.
         let gave_way = |other: &Bar<'_>| {
-            other.end() <= bar.step.started && (other.stack == bar.stack || other.level != bar.level)
+            other.end() <= bar.step.started
+                && (other.stack == bar.stack || related.contains(&(other.stack, bar.stack)))
         };
         let before = earlier.iter().enumerate().filter(|(_, other)| gave_way(other));
         before.max_by_key(|(_, other)| other.end()).map(|(position, _)| position)
@@ -134,7 +155,12 @@ mod tests {
     ) -> (RunResult, Vec<Vec<StackOfLevel>>) {
         let run = Run::new("arn:e".into(), "nightly-7".into(), RunOperation::Deploy);
         let key = |stack: &str| RecordKey::parse(stack, "eu-west-1").unwrap();
-        let level = |level: &&str| level.split(' ').map(|stack| StackOfLevel::new(&key(stack), [])).collect();
+        // `C<B` is a stack that needs another.
+        let needing = |stack: &str| {
+            let keys: Vec<RecordKey> = stack.split('<').map(key).collect();
+            StackOfLevel::new(&keys[0], &keys[1..])
+        };
+        let level = |level: &&str| level.split(' ').map(needing).collect();
         let stacks = reports
             .into_iter()
             .map(|(stack, outcome, report)| (StackSummary::new(&key(stack), outcome), Some(report)));
@@ -188,9 +214,9 @@ mod tests {
             (&["A"], "A.a 0+2, A.b 2+3, A.c 5+1 <idle", "a b c"),
             // A dependent may start before the resource is completely done.
             (&["A"], "A.a 0+5, A.b 3+4 <a", "a b"),
-            // Stacks of the next level start after all of this one. Those of one level do not wait for each
-            // other.
-            (&["A B", "C"], "A.a 0+3, B.b 0+5, C.c 7+1", "b c"),
+            // A stack waits only for those that it needs.
+            (&["A B", "C<B"], "A.a 0+3, B.b 0+5, C.c 7+1", "b c"),
+            (&["A B", "C<A"], "A.a 0+3, B.b 0+5, C.c 7+1", "a c"),
             (&["A B"], "A.a 0+3, B.b 4+5", "b"),
             // If the levels are not known, the path stays in its stack.
             (&[], "A.a 0+3, B.b 4+5, B.c 9+1", "b c"),

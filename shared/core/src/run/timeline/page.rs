@@ -205,7 +205,7 @@ fn rows(at: usize, stack: &StackResult, timeline: &Timeline<'_>, scale: &Scale) 
     );
     for (row, position) in positions.iter().enumerate() {
         let Some(bar) = timeline.bars.get(*position) else { continue };
-        let before = reason(&timeline.bars, *position);
+        let before = reason(&timeline.bars, &timeline.related, *position);
         let is_critical = timeline.critical_path.binary_search(position).is_ok();
         let row_before =
             before.filter(|_| is_critical).and_then(|before| positions.binary_search(&before).ok());

@@ -1,0 +1,66 @@
+//! `check` finds out without any lock whether a deploy has nothing to do at all.
+//!
+//! That counts only if no other run works on its stacks or waits for them, before the records are read and after. The deploy is
+//! then the same as one that had locked the stacks for a moment.
+
+use cdkd_aws::edge::Invocation;
+use cdkd_core::Result;
+use cdkd_core::lifecycle::needs_recovery;
+use cdkd_core::name::RecordKey;
+use cdkd_core::run::config::RunConfig;
+use cdkd_core::run::line::Place;
+use cdkd_core::run::{Run, StackRef};
+
+use crate::each;
+use crate::plans::RunPlans;
+use crate::prepare::{PrepareAnswer, find_unchanged, judge};
+
+/// Returns the rows of all stacks, or none. Whatever is wrong is left to the steps under the locks, which report it.
+pub(crate) async fn check(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<PrepareAnswer> {
+    Ok(Box::pin(try_check(invocation, run, stacks)).await.unwrap_or_else(|_| run.clone().into()))
+}
+
+async fn try_check(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<PrepareAnswer> {
+    let (documents, keys) = (invocation.documents(run), stacks.iter().map(StackRef::key).collect::<Vec<_>>());
+    let (config, is_busy_before) =
+        futures::try_join!(documents.read::<RunConfig>(), is_busy(invocation, &keys))?;
+    if is_busy_before {
+        return Ok(run.clone().into());
+    }
+    let unlocked = Run { dry_run: true, ..run.clone() };
+    let plans = Box::pin(RunPlans::new(invocation, &unlocked, &config, stacks)).await?;
+    let unchanged = Box::pin(find_unchanged(invocation, run, &plans, stacks)).await;
+    let is_unfinished = plans
+        .stacks
+        .iter()
+        .any(|(stack, _)| needs_recovery(&stack.record) || stack.record.has_unfinished_moves());
+    if is_unfinished
+        || unchanged.stacks.len() < stacks.len()
+        || judge(&plans, &config).await.is_err()
+        || is_busy(invocation, &keys).await?
+    {
+        // A run asks CloudFormation for its exports only once (rule E14).
+        return Ok(plans.view.keep_foreign_exports(run.clone()).await?.into());
+    }
+    let run = documents.write(&unchanged).await?;
+    Ok(PrepareAnswer { unchanged: unchanged.stacks.into_iter().map(|(row, _)| row).collect(), ..run.into() })
+}
+
+/// Whether one of the stacks has a lock or a journal, or any run waits in line.
+async fn is_busy(invocation: &Invocation, keys: &[RecordKey]) -> Result<bool> {
+    let (store, settings) = (&invocation.aws.store, &invocation.settings);
+    let [line, journals] = [Place::folder(&settings.prefix), RecordKey::journals(&settings.prefix)];
+    // Each lock is looked for by itself, because a listing of all stacks grows with the account.
+    let places: Vec<String> = keys.iter().map(|key| key.lock(&settings.prefix)).collect();
+    let locks = each(&places, |place| store.is_listed(&settings.state_bucket, place));
+    let (locks, line, journals) = futures::try_join!(
+        async { locks.await.into_iter().collect::<Result<Vec<bool>>>() },
+        store.list(&settings.state_bucket, &line),
+        store.list(&settings.state_bucket, &journals)
+    )?;
+    let has_journal = |key: &RecordKey| {
+        let journal = key.journal(&settings.prefix);
+        journals.iter().any(|object| object.key.starts_with(&journal))
+    };
+    Ok(locks.contains(&true) || !line.is_empty() || keys.iter().any(has_journal))
+}

@@ -1,0 +1,101 @@
+//! `wait` and `signal` let a stack take its turn when those before it are through. See [`cdkd_core::run::turn`].
+
+use cdkd_aws::edge::Invocation;
+use cdkd_aws::store::run::RunDocuments;
+use cdkd_core::name::RecordKey;
+use cdkd_core::run::turn::{Phase, Signal, Waiter, may_go};
+use cdkd_core::run::{Document, Run, StackRef};
+use cdkd_core::{Error, Result};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::{all_of, each};
+use cdkd_core::run::order::id;
+
+#[derive(Deserialize)]
+pub(crate) struct WaitPayload {
+    run: Run,
+    stack: StackRef,
+    phase: Phase,
+    after: Vec<String>,
+    token: String,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct SignalPayload {
+    run: Run,
+    stack: StackRef,
+    succeeded: bool,
+    turn: Turn,
+}
+
+/// Who waits for a stack.
+#[derive(Deserialize)]
+pub(crate) struct Turn {
+    phase: Phase,
+    /// The ids of the stacks that wait for it, or will.
+    followers: Vec<String>,
+}
+
+/// Stores the task token of a stack, and hands it back at once if there is nothing to wait for.
+pub(crate) async fn wait(payload: WaitPayload, invocation: &Invocation) -> Result<()> {
+    let WaitPayload { run, stack, phase, after, token } = payload;
+    let waiter = Waiter { execution: run.execution.clone(), token, after };
+    invocation.documents(&run).write_named(&stack, &phase.name::<Waiter>(), &waiter).await?;
+    wake(invocation, &run, phase, &waiter, None).await
+}
+
+pub(crate) async fn signal(payload: &SignalPayload, invocation: &Invocation) -> Result<()> {
+    payload.turn.signal(invocation, &payload.run, &payload.stack, payload.succeeded).await
+}
+
+impl Turn {
+    /// Stores how a stack has ended a phase, and wakes the stacks whose wait is over.
+    pub async fn signal(
+        &self,
+        invocation: &Invocation,
+        run: &Run,
+        stack: &StackRef,
+        succeeded: bool,
+    ) -> Result<()> {
+        if self.followers.is_empty() {
+            return Ok(());
+        }
+        let (documents, own) = (invocation.documents(run), &id(&stack.key()));
+        let signal = Signal { execution: run.execution.clone(), succeeded };
+        documents.write_named(stack, &self.phase.name::<Signal>(), &signal).await?;
+        let woken = each(&self.followers, |follower| async move {
+            match read::<Waiter>(documents, follower, self.phase).await? {
+                Some(waiter) => wake(invocation, run, self.phase, &waiter, Some((own, succeeded))).await,
+                None => Ok(()),
+            }
+        });
+        all_of(woken.await)
+    }
+}
+
+/// Hands the token back if the wait is over. `known` is a stack whose signal need not be read.
+async fn wake(
+    invocation: &Invocation,
+    run: &Run,
+    phase: Phase,
+    waiter: &Waiter,
+    known: Option<(&String, bool)>,
+) -> Result<()> {
+    let signals = each(&waiter.after, |id| async move {
+        match known {
+            Some((own, succeeded)) if own == id => Ok(Some(succeeded)),
+            _ => {
+                Ok(read::<Signal>(invocation.documents(run), id, phase).await?.map(|signal| signal.succeeded))
+            }
+        }
+    });
+    let before = Error::collect(signals.await)?;
+    let Some(go) = may_go(&before) else { return Ok(()) };
+    invocation.aws.executions.resume(&invocation.settings.region, &waiter.token, &json!({ "go": go })).await
+}
+
+async fn read<D: Document>(documents: RunDocuments<'_>, id: &str, phase: Phase) -> Result<Option<D>> {
+    let (stack, region) = id.split_once('/').unwrap_or((id, ""));
+    documents.own_named(&RecordKey::parse(stack, region)?, &phase.name::<D>()).await
+}

@@ -1,0 +1,177 @@
+use serde_json::{Value, json};
+
+use super::*;
+use crate::name::Account;
+use crate::references::forecast::{Ahead, Forecast};
+use crate::references::imported::Imported;
+use crate::run::config::StackConfig;
+use crate::run::resolve::{DeployedTemplates, FoundRecords};
+use crate::run::stack::{BoundStack, StackInputs, placeholder_stack_id};
+use crate::state::{Record, Row};
+use crate::template::{Lookup, LookupResult, Lookups};
+
+/// A stack of a run, with its template and what it is deployed with.
+#[derive(Clone)]
+struct Stack {
+    name: &'static str,
+    template: Value,
+    is_protected: bool,
+    lookups: Lookups,
+}
+
+/// Returns a stack with a topic that is named after what it imports, and that exports its ARN and its display name.
+fn stack(name: &'static str, imports: Option<&str>) -> Stack {
+    let display = imports.map_or_else(|| json!("first"), |export| json!({"Fn::ImportValue": export}));
+    let output = |attribute: &str| json!({"Value": {"Fn::GetAtt": ["Topic", attribute]}, "Export": {"Name": format!("{name}-{attribute}")}});
+    let template = json!({
+        "Resources": {"Topic": {"Type": "AWS::SNS::Topic", "Properties": {"DisplayName": display}}},
+        "Outputs": {"Arn": output("TopicArn"), "Display": output("DisplayName")},
+    });
+    Stack { name, template, is_protected: false, lookups: Lookups::default() }
+}
+
+impl Stack {
+    fn with(mut self, property: &str, value: &str) -> Self {
+        self.template["Resources"]["Topic"]["Properties"][property] = json!(value);
+        self
+    }
+
+    /// Plans the stack after those in the forecast, and adds it there.
+    fn plan(
+        &self,
+        (record, kept): (Option<Record>, &Value),
+        forecast: &mut Forecast,
+    ) -> (UnplannedStack, Planned) {
+        let account: Account = "123456789012".parse().unwrap();
+        let config = json!({"stack": self.name, "region": "us-east-1", "parameters": {"run": {}, "manifest": {}}, "tags": {},
+            "terminationProtection": self.is_protected, "notificationArns": [], "templates": {"digests": {}, "assetCount": 0}});
+        let documents = [(String::new(), self.template.to_string().into_bytes())].into();
+        let inputs = StackInputs::new(StackConfig::deserialize(config).unwrap(), documents).unwrap();
+        let (key, parameters) = (inputs.key.clone(), inputs.bind(&Record::new(&inputs.key)).unwrap());
+        let id = placeholder_stack_id(&account, &key);
+        let bound = BoundStack::new(inputs, parameters, self.lookups.clone(), (&account, &id)).unwrap();
+        let same = if *kept == self.template { vec![String::new()] } else { Vec::new() };
+        let found = FoundRecords { root: record, ..FoundRecords::default() };
+        let mut stack = UnplannedStack::new(
+            bound,
+            found,
+            DeployedTemplates { same, ..DeployedTemplates::default() },
+            (&account, "run"),
+        );
+        stack.own_reads = stack.check().unwrap();
+        let mut imported = Imported::default();
+        for name in stack.reads().exports.into_keys() {
+            match forecast.export(&key, &name).unwrap() {
+                Ahead::Value(found) => drop(imported.exports.insert(name, found)),
+                Ahead::After(producer) => drop(imported.later_exports.insert(name, producer)),
+            }
+        }
+        let planned = stack.plan(&imported).unwrap();
+        forecast.add(&key, None, planned.parts[""].listing.export_names());
+        forecast.plan(&key, &planned.parts[""].listing);
+        (stack, planned)
+    }
+
+    /// Returns the record after a first deploy.
+    fn deploy(&self, forecast: &mut Forecast) -> Record {
+        let (stack, planned) = self.plan((None, &Value::Null), &mut forecast.clone());
+        let arn = format!("arn:aws:sns:us-east-1:123456789012:{}", self.name);
+        let (mut row, properties) =
+            (Row::new("AWS::SNS::Topic", &arn), planned.plan.applies[0].desired.clone());
+        row.set_attributes(
+            json!({"TopicArn": arn, "DisplayName": properties["DisplayName"]}).as_object().unwrap().clone(),
+        );
+        row.set_properties(properties);
+        row.set_text("provisionedBy", "cc-api");
+        let mut records = StackRecords::new(stack.key(), BTreeMap::new());
+        records.record.put_row("Topic", row);
+        let evaluation = Evaluation::of(
+            (&planned.plan, &stack.stack),
+            &stack.tree().unwrap(),
+            &records.record,
+            &stack.stack.pseudo.stack_id,
+        );
+        commit(&mut records, &planned.plan, &evaluation.unwrap(), true);
+        self.plan((Some(records.record.clone()), &self.template), forecast);
+        records.record
+    }
+}
+
+/// Deploys stacks, and returns the names of those that are unchanged after a change.
+fn unchanged(before: &[Stack], change: impl Fn(Stack) -> Stack) -> Vec<&'static str> {
+    let (mut deployed, mut forecast) = (Forecast::default(), Forecast::default());
+    let keys: Vec<RecordKey> =
+        before.iter().map(|it| RecordKey::parse(it.name, "us-east-1").unwrap()).collect();
+    let mut certainty = Certainty::new(&keys);
+    let mut is_unchanged = |old: &Stack| {
+        let (stack, planned) =
+            change(old.clone()).plan((Some(old.deploy(&mut deployed)), &old.template), &mut forecast);
+        certainty.add(&stack, &planned, idle_commit(&stack, &planned).unwrap().is_some())
+    };
+    before.iter().filter(|old| is_unchanged(old)).map(|it| it.name).collect()
+}
+
+fn only(name: &'static str, change: impl Fn(Stack) -> Stack) -> impl Fn(Stack) -> Stack {
+    move |stack| if stack.name == name { change(stack) } else { stack }
+}
+
+#[test]
+fn a_stack_is_unchanged_only_if_no_step_of_the_run_can_change_what_it_imports() {
+    let app = [
+        stack("A", None),
+        stack("OfArn", Some("A-TopicArn")),
+        stack("OfDisplay", Some("A-DisplayName")),
+        stack("Third", Some("OfDisplay-TopicArn")),
+        stack("Apart", None),
+    ];
+    assert_eq!(unchanged(&app, |same| same), ["A", "OfArn", "OfDisplay", "Third", "Apart"]);
+    // An update keeps the ARN, but may change other attributes. A replacement changes all.
+    assert_eq!(unchanged(&app, only("A", |it| it.with("TracingConfig", "Active"))), ["OfArn", "Apart"]);
+    assert_eq!(unchanged(&app, only("A", |it| it.with("TopicName", "other"))), ["Apart"]);
+    assert_eq!(
+        unchanged(&app, only("Third", |it| it.with("TopicName", "other"))),
+        ["A", "OfArn", "OfDisplay", "Apart"]
+    );
+}
+
+#[test]
+fn what_only_the_record_or_the_kept_template_would_show_is_a_change() {
+    let app = [stack("A", None), stack("B", Some("A-DisplayName"))];
+    assert_eq!(unchanged(&app, only("A", |it| Stack { is_protected: true, ..it })), ["B"]);
+    let described = |mut it: Stack| {
+        it.template["Description"] = json!("new");
+        it
+    };
+    assert_eq!(unchanged(&app, only("A", described)), ["B"]);
+}
+
+#[test]
+fn a_parameter_of_ssm_may_get_another_value_from_any_stack_with_changes() {
+    let app = [stack("A", None), stack("Reads", None), stack("Lacks", None)];
+    app[1].lookups.extend([(Lookup::Parameter("/name".into()), LookupResult::Text("value".into()))]);
+    assert_eq!(unchanged(&app, |same| same), ["A", "Reads", "Lacks"]);
+    assert_eq!(unchanged(&app, only("A", |it| it.with("DisplayName", "second"))), ["Lacks"]);
+    let lookups = Lookups::before_others();
+    lookups.note_missing(&Lookup::Parameter("/name".into()));
+    assert_eq!(unchanged(&app, only("Lacks", |it| Stack { lookups: lookups.clone(), ..it })), ["A", "Reads"]);
+}
+
+#[test]
+fn a_stack_needs_what_the_unchanged_stacks_before_it_need() {
+    let key = |name: &str| RecordKey::parse(name, "us-east-1").unwrap();
+    let level = |name: &str, needs: &[&str]| {
+        vec![StackOfLevel::new(&key(name), &needs.iter().map(|it| key(it)).collect::<Vec<_>>())]
+    };
+    let levels = [
+        level("A", &[]),
+        level("X", &[]),
+        level("B", &["A"]),
+        level("C", &["B"]),
+        level("D", &["C", "X"]),
+        level("E", &["D"]),
+    ];
+    let stacks =
+        ["B", "C"].map(|name| (StackSummary::new(&key(name), Outcome::Unchanged), StackReport::default()));
+    let bypass = UnchangedStacks { execution: String::new(), stacks: stacks.into() }.bypass(&levels);
+    assert_eq!(bypass, [(key("D"), ["A", "X"].map(|name| id(&key(name))).into())].into());
+}
