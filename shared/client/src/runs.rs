@@ -199,13 +199,24 @@ impl Client {
     /// # Errors
     /// Fails if Step Functions refuses to describe the state machine.
     pub async fn plans_destroys(&self) -> Result<bool> {
-        let describe = self.states.describe_state_machine().state_machine_arn(self.machine(Machine::Destroy));
-        let machine = describe
-            .send()
-            .await
-            .map_err(|error| self.explain(Failure::of(&error), "describe `cdkd-destroy`"))?;
-        let definition: Value = serde_json::from_str(&machine.definition).unwrap_or_default();
+        let definition = self.definition(Machine::Destroy.name()).await?;
+        let definition: Value = serde_json::from_str(&definition).unwrap_or_default();
         Ok(definition["States"]["Plan destroy"].is_object())
+    }
+
+    /// Whether the installation is known to read the parts of an assembly.
+    pub(crate) async fn reads_parts(&self) -> bool {
+        self.definition(PLAN)
+            .await
+            .is_ok_and(|definition| definition.contains(cdkd_core::assembly::parts::LIST))
+    }
+
+    async fn definition(&self, machine: &str) -> Result<String> {
+        let described =
+            self.states.describe_state_machine().state_machine_arn(self.machine_called(machine)).send().await;
+        let described =
+            described.map_err(|error| self.explain(Failure::of(&error), &format!("describe `{machine}`")))?;
+        Ok(described.definition)
     }
 
     /// Waits until an execution has ended. Dropping the future stops only the waiting.

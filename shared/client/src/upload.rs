@@ -1,7 +1,10 @@
 //! Uploads cloud assemblies, and of those only what is not there yet.
 //!
-//! Most of an assembly are assets, and few of them change between two deploys. So a new archive begins with the content of
-//! the last one, which S3 copies by itself. Only files that are new, and the directory of the archive, are sent.
+//! Most of an assembly are assets, and few of them change between two deploys. So each large asset is an archive of its own
+//! ([`parts`]). If the installation is not known to read those, a new archive begins with the content of the last one, which S3
+//! copies by itself.
+
+mod parts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -35,6 +38,9 @@ const LARGEST_PART: u64 = 5 << 30;
 /// From here on, an archive has another format (PKWARE's APPNOTE, section 4.3.14), and is always uploaded as a whole.
 const LARGEST_OFFSET: u64 = u32::MAX as u64;
 const MOST_FILES: usize = u16::MAX as usize;
+
+/// So many bytes are sent faster than S3 tells whether it has them.
+const SMALL: u64 = 64 << 10;
 
 /// An archive that is larger than this goes in parts of this size, several at once.
 const PART: u64 = 8 << 20;
@@ -88,6 +94,8 @@ pub struct Assembly {
 #[derive(Clone, Debug)]
 struct File {
     path: PathBuf,
+    /// The content of a file that is not on this machine.
+    made: Option<Vec<u8>>,
     mode: u32,
     size: u64,
     crc: u32,
@@ -100,7 +108,7 @@ impl File {
             Some(mode) => (mode, 0),
             None => (mode_of(&path).map_err(std::io::Error::other)?, fs::metadata(&path)?.len()),
         };
-        Ok(Self { path, mode, size, crc: 0 })
+        Ok(Self { path, made: None, mode, size, crc: 0 })
     }
 
     /// Passes the content on piece by piece.
@@ -109,6 +117,9 @@ impl File {
         meter: &mut Meter<'_>,
         mut take: impl FnMut(&[u8]) -> std::io::Result<()>,
     ) -> std::io::Result<()> {
+        if let Some(content) = &self.made {
+            return take(content);
+        }
         match self.mode {
             FOLDER => return Ok(()),
             LINK => return take(fs::read_link(&self.path)?.as_os_str().as_encoded_bytes()),
@@ -204,6 +215,10 @@ impl Assembly {
         format!("{}/{}.zip", self.app, Digest::of(files.collect::<String>().as_bytes()))
     }
 
+    fn size(&self) -> u64 {
+        self.files.values().map(|file| file.size).sum()
+    }
+
     /// Returns an archive with some of the files, as it is at `offset` of a longer file.
     fn zip_at(
         &self,
@@ -218,7 +233,7 @@ impl Assembly {
 
     /// Returns an archive with all files. That of a large assembly is in a temporary file, which has no name.
     fn archive(&self, tell: Tell<'_>) -> Result<Box<dyn Content>> {
-        if self.files.values().map(|file| file.size).sum::<u64>() <= PART {
+        if self.size() <= PART {
             return Ok(Box::new(Cursor::new(self.zip_at(0, |_, _| true, tell)?)));
         }
         let file = tempfile::tempfile().map_err(|error| unusable(&std::env::temp_dir(), &error))?;
@@ -359,12 +374,12 @@ fn end_of_directory(entries: usize, length: usize, offset: u64) -> Vec<u8> {
 }
 
 impl Client {
-    /// Returns the address to which [`Client::upload`] uploads an assembly.
+    /// Returns the address to which [`Client::upload`] uploads an assembly that is one archive.
     pub fn address_of(&self, assembly: &Assembly) -> String {
         format!("s3://{}/{}", self.bucket("uploads"), assembly.key())
     }
 
-    /// Uploads an assembly, and returns its address for the input of a deploy. Nothing is sent that is there already.
+    /// Uploads an assembly, and returns its address for the input of a deploy. Nothing large is sent that is there already.
     ///
     /// # Errors
     /// Fails if the bucket for uploads refuses it.
@@ -377,15 +392,18 @@ impl Client {
     /// # Errors
     /// Fails as [`Client::upload`].
     pub async fn upload_below(&self, prefix: &str, assembly: &Assembly, tell: Tell<'_>) -> Result<String> {
+        let rest = Box::pin(self.upload_assets(prefix, assembly, tell)).await?;
+        let assembly = rest.as_ref().unwrap_or(assembly);
         let (bucket, key) = (self.bucket("uploads"), format!("{prefix}{}", assembly.key()));
         let address = format!("s3://{bucket}/{key}");
         let there = self.s3.head_object().bucket(&bucket).key(&key).expected_bucket_owner(&self.account);
-        if there.send().await.is_ok() {
+        if assembly.size() > SMALL && there.send().await.is_ok() {
             return Ok(address);
         }
         // If the last archive cannot be used for any reason, all files are sent.
-        if let Some((earlier, index, offset)) =
-            self.last_archive(&bucket, &format!("{prefix}{}", assembly.app)).await
+        if assembly.size() > SMALLEST_PART / 2
+            && let Some((earlier, index, offset)) =
+                self.last_archive(&bucket, &format!("{prefix}{}", assembly.app)).await
             && let Some(rest) = assembly.continue_archive(&index, offset, tell)?
             && self
                 .upload_parts((&bucket, &key), Some((&earlier, offset)), Box::new(Cursor::new(rest)), tell)

@@ -240,38 +240,6 @@ fn f9_no_dry_run_is_started_in_an_installation_that_has_none() {
 }
 
 #[test]
-fn only_what_has_changed_is_uploaded() {
-    let world = world();
-    let mut seed = 7_u32;
-    let noise: Vec<u8> = std::iter::repeat_with(|| {
-        seed = seed.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
-        seed.to_be_bytes()[0]
-    })
-    .take(9 << 20)
-    .collect();
-    let app = |value: &str| {
-        let parameter = json!({ "P": { "Type": "AWS::SSM::Parameter", "Properties": { "Type": "String", "Value": value } } });
-        let asset =
-            json!({ "a": { "source": { "path": "asset.a.bin", "packaging": "file" }, "destinations": {} } });
-        App::from(Stack::with("CommandU", &parameter)).assets("CommandU", &asset).file("asset.a.bin", &noise)
-    };
-    // The fault proxy counts the bytes, so the command calls AWS through it.
-    let sent_by = |value: &str| {
-        let folder = folder(&world, "large", &app(value));
-        let mark = world.mark();
-        let mut command = world.aws.api().cdkdctl().unwrap();
-        command.env("AWS_ENDPOINT_URL", world.aws.fault_proxy().url());
-        Said::of(command.args(["plan", text(&folder)])).shows(value);
-        let uploads = world.since(mark).into_iter().filter(|it| it.resource.starts_with("cdkd-uploads-"));
-        uploads.map(|it| it.request_bytes).sum::<u64>()
-    };
-    assert!(sent_by("first") > 9 << 20);
-    let second = sent_by("second");
-    assert!((1..20_000).contains(&second), "{second} bytes were sent");
-    assert_eq!(sent_by("second"), 0);
-}
-
-#[test]
 fn cdkd_is_installed_examined_and_removed() {
     let aws = LocalAws::start(&Options { bare: true, ..Options::default() }).unwrap();
     let api = aws.api();

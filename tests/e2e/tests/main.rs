@@ -55,5 +55,6 @@ mod timeline;
 mod trust;
 mod turns;
 mod upgrade;
+mod uploads;
 mod watch;
 mod webapp;

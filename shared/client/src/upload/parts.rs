@@ -1,0 +1,153 @@
+//! Uploads large assets as archives of their own, which later assemblies share. See [`cdkd_core::assembly::parts`].
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+use aws_sdk_s3::primitives::DateTime;
+use cdkd_core::assembly::parts::{LIST, Parts, ZipObject, worth_a_part};
+use cdkd_core::format;
+use flate2::Crc;
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+
+use super::{Assembly, File, PART, Tell, asset_in};
+use crate::Client;
+use crate::error::{Error, Result};
+
+/// The folder of the parts of all apps.
+const FOLDER: &str = "assets";
+/// An older part is uploaded again, because the bucket deletes it after 14 days, and a plan may be deployed later.
+const FRESH: Duration = Duration::from_hours(7 * 24);
+/// How many parts are looked for at once, and how many small ones are uploaded at once.
+const LOOKS: usize = 32;
+const SMALL_AT_ONCE: usize = 4;
+
+impl Assembly {
+    /// Returns the assembly without its large assets, and each of those by its path.
+    fn split(&self) -> (Self, Vec<(String, Self)>) {
+        let mut assets: BTreeMap<&str, Self> = BTreeMap::new();
+        let mut rest = Self { files: BTreeMap::new(), app: self.app.clone() };
+        for (name, file) in &self.files {
+            let of = match path_of_asset(name) {
+                Some(path) => assets
+                    .entry(path)
+                    .or_insert_with(|| Self { files: BTreeMap::new(), app: FOLDER.to_owned() }),
+                None => &mut rest,
+            };
+            of.files.insert(name.clone(), file.clone());
+        }
+        let large = worth_a_part(assets.iter().map(|(path, asset)| (*path, asset.size())));
+        let large =
+            large.into_iter().filter_map(|path| Some((path.to_owned(), assets.remove(path)?))).collect();
+        rest.files.extend(assets.into_values().flat_map(|asset| asset.files));
+        (rest, large)
+    }
+}
+
+/// Returns the path of the asset to which a file belongs.
+fn path_of_asset(name: &str) -> Option<&str> {
+    let before: usize =
+        name.split('/').take_while(|part| asset_in(part).is_none()).map(|part| part.len() + 1).sum();
+    name.get(..before + asset_in(name)?.len())
+}
+
+impl Client {
+    /// Uploads the large assets that are not there yet. Returns the rest of the assembly with the list of its parts, or `None`
+    /// if the assembly has to be one archive.
+    pub(super) async fn upload_assets(
+        &self,
+        prefix: &str,
+        assembly: &Assembly,
+        tell: Tell<'_>,
+    ) -> Result<Option<Assembly>> {
+        let (mut rest, assets) = assembly.split();
+        if assets.is_empty() {
+            return Ok(None);
+        }
+        let bucket = &self.bucket("uploads");
+        let looks = assets.iter().map(|(path, asset)| async move {
+            let key = format!("{prefix}{}", asset.key());
+            (path, asset, self.fresh_part(bucket, &key).await.ok_or(key))
+        });
+        let (found, is_read) =
+            futures::join!(stream::iter(looks).buffered(LOOKS).collect::<Vec<_>>(), self.reads_parts());
+        if !is_read {
+            return Ok(None);
+        }
+        let upload =
+            async |(path, asset, found): (&String, &Assembly, std::result::Result<ZipObject, String>)| {
+                let key = match found {
+                    Ok(part) => return Ok((path.clone(), part)),
+                    Err(key) => key,
+                };
+                self.put(bucket, &key, asset.archive(tell)?, tell).await?;
+                let unread = || {
+                    Error::new(
+                        "AccessDenied",
+                        format!("`{key}` was uploaded to `{bucket}`, but cannot be read"),
+                    )
+                };
+                Ok::<_, Error>((path.clone(), self.fresh_part(bucket, &key).await.ok_or_else(unread)?))
+            };
+        // A large archive is sent in several pieces at once anyway, each of which takes memory.
+        let (small, large): (Vec<_>, Vec<_>) =
+            found.into_iter().partition(|(_, asset, _)| asset.size() <= PART);
+        let small = stream::iter(small).map(&upload).buffer_unordered(SMALL_AT_ONCE);
+        let parts = small.chain(stream::iter(large).then(&upload)).try_collect().await?;
+        let (list, mut crc) = (format::write(&Parts { parts }), Crc::new());
+        crc.update(&list);
+        let file = File {
+            path: PathBuf::new(),
+            mode: 0o644,
+            size: list.len() as u64,
+            crc: crc.sum(),
+            made: Some(list),
+        };
+        rest.files.insert(LIST.to_owned(), file);
+        Ok(Some(rest))
+    }
+
+    async fn fresh_part(&self, bucket: &str, key: &str) -> Option<ZipObject> {
+        let head = self
+            .s3
+            .head_object()
+            .bucket(bucket)
+            .key(key)
+            .expected_bucket_owner(&self.account)
+            .send()
+            .await
+            .ok()?;
+        let is_fresh = head.last_modified? > DateTime::from(SystemTime::now().checked_sub(FRESH)?);
+        let part = ZipObject {
+            key: key.to_owned(),
+            etag: head.e_tag?,
+            size: u64::try_from(head.content_length?).ok()?,
+        };
+        is_fresh.then_some(part)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_asset_has_the_same_key_in_every_assembly() {
+        let assembly = |app: &str, files: &[(&str, u64)]| {
+            let file = |size| File { path: PathBuf::new(), made: None, mode: 0o644, size, crc: 1 };
+            Assembly {
+                files: files.iter().map(|(name, size)| ((*name).to_owned(), file(*size))).collect(),
+                app: app.to_owned(),
+            }
+        };
+        let large = [("stage/asset.1/a", 1 << 20), ("stage/asset.1/asset.b", 5)];
+        let (rest, parts) =
+            assembly("one", &[&large[..], &[("asset.2/a", 9), ("tree.json", 1 << 22)]].concat()).split();
+        assert_eq!(rest.files.keys().collect::<Vec<_>>(), ["asset.2/a", "tree.json"]);
+        let (_, others) = assembly("other", &large).split();
+        assert_eq!(
+            (parts.len(), parts[0].0.as_str(), parts[0].1.key()),
+            (1, "stage/asset.1", others[0].1.key())
+        );
+    }
+}

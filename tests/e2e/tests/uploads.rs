@@ -1,0 +1,118 @@
+//! `cdkdctl` sends and stores only what has changed.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use cdkd_core::assembly::source::{Source as _, ZipBytes};
+use cdkd_e2e::{App, Stack, World, setting, world};
+use cdkd_fault_proxy::Rule;
+use serde_json::json;
+
+use crate::command::{Said, folder, text};
+
+/// Returns bytes that cannot be compressed.
+fn noise(length: usize, mut seed: u32) -> Vec<u8> {
+    let next = || {
+        seed = seed.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+        seed.to_be_bytes()[0]
+    };
+    std::iter::repeat_with(next).take(length).collect()
+}
+
+/// Runs the command on an app. Returns what it has said, the bytes that it has uploaded, and whether S3 has copied any.
+fn run(world: &World, command: &str, app: &App) -> (Said, u64, bool) {
+    let (folder, mark) = (folder(world, "large", app), world.mark());
+    // The fault proxy counts the bytes, so the command calls AWS through it.
+    let mut cdkdctl = world.aws.api().cdkdctl().unwrap();
+    let said = Said::of(
+        cdkdctl.env("AWS_ENDPOINT_URL", world.aws.fault_proxy().url()).args([command, text(&folder)]),
+    );
+    let uploads: Vec<_> =
+        world.since(mark).into_iter().filter(|it| it.resource.starts_with("cdkd-uploads-")).collect();
+    (
+        said,
+        uploads.iter().map(|it| it.request_bytes).sum(),
+        uploads.iter().any(|it| it.operation.contains("Copy")),
+    )
+}
+
+#[test]
+fn large_assets_are_uploaded_once_and_published_from_their_parts() {
+    let world = world();
+    let (api, bucket) = (world.aws.api(), "cdk-hnb659fds-assets-123456789012-us-east-1");
+    let _exists = api.create_bucket(bucket);
+    let key = |number: u32| format!("{:064x}.zip", 0xa55e_0000 + number);
+    let snippet = format!(
+        "Type: AWS::SSM::Parameter\nProperties: {{Type: String, Value: included}}\n#{}\n",
+        "x".repeat(600 << 10)
+    );
+    let app = |value: &str| {
+        let asset = |path: &str, packaging: &str, number: u32| {
+            let destination = json!({ "bucketName": bucket, "objectKey": key(number) });
+            json!({ "source": { "path": path, "packaging": packaging }, "destinations": { "here": destination } })
+        };
+        let assets = json!({ "a": asset("asset.a", "zip", 1), "b": asset("asset.b", "zip", 2), "c": asset("asset.c.bin", "file", 3),
+            "d": asset("asset.d", "zip", 4), "e": asset("asset.e.yaml", "file", 5) });
+        let include = json!({ "Name": "AWS::Include", "Parameters": { "Location": format!("s3://{bucket}/{}", key(5)) } });
+        let resources = json!({ "P": setting(&json!(value)), "Included": { "Fn::Transform": include } });
+        App::from(Stack::with("Parts", &resources))
+            .assets("Parts", &assets)
+            .file("asset.a/noise", &noise(600 << 10, 1))
+            .file("asset.b/noise", &noise(700 << 10, 2))
+            .file("asset.c.bin", &noise(9 << 20, 3))
+            .file("asset.d/noise", &noise(100, 4))
+            .file("asset.e.yaml", snippet.as_bytes())
+    };
+    let (said, sent, _) = run(&world, "plan", &app("first"));
+    assert!(!said.shows("included").contains("lacks") && sent > 10 << 20);
+    let (said, sent, has_copied) = run(&world, "deploy", &app("second"));
+    said.shows("deployed");
+    assert!((1..20_000).contains(&sent) && !has_copied, "{sent} bytes were sent");
+
+    let storages = [bucket, "cdkd-assets-123456789012-us-east-1"];
+    let published =
+        |number: u32| storages.iter().find_map(|it| api.get_object(it, &key(number)).ok().flatten()).unwrap();
+    for (number, length) in [(1, 600 << 10), (2, 700 << 10), (4, 100)] {
+        assert!(
+            ZipBytes::new(&published(number)).unwrap().document("noise").unwrap()
+                == Some(noise(length, number)),
+            "{number}"
+        );
+    }
+    assert!(published(3) == noise(9 << 20, 3));
+
+    // A part that somebody has replaced is not published (rule U4).
+    let uploads = world.aws.uploads_bucket();
+    let mut zips = api.list_objects(uploads, "").unwrap();
+    let parts: Vec<String> = zips.extract_if(.., |key| key.starts_with("assets/")).collect();
+    let lists_parts = |key: &String| {
+        let zip = api.get_object(uploads, key).unwrap().unwrap();
+        ZipBytes::new(&zip).is_ok_and(|zip| zip.index().get("Parts.template.json").is_some())
+    };
+    let assembly = format!("s3://{uploads}/{}", zips.into_iter().find(lists_parts).unwrap());
+    for part in parts {
+        api.put_object(uploads, &part, &App::default().zip()).unwrap();
+    }
+    world.run("cdkd-deploy", &json!({ "assembly": assembly })).refused("RunDocumentChanged");
+}
+
+#[test]
+fn an_installation_that_may_not_read_parts_gets_one_archive() {
+    let world = world();
+    let _denied = world.rule(Rule::on("states", "DescribeStateMachine").answer(
+        400,
+        "AccessDeniedException",
+        "not allowed",
+    ));
+    let sent_by = |value: &str| {
+        let asset =
+            json!({ "a": { "source": { "path": "asset.a.bin", "packaging": "file" }, "destinations": {} } });
+        let app = App::from(Stack::with("Whole", &json!({ "P": setting(&json!(value)) })));
+        let (said, sent, has_copied) =
+            run(&world, "plan", &app.assets("Whole", &asset).file("asset.a.bin", &noise(9 << 20, 7)));
+        said.shows(value);
+        (sent, has_copied)
+    };
+    assert!(sent_by("first").0 > 9 << 20);
+    assert!(matches!(sent_by("second"), (1..20_000, true)));
+    assert_eq!(sent_by("second"), (0, false));
+}
