@@ -86,7 +86,7 @@ pub(crate) async fn check_owners(
     let regions: Vec<_> = wanted.iter().map(|one| &one.key.region).collect();
     let keys = invocation.estate().await?.records.into_iter().map(|(key, _)| key);
     let reads = keys.filter(|key| regions.contains(&&key.region)).map(|key| async {
-        let record = invocation.records().read(&key).await?;
+        let record = invocation.other_records().read(&key).await?;
         Ok::<_, Error>((key, record))
     });
     let mut reads = stream::iter(reads).buffer_unordered(IN_FLIGHT);

@@ -164,8 +164,11 @@ impl<'a> RunPlans<'a> {
     /// Returns a warning that names the stacks which read from a stack.
     async fn downstream(&self, key: &RecordKey) -> Result<Option<String>> {
         let others = self.invocation.estate().await?.records.into_iter().map(|(other, _)| other);
-        let records =
-            self.invocation.records().read_all(others.filter(|other| lock_of(other) != *key).collect()).await;
+        let records = self
+            .invocation
+            .other_records()
+            .read_all(others.filter(|other| lock_of(other) != *key).collect())
+            .await;
         let readers = records
             .iter()
             .filter(|(_, record)| record.as_ref().is_ok_and(|record| is_downstream(record, key)));

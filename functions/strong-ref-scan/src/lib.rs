@@ -58,7 +58,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 async fn scan(producer: &RecordKey, exports: Option<&[String]>, invocation: &Invocation) -> Result<Value> {
     let found = invocation.scan_consumers(producer, exports).await?;
     refuse(producer, &found, exports.map_or(Intent::Destroy, |_| Intent::Withdraw(&[])))?;
-    let documents = invocation.records().tree(producer, &[]).await?;
+    let documents = invocation.other_records().tree(producer, &[]).await?;
     let root = documents.merged();
     let records: Vec<&Record> = root.iter().chain(documents.nested().map(|(_, record)| record)).collect();
     let mut warnings = unknown(producer, exports, &records);

@@ -156,7 +156,14 @@ fn a16_a17_unused_assets_are_marked_and_go_a_day_later() {
     assert_eq!(listed().len(), 3);
     api.delete_object(state, "cdkd/App/eu-west-1/lock.json").unwrap();
 
-    // When it has ended, the day begins.
+    // A record of the command line tool keeps an asset, whichever version it has.
+    let of_tool = "cdkd/Tool/eu-west-1/state.json";
+    let record = json!({"version": 16, "outputs": {"Key": format!("p/{}.zip", hash('b'))}}).to_string();
+    api.put_object(state, of_tool, record.as_bytes()).unwrap();
+    assert_eq!(reasons(&world, &collect(&world, &json!({})).unwrap())[2], "p/b.zip inUse");
+    api.delete_object(state, of_tool).unwrap();
+
+    // When nothing needs it, the day begins.
     let left = |b: &str| [format!("p/b.zip {b}"), format!("@{part} inUse"), ":d inUse".to_owned()];
     assert_eq!(reasons(&world, &collect(&world, &json!({})).unwrap())[2..], left("marked"));
     wait_a_day(&world);

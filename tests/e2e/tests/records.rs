@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use cdkd_e2e::{PATIENCE, Stack, World, consumer, world, world_of_cloud_control};
+use cdkd_e2e::{PATIENCE, Stack, World, consumer, producer, world, world_of_cloud_control};
 use cdkd_test_support::{Json, Query};
 use serde_json::{Value, json};
 
@@ -239,6 +239,48 @@ fn a_record_that_cannot_be_used_refuses_and_stays_as_it_is() {
     }
     // This record would make every later scan for consumers fail (rule E21).
     api.delete_object(world.aws.state_bucket(), "cdkd/Unusable/us-east-1/state.json").unwrap();
+}
+
+#[test]
+fn references_hold_in_both_directions_beside_a_record_of_version_16() {
+    let world = world();
+    let api = world.aws.api();
+    let place = "cdkd/Tool/us-east-1/state.json";
+    let of_version = |version: u64, imported: &str| {
+        let record = json!({
+            "version": version, "stackName": "Tool", "region": "us-east-1", "stackIdFromInstance": true, "resources": {},
+            "outputs": { "OfTool": "value of the tool", "Masked": "***" }, "exportNames": ["OfTool", "Masked"],
+            "imports": [{ "exportName": imported, "sourceStack": "Beside", "sourceRegion": "us-east-1" }],
+        });
+        plant(&world, place, record.to_string().as_bytes());
+    };
+    of_version(16, "Used");
+    let mark = world.mark();
+    world.deploy(producer("Beside", &["Used", "Spare"]));
+    world.deploy(consumer("Reader", &["OfTool"]));
+    let name = world.record("Reader")["resources"]["P"]["physicalId"].clone();
+    let parameter = api.json(Json::Ssm, "GetParameter", &json!({ "Name": name })).unwrap();
+    assert_eq!(parameter["Parameter"]["Value"], "value of the tool");
+    world.try_deploy(consumer("Reader", &["Masked"])).refused("IntrinsicResolutionRefusalError");
+    world.try_deploy(producer("Twin", &["OfTool"])).refused("ExportNameTakenError");
+
+    let destroy = |stack: &str| world.run("cdkd-destroy", &json!({ "stacks": [stack] }));
+    assert_eq!(
+        destroy("Beside").refused("StackHasActiveImportsError")["details"]["consumers"][0]["stack"],
+        "Tool"
+    );
+    destroy("Tool").refused("UnsupportedStateVersion");
+    api.invoke("cdkd-rebuild-index", &json!({ "region": "us-east-1" })).unwrap();
+    assert_eq!(record_writes(&world, mark, "Tool"), 0);
+
+    // A redacted name may be that of any export, and a version that is not known may import anything.
+    of_version(16, "***");
+    world.try_deploy(producer("Beside", &["Used"])).refused("StackHasActiveImportsError");
+    of_version(17, "Used");
+    destroy("Beside").refused("StrongReferenceScanIncomplete");
+    of_version(16, "Used");
+    world.deploy(producer("Beside", &["Used"]));
+    api.delete_object(world.aws.state_bucket(), place).unwrap();
 }
 
 #[test]

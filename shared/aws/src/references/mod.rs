@@ -64,7 +64,7 @@ impl EffectHandler for EstateEffects<'_> {
                 return ground.carry_out(effect.clone()).await;
             }
             Effect::ReadRecord { key, unless } => {
-                Reply::Record(invocation.records().read_if_changed(&key, unless).await?)
+                Reply::Record(invocation.other_records().read_if_changed(&key, unless).await?)
             }
             Effect::CheckOwners { own, names, released } => {
                 let _turn = self.turn.lock().await;
@@ -293,7 +293,7 @@ impl<'a> View<'a> {
         let abroad = first.abroad(self.invocation.settings.account.as_str()).is_some();
         let there = self.invocation.through(role).await?;
         let loaded =
-            there.records().read(source).await.map_err(|error| abroad::refused(error, first, role))?;
+            there.other_records().read(source).await.map_err(|error| abroad::refused(error, first, role))?;
         let record = loaded.as_ref().map(|loaded| &loaded.record);
         for read in reads {
             let found = if abroad {
@@ -397,7 +397,7 @@ impl<'a> View<'a> {
     async fn load(&self, keys: Vec<RecordKey>) {
         let missing: BTreeSet<RecordKey> =
             keys.into_iter().filter(|key| !self.records.borrow().contains_key(key)).collect();
-        let read = self.invocation.records().load(missing.into_iter().collect()).await;
+        let read = self.invocation.other_records().load(missing.into_iter().collect()).await;
         self.records.borrow_mut().extend(read.into_iter().map(|(key, read)| (key, Rc::new(read))));
     }
 
@@ -405,7 +405,7 @@ impl<'a> View<'a> {
         if let Some(known) = self.records.borrow().get(key) {
             return Rc::clone(known);
         }
-        let read = Rc::new(self.invocation.records().read(key).await);
+        let read = Rc::new(self.invocation.other_records().read(key).await);
         self.records.borrow_mut().insert(key.clone(), Rc::clone(&read));
         read
     }

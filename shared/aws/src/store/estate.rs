@@ -158,7 +158,7 @@ impl Invocation {
             let mut in_flight = IN_FLIGHT;
             for round in 0..=ROUNDS {
                 let reads = keys.drain(..).map(|key| async move {
-                    let read = self.records().read(&key).await;
+                    let read = self.other_records().read(&key).await;
                     (
                         key,
                         read.map(|loaded| {

@@ -53,11 +53,17 @@ impl RecordTree {
 #[derive(Clone, Copy)]
 pub struct Records<'a> {
     invocation: &'a Invocation,
+    parse: fn(&[u8], &RecordKey) -> Result<Record>,
 }
 
 impl Invocation {
     pub fn records(&self) -> Records<'_> {
-        Records { invocation: self }
+        Records { invocation: self, parse: Record::parse }
+    }
+
+    /// Returns a reader for the records of stacks that the run does not work on ([`Record::parse_other`]).
+    pub fn other_records(&self) -> Records<'_> {
+        Records { invocation: self, parse: Record::parse_other }
     }
 }
 
@@ -86,14 +92,14 @@ impl Records<'_> {
                 }
             }
             if let Some(object) = found {
-                let record = Record::parse(&object.body, key)?;
+                let record = (self.parse)(&object.body, key)?;
                 return Ok(Some(Loaded { record, etag: Some(object.etag), legacy: None }));
             }
             let place = key.legacy_state(&settings.prefix);
             if listed.iter().any(|object| object.key == place)
                 && let Some(object) = self.get(&place).await?
             {
-                let record = Record::parse(&object.body, key)?;
+                let record = (self.parse)(&object.body, key)?;
                 // The key of such a record does not contain the region. So the record counts only if it names the
                 // region itself.
                 if record.region().is_some_and(|region| region == key.region) {
@@ -127,7 +133,7 @@ impl Records<'_> {
         Ok(match self.invocation.aws.store.get_if_changed(bucket, &place, &etag).await? {
             Changed::No => Seen::NotModified,
             Changed::Gone => Seen::Gone,
-            Changed::Now(body) => Seen::Now(Box::new(Record::parse(&body, key)?)),
+            Changed::Now(body) => Seen::Now(Box::new((self.parse)(&body, key)?)),
         })
     }
 

@@ -16,6 +16,7 @@ use crate::error::{Code, Error, Kind, Result};
 use crate::name::RecordKey;
 use crate::state::CfnImport;
 use crate::state::lock::{Lock, SKEW};
+use crate::value::MASK;
 
 /// How many consumers an error names at most, because Step Functions passes on no more than 256 KB.
 const NAMED: usize = 200;
@@ -54,7 +55,7 @@ pub fn consumers<'r>(
     let mut weak: Vec<(&RecordKey, &CfnImport)> = Vec::new();
     // An import from CloudFormation does not name its source stack. It is found by the name of the export.
     let mut owned: BTreeSet<String> = exports.into_iter().flatten().cloned().collect();
-    let wanted = |name: &str| exports.is_none_or(|exports| exports.iter().any(|export| export == name));
+
     for (key, record) in records {
         let within = key.region == producer.region && is_within(key.stack.as_str(), &producer.stack);
         let record = record.map_err(|error| incomplete(producer, key, error.message()))?;
@@ -69,12 +70,15 @@ pub fn consumers<'r>(
         }
         let reads = record.reads.as_ref().map_err(|error| incomplete(producer, key, error.message()))?;
         for import in &reads.imports {
-            if import.source_region.eq_ignore_ascii_case(producer.region.as_str())
-                && is_within(&import.source_stack, &producer.stack)
-                && wanted(&import.export_name)
-            {
-                found.insert(Consumer { key: key.clone(), export: import.export_name.clone() });
+            let is_from_producer = import.source_region.eq_ignore_ascii_case(producer.region.as_str())
+                && (is_within(&import.source_stack, &producer.stack) || is_redacted(&import.source_stack));
+            if !is_from_producer {
+                continue;
             }
+            let imported = exports.unwrap_or(std::slice::from_ref(&import.export_name)).iter();
+            let imported =
+                imported.filter(|name| **name == import.export_name || is_redacted(&import.export_name));
+            found.extend(imported.map(|name| Consumer { key: key.clone(), export: name.clone() }));
         }
         weak.extend(reads.cfn_imports.iter().map(|it| (key, it)));
     }
@@ -88,6 +92,11 @@ pub fn consumers<'r>(
     scan.consumers = found.into_iter().collect();
     scan.cannot_say.sort();
     Ok(scan)
+}
+
+/// Whether the command line tool has hidden a name because a secret went into it. It may then stand for any name.
+fn is_redacted(name: &str) -> bool {
+    name.contains(MASK) || name.contains("{{resolve:")
 }
 
 impl Scan {
@@ -357,6 +366,19 @@ mod tests {
         let list: Vec<_> =
             scan.consumers.iter().map(|it| format!("{}<{}", it.key.stack, it.export)).collect();
         list.join(" ")
+    }
+
+    #[test]
+    fn an_import_with_a_redacted_name_protects_every_export_of_its_source() {
+        let exports = ["X".to_owned(), "Y".to_owned()];
+        for name in ["***", "db-{{resolve:secretsmanager:name}}"] {
+            let records = [(key("C"), consumer("C", &[(name, "P")]))];
+            assert_eq!(told(&scanned(&key("P"), Some(&exports), &records).unwrap()), "C<X C<Y");
+            assert_eq!(scanned(&key("P"), None, &records).unwrap().consumers.len(), 1);
+            assert_eq!(told(&scanned(&key("Q"), Some(&exports), &records).unwrap()), "");
+            let records = [(key("C"), consumer("C", &[("X", name)]))];
+            assert_eq!(told(&scanned(&key("P"), Some(&exports), &records).unwrap()), "C<X");
+        }
     }
 
     #[test]

@@ -16,6 +16,10 @@ use crate::value::same;
 /// The version of the records that cdkd writes.
 pub const CURRENT_VERSION: u64 = 9;
 
+/// The newest version of the command line tool in which rows, outputs, exports and imports are known to mean what they mean
+/// in [`CURRENT_VERSION`]. `docs/cdkd-cli.md` lists what each version adds.
+const NEWEST_KNOWN_VERSION: u64 = 16;
+
 /// The record of a stack.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Record {
@@ -72,6 +76,19 @@ impl Record {
     /// Returns `UnsupportedStateVersion` for a version above [`CURRENT_VERSION`], so that such a record is
     /// never overwritten, and `InvalidState` for anything that is not a record.
     pub fn parse(body: &[u8], key: &RecordKey) -> Result<Self> {
+        Self::parse_up_to(CURRENT_VERSION, body, key)
+    }
+
+    /// Reads the record of a stack that the run does not work on, to learn what it owns, exports and imports. The
+    /// result must never be stored, because cdkd does not keep the fields of the newer versions true.
+    ///
+    /// # Errors
+    /// Fails as [`Self::parse`] does, but accepts the known versions of the command line tool.
+    pub fn parse_other(body: &[u8], key: &RecordKey) -> Result<Self> {
+        Self::parse_up_to(NEWEST_KNOWN_VERSION, body, key)
+    }
+
+    fn parse_up_to(newest: u64, body: &[u8], key: &RecordKey) -> Result<Self> {
         let invalid = |what: String| {
             Error::new(Code::InvalidState, format!("the record of {key} {what}"))
                 .hint("restore an earlier version of the object from the state bucket, which is versioned")
@@ -88,10 +105,10 @@ impl Record {
                 version.as_u64().ok_or_else(|| invalid("has a `version` that is no number".into()))?
             }
         };
-        if version > CURRENT_VERSION {
+        if version > newest {
             return Err(Error::new(
                 Code::UnsupportedStateVersion,
-                format!("the record of {key} has version {version}; this cdkd reads up to {CURRENT_VERSION}"),
+                format!("the record of {key} has version {version}; this cdkd reads up to {newest}"),
             )
             .hint("a newer tool has deployed this stack: upgrade cdkd; the record was not touched")
             .detail("stack", key.stack.as_str())
@@ -523,6 +540,27 @@ mod tests {
         }
         let error = Record::parse(FIXTURES[9].as_bytes(), &key).unwrap_err();
         assert_eq!(error.code(), Code::UnsupportedStateVersion);
+    }
+
+    #[test]
+    fn records_of_other_stacks_are_read_up_to_the_newest_known_version() {
+        let of = |version: u64| FIXTURES[9].replace("\"version\": 10", &format!("\"version\": {version}"));
+        for version in 10..=16 {
+            let record = Record::parse_other(of(version).as_bytes(), &key()).unwrap();
+            assert_eq!((record.owned_names(), record.len()), (vec!["JobsArn".to_owned()], 2));
+            assert!(Record::parse(of(version).as_bytes(), &key()).is_err());
+        }
+        let error = Record::parse_other(of(17).as_bytes(), &key()).unwrap_err();
+        assert_eq!(error.code(), Code::UnsupportedStateVersion);
+        assert!(error.message().contains("version 17") && error.message().contains("up to 16"), "{error}");
+    }
+
+    #[test]
+    fn a_newer_record_without_a_list_of_exports_may_export_every_output() {
+        let body = FIXTURES[9].replace("exportNames", "somethingElse");
+        let record = Record::parse_other(body.as_bytes(), &key()).unwrap();
+        assert!(record.export("JobsArn").is_some());
+        assert!(record.owned_names().is_empty());
     }
 
     #[test]

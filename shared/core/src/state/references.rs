@@ -146,9 +146,11 @@ impl Record {
         self.version() >= SAYS_IMPORTS || self.field(Import::FIELD).is_some_and(Value::is_array)
     }
 
-    /// Whether the record says which of its outputs are exports.
+    /// Whether the record says which of its outputs are exports. In the later versions of the command line tool, a missing
+    /// list means that they are not known.
     pub fn says_exports(&self) -> bool {
-        self.version() >= SAYS_EXPORTS
+        let has_list = || self.field("exportNames").is_some_and(Value::is_array);
+        self.version() == SAYS_EXPORTS || self.version() > SAYS_EXPORTS && has_list()
     }
 
     /// Returns the keys of `outputs` that are exports.
