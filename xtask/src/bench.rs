@@ -1,10 +1,13 @@
 //! `cargo xtask bench` makes measurements and compares them with their bounds.
 
+mod app;
 mod build;
 mod change;
+mod cost;
 mod deploy;
 mod drift;
 mod garbage;
+mod graph;
 mod images;
 mod publish;
 mod references;
@@ -13,13 +16,14 @@ mod scrub;
 mod stacks;
 mod start;
 mod template;
+mod upload;
 
 use std::fmt::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use cdkd_test_support::{ACCOUNT, LocalAws, Options, REGION};
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 
 #[derive(Args)]
@@ -39,10 +43,11 @@ enum Bench {
     Assets,
     /// The demo, the package, a change and `.ci/run`, each in a fresh clone of the last commit
     Build(build::Arguments),
-    /// New code for one function with `cdkdctl`, on an emulator that takes as long as the real one; memory of a large upload
-    Change,
-    /// First deploys of six applications on an emulator that takes as long as the real one
-    Deploy,
+    /// Deploys with release builds, most on an emulator that takes as long as AWS
+    Deploy {
+        /// What to measure; by default everything
+        parts: Vec<Deploys>,
+    },
     /// A search for changes in 10,000 stacks: time, requests, reads a second
     Drift,
     /// Plans of a large template: time and memory
@@ -55,6 +60,42 @@ enum Bench {
     Stacks,
 }
 
+#[derive(Clone, Copy, ValueEnum)]
+enum Deploys {
+    /// New code for one function, beside the command line tool of CDK; needs Node.js
+    Change,
+    /// Twelve stacks in a branching graph
+    Graph,
+    /// Up to 100 stacks that have not changed
+    Unchanged,
+    /// 5,000 resources: time and memory
+    Large,
+    /// A change beside 1 GB of assets: bytes and memory
+    Upload,
+    /// What cdkd needs beside the work of AWS
+    Overhead,
+    /// First deploys of six applications
+    First,
+    /// List prices of deploys and of an idle month
+    Cost,
+}
+
+fn deploys(parts: &[Deploys]) -> Result<Vec<Row>, String> {
+    cdkd_build::use_release_programs()?;
+    let parts = if parts.is_empty() { Deploys::value_variants() } else { parts };
+    let measure = |part: &Deploys| match part {
+        Deploys::Change => change::measure(),
+        Deploys::Graph => graph::branching(),
+        Deploys::Unchanged => graph::unchanged(),
+        Deploys::Large => graph::large(),
+        Deploys::Upload => upload::measure(),
+        Deploys::Overhead => deploy::overhead(),
+        Deploys::First => deploy::first_deploys(),
+        Deploys::Cost => cost::measure(),
+    };
+    Ok(parts.iter().map(measure).collect::<Result<Vec<_>, _>>()?.concat())
+}
+
 /// Measures and prints the rows. Returns an error if a bound does not hold.
 pub fn run(arguments: &Arguments) -> Result<(), String> {
     let rows = match &arguments.bench {
@@ -64,8 +105,7 @@ pub fn run(arguments: &Arguments) -> Result<(), String> {
             .map(|measure| measure())
             .collect::<Result<Vec<_>, _>>()?
             .concat(),
-        Bench::Change => change::measure()?,
-        Bench::Deploy => deploy::measure()?,
+        Bench::Deploy { parts } => deploys(parts)?,
         Bench::Drift => drift::measure()?,
         Bench::Start => start::measure()?,
         Bench::References => references::measure()?,
@@ -88,6 +128,11 @@ fn local_aws(options: &Options) -> Result<LocalAws, String> {
     let aws = LocalAws::start(options)?;
     aws.change_settings(&json!({ "s3_settling": 0 }))?;
     Ok(aws)
+}
+
+/// Decides whether the emulator takes as long as AWS.
+fn model_durations(aws: &LocalAws, on: bool) -> Result<(), String> {
+    Ok(aws.change_settings(&json!({ "time_factor": u8::from(on) }))?)
 }
 
 /// One measurement.
@@ -184,7 +229,7 @@ fn table(rows: &[Row]) -> String {
             None => String::new(),
         };
         // Writing to a string cannot fail.
-        let _ = writeln!(text, "{:44}{:>9.2} {}{bound}", row.name, row.value, row.unit);
+        let _ = writeln!(text, "{:56}{:>9.2} {}{bound}", row.name, row.value, row.unit);
     }
     text
 }

@@ -14,7 +14,7 @@ use std::path::Path;
 
 pub use archive::release_archive;
 pub use lambda::Architecture;
-pub use package::{BUILT_PROGRAMS, FUNCTIONS, Package, build_tool, local_program};
+pub use package::{BUILT_PROGRAMS, FUNCTIONS, Package, build_tool, local_program, use_release_programs};
 
 type Result<T, E = String> = std::result::Result<T, E>;
 

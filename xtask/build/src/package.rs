@@ -139,9 +139,21 @@ fn archive(bootstrap: Vec<u8>) -> Result<Vec<u8>> {
     Archive::default().executable("bootstrap", bootstrap).zip(6).map_err(|error| error.to_string())
 }
 
+/// The programs for the emulator by name, once they are built.
+static BUILT: Mutex<BTreeMap<String, PathBuf>> = Mutex::new(BTreeMap::new());
+
+/// Builds the programs for the emulator with the profile of a release, and lets this process use those.
+pub fn use_release_programs() -> Result<()> {
+    if std::env::var_os(BUILT_PROGRAMS).is_none() {
+        let programs = ["--package=cdkd-local", "--package=cdkd-client", "--bin=cdkd-local", "--bin=cdkdctl"];
+        *BUILT.lock().unwrap_or_else(PoisonError::into_inner) =
+            build(&[&["--release"][..], &programs].concat())?;
+    }
+    Ok(())
+}
+
 /// Builds the programs that the emulator needs, once for each process, and returns the path of one of them.
 pub fn local_program(name: &str) -> Result<PathBuf> {
-    static BUILT: Mutex<BTreeMap<String, PathBuf>> = Mutex::new(BTreeMap::new());
     if let Some(folder) = std::env::var_os(BUILT_PROGRAMS) {
         return Ok(Path::new(&folder).join(name));
     }

@@ -8,10 +8,11 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use cdkd_test_support::{LocalAws, Options};
+use cdkd_test_support::{Json, LocalAws, Options};
 use serde_json::{Value, json};
 
-use super::stacks::{self, App};
+use super::app::{App, parameters};
+use super::stacks;
 use super::{Row, local_aws, start};
 
 /// How long AWS takes: 1 is as long as the real one. The work of this machine would count several times with
@@ -30,7 +31,9 @@ struct Application {
 /// The resources of the large stack. Its deploy and its destroy measure the work of cdkd and of this machine,
 /// because operations of AWS are over at once.
 const MANY: u32 = 500;
-const MANY_SECONDS: f64 = 5.0;
+/// How many times as long as the bare calls they may take, and how many of those are under way at once.
+const BESIDE_BARE: f64 = 3.0;
+const BARE_AT_ONCE: usize = 50;
 /// The megabytes that `provision` may need for it.
 const MEMORY: f64 = 64.0;
 /// How many changes a second Cloud Control accepts, and how many at once after a pause, as the emulator has
@@ -50,11 +53,16 @@ const PARAMETER: f64 = 1.6;
 const AROUND_NEW: f64 = 2.0;
 const UNCHANGED: f64 = 1.5;
 
-pub fn measure() -> Result<Vec<Row>, String> {
+pub fn overhead() -> Result<Vec<Row>, String> {
     let mut rows = Vec::new();
     many(&mut rows)?;
     after_a_stop(&mut rows)?;
     around_the_work(&mut rows)?;
+    Ok(rows)
+}
+
+pub fn first_deploys() -> Result<Vec<Row>, String> {
+    let mut rows = Vec::new();
     at_the_limit(&mut rows)?;
     applications(&mut rows)?;
     Ok(rows)
@@ -66,27 +74,57 @@ fn many(rows: &mut Vec<Row>) -> Result<(), String> {
     let deployed = stacks::deploy(&aws, &assembly)?;
     for process in start::processes_of("cdkd-provision", aws.folder()) {
         let milliseconds = start::processor_time(process)? / f64::from(MANY);
-        rows.push(Row::new("provision, not optimized: processor time for a resource", milliseconds, "ms"));
+        rows.push(Row::new("provision: processor time for a resource", milliseconds, "ms"));
         let memory = start::megabytes(start::peak(process)?);
         rows.push(Row::new(format!("  most memory with {MANY} resources"), memory, "MB").below(MEMORY));
     }
     let destroyed = stacks::execute(&aws, "cdkd-destroy", &json!({ "stacks": ["Many"] }))?;
-    for (what, run) in [("deploy", deployed), ("destroy", destroyed)] {
+    for ((what, run), bare) in
+        [("deploy", deployed), ("destroy", destroyed)].into_iter().zip(bare_calls(&aws)?)
+    {
         let name = format!("{MANY} parameters, instant operations: {what}");
-        rows.push(Row::new(name, run.seconds, "s").below(MANY_SECONDS));
+        rows.push(Row::new(name, run.seconds, "s"));
+        rows.push(Row::new("  compared with bare calls", run.seconds / bare, "times").below(BESIDE_BARE));
         let requests = run.count(|it| it.service == "s3") * 10.0 / f64::from(MANY);
         rows.push(Row::new("  requests to S3 for ten resources", requests, "").below(REQUESTS));
     }
     Ok(())
 }
 
-fn parameters(count: u32) -> Value {
-    let mut all = json!({});
-    for number in 0..count {
-        let parameter = json!({ "Type": "String", "Value": format!("value {number}") });
-        add(&mut all, format!("Parameter{number}"), "AWS::SSM::Parameter", parameter);
-    }
-    all
+/// Returns the seconds that the emulator needs to create as many parameters and to delete them, without cdkd. Each takes a request,
+/// and looks at its status until it has succeeded.
+fn bare_calls(aws: &LocalAws) -> Result<[f64; 2], String> {
+    let api = aws.api();
+    let call = |action: &str, number: u32| {
+        let name = format!("bare-{number}");
+        let state = json!({ "Name": name, "Type": "String", "Value": "value" }).to_string();
+        let what = if action == "CreateResource" { ("DesiredState", state) } else { ("Identifier", name) };
+        let mut answer = api.json(
+            Json::CloudControl,
+            action,
+            &json!({ "TypeName": "AWS::SSM::Parameter", what.0: what.1 }),
+        )?;
+        while answer["ProgressEvent"]["OperationStatus"] == "IN_PROGRESS" {
+            thread::sleep(Duration::from_millis(100));
+            let token = json!({ "RequestToken": answer["ProgressEvent"]["RequestToken"] });
+            answer = api.json(Json::CloudControl, "GetResourceRequestStatus", &token)?;
+        }
+        if answer["ProgressEvent"]["OperationStatus"] == "SUCCESS" { Ok(()) } else { Err(answer.to_string()) }
+    };
+    let time = |action: &'static str| {
+        let began = Instant::now();
+        thread::scope(|scope| {
+            let lane = |first: u32| {
+                scope.spawn(move || {
+                    (first..MANY).step_by(BARE_AT_ONCE).try_for_each(|number| call(action, number))
+                })
+            };
+            let lanes: Vec<_> = (0..).take(BARE_AT_ONCE).map(lane).collect();
+            lanes.into_iter().try_for_each(|lane| lane.join().map_err(|_| "a call panicked".to_owned())?)
+        })?;
+        Ok::<_, String>(began.elapsed().as_secs_f64())
+    };
+    Ok([time("CreateResource")?, time("DeleteResource")?])
 }
 
 /// Stops a run whose function waits for AWS, and measures until the next one has deployed the stack.
@@ -256,7 +294,7 @@ fn wide() -> Value {
     all
 }
 
-fn table() -> Value {
+pub(super) fn table() -> Value {
     json!({
         "BillingMode": "PAY_PER_REQUEST", "KeySchema": [{ "AttributeName": "id", "KeyType": "HASH" }],
         "AttributeDefinitions": [{ "AttributeName": "id", "AttributeType": "S" }],

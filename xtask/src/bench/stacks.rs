@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use cdkd_test_support::{Archive, LocalAws, Options};
+use cdkd_test_support::{LocalAws, Options};
 use serde_json::{Map, Value, json};
 
+use super::app::{App, imports};
 use super::{Row, local_aws};
 
 /// The number of runs of each kind. The median of their times counts.
@@ -179,57 +180,10 @@ fn a_hundred(aws: &LocalAws, rows: &mut Vec<Row>) -> Result<(), String> {
     Ok(())
 }
 
-/// An app. Every export has the value of the first resource of its stack.
-#[derive(Default)]
-pub(super) struct App {
-    artifacts: Map<String, Value>,
-    archive: Archive,
-}
-
-impl App {
-    pub(super) fn stack(mut self, name: &str, resources: &Value, exports: &[&str]) -> Self {
-        let first = resources.as_object().and_then(|all| all.keys().next()).cloned().unwrap_or_default();
-        let outputs: Map<String, Value> = exports
-            .iter()
-            .enumerate()
-            .map(|(number, export)| {
-                let output = json!({"Value": {"Ref": first}, "Export": {"Name": export}});
-                (format!("Out{number}"), output)
-            })
-            .collect();
-        let template = json!({"Resources": resources, "Outputs": outputs});
-        let file = format!("{name}.template.json");
-        self.artifacts.insert(
-            name.to_owned(),
-            json!({
-                "type": "aws:cloudformation:stack",
-                "environment": "aws://unknown-account/unknown-region",
-                "properties": {"templateFile": file},
-            }),
-        );
-        self.archive = self.archive.file(&file, template.to_string().into_bytes());
-        self
-    }
-
-    pub(super) fn upload(self, aws: &LocalAws) -> Result<String, String> {
-        let manifest = json!({"version": "36.0.0", "artifacts": self.artifacts});
-        let archive = self.archive.file("manifest.json", manifest.to_string().into_bytes());
-        Ok(aws.upload_zip(&archive.zip(6)?)?)
-    }
-}
-
 fn queues(stack: &str, count: usize) -> Value {
     let queue =
         |number| json!({"Type": "AWS::SQS::Queue", "Properties": {"QueueName": format!("{stack}-{number}")}});
     (0..count).map(|number| (format!("Queue{number}"), queue(number))).collect::<Map<_, _>>().into()
-}
-
-/// Returns a parameter that contains the values of these exports.
-fn imports(names: &[String], suffix: &str) -> Value {
-    let mut parts: Vec<Value> = names.iter().map(|name| json!({"Fn::ImportValue": name})).collect();
-    parts.push(json!(format!("end{suffix}")));
-    let value = json!({"Fn::Join": ["|", parts]});
-    json!({"Held": {"Type": "AWS::SSM::Parameter", "Properties": {"Type": "String", "Value": value}}})
 }
 
 /// A request of a run that the fault proxy saw.
