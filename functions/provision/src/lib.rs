@@ -25,9 +25,11 @@ use cdkd_aws::edge::{CaughtError, Invocation, answer};
 use cdkd_aws::store::stack::{Session, StackRecordStore, Then};
 use cdkd_core::lifecycle::{DeployOptions, Engine, Host as _, Settings, StepLog, Worked};
 use cdkd_core::protocol::call::Slice;
+use cdkd_core::run::Document as _;
 use cdkd_core::run::apply::Done;
 use cdkd_core::run::begin::{note_deploy, stack_id_of};
 use cdkd_core::run::config::RunConfig;
+use cdkd_core::run::resolve::PlanDocument;
 use cdkd_core::run::stack::PlannedStack;
 use cdkd_core::run::{Run, RunOperation, StackRef, clean_up};
 use cdkd_core::{Code, Error, Result, plan};
@@ -37,8 +39,6 @@ use tokio::sync::Notify;
 
 use crate::context::Context;
 use crate::host::AwsHost;
-use cdkd_core::run::Document as _;
-use cdkd_core::run::resolve::PlanDocument;
 
 #[derive(Deserialize)]
 struct Payload {

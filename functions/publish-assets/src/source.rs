@@ -45,7 +45,7 @@ pub(crate) struct SourceFile {
 pub(crate) struct Object {
     pub key: String,
     pub etag: String,
-    /// Its bytes, if they were read with its directory.
+    /// The bytes of a zip that is so small that reading its directory has read all of it.
     pub content: Option<Vec<u8>>,
 }
 

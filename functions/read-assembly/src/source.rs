@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use cdkd_aws::assets::uploaded_zip::UploadedZip;
 use cdkd_aws::edge::Invocation;
-
 use cdkd_core::assembly::input::{DeployInput, Location};
 use cdkd_core::assembly::parts::Parts;
 use cdkd_core::assembly::source::assembly_not_found;

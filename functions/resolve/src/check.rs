@@ -1,7 +1,7 @@
 //! `check` finds out without any lock whether a deploy has nothing to do at all.
 //!
-//! That counts only if no other run works on its stacks or waits for them, before the records are read and after. The deploy is
-//! then the same as one that had locked the stacks for a moment.
+//! It looks for other runs on its stacks before it reads the records, and again afterwards. If there is none, the result is
+//! the same as if the deploy had locked the stacks for a moment.
 
 use cdkd_aws::edge::Invocation;
 use cdkd_core::Result;
@@ -15,7 +15,8 @@ use crate::each;
 use crate::plans::RunPlans;
 use crate::prepare::{PrepareAnswer, find_unchanged, judge};
 
-/// Returns the rows of all stacks, or none. Whatever is wrong is left to the steps under the locks, which report it.
+/// Returns the rows of all stacks if all are unchanged, and otherwise no row. An error also gives no row, because the steps
+/// under the locks meet it again and report it.
 pub(crate) async fn check(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<PrepareAnswer> {
     Ok(Box::pin(try_check(invocation, run, stacks)).await.unwrap_or_else(|_| run.clone().into()))
 }

@@ -11,20 +11,20 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::handshake::Handshake;
 use cdkd_core::references::export_state::ReleasedExports;
 use cdkd_core::references::scan;
+use cdkd_core::run::Document as _;
+use cdkd_core::run::assets::UnpublishedAssets;
 use cdkd_core::run::config::RunConfig;
+use cdkd_core::run::finish::StackSummary;
 use cdkd_core::run::order::id;
 use cdkd_core::run::prepare::{Prepared, PreparedStack, protection};
+use cdkd_core::run::unchanged::{Certainty, UnchangedStacks, idle_commit};
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::{Error, Result};
+use serde::Serialize;
 
 use crate::intent::{HandshakeEffects, Participant};
 use crate::plans::RunPlans;
 use crate::{each, read};
-use cdkd_core::run::Document as _;
-use cdkd_core::run::assets::UnpublishedAssets;
-use cdkd_core::run::finish::StackSummary;
-use cdkd_core::run::unchanged::{Certainty, UnchangedStacks, idle_commit};
-use serde::Serialize;
 
 /// What later steps have to know.
 #[derive(Serialize)]
@@ -37,7 +37,7 @@ pub(crate) struct PrepareAnswer {
     /// The rows of the stacks that skip all later steps.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unchanged: Vec<StackSummary>,
-    /// The stacks that needed one of those, with what they need instead.
+    /// For each stack that needs an unchanged one, the stacks that it has to wait for instead.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub needs: BTreeMap<String, BTreeSet<String>>,
 }

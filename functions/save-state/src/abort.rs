@@ -15,6 +15,7 @@ use cdkd_core::run::begin::Begun;
 use cdkd_core::run::config::RunConfig;
 use cdkd_core::run::finish::{self, Ended, Ending, Outcome, StackReport, StackSummary};
 use cdkd_core::run::resolve::PlanDocument;
+use cdkd_core::run::unchanged::UnchangedStacks;
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
@@ -24,7 +25,6 @@ use crate::line::{self, held_by};
 use crate::steps::steps_to_tell;
 use crate::tidy::tidy;
 use crate::{all_of, each, ignore_if_changed, templates};
-use cdkd_core::run::unchanged::UnchangedStacks;
 
 /// With `stack`, the run ends only in that stack, and otherwise in all of them.
 #[derive(Deserialize)]

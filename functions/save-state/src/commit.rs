@@ -4,6 +4,8 @@ use cdkd_aws::edge::Invocation;
 use cdkd_aws::store::run::RunDocuments;
 use cdkd_aws::store::stack::{Session, StackRecordStore, Then, release_lock};
 use cdkd_core::name::RecordKey;
+use cdkd_core::run::Document as _;
+use cdkd_core::run::assets::StackAssets;
 use cdkd_core::run::begin::{Begun, stack_id_of};
 use cdkd_core::run::commit::{self, Committed, check_destroyed};
 use cdkd_core::run::config::RunConfig;
@@ -14,15 +16,13 @@ use cdkd_core::run::stack::PlannedStack;
 use cdkd_core::run::{Run, RunOperation, StackRef};
 use cdkd_core::state::tree::{key_of, settling_resources};
 use cdkd_core::{Code, Result};
+use futures::channel::oneshot;
 use serde::{Deserialize, Serialize};
 
 use crate::settling;
 use crate::steps::steps;
 use crate::templates;
 use crate::turn::Turn;
-use cdkd_core::run::Document as _;
-use cdkd_core::run::assets::StackAssets;
-use futures::channel::oneshot;
 
 #[derive(Deserialize)]
 pub(crate) struct Payload {

@@ -6,6 +6,7 @@ use cdkd_core::Result;
 use cdkd_core::error::Cause;
 use cdkd_core::run::config::RunConfig;
 use cdkd_core::run::finish::{Answer, Ended, Ending, Outcome, RunResult, StackReport, StackSummary};
+use cdkd_core::run::unchanged::UnchangedStacks;
 use cdkd_core::run::{Document as _, Run, StackRef, timeline};
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +14,6 @@ use crate::abort::AbortAnswer;
 use crate::each;
 use crate::steps::steps_to_tell;
 use crate::tidy::tidy;
-use cdkd_core::run::unchanged::UnchangedStacks;
 
 #[derive(Deserialize)]
 pub(crate) struct Payload {

@@ -3,6 +3,7 @@
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::store::run::RunDocuments;
 use cdkd_core::name::RecordKey;
+use cdkd_core::run::order::id;
 use cdkd_core::run::turn::{Phase, Signal, Waiter, may_go};
 use cdkd_core::run::{Document, Run, StackRef};
 use cdkd_core::{Error, Result};
@@ -10,7 +11,6 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::{all_of, each};
-use cdkd_core::run::order::id;
 
 #[derive(Deserialize)]
 pub(crate) struct WaitPayload {

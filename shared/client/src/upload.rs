@@ -39,7 +39,7 @@ const LARGEST_PART: u64 = 5 << 30;
 const LARGEST_OFFSET: u64 = u32::MAX as u64;
 const MOST_FILES: usize = u16::MAX as usize;
 
-/// So many bytes are sent faster than S3 tells whether it has them.
+/// An assembly up to this size is always uploaded, because asking S3 whether it has it would take as long.
 const SMALL: u64 = 64 << 10;
 
 /// An archive that is larger than this goes in parts of this size, several at once.
@@ -94,8 +94,8 @@ pub struct Assembly {
 #[derive(Clone, Debug)]
 struct File {
     path: PathBuf,
-    /// The content of a file that is not on this machine.
-    made: Option<Vec<u8>>,
+    /// The content of a file that the client has generated, and that has no `path`.
+    generated: Option<Vec<u8>>,
     mode: u32,
     size: u64,
     crc: u32,
@@ -108,7 +108,7 @@ impl File {
             Some(mode) => (mode, 0),
             None => (mode_of(&path).map_err(std::io::Error::other)?, fs::metadata(&path)?.len()),
         };
-        Ok(Self { path, made: None, mode, size, crc: 0 })
+        Ok(Self { path, generated: None, mode, size, crc: 0 })
     }
 
     /// Passes the content on piece by piece.
@@ -117,7 +117,7 @@ impl File {
         meter: &mut Meter<'_>,
         mut take: impl FnMut(&[u8]) -> std::io::Result<()>,
     ) -> std::io::Result<()> {
-        if let Some(content) = &self.made {
+        if let Some(content) = &self.generated {
             return take(content);
         }
         match self.mode {
@@ -374,7 +374,8 @@ fn end_of_directory(entries: usize, length: usize, offset: u64) -> Vec<u8> {
 }
 
 impl Client {
-    /// Returns the address to which [`Client::upload`] uploads an assembly that is one archive.
+    /// Returns the address to which [`Client::upload`] uploads an assembly that is one archive. An assembly whose large assets
+    /// are uploaded separately gets another address, which only [`Client::upload`] returns.
     pub fn address_of(&self, assembly: &Assembly) -> String {
         format!("s3://{}/{}", self.bucket("uploads"), assembly.key())
     }

@@ -2,14 +2,13 @@
 
 use aws_config::SdkConfig;
 use cdkd_core::Result;
+use cdkd_core::name::Region;
 use cdkd_core::run::notice::EndedExecution;
 use cdkd_core::state::lock::Liveness;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::clients;
 use crate::clients::failure::Failure;
-use cdkd_core::name::Region;
-use serde_json::Value;
 
 /// A client of Step Functions that asks in the region of each execution.
 pub struct Executions {
@@ -48,7 +47,7 @@ impl Executions {
         );
         match cdkd_http::json(&config, region, "states", "AWSStepFunctions.SendTaskSuccess", &input).await {
             Err(failure) if !["TaskTimedOut", "TaskDoesNotExist"].contains(&failure.code.as_str()) => {
-                Err(failure.into_error("let a stack go on that waits for others"))
+                Err(failure.into_error("start a stack that waits for other stacks"))
             }
             _ => Ok(()),
         }

@@ -19,7 +19,6 @@ use cdkd_core::template::Lookups;
 use cdkd_core::{Code, Error, Result};
 use futures::future::{self, Either};
 use futures::{StreamExt as _, TryStreamExt as _};
-
 use serde::Serialize;
 
 use crate::edge::Invocation;

@@ -18,8 +18,8 @@ use crate::error::{Error, Result};
 const FOLDER: &str = "assets";
 /// An older part is uploaded again, because the bucket deletes it after 14 days, and a plan may be deployed later.
 const FRESH: Duration = Duration::from_hours(7 * 24);
-/// How many parts are looked for at once, and how many small ones are uploaded at once.
-const LOOKS: usize = 32;
+/// How many parts are looked up in S3 at once, and how many small ones are uploaded at once.
+const LOOKUPS_AT_ONCE: usize = 32;
 const SMALL_AT_ONCE: usize = 4;
 
 impl Assembly {
@@ -69,9 +69,11 @@ impl Client {
             let key = format!("{prefix}{}", asset.key());
             (path, asset, self.fresh_part(bucket, &key).await.ok_or(key))
         });
-        let (found, is_read) =
-            futures::join!(stream::iter(looks).buffered(LOOKS).collect::<Vec<_>>(), self.reads_parts());
-        if !is_read {
+        let (found, reads_parts) = futures::join!(
+            stream::iter(looks).buffered(LOOKUPS_AT_ONCE).collect::<Vec<_>>(),
+            self.reads_parts()
+        );
+        if !reads_parts {
             return Ok(None);
         }
         let upload =
@@ -81,13 +83,13 @@ impl Client {
                     Err(key) => key,
                 };
                 self.put(bucket, &key, asset.archive(tell)?, tell).await?;
-                let unread = || {
+                let unreadable = || {
                     Error::new(
                         "AccessDenied",
                         format!("`{key}` was uploaded to `{bucket}`, but cannot be read"),
                     )
                 };
-                Ok::<_, Error>((path.clone(), self.fresh_part(bucket, &key).await.ok_or_else(unread)?))
+                Ok::<_, Error>((path.clone(), self.fresh_part(bucket, &key).await.ok_or_else(unreadable)?))
             };
         // A large archive is sent in several pieces at once anyway, each of which takes memory.
         let (small, large): (Vec<_>, Vec<_>) =
@@ -101,12 +103,13 @@ impl Client {
             mode: 0o644,
             size: list.len() as u64,
             crc: crc.sum(),
-            made: Some(list),
+            generated: Some(list),
         };
         rest.files.insert(LIST.to_owned(), file);
         Ok(Some(rest))
     }
 
+    /// Returns a part if the bucket has it, and it is younger than [`FRESH`].
     async fn fresh_part(&self, bucket: &str, key: &str) -> Option<ZipObject> {
         let head = self
             .s3
@@ -134,7 +137,7 @@ mod tests {
     #[test]
     fn an_asset_has_the_same_key_in_every_assembly() {
         let assembly = |app: &str, files: &[(&str, u64)]| {
-            let file = |size| File { path: PathBuf::new(), made: None, mode: 0o644, size, crc: 1 };
+            let file = |size| File { path: PathBuf::new(), generated: None, mode: 0o644, size, crc: 1 };
             Assembly {
                 files: files.iter().map(|(name, size)| ((*name).to_owned(), file(*size))).collect(),
                 app: app.to_owned(),

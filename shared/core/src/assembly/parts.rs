@@ -19,7 +19,7 @@ const INLINE: u64 = 512 << 10;
 /// The parts of an assembly.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Parts {
-    /// The zips by the path of the file or folder that they have. Paths in a part are those of the whole assembly.
+    /// The zips by the path of the asset that each contains. Paths in a part are those of the whole assembly.
     pub parts: BTreeMap<String, ZipObject>,
 }
 
@@ -48,18 +48,18 @@ impl Parts {
         })
     }
 
-    /// Returns the part that has a path.
+    /// Returns the part that contains this path.
     pub fn of(&self, path: &str) -> Option<&ZipObject> {
         self.parts.iter().find(|(asset, _)| is_within(path, asset)).map(|(_, part)| part)
     }
 }
 
-/// Whether a path is that of a file or folder, or below it.
+/// Whether `path` is `asset` or is below it. An empty `asset` is the whole assembly.
 pub fn is_within(path: &str, asset: &str) -> bool {
     asset.is_empty() || path.strip_prefix(asset).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// Returns those of the assets, each given with its bytes, that get a part. The smallest do not.
+/// Takes assets with their sizes, and returns those that get a zip of their own. The smallest stay in the first zip.
 pub fn worth_a_part<A: Ord>(assets: impl IntoIterator<Item = (A, u64)>) -> Vec<A> {
     let mut assets: Vec<(u64, A)> = assets.into_iter().map(|(asset, size)| (size, asset)).collect();
     assets.sort();

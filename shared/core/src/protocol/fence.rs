@@ -122,7 +122,7 @@ impl Enter {
         }
     }
 
-    /// Goes on with the journal that was read, unless the lock needs more than a look.
+    /// Uses the journal that was read if one read has confirmed the lock. Otherwise the journal is read again afterwards.
     fn looked(self, now: i64, hold: Hold, replies: Vec<Reply>) -> Next<Self> {
         let mut replies = replies.into_iter();
         match (replies.next(), hold.step(now, replies.collect())) {

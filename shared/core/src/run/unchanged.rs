@@ -35,8 +35,8 @@ impl UnchangedStacks {
         self.stacks.iter().find(|(row, _)| row.stack == key.stack && row.region == key.region)
     }
 
-    /// Returns the stacks with changes that need an unchanged one, each with those with changes that it needs, directly or
-    /// through unchanged ones.
+    /// Takes the unchanged stacks out of the order of the run. Returns, for each changed stack that needs an unchanged one,
+    /// the changed stacks that it has to wait for: those that it needs directly or through unchanged ones.
     pub fn bypass(&self, levels: &[Vec<StackOfLevel>]) -> BTreeMap<RecordKey, BTreeSet<String>> {
         let (mut through, mut found) = (BTreeMap::<String, BTreeSet<String>>::new(), BTreeMap::new());
         for stack in levels.iter().flatten() {
