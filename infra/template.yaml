@@ -605,6 +605,7 @@ Resources:
                   - cloudformation:DescribeStacks
                   - cloudformation:DescribeStackResources
                   - cloudformation:ListStackResources
+                  - cloudformation:GetStackPolicy
                   - cloudformation:GetTemplate
                   - cloudformation:ListImports
                   # For types that only the registry of the account has.
@@ -799,6 +800,7 @@ Resources:
                   - cloudformation:DeleteChangeSet
                   # Updates nested stacks if their parent has no role of its own.
                   - cloudformation:UpdateStack
+                  - cloudformation:GetStackPolicy
                   - cloudformation:SetStackPolicy
                   - cloudformation:UpdateTerminationProtection
                   - cloudformation:DeleteStack

@@ -12,16 +12,21 @@ steps:
   Assign: {run: $answer.run, stacks: $stacksOfLevels, phase: deploy, rows: [], error: null,
     publish: [], publishOnly: $answer.publishOnly, cloudFormationStacks: "[$answer.cloudFormationStacks]", published: 0, skipped: 0,
     applied: [], held: [], cleanedUp: []}
-  Output: {notices: $answer.notices, warnings: $answer.warnings}
+  Output: {notices: $answer.notices, warnings: $answer.warnings, toolStacks: "[$answer.toolStacks]"}
 - Anything to deploy?: The assembly, or what the input selects of it, may be empty
   choose:
     $count($stacks) > 0: Rewrite templates
+    $count($input.toolStacks) > 0 and $not($run.dryRun): Convert records
     $count($cloudFormationStacks) > 0 and $not($run.dryRun):
       {Assign: {finished: {outcome: unchanged, stacks: [], notices: $input.notices, warnings: $input.warnings, result: null}},
        Next: Delete from CloudFormation}
     else: Nothing to deploy
 - Nothing to deploy: The notices say why
   end: {outcome: unchanged, stacks: [], notices: $input.notices, warnings: $input.warnings, result: null}
+- Convert records: Takes stacks over from a newer version of the cdkd command line tool
+  call: save-state convert
+  payload: {run: $run, stacks: $input.toolStacks}
+  end: {outcome: deployed, stacks: $answer.rows, notices: $input.notices, warnings: $input.warnings, result: null}
 - Rewrite templates: Decides where assets go, redirects references to them, and lists what is to be published
   call: rewrite-template
   payload: {run: $run}

@@ -22,6 +22,7 @@ pub(crate) struct Adoption {
     pub stacks: BTreeMap<RecordKey, AdoptedStack>,
     /// All stacks that CloudFormation has to delete. An earlier run may have put some of them on record.
     pub cloudformation_stacks: Vec<StackTreeIds>,
+    pub warnings: Vec<String>,
 }
 
 /// Finds the stacks. Returns them with the place of an assembly that has those which are not on record.
@@ -45,6 +46,11 @@ pub(crate) async fn read_stacks(
         let (ids, last_update) = match found {
             Found::ToAdopt(mut stack) => {
                 stack.note_cloudformation();
+                adoption.warnings.extend(stack.rollback_triggers.iter().map(|alarm| {
+                    format!(
+                        "{key} loses its rollback trigger `{alarm}`: cdkd watches no alarms during a deploy"
+                    )
+                }));
                 let ids = (stack.ids(), Some(stack.last_update));
                 adoption.stacks.insert(key.clone(), stack.adopted());
                 stacks.insert(key, *stack);

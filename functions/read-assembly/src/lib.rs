@@ -8,6 +8,7 @@ mod owners;
 mod redeploy;
 mod saved_plan;
 mod source;
+mod tool;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +31,7 @@ use cdkd_core::run::finish::first_items;
 use cdkd_core::run::order::id;
 use cdkd_core::run::review::Review;
 use cdkd_core::run::saved_plan::SavedPlan;
-use cdkd_core::run::{Run, RunOperation};
+use cdkd_core::run::{Run, RunOperation, StackRef};
 use cdkd_core::template::{self, Lookups, ParameterSources, RootStack, StackTree, Template, ValueSources};
 use cdkd_core::{Code, Error, Result, TemplateLocation};
 use futures::stream::{self, StreamExt};
@@ -71,6 +72,14 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let (location, adoption) = match &input.source {
         AssemblySource::Upload(location) => (location.clone(), Adoption::default()),
         AssemblySource::CloudFormation => {
+            let tool_stacks = tool::to_convert(&invocation, &input.stacks, &request.region).await?;
+            if !tool_stacks.is_empty() {
+                let notices = tool_stacks.iter().map(tool::notice).collect();
+                return answer(&Answer {
+                    tool_stacks,
+                    ..Answer::without_stacks(run, notices, input.warnings)
+                });
+            }
             adopt::read_stacks(&invocation, &run, &input, &request.region).await?
         }
         AssemblySource::Records => {
@@ -80,14 +89,9 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     };
     if adoption.stacks.is_empty() && !adoption.cloudformation_stacks.is_empty() {
         // An earlier run has put all stacks on record.
-        return answer(&Answer {
-            run,
-            levels: Vec::new(),
-            publish_only: false,
-            cloudformation_stacks: adoption.cloudformation_stacks,
-            notices: vec!["the stacks are on record already".to_owned()],
-            warnings: input.warnings,
-        });
+        let on_record =
+            Answer::without_stacks(run, vec!["the stacks are on record already".to_owned()], input.warnings);
+        return answer(&Answer { cloudformation_stacks: adoption.cloudformation_stacks, ..on_record });
     }
     let source = Source::open(&invocation, &location).await?;
     let mut selection = source.select(request).await?;
@@ -121,6 +125,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         notices: first_items(&document.config.notices),
         warnings: first_items(&document.config.warnings),
         levels: document.config.levels,
+        tool_stacks: Vec::new(),
     })
 }
 
@@ -133,8 +138,26 @@ struct Answer {
     /// The stacks that CloudFormation has to delete, because the run takes them over.
     #[serde(rename = "cloudFormationStacks")]
     cloudformation_stacks: Vec<StackTreeIds>,
+    /// The stacks that the run takes over from the command line tool.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    tool_stacks: Vec<StackRef>,
     notices: Vec<String>,
     warnings: Vec<String>,
+}
+
+impl Answer {
+    /// Creates the answer of a run that deploys no template.
+    const fn without_stacks(run: Run, notices: Vec<String>, warnings: Vec<String>) -> Self {
+        Self {
+            run,
+            levels: Vec::new(),
+            publish_only: false,
+            cloudformation_stacks: Vec::new(),
+            tool_stacks: Vec::new(),
+            notices,
+            warnings,
+        }
+    }
 }
 
 /// Returns what has to be decided about all stacks together. Refuses stacks and resources that have another owner.
@@ -184,7 +207,13 @@ fn config(
         }),
         levels: levels(selection),
         notices: selection.notices.clone(),
-        warnings: input.warnings.iter().chain(&selection.warnings).cloned().collect(),
+        warnings: input
+            .warnings
+            .iter()
+            .chain(&selection.warnings)
+            .chain(&adoption.warnings)
+            .cloned()
+            .collect(),
     }
 }
 

@@ -10,6 +10,7 @@
 //! | `abort` | records the actual state of one stack or of all, unlocks, and returns the error of the execution |
 //! | `release` | unlocks stacks that are unchanged or were not started |
 //! | `finish` | writes the result, and returns the answer of the execution |
+//! | `convert` | takes stacks over from a newer version of the cdkd command line tool |
 //! | `unlock` | breaks a lock for a person |
 //! | `sweep` | unlocks the stacks of one execution, or of any, that ended without doing so |
 //! | `notify` | tells topics that a run has ended |
@@ -19,6 +20,7 @@
 mod abort;
 mod begin;
 mod commit;
+mod convert;
 mod finish;
 mod line;
 mod notify;
@@ -52,6 +54,7 @@ enum Payload {
     Abort(abort::Payload),
     Release(abort::Release),
     Finish(finish::Payload),
+    Convert(convert::Payload),
     Unlock(StackRef),
     Sweep(sweep::Payload),
     Notify(notify::Payload),
@@ -78,7 +81,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     };
     let payload: Payload = serde_json::from_value(payload).map_err(|error| {
         Error::new(Code::InvalidInput, format!("the payload of save-state: {error}"))
-            .hint("`action` is one of begin, wait, signal, publish, commit, abort, release, finish, unlock, sweep, notify")
+            .hint("`action` is one of begin, wait, signal, publish, commit, abort, release, finish, convert, unlock, sweep, notify")
     })?;
     let answered = match payload {
         Payload::Begin(payload) => answer(&begin::begin(payload, &invocation).await?),
@@ -92,6 +95,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
             answer(&Nothing {})
         }
         Payload::Finish(payload) => answer(&finish::finish(payload, &invocation).await?),
+        Payload::Convert(payload) => answer(&Box::pin(convert::convert(payload, &invocation)).await?),
         Payload::Unlock(stack) => answer(&unlock::unlock(&stack, &invocation).await?),
         Payload::Sweep(payload) => answer(&sweep::sweep(payload, &invocation).await?),
         Payload::Notify(payload) => answer(&notify::notify(payload, &invocation).await?),

@@ -11,7 +11,7 @@ def install() -> None:
     """Applies all corrections. Call it once, after the environment is set and before the server starts."""
     from . import (admin, cloudcontrol, cloudformation, code_updates, codebuild, durations, ec2, ecr, events,
                    expressions, function_logs, functions, guardrails, iam, kms, provisioners, quotas, rds, recent,
-                   rotation, runtimes, s3, sns, speed, sqs, ssm, stack_policy, stepfunctions, waits)
+                   rollback_triggers, rotation, runtimes, s3, sns, speed, sqs, ssm, stack_policy, stepfunctions, waits)
 
     speed.install()
     provisioners.install()
@@ -33,6 +33,7 @@ def install() -> None:
     cloudcontrol.install()
     cloudformation.install()
     stack_policy.install()
+    rollback_triggers.install()
     codebuild.install()
     ssm.install()
     quotas.install()

@@ -5,7 +5,7 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use cdkd_e2e::{App, Run, Stack, World, consumer, explores, import, producer, setting, webapp, world};
+use cdkd_e2e::{App, Run, Stack, World, consumer, explores, import, producer, says, setting, webapp, world};
 use cdkd_fault_proxy::Rule;
 use cdkd_test_support::{Api, Json, Query};
 use serde_json::{Value, json};
@@ -41,17 +41,20 @@ pub(crate) fn deploy_with_cloudformation(api: &Api, app: &App, stacks: &[(&str, 
         let request: Vec<(&str, &str)> =
             request.iter().map(|(name, value)| (name.as_str(), *value)).collect();
         api.query(Query::CloudFormation, "CreateStack", &request).unwrap();
-        let deadline = Instant::now() + Duration::from_mins(1);
-        loop {
-            match status(api, stack).as_deref().unwrap_or_default() {
-                "CREATE_COMPLETE" => break,
-                status => assert!(
-                    status.ends_with("_IN_PROGRESS") && Instant::now() < deadline,
-                    "{stack}: {status}"
-                ),
-            }
-            sleep(Duration::from_millis(50));
+        assert_eq!(settled(api, stack).unwrap(), "CREATE_COMPLETE", "{stack}");
+    }
+}
+
+/// Waits until CloudFormation has finished its work on a stack, and returns its [`status`].
+pub(crate) fn settled(api: &Api, stack: &str) -> Option<String> {
+    let deadline = Instant::now() + Duration::from_mins(1);
+    loop {
+        let status = status(api, stack)?;
+        if !status.ends_with("_IN_PROGRESS") {
+            return Some(status);
         }
+        assert!(Instant::now() < deadline, "{stack}: {status}");
+        sleep(Duration::from_millis(50));
     }
 }
 
@@ -83,6 +86,39 @@ fn a_stack_is_taken_over_as_it_is_and_the_next_deploy_changes_nothing() {
     assert_eq!(run.word(), "deployed", "{}", run.outcome);
     world.destroy("AdoptApp");
     assert_eq!(world.queues("AdoptApp"), 0);
+}
+
+#[test]
+fn a_stack_policy_that_denies_anything_prevents_the_adoption_and_a_rollback_trigger_is_named() {
+    let world = world();
+    let (api, name) = (world.aws.api(), "AdoptGuarded");
+    let alarm = "arn:aws:cloudwatch:us-east-1:123456789012:alarm:errors";
+    let template = json!({ "Resources": { "Q": { "Type": "AWS::SQS::Queue" } } }).to_string();
+    let allow = json!({ "Effect": "Allow", "Action": "Update:*", "Principal": "*", "Resource": "*" });
+    let deny = json!({ "Effect": "Deny", "Action": "Update:Replace", "Principal": "*", "Resource": "LogicalResourceId/Q" });
+    let policy = json!({ "Statement": [allow, deny] }).to_string();
+    let request = [
+        ("StackName", name),
+        ("TemplateBody", &template),
+        ("StackPolicyBody", &policy),
+        ("RollbackConfiguration.RollbackTriggers.member.1.Arn", alarm),
+        ("RollbackConfiguration.RollbackTriggers.member.1.Type", "AWS::CloudWatch::Alarm"),
+    ];
+    api.query(Query::CloudFormation, "CreateStack", &request).unwrap();
+    assert_eq!(settled(api, name).unwrap(), "CREATE_COMPLETE");
+    says(&adopt(&world, &[name]).refused("CannotAdopt"), &["Update:Replace", "LogicalResourceId/Q"]);
+    let kept = api.query(Query::CloudFormation, "GetStackPolicy", &[("StackName", name)]).unwrap();
+    assert_eq!(kept.get("StackPolicyBody"), Some(policy.as_str()));
+
+    let lifted = json!({ "Statement": [allow] }).to_string();
+    api.query(Query::CloudFormation, "SetStackPolicy", &[("StackName", name), ("StackPolicyBody", &lifted)])
+        .unwrap();
+    let run = adopt(&world, &[name]);
+    assert!(
+        run.word() == "deployed" && run.answer()["warnings"].to_string().contains(alarm),
+        "{}",
+        run.outcome
+    );
 }
 
 #[test]

@@ -52,6 +52,7 @@ mod sign_in;
 mod single_resource_stacks;
 mod stops;
 mod timeline;
+mod tool;
 mod trust;
 mod turns;
 mod upgrade;

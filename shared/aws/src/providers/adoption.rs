@@ -15,12 +15,14 @@ use std::time::Duration;
 use aws_sdk_cloudformation::Client;
 use aws_sdk_cloudformation::types::{
     Capability, ChangeAction, ChangeSetStatus, ChangeSetType, EvaluationType, Parameter, ResourceAttribute,
-    ResourceChange, Stack, StackResource, StackResourceSummary, StackStatus, TemplateStage,
+    ResourceChange, RollbackConfiguration, Stack, StackResource, StackResourceSummary, StackStatus,
+    TemplateStage,
 };
 use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use cdkd_core::assembly::description::StackDescription;
+use cdkd_core::assembly::stack_policy;
 use cdkd_core::json::to_utf8;
 use cdkd_core::name::Region;
 use cdkd_core::resource_types::facts;
@@ -48,9 +50,6 @@ const IN_FLIGHT: usize = 8;
 const HIDDEN: &str = "****";
 /// The time between two looks at a change set.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Forbids CloudFormation to update any resource of a stack.
-const STACK_POLICY: &str =
-    r#"{"Statement":[{"Effect":"Deny","Action":"Update:*","Principal":"*","Resource":"*"}]}"#;
 
 impl Invocation {
     fn cloudformation(&self, region: &Region) -> Client {
@@ -204,6 +203,8 @@ impl Invocation {
             }
             let template = template(&client, &stack_id).await?;
             let is_retained = is_retained(&template);
+            // Somebody may have set a policy since the stack was read.
+            check_policy(&client, &stack, is_retained).await?;
             if !status.ends_with("_COMPLETE") || (!is_retained && updated.contains(&stack_id)) {
                 let message = format!(
                     "CloudFormation could not set `DeletionPolicy` in `{stack_id}`, which is {status}"
@@ -227,8 +228,11 @@ impl Invocation {
             retained_stacks.push(stack_id);
         }
         for stack_id in retained_stacks {
-            let policy =
-                client.set_stack_policy().stack_name(&stack_id).stack_policy_body(STACK_POLICY).send();
+            let policy = client
+                .set_stack_policy()
+                .stack_name(&stack_id)
+                .stack_policy_body(stack_policy::DENY_ALL)
+                .send();
             policy.await.map_err(|error| of_sdk(&error, &format!("set the policy of `{stack_id}`")))?;
         }
         Ok(StackProgress::Done)
@@ -448,6 +452,9 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
         refuse_nested_stacks_of_macros(&client, &stack_id).await?;
         let template = template(&client, &stack_id).await?;
         let listed = resources(&client, &stack_id).await?;
+        check_policy(&client, &stack, is_retained(&template)).await?;
+        let triggers = stack.rollback_configuration().map(RollbackConfiguration::rollback_triggers);
+        let rollback_triggers = triggers.into_iter().flatten().filter_map(|it| it.arn.clone()).collect();
         let nested = nested(&listed).map(|(logical_id, nested)| {
             let client = client.clone();
             async move {
@@ -479,6 +486,7 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
             termination_protection: stack.enable_termination_protection().unwrap_or_default(),
             notification_arns: stack.notification_arns().to_vec(),
             exports: exports.map(str::to_owned).collect(),
+            rollback_triggers,
             nested: try_join_all(nested).await?.into_iter().collect(),
             resources: listed
                 .iter()
@@ -493,6 +501,14 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
             stack_id,
         })
     })
+}
+
+/// Refuses a stack whose policy denies anything.
+async fn check_policy(client: &Client, stack: &Stack, is_retained: bool) -> Result<()> {
+    let (name, id) = (stack.stack_name().unwrap_or_default(), stack.stack_id().unwrap_or_default());
+    let found = client.get_stack_policy().stack_name(id).send().await;
+    let found = found.map_err(|error| of_sdk(&error, &format!("read the policy of `{name}`")))?;
+    stack_policy::check(name, found.stack_policy_body().unwrap_or_default(), is_retained)
 }
 
 /// Returns when a stack was last updated, in milliseconds since 1970, or 0 if it was only created.

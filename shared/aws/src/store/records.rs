@@ -7,6 +7,7 @@ use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region, StackName};
 use cdkd_core::protocol::journal::{self, Change};
 use cdkd_core::protocol::step::Seen;
+use cdkd_core::run::conversion;
 use cdkd_core::state::Record;
 use cdkd_core::state::lock::Lock;
 use cdkd_core::state::tree::{key_of, merge, path_of};
@@ -37,6 +38,12 @@ impl RecordTree {
     pub fn merged(&self) -> Option<Record> {
         let nested = self.nested().map(|(path, record)| (path.to_owned(), record.clone())).collect();
         self.0.get("").map(|root| merge(root.record.clone(), &nested))
+    }
+
+    /// Returns the records that need a [`conversion`] with their keys. Each comes after those nested in it.
+    pub fn to_convert(&self, root: &RecordKey) -> Vec<(RecordKey, &Loaded)> {
+        let newer = self.0.iter().rev().filter(|(_, loaded)| conversion::is_needed(&loaded.record));
+        newer.map(|(path, loaded)| (key_of(root, path), loaded)).collect()
     }
 
     /// Returns the records of the nested stacks with their paths.

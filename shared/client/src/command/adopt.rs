@@ -1,4 +1,4 @@
-//! `adopt` takes over stacks from CloudFormation, and `import` takes over single resources.
+//! `adopt` takes over stacks from CloudFormation or the cdkd command line tool, and `import` takes over single resources.
 
 use std::path::PathBuf;
 
@@ -48,7 +48,7 @@ impl Adopt {
             ..StartDeploy::default()
         };
         let question = format!(
-            "Take over {}? CloudFormation deletes these stacks, but none of their resources.",
+            "Take over {}? None of their resources changes, and only cdkd may deploy them afterwards.",
             self.stacks.join(", ")
         );
         plan_and_run(&client, input, (self.dry_run, self.yes), &question, (output, terminal)).await
@@ -74,7 +74,7 @@ pub async fn plan_and_run(
     if is_dry_run || !is_agreed {
         let execution = client.start(Machine::Deploy, &input(true)).await?;
         let planned = follow(client, &execution, terminal).await?.succeeded()?;
-        terminal.print(&show::colored_plan(&planned.plan.unwrap_or_default(), terminal));
+        terminal.print(&show::colored_plan(&planned.plan_text(), terminal));
     }
     if is_dry_run || (!is_agreed && !terminal.confirm(question)?) {
         return Ok(());

@@ -103,7 +103,7 @@ enum Command {
     PublishAssets(request::Which),
     /// Takes existing resources into a stack
     Import(adopt::Import),
-    /// Takes over stacks from CloudFormation as they are
+    /// Takes over stacks from CloudFormation or the cdkd command line tool as they are
     Adopt(adopt::Adopt),
     /// Gives stacks back to CloudFormation, or forgets resources
     Release(release::Release),

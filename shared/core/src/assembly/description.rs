@@ -31,6 +31,8 @@ pub struct StackDescription {
     pub last_update: i64,
     /// The names that the stack exports.
     pub exports: Vec<String>,
+    /// The alarms that make CloudFormation roll an update back.
+    pub rollback_triggers: Vec<String>,
     /// The physical ids by the logical ids.
     pub resources: IndexMap<String, String>,
     /// The nested stacks by their logical ids.
@@ -148,6 +150,7 @@ mod tests {
             notification_arns: Vec::new(),
             last_update: 0,
             exports: vec!["x".into()],
+            rollback_triggers: Vec::new(),
             resources: resources.collect(),
             nested: IndexMap::new(),
         }

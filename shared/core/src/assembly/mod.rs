@@ -26,6 +26,7 @@ pub mod reader;
 pub mod select;
 pub mod selection;
 pub mod source;
+pub mod stack_policy;
 pub mod tree;
 mod validation;
 pub mod zip;

@@ -39,6 +39,7 @@ pub mod clean_up;
 pub mod commit;
 pub mod config;
 pub mod constructs;
+pub mod conversion;
 mod counts;
 pub mod destroy;
 pub mod finish;

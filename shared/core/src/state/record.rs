@@ -106,11 +106,16 @@ impl Record {
             }
         };
         if version > newest {
+            let hint = if version > NEWEST_KNOWN_VERSION {
+                "a newer tool has deployed this stack: upgrade cdkd; the record was not touched"
+            } else {
+                "the cdkd command line tool has deployed this stack: take it over with `cdkdctl adopt`; the record was not touched"
+            };
             return Err(Error::new(
                 Code::UnsupportedStateVersion,
                 format!("the record of {key} has version {version}; this cdkd reads up to {newest}"),
             )
-            .hint("a newer tool has deployed this stack: upgrade cdkd; the record was not touched")
+            .hint(hint)
             .detail("stack", key.stack.as_str())
             .detail("region", key.region.as_str())
             .detail("version", version));

@@ -1,0 +1,43 @@
+//! Finds the stacks that a run takes over from a newer version of the cdkd command line tool.
+
+use cdkd_aws::edge::Invocation;
+use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::run::{StackRef, conversion};
+use cdkd_core::{Code, Error, Result};
+use futures::future::try_join_all;
+
+/// Returns those of the stacks whose records have to be converted. Refuses them if that is not possible, or if CloudFormation
+/// has others of the run.
+pub(crate) async fn to_convert(
+    invocation: &Invocation,
+    names: &[String],
+    region: &Region,
+) -> Result<Vec<StackRef>> {
+    let looks = names.iter().map(|name| async {
+        let key = RecordKey::new(name.parse()?, region.clone());
+        let tree = invocation.other_records().tree(&key, &[]).await?;
+        let newer = tree.to_convert(&key);
+        let account = &invocation.settings.account;
+        Error::collect(newer.iter().map(|(key, loaded)| conversion::convert(account, key, &loaded.record)))?;
+        Ok::<_, Error>((!newer.is_empty(), key))
+    });
+    let (newer, others): (Vec<_>, Vec<_>) = try_join_all(looks).await?.into_iter().partition(|(is, _)| *is);
+    for (_, key) in others.iter().filter(|_| !newer.is_empty()) {
+        // An earlier run may have converted it.
+        let is_on_record = invocation.records().read(key).await?.is_some();
+        if !is_on_record || invocation.is_in_cloudformation(region, key.stack.as_str()).await? {
+            let message =
+                format!("{key} is no stack of the cdkd command line tool, unlike others of this run");
+            return Err(Error::new(Code::CannotAdopt, message).hint("adopt it in a run of its own"));
+        }
+    }
+    Ok(newer.iter().map(|(_, key)| key.into()).collect())
+}
+
+/// Says what becomes of a stack.
+pub(crate) fn notice(stack: &StackRef) -> String {
+    format!(
+        "{} is taken over from the cdkd command line tool, which must not deploy it any more; only its record changes",
+        stack.key()
+    )
+}

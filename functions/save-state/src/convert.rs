@@ -1,0 +1,60 @@
+//! `convert` takes stacks over from a newer version of the cdkd command line tool. Only their records change.
+
+use cdkd_aws::edge::{Invocation, settings};
+use cdkd_aws::store::stack::{release_lock, take_lock};
+use cdkd_aws::store::{Condition, Written};
+use cdkd_core::name::RecordKey;
+use cdkd_core::run::finish::{Outcome, StackSummary};
+use cdkd_core::run::{Run, StackRef, conversion};
+use cdkd_core::state::lock::Holder;
+use cdkd_core::{Code, Error, Result};
+use serde::{Deserialize, Serialize};
+
+use crate::each;
+
+#[derive(Deserialize)]
+pub(crate) struct Payload {
+    run: Run,
+    stacks: Vec<StackRef>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct ConvertAnswer {
+    rows: Vec<StackSummary>,
+}
+
+pub(crate) async fn convert(
+    Payload { run, stacks }: Payload,
+    invocation: &Invocation,
+) -> Result<ConvertAnswer> {
+    let run = &run;
+    let rows = each(&stacks, |stack| async move {
+        let (key, nonce) = (stack.key(), settings::nonce()?);
+        // The tool keeps to the same lock.
+        let holder = Holder { execution: run.execution.clone(), operation: run.operation.to_string(), nonce };
+        let taken = take_lock(invocation, &key, &holder).await?;
+        let written = write(invocation, &key).await;
+        release_lock(invocation, &key, &run.execution, &taken.nonce).await?;
+        written.map(|()| StackSummary::new(&key, Outcome::Deployed))
+    });
+    Ok(ConvertAnswer { rows: Error::collect(rows.await)? })
+}
+
+/// Converts all records of a stack or none. That of the root is written last, so the next try finds what is left.
+async fn write(invocation: &Invocation, root: &RecordKey) -> Result<()> {
+    let (settings, tree) = (&invocation.settings, invocation.other_records().tree(root, &[]).await?);
+    let converted = tree.to_convert(root).into_iter().map(|(key, loaded)| {
+        Ok((conversion::convert(&settings.account, &key, &loaded.record)?, key, loaded.etag.as_deref()))
+    });
+    for (mut record, key, etag) in Error::collect(converted)? {
+        record.touch(settings::now());
+        let (place, condition) =
+            (key.state(&settings.prefix), etag.map_or(Condition::Absent, Condition::Matches));
+        let written = invocation.aws.store.put(&settings.state_bucket, &place, record.to_bytes(), condition);
+        if !matches!(written.await?, Written::Yes(_)) {
+            let message = format!("the record of {key} has changed while it was taken over");
+            return Err(Error::new(Code::StateConflict, message).hint("start the adoption again"));
+        }
+    }
+    Ok(())
+}
