@@ -33,7 +33,8 @@ def refuse_recent_resource(desired: dict[str, Any]) -> None:
     limit = time.time() - admin.settings.resource_delay
     for identifier in [identifier for identifier, created in _created.items() if created < limit]:
         del _created[identifier]
-    text = json.dumps(desired)
+    # Systems Manager takes the value of a parameter for text, and asks no other service.
+    text = json.dumps({name: value for name, value in desired.items() if name != "Value"})
     # Identifiers stand at the end of a value, also as the last part of an ARN or a URL.
     named = next((one for one in _created if any(f'{before}{one}"' in text for before in '":/')), None)
     if named is not None:
