@@ -1230,6 +1230,11 @@ Resources:
                 Effect: Allow
                 Action: sns:Publish
                 Resource: !Sub "arn:${AWS::Partition}:sns:*:*:*"
+              # Finds the stacks that import from a proxy stack. The action has no resource-level permissions.
+              - Sid: ProxyStacks
+                Effect: Allow
+                Action: cloudformation:ListImports
+                Resource: "*"
               # Finds out what has become of resources on which AWS still worked when their run ended.
               - Sid: Requests
                 Effect: Allow
@@ -1357,6 +1362,11 @@ Resources:
                   - DefaultReaderRoles
                   - !Sub "arn:${AWS::Partition}:iam::*:role/cdkd-state-reader"
                   - !Ref ReaderRoles
+              # CDK generates these roles for references between accounts.
+              - Sid: GeneratedReaderRoles
+                Effect: Allow
+                Action: sts:AssumeRole
+                Resource: !Sub "arn:${AWS::Partition}:iam::*:role/*GetStackOutputRole*"
               # Templates refer to parameters of Systems Manager in dynamic references and in template parameters of SSM
               # types. The function reads them without decryption: their types tell which are secrets.
               - Sid: Parameters
@@ -1388,6 +1398,11 @@ Resources:
               - Sid: CloudFormation
                 Effect: Allow
                 Action: [cloudformation:ListExports, cloudformation:DescribeStacks]
+                Resource: "*"
+              # Finds the stacks that import from a proxy stack, and tells proxy stacks from others.
+              - Sid: ProxyStacks
+                Effect: Allow
+                Action: [cloudformation:ListImports, cloudformation:GetTemplate]
                 Resource: "*"
               # A plan asks Cloud Control whether the fixed names of new resources are taken. That reads with the role
               # cdkd-exec; the function itself cannot change a resource.
@@ -1530,6 +1545,11 @@ Resources:
                   - cloudformation:ListResourceRequests
                   - cloudformation:ListResources
                   - cloudformation:DescribeType
+                Resource: "*"
+              # Finds the stacks that import from a proxy stack. The action has no resource-level permissions.
+              - Sid: ProxyStacks
+                Effect: Allow
+                Action: cloudformation:ListImports
                 Resource: "*"
               # CloudFormation makes the resources that Cloud Control does not support.
               - Sid: SingleResourceStacks
@@ -2641,6 +2661,11 @@ Resources:
                 Resource: !Sub
                   - arn:${AWS::Partition}:s3:::${Bucket}
                   - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
+              # Finds the stacks that import from a proxy stack. The action has no resource-level permissions.
+              - Sid: ProxyStacks
+                Effect: Allow
+                Action: cloudformation:ListImports
+                Resource: "*"
               - Sid: Records
                 Effect: Allow
                 Action: s3:GetObject

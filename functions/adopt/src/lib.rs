@@ -3,7 +3,7 @@
 //! | payload | does |
 //! |---|---|
 //! | `{action: "retain", run, stacks}` | makes CloudFormation retain the resources of the stacks, and forbids it to update them; afterwards cdkd puts them on record |
-//! | `{action: "delete", run, stacks}` | deletes the stacks of CloudFormation, which retains their resources |
+//! | `{action: "delete", run, stacks}` | deletes the stacks of CloudFormation, which retains their resources; one whose outputs others use becomes a proxy stack |
 //!
 //! A run can die between any two requests. The next adoption of the stacks continues from there.
 
@@ -62,12 +62,8 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         let (mut left, mut refusals) = (Vec::new(), Vec::new());
         for stack in stacks {
             let progress = match action {
-                Action::Retain => {
-                    let root = stack.ids.first().map_or("", String::as_str);
-                    let stack = (&stack.region, root, stack.last_update);
-                    invocation.retain_resources(&run, stack, &mut updated).await?
-                }
-                Action::Delete => delete(&invocation, &stack).await?,
+                Action::Retain => invocation.retain_resources(&run, &stack, &mut updated).await?,
+                Action::Delete => delete(&invocation, &run, &stack, &mut updated).await?,
             };
             match progress {
                 StackProgress::Done => continue,
@@ -99,10 +95,16 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 }
 
 /// Deletes a stack and then its nested stacks, which it retains like its other resources.
-async fn delete(invocation: &Invocation, stack: &StackTreeIds) -> Result<StackProgress> {
+async fn delete(
+    invocation: &Invocation,
+    run: &Run,
+    stack: &StackTreeIds,
+    updated: &mut BTreeSet<String>,
+) -> Result<StackProgress> {
     let mut refusals = Vec::new();
     for (number, id) in stack.ids.iter().enumerate() {
-        match invocation.delete_retaining_stack(&stack.region, id).await? {
+        let kept_outputs = if number == 0 { stack.kept_outputs.as_slice() } else { &[] };
+        match invocation.delete_retaining_stack(run, (&stack.region, id), kept_outputs, updated).await? {
             StackProgress::Done => {}
             // Nested stacks may import from each other.
             StackProgress::Imported(refusal) if number > 0 => refusals.push(refusal),

@@ -2,6 +2,7 @@
 //! those that were held for other stacks of the run. See [`cdkd_core::run::clean_up`].
 
 use std::cell::RefCell;
+use std::time::Duration;
 
 use cdkd_aws::references::EstateEffects;
 use cdkd_aws::store::protocol::{EffectHandler, drive};
@@ -23,6 +24,8 @@ pub(crate) struct Exports<'a> {
     /// The record as the steps have left it so far.
     pub record: &'a RefCell<Record>,
     pub records: Mutex<StackRecordStore>,
+    /// The time that is kept free at the end of the invocation.
+    pub margin: Duration,
 }
 
 impl Exports<'_> {
@@ -42,7 +45,8 @@ impl Exports<'_> {
     pub async fn withdraw_replaced(&self, step: &Step, neighbours: &[RecordKey]) -> Result<()> {
         let key = &self.session.key;
         let inside = neighbours.iter().chain([key]).cloned().collect();
-        self.withdraw(&step.exports, clean_up::release_replaced(key, step), inside).await
+        self.withdraw(&step.exports, clean_up::release_replaced(key, step), inside).await?;
+        Box::pin(self.retract(&step.exports)).await
     }
 
     async fn withdraw(&self, names: &[String], intent: StackIntent, inside: Vec<RecordKey>) -> Result<()> {

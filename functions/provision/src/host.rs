@@ -49,7 +49,12 @@ impl<'s> AwsHost<'s> {
     pub fn new(context: &'s Context<'s>, records: StackRecordStore, neighbours: Vec<RecordKey>) -> Self {
         Self {
             context,
-            exports: Exports { session: context.session, record: &context.record, records: records.into() },
+            exports: Exports {
+                session: context.session,
+                record: &context.record,
+                records: records.into(),
+                margin: context.margin,
+            },
             neighbours,
             service: ServiceProvider(context),
             cloud_control: CloudControlProvider(context),

@@ -16,6 +16,7 @@ mod host;
 mod owners;
 mod progress;
 mod providers;
+mod proxy;
 mod secrets;
 
 use std::time::Duration;
@@ -26,7 +27,8 @@ use cdkd_aws::store::stack::{Session, StackRecordStore, Then};
 use cdkd_core::lifecycle::{DeployOptions, Engine, Host as _, Settings, StepLog, Worked};
 use cdkd_core::protocol::call::Slice;
 use cdkd_core::run::Document as _;
-use cdkd_core::run::apply::Done;
+use cdkd_core::run::abort::UnfinishedState;
+use cdkd_core::run::apply::{Done, is_raised};
 use cdkd_core::run::begin::{note_deploy, stack_id_of};
 use cdkd_core::run::config::RunConfig;
 use cdkd_core::run::resolve::PlanDocument;
@@ -184,37 +186,86 @@ async fn work(
     action: Action,
     stack: &StackRef,
 ) -> Result<Worked> {
-    let Session { run, key, found, .. } = host.exports.session;
+    let Session { run, key, .. } = host.exports.session;
     match action {
         Action::Recover => engine.recover().await,
-        Action::Apply => {
-            let (planned, deploy) = (planned(host, config, stack).await?, config.deploy()?);
-            let options = DeployOptions {
-                execution: &run.execution,
-                rollback: deploy.rollback,
-                wait: deploy.wait,
-                reads_from_run: config.reads_from_run(key),
-                existing: &deploy.stack(key)?.existing,
-                undo: found.undo.as_ref(),
-            };
-            engine.apply(&planned.tree()?, &planned.plan, &options).await
-        }
+        Action::Apply => Box::pin(apply((engine, host), config, stack)).await,
         Action::CleanUp if run.operation == RunOperation::Destroy => {
-            let plan = plan::destroy(key, &host.record().borrow(), &config.destroy()?.retained())?;
-            engine.delete_all(plan.deletes).await
+            let task = config.destroy()?;
+            let plan = plan::destroy(key, &host.record().borrow(), &task.retained())?;
+            let has_proxy = host.record().borrow().proxy().has_any();
+            let delete = Box::pin(engine.delete_all(plan.deletes));
+            if has_proxy && !task.retain_all {
+                Box::pin(host.exports.destroy_with_proxy(delete)).await
+            } else {
+                delete.await
+            }
         }
-        Action::CleanUp => {
-            let cleaned = async {
-                let planned = planned(host, config, stack).await?;
-                host.exports.withdraw_held(stack, &planned.plan.held).await?;
-                let deletes = plan::deletes_in(&planned.tree()?, &host.record().borrow())?;
-                engine.delete_all(deletes).await
-            };
-            Box::pin(cleaned)
-                .await
-                .or_else(|error| clean_up::after_failure(&error).map(|left| Worked::Failed(error, left)))
-        }
+        Action::CleanUp => Box::pin(delete_left_over((engine, host), config, stack))
+            .await
+            .or_else(|error| clean_up::after_failure(&error).map(|left| Worked::Failed(error, left))),
     }
+}
+
+async fn apply(
+    (engine, host): (&Engine<'_>, &AwsHost<'_>),
+    config: &RunConfig,
+    stack: &StackRef,
+) -> Result<Worked> {
+    let (exports, Session { run, key, found, .. }) = (&host.exports, host.exports.session);
+    let (planned, deploy) = (planned(host, config, stack).await?, config.deploy()?);
+    let options = DeployOptions {
+        execution: &run.execution,
+        rollback: deploy.rollback,
+        wait: deploy.wait,
+        reads_from_run: config.reads_from_run(key),
+        existing: &deploy.stack(key)?.existing,
+        undo: found.undo.as_ref(),
+    };
+    let (tree, plan) = (planned.tree()?, &planned.plan);
+    let applied = Box::pin(engine.apply(&tree, plan, &options));
+    let Some(proxy) = &plan.proxy else { return applied.await };
+    if deploy.stack(key)?.adopted.is_some() {
+        // The stack of CloudFormation becomes the proxy stack at the end of the adoption.
+        exports.note_proxy(proxy.settings).await?;
+        return applied.await;
+    }
+    let worked = match Box::pin(exports.open_proxy(plan, proxy)).await {
+        Ok(()) => applied.await?,
+        // Only an invocation that has made no call so far can say that everything is as before.
+        Err(error) if is_raised(&error) || found.intents > 0 => return Err(error),
+        Err(error) => Worked::Failed(error, UnfinishedState::RolledBack),
+    };
+    Ok(match worked {
+        // The clean-up gives the proxy stack the new exports.
+        Worked::Done { deletes } => Worked::Done { deletes: deletes.max(1) },
+        Worked::Failed(_, UnfinishedState::RolledBack) => {
+            Box::pin(exports.restore_proxy(stack, proxy)).await;
+            worked
+        }
+        other => other,
+    })
+}
+
+/// Carries out the clean-up of a deploy.
+async fn delete_left_over(
+    (engine, host): (&Engine<'_>, &AwsHost<'_>),
+    config: &RunConfig,
+    stack: &StackRef,
+) -> Result<Worked> {
+    let (exports, planned) = (&host.exports, planned(host, config, stack).await?);
+    let is_adopted = config.deploy()?.stack(&exports.session.key)?.adopted.is_some();
+    let (plan, proxy) = (&planned.plan, planned.plan.proxy.as_ref().filter(|_| !is_adopted));
+    exports.withdraw_held(stack, &plan.held).await?;
+    if let Some(proxy) = proxy {
+        Box::pin(exports.publish_proxy(proxy, None)).await?;
+    }
+    let deletes = plan::deletes_in(&planned.tree()?, &host.record().borrow())?;
+    let worked = engine.delete_all(deletes).await?;
+    if let (Some(proxy), Worked::Done { .. }) = (proxy, &worked) {
+        Box::pin(exports.close_proxy(plan, proxy)).await?;
+    }
+    Ok(worked)
 }
 
 /// Returns the stack with its plan, and puts its id on record.

@@ -1,17 +1,23 @@
 //! Reads the stacks that a run takes over from CloudFormation, and writes them as a cloud assembly.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::edge::Invocation;
+use cdkd_aws::references::cloudformation::stack_name;
 use cdkd_core::assembly::description::{AdoptedStack, StackDescription, assembly};
 use cdkd_core::assembly::input::{DeployInput, Location};
 use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::references::proxy;
 use cdkd_core::run::Run;
 use cdkd_core::run::config::StackTreeIds;
+use cdkd_core::run::proxy::secret_in_use;
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::NESTED;
+use cdkd_core::template::Template;
+use cdkd_core::template::account_readers::{READ_BY_OTHERS, has_reader_role};
 use cdkd_core::{Code, Error, Result};
 use futures::future::try_join_all;
+use serde_json::json;
 
 use crate::write_assembly;
 
@@ -41,26 +47,38 @@ pub(crate) async fn read_stacks(
         }
         Ok::<_, Error>((key, found))
     });
+    let found = try_join_all(read).await?;
+    // These stacks are gone from CloudFormation when the run has ended, so what they import does not count.
+    let all_ids: Vec<String> = found.iter().flat_map(|(_, found)| found.ids()).collect();
+    let adopted: Vec<&str> = all_ids.iter().map(|id| stack_name(id)).collect();
     let (mut stacks, mut adoption) = (BTreeMap::new(), Adoption::default());
-    for (key, found) in try_join_all(read).await? {
-        let (ids, last_update) = match found {
+    for (key, found) in found {
+        let ids = found.ids();
+        let (last_update, kept_outputs) = match found {
             Found::ToAdopt(mut stack) => {
+                let kept_outputs = outputs_in_use(invocation, &key, &stack, &adopted).await?;
                 stack.note_cloudformation();
-                adoption.warnings.extend(stack.rollback_triggers.iter().map(|alarm| {
-                    format!(
-                        "{key} loses its rollback trigger `{alarm}`: cdkd watches no alarms during a deploy"
-                    )
-                }));
-                let ids = (stack.ids(), Some(stack.last_update));
-                adoption.stacks.insert(key.clone(), stack.adopted());
+                if stack.exports.values().any(|output| kept_outputs.contains(output)) {
+                    stack.template["Metadata"][proxy::REQUEST] = json!({ "exports": true });
+                }
+                adoption.warnings.extend(warnings(&key, &stack, &kept_outputs));
+                let last_update = stack.last_update;
+                adoption.stacks.insert(
+                    key.clone(),
+                    AdoptedStack { kept_outputs: kept_outputs.clone(), ..stack.adopted() },
+                );
                 stacks.insert(key, *stack);
-                ids
+                (Some(last_update), kept_outputs)
             }
-            Found::OnRecord(ids) => (ids, None),
+            Found::OnRecord(_, record) => (None, outputs_to_keep(invocation, &key, &record, &adopted).await?),
         };
-        adoption.cloudformation_stacks.push(StackTreeIds { region: region.clone(), ids, last_update });
+        adoption.cloudformation_stacks.push(StackTreeIds {
+            region: region.clone(),
+            ids,
+            last_update,
+            kept_outputs,
+        });
     }
-    check_consumers(invocation, region, &stacks, &adoption.cloudformation_stacks).await?;
     let files = assembly(&invocation.settings.account, &stacks);
     Ok((write_assembly(invocation, run, "adopted/", files).await?, adoption))
 }
@@ -68,7 +86,16 @@ pub(crate) async fn read_stacks(
 enum Found {
     ToAdopt(Box<StackDescription>),
     /// An earlier run has put the stack on record. CloudFormation may still have these stacks.
-    OnRecord(Vec<String>),
+    OnRecord(Vec<String>, Record),
+}
+
+impl Found {
+    fn ids(&self) -> Vec<String> {
+        match self {
+            Self::ToAdopt(stack) => stack.ids(),
+            Self::OnRecord(ids, _) => ids.clone(),
+        }
+    }
 }
 
 /// Reads a stack, and refuses one that cdkd has deployed itself.
@@ -77,6 +104,7 @@ async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<Found> {
     let record = invocation.records().tree(key, &[]).await?.merged();
     let Some(record) = record.filter(Record::was_deployed) else {
         let stack = invocation.cloudformation_stack(region, name).await?;
+        let stack = stack.filter(|stack| !proxy::is_proxy(&stack.template));
         let missing = || {
             let message = format!("CloudFormation has no stack `{name}` in {region}");
             Error::new(Code::CannotAdopt, message)
@@ -84,13 +112,16 @@ async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<Found> {
         return stack.map(Box::new).map(Found::ToAdopt).ok_or_else(missing);
     };
     let stack_id = record.deploy().map(|deploy| deploy.stack_id).unwrap_or_default();
-    if invocation.cloudformation_stack_id(region, name).await?.is_some_and(|known| known != stack_id) {
+    let is_other =
+        invocation.cloudformation_stack_id(region, name).await?.is_some_and(|known| known != stack_id);
+    if is_other && invocation.is_in_cloudformation(region, name).await? {
         let message = format!("cdkd has deployed another stack {key} itself");
         return Err(Error::new(Code::CannotAdopt, message).hint("delete the one that you do not need"));
     }
     let nested = record.rows().filter(|(_, row)| row.resource_type() == NESTED);
     let nested = nested.map(|(_, row)| row.physical_id().to_owned());
-    Ok(Found::OnRecord(std::iter::once(stack_id).chain(nested).collect()))
+    let ids = std::iter::once(stack_id).chain(nested).collect();
+    Ok(Found::OnRecord(ids, record))
 }
 
 /// Refuses a stack with parameters whose values nobody knows. Their defaults may not be what was deployed.
@@ -109,26 +140,64 @@ fn check_parameters(
     Error::all(missing.collect())
 }
 
-/// Refuses the stacks if others import from them. CloudFormation could not delete them then. `all` are the stacks that it
-/// deletes, with their nested stacks.
-async fn check_consumers(
+/// Returns the outputs that have to stay in CloudFormation, because stacks that are not `adopted` import them, or because other
+/// accounts read them. Refuses the stack if it is a nested stack that exports one, because exports cannot move.
+async fn outputs_in_use(
     invocation: &Invocation,
-    region: &Region,
-    stacks: &BTreeMap<RecordKey, StackDescription>,
-    all: &[StackTreeIds],
-) -> Result<()> {
-    let exports = stacks.values().flat_map(StackDescription::all_exports).collect();
-    let mut consumers = invocation.cloudformation_consumers(region, exports).await?;
-    for id in all.iter().flat_map(|stack| &stack.ids) {
-        // The name of a stack is the second part of its ARN.
-        consumers.remove(id.split('/').nth(1).unwrap_or_default());
+    key: &RecordKey,
+    stack: &StackDescription,
+    adopted: &[&str],
+) -> Result<Vec<String>> {
+    let importers = invocation.cloudformation_importers(key, stack.all_exports()).await?;
+    let importers = importers.without(|importer| adopted.contains(&importer.key.stack.as_str())).consumers;
+    let of_nested = importers.iter().filter(|importer| !stack.exports.contains_key(&importer.export));
+    let of_nested =
+        Vec::from_iter(of_nested.map(|importer| importer.key.stack.as_str()).collect::<BTreeSet<_>>());
+    if !of_nested.is_empty() {
+        let message = format!(
+            "these stacks of CloudFormation import from a nested stack of {key}: {}",
+            of_nested.join(", ")
+        );
+        return Err(Error::new(Code::CannotAdopt, message)
+            .hint(format!("take them over together: add {}", of_nested.join(" ")))
+            .detail("consumers", of_nested));
     }
-    if consumers.is_empty() {
-        return Ok(());
+    let template = Template::parse(stack.template.to_string().as_bytes(), key.stack.as_str());
+    let read = template.iter().filter(|it| has_reader_role(it)).flat_map(|it| it.outputs.keys());
+    let read = read.filter(|name| name.starts_with(READ_BY_OTHERS));
+    let imported = importers.iter().filter_map(|importer| stack.exports.get(&importer.export));
+    Ok(imported.chain(read).cloned().collect::<BTreeSet<_>>().into_iter().collect())
+}
+
+/// Does the same as [`outputs_in_use`] for a stack that an earlier run has put on record. Only what the record protects can stay.
+async fn outputs_to_keep(
+    invocation: &Invocation,
+    key: &RecordKey,
+    record: &Record,
+    adopted: &[&str],
+) -> Result<Vec<String>> {
+    let stack = invocation.cloudformation_stack(&key.region, key.stack.as_str());
+    let Some(stack) = (if record.proxy().has_any() { stack.await? } else { None }) else {
+        return Ok(Vec::new());
+    };
+    let mut kept = outputs_in_use(invocation, key, &stack, adopted).await?;
+    kept.retain(|name| record.proxy().exports || stack.exports.values().all(|exported| exported != name));
+    match kept.iter().find(|name| record.is_secret_output(name)) {
+        Some(name) => Err(secret_in_use(&key.to_string(), name)),
+        None => Ok(kept),
     }
-    let named = |separator: &str| consumers.iter().map(String::as_str).collect::<Vec<_>>().join(separator);
-    let message = format!("these stacks of CloudFormation import from those to take over: {}", named(", "));
-    Err(Error::new(Code::CannotAdopt, message)
-        .hint(format!("take them over together: add {}", named(" ")))
-        .detail("consumers", consumers.iter().cloned().collect::<Vec<_>>()))
+}
+
+/// Says what becomes of the parts of a stack that cdkd does not take over.
+fn warnings(key: &RecordKey, stack: &StackDescription, kept_outputs: &[String]) -> Vec<String> {
+    let triggers = stack.rollback_triggers.iter().map(|alarm| {
+        format!("{key} loses its rollback trigger `{alarm}`: cdkd watches no alarms during a deploy")
+    });
+    let proxy = (!kept_outputs.is_empty()).then(|| {
+        format!(
+            "CloudFormation keeps a proxy stack of {key}, because others use its outputs {}",
+            kept_outputs.join(", ")
+        )
+    });
+    triggers.chain(proxy).collect()
 }

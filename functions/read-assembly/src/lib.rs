@@ -319,6 +319,10 @@ async fn check(
     }
     for stack in &mut selection.stacks {
         stack.take_settings(input);
+        // Other runs have to leave the resources as they are.
+        if matches!(input.source, AssemblySource::Upload(_)) {
+            stack.admit_readers();
+        }
     }
     let changes_registry = selection.stacks.iter().any(SelectedStack::changes_registry);
     let checks = selection.stacks.iter().map(|stack| check_stack(invocation, stack, input, changes_registry));

@@ -12,7 +12,8 @@ use cdkd_core::protocol::handshake::{Handshake, HandshakeResult, StackIntent};
 use cdkd_core::protocol::step::{Draft, Effect, Reply};
 use cdkd_core::references::export_state::ReleasedExports;
 use cdkd_core::references::imports::Fate;
-use cdkd_core::references::scan::{self, Intent as Scanned};
+use cdkd_core::references::proxy;
+use cdkd_core::references::scan::{self, Intent as Scanned, Scan};
 use cdkd_core::run::begin::Begun;
 use cdkd_core::run::intent::{begin_nested, destroy_intent, remove_empty_nested, take_back, withdraw_all};
 use cdkd_core::run::resolve::Planned;
@@ -24,6 +25,7 @@ use tokio::sync::Mutex;
 /// Looks for consumers in a run without the step `prepare`. If one that is already on record forbids the run,
 /// the run is refused before it has changed a record.
 pub(crate) async fn check_consumers_early(invocation: &Invocation, planned: &Planned) -> Result<()> {
+    check_importers(invocation, planned).await?;
     let lost = planned.difference().lost();
     if lost.is_empty() {
         return Ok(());
@@ -32,6 +34,17 @@ pub(crate) async fn check_consumers_early(invocation: &Invocation, planned: &Pla
     let names: Vec<String> = lost.iter().map(|withdrawal| withdrawal.name.clone()).collect();
     let found = View::new(invocation).consumers(key, Some(&names)).await?;
     scan::refuse(key, &found, Scanned::Withdraw(&lost))
+}
+
+/// Returns the stacks of CloudFormation that import what has to leave the proxy stack.
+pub(crate) async fn importers(invocation: &Invocation, planned: &Planned) -> Result<Scan> {
+    let leaving = planned.plan.proxy.as_ref().map(|proxy| proxy.leaving.clone()).unwrap_or_default();
+    invocation.cloudformation_importers(&planned.plan.key, leaving).await
+}
+
+/// Refuses a plan that these stacks forbid. CloudFormation has the last word, when `provision` changes the proxy stack.
+pub(crate) async fn check_importers(invocation: &Invocation, planned: &Planned) -> Result<()> {
+    proxy::refuse(&planned.plan.key, &importers(invocation, planned).await?)
 }
 
 /// Writes the intent of a deploy, looks at other stacks, and takes the intent back if they forbid it.

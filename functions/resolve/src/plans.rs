@@ -22,6 +22,7 @@ use cdkd_core::state::tree::key_of;
 use cdkd_core::{Error, Result};
 use serde_json::{Value, json};
 
+use crate::intent::{check_importers, importers};
 use crate::moves::{self, Moves};
 use crate::{each, read};
 
@@ -140,7 +141,7 @@ impl<'a> RunPlans<'a> {
                 offered: offered.iter().filter(|it| it.leaves(key)).map(Move::shown).collect(),
                 ambiguous: ambiguities.iter().filter(|it| it.key == *key).map(|it| json!(it)).collect(),
                 unnamed_stage: self.review.unnamed_stages.get(&id(key)).cloned(),
-                ..stack.around(planned, &self.consumers(key, &names).await)
+                ..stack.around(planned, &self.consumers(planned, &names).await)
             };
             shown.push(show::document(&planned.plan, &around));
         }
@@ -188,6 +189,7 @@ impl<'a> RunPlans<'a> {
             let claims = &part.difference.claims;
             errors.extend(self.view.check_claims(&key_of(key, path), claims, &self.released).await.err());
         }
+        errors.extend(check_importers(self.invocation, planned).await.err());
         let lost = difference.lost();
         if lost.is_empty() {
             return (of, errors);
@@ -207,13 +209,16 @@ impl<'a> RunPlans<'a> {
 
     /// Returns the consumers of a stack and of its nested stacks as `Stack (region)`, by the name of the
     /// export. An error is ignored here, because [`Self::look`] reports it.
-    async fn consumers(&self, key: &RecordKey, names: &[String]) -> BTreeMap<String, Vec<String>> {
-        let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    async fn consumers(&self, planned: &Planned, names: &[String]) -> BTreeMap<String, Vec<String>> {
+        let (key, mut found) = (&planned.plan.key, BTreeMap::<String, Vec<String>>::new());
         if names.is_empty() {
             return found;
         }
         for consumer in self.view.consumers(key, Some(names)).await.unwrap_or_default().consumers {
             found.entry(consumer.export).or_default().push(consumer.key.to_string());
+        }
+        for importer in importers(self.invocation, planned).await.unwrap_or_default().consumers {
+            found.entry(importer.export).or_default().push(format!("{} in CloudFormation", importer.key));
         }
         found
     }

@@ -8,7 +8,7 @@ use cdkd_aws::store::protocol::drive;
 use cdkd_aws::store::stack::Session;
 use cdkd_core::input::options::Approval;
 use cdkd_core::name::RecordKey;
-use cdkd_core::protocol::handshake::Handshake;
+use cdkd_core::protocol::handshake::{ExportLoss, Handshake};
 use cdkd_core::references::export_state::ReleasedExports;
 use cdkd_core::references::scan;
 use cdkd_core::run::Document as _;
@@ -19,7 +19,7 @@ use cdkd_core::run::order::id;
 use cdkd_core::run::prepare::{Prepared, PreparedStack, protection};
 use cdkd_core::run::unchanged::{Certainty, UnchangedStacks, idle_commit};
 use cdkd_core::run::{Run, StackRef};
-use cdkd_core::{Error, Result};
+use cdkd_core::{Code, Error, Result};
 use serde::Serialize;
 
 use crate::intent::{HandshakeEffects, Participant};
@@ -129,8 +129,13 @@ pub(crate) async fn find_unchanged(
 pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<Run> {
     let keys = stacks.iter().map(StackRef::key).collect::<Vec<RecordKey>>();
     let records = Error::collect(each(&keys, |key| read::records(invocation, run, key)).await)?;
+    let config = invocation.documents(run).read::<RunConfig>().await?;
+    let task = config.destroy()?;
+    if task.hand_over {
+        Error::collect(each(&keys, |key| check_handed_over(invocation, key)).await)?;
+    }
     // Forgetting a stack deletes none of its resources, so they need no protection.
-    if !invocation.documents(run).read::<RunConfig>().await?.destroy()?.retain_all {
+    if !task.retain_all {
         let protected =
             keys.iter().zip(&records).filter_map(|(key, record)| protection(key, record.root.as_ref()?));
         Error::all(protected.collect())?;
@@ -140,7 +145,10 @@ pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stacks: &[StackR
         let entered: Vec<_> = sessions.iter().zip(stacks).collect();
         let participants =
             Error::collect(each(&entered, |(session, stack)| Participant::open(session, stack, None)).await)?;
-        let parts = participants.iter().map(Participant::destroy_intent).collect();
+        let mut parts: Vec<_> = participants.iter().map(Participant::destroy_intent).collect();
+        for part in parts.iter_mut().filter(|_| task.hand_over) {
+            part.takes = ExportLoss::Nothing;
+        }
         let handshake = Handshake::new(parts, keys.iter().cloned(), ReleasedExports::new());
         drive(&HandshakeEffects::new(invocation, participants), handshake).await
     });
@@ -151,4 +159,13 @@ pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stacks: &[StackR
     let prepared =
         Prepared::new(&run.execution, &ReleasedExports::new(), keys.iter().map(id).zip(of).collect());
     invocation.documents(run).write(&prepared).await
+}
+
+/// Refuses to hand a stack over that CloudFormation has not imported. Its consumers would be left without a producer.
+async fn check_handed_over(invocation: &Invocation, key: &RecordKey) -> Result<()> {
+    if invocation.is_in_cloudformation(&key.region, key.stack.as_str()).await? {
+        return Ok(());
+    }
+    Err(Error::new(Code::CannotRelease, format!("CloudFormation has not imported {key}"))
+        .hint("`handOver` is a step of `cdkdctl release --alone`"))
 }

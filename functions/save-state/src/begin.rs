@@ -15,7 +15,7 @@ use cdkd_core::name::{LogicalId, RecordKey, Region, StackName};
 use cdkd_core::protocol::journal::{Change, Journal};
 use cdkd_core::references::export_state::{self, lock_of};
 use cdkd_core::references::extract::RecordReferences;
-use cdkd_core::references::scan;
+use cdkd_core::references::{proxy, scan};
 use cdkd_core::run::begin::Begun;
 use cdkd_core::run::config::{DestroyTask, RunConfig, StackOfLevel, Task};
 use cdkd_core::run::line::Place;
@@ -273,7 +273,14 @@ async fn lay_out(invocation: &Invocation, run: &Run, input: DestroyInput) -> Res
     let (keys, notices) = find_all(invocation, &estate, &input).await?;
     let records = read_own(invocation, &estate, &keys).await;
     check_retain(invocation, &keys, &records, &input.retain).await?;
-    let scanned = refuse(invocation, &estate, &keys, &records).await;
+    let scanned = async {
+        if !input.hand_over {
+            refuse(invocation, &estate, &keys, &records).await?;
+        }
+        // A stack that is only forgotten leaves its proxy stack as it is.
+        if input.retain_all { Ok(()) } else { refuse_for_importers(invocation, &keys, &records).await }
+    };
+    let scanned = scanned.await;
     let mut refusals = Vec::new();
     match scanned {
         Err(error) if run.dry_run && error.kind() != Kind::Retryable => refusals.push(Cause::from(&error)),
@@ -298,7 +305,12 @@ async fn lay_out(invocation: &Invocation, run: &Run, input: DestroyInput) -> Res
     };
     let config = RunConfig {
         run: run.clone(),
-        task: Task::Destroy(DestroyTask { retain: input.retain, retain_all: input.retain_all, refusals }),
+        task: Task::Destroy(DestroyTask {
+            retain: input.retain,
+            retain_all: input.retain_all,
+            hand_over: input.hand_over,
+            refusals,
+        }),
         levels: uses.levels().into_iter().map(level).collect(),
         notices,
         warnings,
@@ -312,7 +324,9 @@ fn is_asked_for(earlier: &RunConfig, input: &DestroyInput) -> bool {
     let named = |key: &RecordKey| {
         input.stacks.contains(&key.stack) && input.region.as_ref().is_none_or(|region| *region == key.region)
     };
-    let stays = |task: &DestroyTask| (&task.retain, task.retain_all) == (&input.retain, input.retain_all);
+    let stays = |task: &DestroyTask| {
+        (&task.retain, task.retain_all, task.hand_over) == (&input.retain, input.retain_all, input.hand_over)
+    };
     earlier.stacks().iter().all(named) && earlier.destroy().is_ok_and(stays)
 }
 
@@ -476,6 +490,22 @@ async fn refuse(
     scan::refuse_destroy(&scans)
 }
 
+/// Refuses what stacks of CloudFormation forbid that import from the proxy stacks.
+async fn refuse_for_importers(
+    invocation: &Invocation,
+    keys: &[RecordKey],
+    records: &BTreeMap<RecordKey, Result<Record>>,
+) -> Result<()> {
+    let mut refusals = Vec::new();
+    for key in keys {
+        let tree =
+            records.iter().filter(|(one, _)| lock_of(one) == *key).filter_map(|(_, it)| it.as_ref().ok());
+        let importers = invocation.cloudformation_importers(key, proxy::exports_of(tree)).await?;
+        refusals.extend(proxy::refuse(key, &importers.without(|it| keys.contains(&it.key))).err());
+    }
+    scan::together(refusals)
+}
+
 /// Checks that the resources to retain exist. Otherwise a mistyped name would lose the resource that it
 /// stands for.
 async fn check_retain(
@@ -567,7 +597,12 @@ mod tests {
             let retain = retain.iter().map(|id| id.parse().unwrap()).collect();
             let earlier = RunConfig {
                 run: Run::new("e".into(), "e".into(), RunOperation::Destroy),
-                task: Task::Destroy(DestroyTask { retain, retain_all: false, refusals: Vec::new() }),
+                task: Task::Destroy(DestroyTask {
+                    retain,
+                    retain_all: false,
+                    hand_over: false,
+                    refusals: Vec::new(),
+                }),
                 levels: vec![stacks.iter().map(|key| StackOfLevel::new(key, [])).collect()],
                 notices: Vec::new(),
                 warnings: Vec::new(),

@@ -10,7 +10,8 @@ use cdkd_aws::references::View;
 use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::picture::{self, Format};
-use cdkd_core::references::scan::{Intent, refuse};
+use cdkd_core::references::proxy;
+use cdkd_core::references::scan::{Intent, refuse, together};
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};
 use serde::Deserialize;
@@ -57,10 +58,14 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 
 async fn scan(producer: &RecordKey, exports: Option<&[String]>, invocation: &Invocation) -> Result<Value> {
     let found = invocation.scan_consumers(producer, exports).await?;
-    refuse(producer, &found, exports.map_or(Intent::Destroy, |_| Intent::Withdraw(&[])))?;
     let documents = invocation.other_records().tree(producer, &[]).await?;
     let root = documents.merged();
     let records: Vec<&Record> = root.iter().chain(documents.nested().map(|(_, record)| record)).collect();
+    let mut names = proxy::exports_of(records.iter().copied());
+    names.retain(|name| exports.is_none_or(|asked| asked.contains(name)));
+    let importers = invocation.cloudformation_importers(producer, names).await?;
+    let of_cdkd = refuse(producer, &found, exports.map_or(Intent::Destroy, |_| Intent::Withdraw(&[])));
+    together([of_cdkd, proxy::refuse(producer, &importers)].into_iter().filter_map(Result::err).collect())?;
     let mut warnings = unknown(producer, exports, &records);
     warnings.extend(found.warning(producer));
     Ok(json!({ "consumers": [], "warnings": warnings }))

@@ -10,7 +10,7 @@ REQUIRED_MINISTACK = "1.5.33"
 def install() -> None:
     """Applies all corrections. Call it once, after the environment is set and before the server starts."""
     from . import (admin, cloudcontrol, cloudformation, code_updates, codebuild, durations, ec2, ecr, events,
-                   expressions, function_logs, functions, guardrails, iam, kms, provisioners, quotas, rds, recent,
+                   exports, expressions, function_logs, functions, guardrails, iam, kms, provisioners, quotas, rds, recent,
                    rollback_triggers, rotation, runtimes, s3, sns, speed, sqs, ssm, stack_policy, stepfunctions, waits)
 
     speed.install()
@@ -32,6 +32,7 @@ def install() -> None:
     events.install()
     cloudcontrol.install()
     cloudformation.install()
+    exports.install()
     stack_policy.install()
     rollback_triggers.install()
     codebuild.install()

@@ -64,6 +64,7 @@ class Settings:
     schedule_minute: float = 60.0
     #: Whether the first page of ListExports is empty, although another page follows.
     empty_first_page: bool = False
+    literal_exports: bool = True
     #: How many events the history of a Standard execution can have before the execution fails.
     history_limit: int = 25_000
     #: How many bytes the input or output of a state, task or execution can have.

@@ -17,6 +17,7 @@ use aws_sdk_cloudformation::types::{
 use cdkd_core::Code;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::plan::{self, Deployed, HandBack, ImportedResource, InlinePolicy};
+use cdkd_core::references::proxy::{self, Proxy};
 use cdkd_core::state::tree::{NESTED, id, key_of};
 use cdkd_core::template::for_cloudformation::{LONGEST_BODY, in_ascii, is_retained, retained};
 use cdkd_http::Failure;
@@ -78,7 +79,7 @@ impl Client {
                     // the stack in the meantime.
                     let is_on_record = self.record(&plan.key).await.is_ok();
                     if is_on_record && stack.settled().await?.is_some() && stack.deployed().await?.is_some() {
-                        stack.delete().await?;
+                        stack.undo_import().await?;
                     }
                 }
                 return imported;
@@ -112,27 +113,45 @@ impl Client {
 
     async fn import_stack(&self, plan: &HandBack) -> Result<()> {
         let stack = self.released(&plan.key.region, &plan.name);
-        if let Some(found) = stack.settled().await? {
-            let is_new = status(&found) == "REVIEW_IN_PROGRESS";
-            let earlier = if is_new { None } else { stack.template().await? };
-            if earlier.as_ref() == Some(&plan.template) && is_complete(&found) {
+        let found = stack.settled().await?;
+        let is_new = found.as_ref().is_none_or(|found| status(found) == "REVIEW_IN_PROGRESS");
+        let earlier = if is_new { None } else { stack.template().await? };
+        // A proxy stack keeps its exports while it gets the resources.
+        let proxy = earlier.as_ref().and_then(|it| Some((proxy::owner(it)?, Proxy::of_template(it))));
+        let whole = |template: &Value| match &proxy {
+            Some((prefix, proxy)) => proxy.template_with(prefix, template),
+            None => template.clone(),
+        };
+        if let Some((_, proxy)) = &proxy {
+            let own = self.record(&plan.key).await?.importable();
+            if let Some(name) = proxy.exports().keys().find(|name| !own.contains_key(**name)) {
+                let message = format!(
+                    "the proxy stack {stack} exports `{name}` for a nested stack, and exports cannot move"
+                );
+                return Err(
+                    refused(message).hint("deploy the stack with `exports: false` for its proxy stack first")
+                );
+            }
+        }
+        if let Some(found) = &found {
+            if earlier == Some(whole(&plan.template)) && is_complete(found) {
                 return stack.set_policy("Deny").await;
             }
-            let is_own = is_new || earlier.as_ref().and_then(Deployed::of_template).is_some();
+            let is_own =
+                is_new || proxy.is_some() || earlier.as_ref().and_then(Deployed::of_template).is_some();
             if !is_own {
                 return Err(refused(format!("CloudFormation has another stack {stack}")));
             }
-            stack.delete().await?;
+            stack.undo_import().await?;
         }
         let mut imported = Ok(());
         for (template, resources) in plan.imports() {
             if imported.is_ok() {
-                imported = stack.import(&template, resources).await;
+                imported = stack.import(&whole(&template), resources).await;
             }
         }
         if imported.is_err() && stack.settled().await?.is_some() {
-            // Nothing is deleted with the stack, because everything in it is retained.
-            stack.delete().await?;
+            stack.undo_import().await?;
         }
         imported?;
         stack.set_policy("Deny").await
@@ -149,6 +168,11 @@ impl Client {
             cdkd_core::Error::new(Code::StackNotFound, format!("neither cdkd nor CloudFormation has {key}"))
         })?;
         let template = stack.template().await?;
+        if template.as_ref().is_some_and(proxy::is_proxy) {
+            return Err(refused(format!(
+                "cdkd has forgotten {key}, and CloudFormation has only its proxy stack"
+            )));
+        }
         // A stack without this metadata has its template already.
         let Some(deployed) = template.as_ref().and_then(Deployed::of_template) else {
             return stack.finish().await.map(|()| Vec::new());
@@ -230,6 +254,33 @@ impl ReleasedStack<'_> {
         }
     }
 
+    /// Makes a proxy stack give up the resources that it has imported, and deletes any other stack. All of them are retained.
+    async fn undo_import(&self) -> Result<()> {
+        let template = match self.settled().await? {
+            Some(found) if status(&found) != "REVIEW_IN_PROGRESS" => {
+                self.template().await?.unwrap_or_default()
+            }
+            _ => Value::Null,
+        };
+        let Some(prefix) = proxy::owner(&template) else { return self.delete().await };
+        if proxy::is_proxy(&template) {
+            return Ok(());
+        }
+        self.set_policy("Allow").await?;
+        let (body, url) = self.body(&Proxy::of_template(&template).template(prefix)).await?;
+        let update =
+            self.api.update_stack().stack_name(&self.name).set_template_body(body).set_template_url(url);
+        update.send().await.map_err(|error| Error::of_sdk(&error, &format!("update the stack {self}")))?;
+        self.settled().await?;
+        if self.template().await?.is_some_and(|template| proxy::is_proxy(&template)) {
+            return Ok(());
+        }
+        Err(refused(format!(
+            "CloudFormation could not make a proxy stack of {self} again: {}",
+            self.reasons().await
+        )))
+    }
+
     /// Allows or forbids CloudFormation to change resources.
     async fn set_policy(&self, effect: &str) -> Result<()> {
         let body = json!({ "Statement": [
@@ -269,7 +320,11 @@ impl ReleasedStack<'_> {
                 .set_resource_identifier(Some(resource.identifier.clone().into_iter().collect()))
                 .build()
         });
-        let kind = if resources.is_empty() { ChangeSetType::Create } else { ChangeSetType::Import };
+        let kind = match (resources.is_empty(), proxy::owner(template)) {
+            (false, _) => ChangeSetType::Import,
+            (true, None) => ChangeSetType::Create,
+            (true, Some(_)) => ChangeSetType::Update,
+        };
         let imported = (!resources.is_empty()).then(|| imported.collect());
         let cannot = |why: &str| refused(format!("CloudFormation cannot import {self}: {why}"));
         let (body, url) = self.body(template).await?;

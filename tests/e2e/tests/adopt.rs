@@ -10,6 +10,7 @@ use cdkd_fault_proxy::Rule;
 use cdkd_test_support::{Api, Json, Query};
 use serde_json::{Value, json};
 
+use crate::proxy_stacks::{delete, in_cloudformation};
 use crate::single_resource_stacks::alias_without_deployer;
 
 /// Deploys stacks of an app with CloudFormation, in this order. Each has the name of its template.
@@ -146,8 +147,6 @@ fn stacks_that_import_from_each_other_are_taken_over_together() {
     let refused = world.try_deploy(app.clone()).refused("DeployedByCloudFormation");
     assert!(refused["hint"].as_str().unwrap().contains("cdkdctl adopt AdoptP"), "{refused}");
     world.check_not_on_record("AdoptP");
-    let cause = adopt(&world, &["AdoptP"]).refused("CannotAdopt");
-    assert_eq!(cause["details"]["consumers"], json!(["AdoptC"]));
     let run = world
         .run("cdkd-deploy", &json!({ "adopt": true, "stacks": ["AdoptC"], "options": { "dryRun": true } }));
     assert_eq!(run.word(), "planned", "{}", run.outcome);
@@ -193,6 +192,13 @@ fn nested_stacks_are_taken_over_with_their_parent() {
         json!({ "Child": nested("child", &child), "Reader": reader, "T": { "Type": "AWS::SNS::Topic" } });
     let app = App::from(Stack::with("AdoptN", &resources));
     deploy_with_cloudformation(world.aws.api(), &app, &[("AdoptN", "AdoptN.template.json")]);
+    // An export cannot move from a nested stack into the proxy stack.
+    in_cloudformation(api, "AdoptNUser", consumer("AdoptNUser", &["adopt-n"]));
+    assert_eq!(
+        adopt(&world, &["AdoptN"]).refused("CannotAdopt")["details"]["consumers"],
+        json!(["AdoptNUser"])
+    );
+    assert!(delete(api, "AdoptNUser"));
     let run = adopt(&world, &["AdoptN"]);
     assert_eq!(run.word(), "deployed", "{}", run.outcome);
     assert_eq!((status(world.aws.api(), "AdoptN"), world.queues("AdoptN")), (None, 1));

@@ -35,6 +35,7 @@ mod pipelines;
 mod plans;
 mod properties;
 mod providers;
+mod proxy_stacks;
 mod publish;
 mod races;
 mod records;

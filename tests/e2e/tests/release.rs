@@ -12,7 +12,7 @@ use crate::nested::{family, nested};
 use crate::single_resource_stacks::{alias_without_deployer, single_resource_stacks};
 
 /// Calls `cdkdctl release`. Returns whether it has succeeded, and what it has printed.
-fn release(world: &World, arguments: &[&str]) -> (bool, String) {
+pub(crate) fn release(world: &World, arguments: &[&str]) -> (bool, String) {
     let mut command = world.aws.api().cdkdctl().unwrap();
     command.env("AWS_ENDPOINT_URL", world.aws.fault_proxy().url()).arg("release").args(arguments);
     let output = command.output().unwrap();

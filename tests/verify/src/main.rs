@@ -7,6 +7,7 @@
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command line tool talks to its terminal")]
 
 mod compare;
+mod literals;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal as _, Write as _};
@@ -23,6 +24,7 @@ use serde_json::{Value, json};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 use crate::compare::LiveResources;
+use crate::literals::Literals;
 
 #[derive(Parser)]
 #[command(
@@ -134,16 +136,13 @@ async fn main() -> ExitCode {
 
 /// Returns whether all scenarios came through.
 async fn run(arguments: &Arguments) -> Result<bool> {
-    let unknown = arguments.only.iter().find(|name| SCENARIOS.iter().all(|scenario| scenario.name != **name));
-    if let Some(unknown) = unknown {
-        let names: Vec<_> = SCENARIOS.iter().map(|scenario| scenario.name).collect();
+    let names: Vec<_> = SCENARIOS.iter().map(|scenario| scenario.name).chain([literals::NAME]).collect();
+    if let Some(unknown) = arguments.only.iter().find(|name| !names.contains(&name.as_str())) {
         let error = Error::new("InvalidInput", format!("there is no scenario `{unknown}`"));
         return Err(error.hint(format!("there are {}", names.join(", "))));
     }
-    let wanted = |scenario: &&Scenario| {
-        arguments.only.is_empty() || arguments.only.iter().any(|name| name == scenario.name)
-    };
-    let scenarios: Vec<&Scenario> = SCENARIOS.iter().filter(wanted).collect();
+    let is_wanted = |name: &str| arguments.only.is_empty() || arguments.only.iter().any(|only| only == name);
+    let scenarios: Vec<&Scenario> = SCENARIOS.iter().filter(|scenario| is_wanted(scenario.name)).collect();
     let config = cdkd_client::config().await;
     let client = Client::of(&config).await?;
     // Nothing is announced that could not begin.
@@ -152,7 +151,7 @@ async fn run(arguments: &Arguments) -> Result<bool> {
             format!("cdkd is not installed in account {}, region {}", client.account, client.region);
         return Err(Error::new("NotInstalled", message).hint("run `cdkdctl install`, or set `AWS_REGION`"));
     }
-    announce(&client, &arguments.stack_prefix, &scenarios)?;
+    announce(&client, &arguments.stack_prefix, &scenarios, is_wanted(literals::NAME))?;
     if !arguments.yes && !confirmed()? {
         return Ok(false);
     }
@@ -188,6 +187,16 @@ async fn run(arguments: &Arguments) -> Result<bool> {
             return Ok(false);
         }
     }
+    if is_wanted(literals::NAME) {
+        let mut scenario = Literals::new(&client, &config, &arguments.stack_prefix);
+        let errors: Vec<Error> =
+            [scenario.play().await.err(), scenario.clean_up().await.err()].into_iter().flatten().collect();
+        println!("{:12} {:>10}", literals::NAME, if errors.is_empty() { "passed" } else { "failed" });
+        for error in errors {
+            println!("  {error}");
+            came_through = false;
+        }
+    }
     println!(
         "\nTo compare with CloudFormation: `time npx cdk deploy --all --app tests/apps/webapp/cdk.out`, which costs the same."
     );
@@ -195,7 +204,7 @@ async fn run(arguments: &Arguments) -> Result<bool> {
 }
 
 /// Says what will be made and what it may cost.
-fn announce(client: &Client, prefix: &str, scenarios: &[&Scenario]) -> Result<()> {
+fn announce(client: &Client, prefix: &str, scenarios: &[&Scenario], has_literals: bool) -> Result<()> {
     println!(
         "This deploys sample apps to account {}, region {}, and destroys them again:\n",
         client.account, client.region
@@ -211,6 +220,10 @@ fn announce(client: &Client, prefix: &str, scenarios: &[&Scenario]) -> Result<()
         }
         all += resources;
         println!("  {:12} {resources:3} resources: {}", scenario.name, scenario.about);
+    }
+    if has_literals {
+        all += 2;
+        println!("  {:12}   2 resources: {}", literals::NAME, literals::ABOUT);
     }
     println!(
         "\nThe names of the stacks begin with `{prefix}`. The {all} resources exist for some minutes each. They cost a few \

@@ -25,7 +25,7 @@ fn the_sample_apps_live_and_leave_nothing() {
     aws.api().create_bucket(&format!("cdk-hnb659fds-assets-{ACCOUNT}-{REGION}")).unwrap();
     let output = verify(
         &aws,
-        &["--stack-prefix", "Try", "--yes", "--only", "webapp,stopped,compared,references,assets"],
+        &["--stack-prefix", "Try", "--yes", "--only", "webapp,stopped,compared,references,assets,literals"],
     );
     let shown = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{shown}\n{}", String::from_utf8_lossy(&output.stderr));
@@ -33,6 +33,7 @@ fn the_sample_apps_live_and_leave_nothing() {
         let row = shown.lines().rfind(|line| line.starts_with(scenario)).unwrap();
         assert_eq!(row.split_whitespace().count(), 5, "a duration for each step: {row}");
     }
+    assert!(shown.lines().any(|line| line.starts_with("literals") && line.ends_with("passed")), "{shown}");
     let recorded =
         |prefix: &str| aws.api().list_objects(aws.state_bucket(), &format!("cdkd/{prefix}")).unwrap();
     assert_eq!(recorded("Try"), [""; 0]);

@@ -24,13 +24,17 @@ use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use cdkd_core::assembly::description::StackDescription;
 use cdkd_core::assembly::stack_policy;
 use cdkd_core::json::to_utf8;
-use cdkd_core::name::Region;
+use cdkd_core::lifecycle::Pending;
+use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::references::proxy::{Proxy, ProxyOutput, is_proxy};
+use cdkd_core::references::scan::{Consumer, Scan};
 use cdkd_core::resource_types::facts;
 use cdkd_core::run::Run;
+use cdkd_core::run::config::StackTreeIds;
 use cdkd_core::schema::secret_identifier::concealed;
 use cdkd_core::state::tree::NESTED;
 use cdkd_core::template::cloudformation_only::find_resource_with_macro;
-use cdkd_core::template::for_cloudformation::{is_retained, retained};
+use cdkd_core::template::for_cloudformation::{is_retained, retained, with_literals};
 use cdkd_core::template::yaml;
 use cdkd_core::{Code, Error, Result};
 use futures::future::{LocalBoxFuture, try_join_all};
@@ -99,10 +103,14 @@ impl Invocation {
     /// # Errors
     /// Fails if CloudFormation refuses to tell.
     pub async fn is_in_cloudformation(&self, region: &Region, name: &str) -> Result<bool> {
-        let found = describe(&self.cloudformation(region), name).await?;
-        let status = found.and_then(|stack| stack.stack_status);
+        let client = self.cloudformation(region);
+        let status = describe(&client, name).await?.and_then(|stack| stack.stack_status);
         let has_none = [StackStatus::ReviewInProgress, StackStatus::RollbackComplete];
-        Ok(status.is_some_and(|status| !has_none.contains(&status)))
+        if status.is_none_or(|status| has_none.contains(&status)) {
+            return Ok(false);
+        }
+        let template = parsed(template_text(&client, name, TemplateStage::Original).await?);
+        Ok(!template.is_ok_and(|template| is_proxy(&template)))
     }
 
     /// Returns the identifiers of the Elastic IP addresses in a region by their addresses, and those of the security groups of
@@ -131,27 +139,41 @@ impl Invocation {
         Ok(ids)
     }
 
-    /// Returns the names of the stacks of CloudFormation that import any of these exports.
+    /// Returns the stacks of CloudFormation that import any of these exports of a stack.
     ///
     /// # Errors
     /// Fails if CloudFormation refuses to tell.
-    pub async fn cloudformation_consumers(
-        &self,
-        region: &Region,
+    pub fn cloudformation_importers<'f>(
+        &'f self,
+        producer: &'f RecordKey,
         exports: Vec<String>,
-    ) -> Result<BTreeSet<String>> {
-        let client = &self.cloudformation(region);
-        let lists = exports.into_iter().map(|export| async move {
-            let imports = client.list_imports().export_name(&export).into_paginator().items().send();
-            match imports.try_collect().await {
-                Ok(names) => Ok(names),
-                // CloudFormation answers so if nobody imports it.
-                Err(error) if Failure::of(&error).message.contains("not imported") => Ok(Vec::new()),
-                Err(error) => Err(of_sdk(&error, &format!("list the imports of `{export}`"))),
+    ) -> Pending<'f, Result<Scan>> {
+        Box::pin(async move {
+            if exports.is_empty() {
+                return Ok(Scan::default());
             }
-        });
-        let lists: Vec<Vec<String>> = stream::iter(lists).buffered(IN_FLIGHT).try_collect().await?;
-        Ok(lists.into_iter().flatten().collect())
+            let client = &self.cloudformation(&producer.region);
+            let lists = exports.into_iter().map(|export| async move {
+                let imports = client.list_imports().export_name(&export).into_paginator().items().send();
+                let names: Vec<String> = match imports.try_collect().await {
+                    Ok(names) => names,
+                    // CloudFormation answers so if nobody imports it.
+                    Err(error) if Failure::of(&error).message.contains("not imported") => Vec::new(),
+                    Err(error) => return Err(of_sdk(&error, &format!("list the imports of `{export}`"))),
+                };
+                let importer = |name: &String| {
+                    Ok(Consumer {
+                        key: RecordKey::new(name.parse()?, producer.region.clone()),
+                        export: export.clone(),
+                    })
+                };
+                names.iter().map(importer).collect::<Result<Vec<_>>>()
+            });
+            let lists: Vec<Vec<Consumer>> = stream::iter(lists).buffered(IN_FLIGHT).try_collect().await?;
+            let mut consumers = lists.concat();
+            consumers.sort();
+            Ok(Scan { consumers, ..Scan::default() })
+        })
     }
 
     /// Returns the name of the stack of CloudFormation to which a resource belongs, if there is one.
@@ -180,19 +202,22 @@ impl Invocation {
     }
 
     /// Makes CloudFormation retain the resources of a stack and its nested stacks when it deletes them, and forbids it to update
-    /// them. `updated` has the stacks that this invocation has updated. `last_update` is when somebody has updated the stack before
-    /// it was read. Without it, the stack is on record, and has to be as an earlier adoption left it.
+    /// them. `updated` has the stacks that this invocation has updated. Without a `last_update`, the stack is on record, and has to
+    /// be as an earlier adoption left it.
+    ///
+    /// The outputs that stay get literal values in the same update. If CloudFormation refuses that, the stack is as before.
     ///
     /// # Errors
     /// Fails if CloudFormation refuses the update, or cannot finish it.
     pub async fn retain_resources(
         &self,
         run: &Run,
-        (region, root, last_update): (&Region, &str, Option<i64>),
+        StackTreeIds { region, ids, last_update, kept_outputs }: &StackTreeIds,
         updated: &mut BTreeSet<String>,
     ) -> Result<StackProgress> {
         let client = self.cloudformation(region);
         // An update of a parent updates its nested stacks, so the parent comes first.
+        let root = ids.first().map_or("", String::as_str);
         let mut waiting = vec![root.to_owned()];
         let mut retained_stacks = Vec::new();
         while let Some(stack_id) = waiting.pop() {
@@ -202,16 +227,26 @@ impl Invocation {
                 return Ok(StackProgress::UnderWay);
             }
             let template = template(&client, &stack_id).await?;
-            let is_retained = is_retained(&template);
+            if is_proxy(&template) {
+                continue;
+            }
             // Somebody may have set a policy since the stack was read.
-            check_policy(&client, &stack, is_retained).await?;
-            if !status.ends_with("_COMPLETE") || (!is_retained && updated.contains(&stack_id)) {
+            check_policy(&client, &stack, is_retained(&template)).await?;
+            let kept =
+                kept(&stack, if stack_id == root && last_update.is_some() { kept_outputs } else { &[] });
+            let literal = with_literals(
+                &template,
+                kept.outputs.iter().map(|(name, it)| (name.as_str(), it.value.as_str())),
+            );
+            let is_ready = is_retained(&template) && literal == template;
+            if !status.ends_with("_COMPLETE") || (!is_ready && updated.contains(&stack_id)) {
+                let literals = if kept.is_empty() { "" } else { " and literal values of the exports in use" };
                 let message = format!(
-                    "CloudFormation could not set `DeletionPolicy` in `{stack_id}`, which is {status}"
+                    "CloudFormation could not set `DeletionPolicy`{literals} in `{stack_id}`, which is {status}"
                 );
                 return Err(Error::new(Code::CannotAdopt, message).hint("the events of the stack say why"));
             }
-            if !is_retained {
+            if !is_ready {
                 match last_update.filter(|_| stack_id == root) {
                     None if stack_id == root => return Err(managed_again(&stack)),
                     Some(last_update) if last_update != updated_at(&stack) => {
@@ -220,7 +255,7 @@ impl Invocation {
                     }
                     _ => {}
                 }
-                self.update(&client, run, &stack, &retained(&template)).await?;
+                self.update(&client, run, &stack, &retained(&literal)).await?;
                 updated.insert(stack_id);
                 return Ok(StackProgress::UnderWay);
             }
@@ -312,11 +347,18 @@ impl Invocation {
         ))
     }
 
-    /// Deletes a stack, which retains its resources, also its nested stacks.
+    /// Deletes a stack, which retains its resources, also its nested stacks. With `kept_outputs`, it becomes a proxy stack instead.
+    /// `updated` has the stacks that this invocation has updated.
     ///
     /// # Errors
     /// Fails with `CannotAdopt` if CloudFormation would delete resources, or cannot delete the stack.
-    pub async fn delete_retaining_stack(&self, region: &Region, stack_id: &str) -> Result<StackProgress> {
+    pub async fn delete_retaining_stack(
+        &self,
+        run: &Run,
+        (region, stack_id): (&Region, &str),
+        kept_outputs: &[String],
+        updated: &mut BTreeSet<String>,
+    ) -> Result<StackProgress> {
         let client = self.cloudformation(region);
         let Some(stack) = describe(&client, stack_id).await? else { return Ok(StackProgress::Done) };
         let status = status(&stack);
@@ -328,7 +370,11 @@ impl Invocation {
             return Err(Error::new(Code::CannotAdopt, message)
                 .hint("cdkd has its resources on record; delete the stack there, and retain what is left"));
         }
-        if !is_retained(&template(&client, stack_id).await?) {
+        let template = template(&client, stack_id).await?;
+        if is_proxy(&template) {
+            return Ok(StackProgress::Done);
+        }
+        if !is_retained(&template) {
             return Err(managed_again(&stack));
         }
         if stack.enable_termination_protection().unwrap_or_default() {
@@ -338,22 +384,72 @@ impl Invocation {
         }
         // CloudFormation accepts the request also if others import from the stack, and then leaves the stack as it is
         // (<https://github.com/aws/aws-cdk/issues/604>).
-        let exports = stack.outputs().iter().filter_map(|output| output.export_name()).map(str::to_owned);
-        let mut consumers = Vec::new();
-        for consumer in self.cloudformation_consumers(region, exports.collect()).await? {
+        let key = RecordKey::new(stack.stack_name().unwrap_or_default().parse()?, region.clone());
+        let mut proxy = kept(&stack, kept_outputs);
+        let leaving = stack
+            .outputs()
+            .iter()
+            .filter(|it| !proxy.outputs.contains_key(it.output_key().unwrap_or_default()));
+        let leaving = leaving.filter_map(|output| output.export_name.clone()).collect();
+        let mut consumers = BTreeSet::new();
+        for Consumer { key, .. } in self.cloudformation_importers(&key, leaving).await?.consumers {
             // The list may still have a stack that was just deleted.
-            if describe(&client, &consumer).await?.is_some() {
-                consumers.push(consumer);
+            if describe(&client, key.stack.as_str()).await?.is_some() {
+                consumers.insert(key.stack.to_string());
             }
         }
         if !consumers.is_empty() {
-            let name = stack.stack_name().unwrap_or_default();
-            return Ok(StackProgress::Imported(format!("{} from `{name}`", consumers.join(", "))));
+            let consumers = Vec::from_iter(consumers).join(", ");
+            return Ok(StackProgress::Imported(format!("{consumers} from `{}`", key.stack)));
+        }
+        if !proxy.is_empty() {
+            if !updated.insert(stack_id.to_owned()) {
+                let message =
+                    format!("CloudFormation could not make a proxy stack of {key}, which is {status}");
+                let hint = "cdkd has its resources on record; the events of the stack say why; start the adoption again";
+                return Err(Error::new(Code::CannotAdopt, message).hint(hint));
+            }
+            // The template has the exact values, also those outside ASCII.
+            for (name, literal) in Proxy::of_template(&template).outputs {
+                proxy.outputs.entry(name).and_modify(|output| output.value = literal.value);
+            }
+            return self.shrink(&client, run, &key, &proxy).await;
         }
         let deleted = client.delete_stack().stack_name(stack_id).send().await;
         deleted.map_err(|error| of_sdk(&error, &format!("delete the stack `{stack_id}`")))?;
         Ok(StackProgress::UnderWay)
     }
+
+    /// Begins to make a proxy stack of one that retains its resources.
+    async fn shrink(
+        &self,
+        client: &Client,
+        run: &Run,
+        key: &RecordKey,
+        proxy: &Proxy,
+    ) -> Result<StackProgress> {
+        let update = client.update_stack().stack_name(key.stack.as_str());
+        let place = run.stack_document(key, "proxy.json");
+        let update = match self.template_source(&place, &proxy.template(&self.settings.prefix)).await? {
+            TemplateSource::Body(body) => update.template_body(body),
+            TemplateSource::Url(url) => update.template_url(url),
+        };
+        let update = update
+            .stack_policy_during_update_body(stack_policy::ALLOW_ALL)
+            .stack_policy_body(stack_policy::ALLOW_ALL);
+        let sent = update.rollback_configuration(RollbackConfiguration::builder().build()).send().await;
+        sent.map_err(|error| of_sdk(&error, &format!("make a proxy stack of {key}")))?;
+        Ok(StackProgress::UnderWay)
+    }
+}
+
+/// Returns the outputs of a stack with these names.
+fn kept(stack: &Stack, names: &[String]) -> Proxy {
+    let outputs = stack.outputs().iter().filter_map(|output| {
+        let name = output.output_key.clone().filter(|name| names.contains(name))?;
+        Some((name, ProxyOutput { value: output.output_value.clone()?, export: output.export_name.clone() }))
+    });
+    Proxy { outputs: outputs.collect(), ..Proxy::default() }
 }
 
 /// Returns what to do about a stack whose status does not let cdkd take it over.
@@ -474,7 +570,8 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
             .filter_map(|it| Some((it.parameter_key()?.to_owned(), json!(it.parameter_value()?))));
         let tags = stack.tags().iter();
         let tags = tags.filter_map(|tag| Some((tag.key()?.to_owned(), json!(tag.value()?))));
-        let exports = stack.outputs().iter().filter_map(|output| output.export_name());
+        let exports =
+            stack.outputs().iter().filter_map(|it| it.export_name.clone().zip(it.output_key.clone()));
         Ok(StackDescription {
             template,
             parameters: given.collect(),
@@ -485,7 +582,7 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
             tags: tags.collect::<Map<_, _>>(),
             termination_protection: stack.enable_termination_protection().unwrap_or_default(),
             notification_arns: stack.notification_arns().to_vec(),
-            exports: exports.map(str::to_owned).collect(),
+            exports: exports.collect(),
             rollback_triggers,
             nested: try_join_all(nested).await?.into_iter().collect(),
             resources: listed

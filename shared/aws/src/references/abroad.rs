@@ -8,12 +8,9 @@ use std::rc::Rc;
 use aws_config::SdkConfig;
 use aws_sdk_sts::config::{Credentials, SharedCredentialsProvider};
 use cdkd_core::name::RoleArn;
-use cdkd_core::secrets::dynamic_reference;
 use cdkd_core::state::Record;
 use cdkd_core::template::OutputRead;
-use cdkd_core::value::MASK;
 use cdkd_core::{Code, Error, Result};
-use serde_json::json;
 
 use crate::clients::executions;
 use crate::clients::failure::Failure;
@@ -129,7 +126,8 @@ pub(crate) fn refused(error: Error, read: &OutputRead, role: &RoleArn) -> Error 
             .hint(format!(
                 "the role needs `s3:GetBucketLocation` on the bucket `cdkd-state-{account}` and `s3:GetObject` on \
                  its objects `cdkd/*`, and `s3:ListBucket` if a stack that is not there is to be told apart; \
-                 `infra/reader-role.yaml` grants them"
+                 `infra/reader-role.yaml` grants them. With `cloudformation:DescribeStacks` alone, CloudFormation has to \
+                 have the stack or its proxy stack"
             ))
             .detail("role", role.as_str())
             .detail("stack", read.source.stack.as_str())
@@ -142,14 +140,7 @@ pub(crate) fn refused(error: Error, read: &OutputRead, role: &RoleArn) -> Error 
 /// Refuses an output of another account that is a secret (rule G4). Its reference names a secret of that
 /// account, but would be looked up in this one.
 pub(crate) fn no_secret(read: &OutputRead, role: &RoleArn, record: &Record) -> Result<()> {
-    let outputs = record.outputs();
-    let Some(value) = outputs.get(&read.output).and_then(serde_json::Value::as_str) else { return Ok(()) };
-    let notes = record.output_texts().shift_remove(&read.output).map(|note| json!({ "": note }));
-    let node = cdkd_core::secrets::placeholders::lift(&json!(value), notes.as_ref());
-    let literal = notes.is_some() && node.secrets().is_empty();
-    let secret = !node.secrets().is_empty()
-        || (!literal && (value.contains(MASK) || !dynamic_reference::find_all(value).is_empty()));
-    if !secret {
+    if !record.is_secret_output(&read.output) {
         return Ok(());
     }
     Err(Error::new(
@@ -163,6 +154,8 @@ pub(crate) fn no_secret(read: &OutputRead, role: &RoleArn, record: &Record) -> R
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use cdkd_core::name::RecordKey;
 

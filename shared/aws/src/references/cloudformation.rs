@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use aws_config::SdkConfig;
 use aws_sdk_cloudformation::Client;
-use aws_sdk_cloudformation::types::{Stack, StackStatus};
+use aws_sdk_cloudformation::types::{Export, Stack, StackStatus};
 use cdkd_core::Result;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::template::for_cloudformation::{LONGEST_BODY, in_ascii};
@@ -50,11 +50,15 @@ impl Invocation {
         Ok(TemplateSource::Url(format!("https://s3.{region}.{suffix}/{bucket}/{key}")))
     }
 
-    /// Returns all exports of this account in a region.
+    /// Returns the exports of this account in a region, without those of the stacks with these names.
     ///
     /// Fails only if the request may succeed later. A refusal is an answer.
-    pub(crate) async fn cloudformation_exports(&self, region: &Region) -> Result<Answer<Published>> {
-        list_exports(&self.aws.config, region).await
+    pub(crate) async fn cloudformation_exports(
+        &self,
+        region: &Region,
+        without: &[&str],
+    ) -> Result<Answer<Published>> {
+        list_exports(&self.aws.config, region, without).await
     }
 
     /// Returns the outputs of a stack, or `Known(None)` if CloudFormation has no such stack.
@@ -73,12 +77,15 @@ impl Invocation {
     }
 }
 
-async fn list_exports(config: &SdkConfig, region: &Region) -> Result<Answer<Published>> {
+async fn list_exports(config: &SdkConfig, region: &Region, without: &[&str]) -> Result<Answer<Published>> {
     let client = Client::new(&clients::patient(config, region));
     // The paginator goes on while there is a token, because an empty page may not be the last one.
     match client.list_exports().into_paginator().items().send().try_collect().await {
         Ok(exports) => {
-            let named = exports.into_iter().filter_map(|export| export.name.zip(export.value));
+            let is_wanted =
+                |it: &Export| !without.contains(&stack_name(it.exporting_stack_id().unwrap_or_default()));
+            let named =
+                exports.into_iter().filter(is_wanted).filter_map(|export| export.name.zip(export.value));
             Ok(Answer::Known(named.collect()))
         }
         Err(error) => {
@@ -86,6 +93,11 @@ async fn list_exports(config: &SdkConfig, region: &Region) -> Result<Answer<Publ
             refused(Failure::of(&error), &what).map(Answer::Refused)
         }
     }
+}
+
+/// Returns the name in the ARN of a stack.
+pub fn stack_name(stack_id: &str) -> &str {
+    stack_id.split('/').nth(1).unwrap_or_default()
 }
 
 /// Describes a refusal in one line.
@@ -137,7 +149,7 @@ mod tests {
         let throttled = "<ErrorResponse><Error><Code>Throttling</Code></Error></ErrorResponse>";
         let answers = [(200, &*empty), (200, &*first), (400, throttled), (200, &*last)];
         let (config, script) = scripted(answers.map(Some));
-        let exports = list_exports(&config, &"eu-west-1".parse().unwrap()).await.unwrap();
+        let exports = list_exports(&config, &"eu-west-1".parse().unwrap(), &[]).await.unwrap();
         let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         let expected = Published::from([pair("A&B", "x"), pair("C", "{{resolve:ssm:/p}}")]);
         assert_eq!(exports, Answer::Known(expected));

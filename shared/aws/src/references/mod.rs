@@ -3,7 +3,8 @@
 
 pub(crate) mod abroad;
 pub(crate) mod account;
-pub(crate) mod cloudformation;
+pub mod cloudformation;
+pub mod proxy;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -257,9 +258,14 @@ impl<'a> View<'a> {
         if let Some(known) = self.foreign.borrow().get(region) {
             return Ok(Rc::clone(known));
         }
-        let answer = match self.invocation.documents(run).foreign_exports(region).await? {
-            Some(kept) => Answer::Known(kept.exports),
-            None => self.invocation.cloudformation_exports(region).await?,
+        let answer = if let Some(kept) = self.invocation.documents(run).foreign_exports(region).await? {
+            Answer::Known(kept.exports)
+        } else {
+            // A proxy stack may still have an export that its record has given up.
+            let records = self.extracts_of(region).await?;
+            let proxies = records.iter().filter(|(_, record)| record.as_ref().is_ok_and(|it| it.has_proxy));
+            let proxies: Vec<&str> = proxies.map(|(key, _)| key.stack.as_str()).collect();
+            self.invocation.cloudformation_exports(region, &proxies).await?
         };
         let answer = Rc::new(answer);
         self.foreign.borrow_mut().insert(region.clone(), Rc::clone(&answer));
@@ -279,8 +285,8 @@ impl<'a> View<'a> {
         Ok(run)
     }
 
-    /// Reads outputs from one record with the credentials of a role. CloudFormation is never asked for them
-    /// (`docs/decisions/ask-cloudformation-last.md`).
+    /// Reads outputs of one stack with the credentials of a role: from its record, or from CloudFormation if the role finds none
+    /// (rule G3).
     async fn read_through(
         &self,
         own: &RecordKey,
@@ -293,7 +299,23 @@ impl<'a> View<'a> {
         let abroad = first.abroad(self.invocation.settings.account.as_str()).is_some();
         let there = self.invocation.through(role).await?;
         let loaded =
-            there.other_records().read(source).await.map_err(|error| abroad::refused(error, first, role))?;
+            there.other_records().read(source).await.map_err(|error| abroad::refused(error, first, role));
+        let has_no_record =
+            loaded.as_ref().map_or_else(|error| error.code() == Code::AccessDenied, Option::is_none);
+        if has_no_record
+            && self.fallback.is_some()
+            && let Answer::Known(Some(outputs)) = there.cloudformation_outputs(source).await?
+        {
+            for read in reads {
+                let missing =
+                    || resolve::no_such_output(source, &read.output, outputs.keys().map(String::as_str));
+                imported
+                    .foreign_outputs
+                    .insert((*read).clone(), outputs.get(&read.output).ok_or_else(missing)?.clone());
+            }
+            return Ok(());
+        }
+        let loaded = loaded?;
         let record = loaded.as_ref().map(|loaded| &loaded.record);
         for read in reads {
             let found = if abroad {

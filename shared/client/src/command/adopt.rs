@@ -19,7 +19,7 @@ use crate::{Output, print, show};
 
 #[derive(Args)]
 pub struct Adopt {
-    /// All stacks that import from each other have to be named together
+    /// The names of the stacks
     #[arg(required = true)]
     stacks: Vec<String>,
     /// The region of the stacks; by default that of the installation

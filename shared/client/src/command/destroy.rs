@@ -73,6 +73,7 @@ impl Destroy {
             region: self.region.clone(),
             retain: self.retain.clone(),
             retain_all: self.retain_all,
+            hand_over: false,
             lock_wait_seconds: self.wait_in_line.unwrap_or(0),
             stack_concurrency: self.stack_concurrency,
             dry_run: self.dry_run,

@@ -28,6 +28,9 @@ pub struct Release {
     /// Leaves only this resource in AWS, where it belongs to nobody, and gives nothing to CloudFormation
     #[arg(long = "resource", value_name = "LOGICAL ID")]
     resources: Vec<String>,
+    /// Gives the stacks back although stacks of cdkd import from them. These import from CloudFormation afterwards
+    #[arg(long, conflicts_with = "resources")]
+    alone: bool,
     /// Shows only what would change
     #[arg(long)]
     dry_run: bool,
@@ -62,7 +65,8 @@ impl Release {
                 plans.insert(key, plan);
             }
         }
-        refuse_consumers(&client, plans.keys().copied(), &keys).await?;
+        let consumers = consumers(&client, plans.keys().copied(), &keys).await?;
+        check_consumers(&consumers, self.alone, terminal)?;
         refuse_producers(&client, plans.values().flatten(), &keys).await?;
         let question = format!("Give {} back to CloudFormation?", self.stacks.join(", "));
         if self.dry_run || !self.yes && !terminal.confirm(&question)? {
@@ -84,6 +88,7 @@ impl Release {
                 stacks: plans.keys().map(|key| key.stack.to_string()).collect(),
                 region: Some(region.to_string()),
                 retain_all: true,
+                hand_over: !consumers.is_empty(),
                 started_by: show::person(&client.caller).to_owned(),
                 ..StartDestroy::default()
             };
@@ -134,12 +139,12 @@ impl Release {
     }
 }
 
-/// Refuses to release stacks from which others import that stay with cdkd.
-async fn refuse_consumers(
+/// Returns the stacks that import from those to release, and stay with cdkd.
+async fn consumers(
     client: &Client,
     released: impl Iterator<Item = &RecordKey>,
     all: &[RecordKey],
-) -> Result<()> {
+) -> Result<Vec<String>> {
     let mut others = BTreeSet::new();
     for key in released {
         let (consumers, _) = client.consumers(key).await?;
@@ -147,17 +152,33 @@ async fn refuse_consumers(
             // Nested stacks are released with their parents.
             let stack = stack.split('~').next().unwrap_or_default();
             let is_it = |key: &RecordKey| key.stack.as_str() == stack && key.region.as_str() == region;
-            if !all.iter().any(is_it) {
+            // A stack without a record is one of CloudFormation, and goes on importing as before.
+            let record = client.record(&RecordKey::parse(stack, &region)?).await;
+            let is_of_cdkd = !record.is_err_and(|error| error.code == Code::StackNotFound.name());
+            if is_of_cdkd && !all.iter().any(is_it) {
                 others.insert(stack.to_owned());
             }
         }
     }
+    Ok(others.into_iter().collect())
+}
+
+/// Refuses to release stacks that have such consumers, unless they are to go `alone`.
+fn check_consumers(others: &[String], alone: bool, terminal: &Terminal) -> Result<()> {
     if others.is_empty() {
         return Ok(());
     }
-    let others: Vec<String> = others.into_iter().collect();
     let message = format!("these stacks import from those to release: {}", others.join(", "));
-    let hint = format!("release them together: add {}", others.join(" "));
+    if alone {
+        terminal.announce(&format!(
+            "{message}. Their imports protect the producers again once they are deployed with `imports: true` for their proxy stacks."
+        ));
+        return Ok(());
+    }
+    let hint = format!(
+        "release them together: add {}; or let them import from CloudFormation: add `--alone`",
+        others.join(" ")
+    );
     Err(cdkd_core::Error::new(Code::StackHasActiveImportsError, message).hint(hint).into())
 }
 

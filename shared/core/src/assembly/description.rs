@@ -29,8 +29,8 @@ pub struct StackDescription {
     pub notification_arns: Vec<String>,
     /// When CloudFormation has last updated the stack, in milliseconds since 1970, or 0 if it has only created it.
     pub last_update: i64,
-    /// The names that the stack exports.
-    pub exports: Vec<String>,
+    /// The names that the stack exports, each with the name of its output.
+    pub exports: BTreeMap<String, String>,
     /// The alarms that make CloudFormation roll an update back.
     pub rollback_triggers: Vec<String>,
     /// The physical ids by the logical ids.
@@ -44,7 +44,7 @@ impl StackDescription {
     pub fn adopted(&self) -> AdoptedStack {
         let mut resources = IndexMap::new();
         self.list("", &mut resources);
-        AdoptedStack { stack_id: self.stack_id.clone(), resources }
+        AdoptedStack { stack_id: self.stack_id.clone(), resources, kept_outputs: Vec::new() }
     }
 
     /// Returns the ARNs of the stack and of its nested stacks, parents first.
@@ -56,7 +56,7 @@ impl StackDescription {
     /// Returns the names that the stack and its nested stacks export.
     pub fn all_exports(&self) -> Vec<String> {
         let nested = self.nested.values().flat_map(Self::all_exports);
-        self.exports.iter().cloned().chain(nested).collect()
+        self.exports.keys().cloned().chain(nested).collect()
     }
 
     /// Notes in the templates that CloudFormation has deployed them, if that makes a difference.
@@ -131,6 +131,9 @@ pub struct AdoptedStack {
     pub stack_id: String,
     /// The physical ids by the ids of the resources. `Ref` returns them.
     pub resources: IndexMap<String, String>,
+    /// The outputs that stay in CloudFormation, because others use them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept_outputs: Vec<String>,
 }
 
 #[cfg(test)]
@@ -149,7 +152,7 @@ mod tests {
             termination_protection: true,
             notification_arns: Vec::new(),
             last_update: 0,
-            exports: vec!["x".into()],
+            exports: [("x".into(), "X".into())].into(),
             rollback_triggers: Vec::new(),
             resources: resources.collect(),
             nested: IndexMap::new(),

@@ -77,6 +77,8 @@ pub struct DestroyInput {
     pub retain: Vec<LogicalId>,
     /// Whether all resources stay in AWS, so that cdkd only forgets the stacks.
     pub retain_all: bool,
+    /// Whether CloudFormation has imported the stacks, so that other stacks may go on importing from them.
+    pub hand_over: bool,
     /// How many seconds to wait in line for stacks that other runs work on or wait for.
     pub lock_wait_seconds: u32,
     /// Whether the destroy is only planned.
@@ -295,12 +297,19 @@ impl DestroyInput {
                 .wrong_field("stacks", expected)
                 .hint("name each stack that is to be destroyed: `cdkd-destroy` has no default"));
         }
+        if given.hand_over && !given.retain_all {
+            return Err(Error::new(
+                Code::InvalidInput,
+                format!("{} has `handOver` without `retainAll`", form.name),
+            ));
+        }
         check_wait(form, "lockWaitSeconds", given.lock_wait_seconds)?;
         Ok(Self {
             stacks,
             region: region(form, given.region.as_deref())?,
             retain: logical_ids(form, "retain", &given.retain)?,
             retain_all: given.retain_all,
+            hand_over: given.hand_over,
             lock_wait_seconds: given.lock_wait_seconds,
             dry_run: given.dry_run,
             warnings,

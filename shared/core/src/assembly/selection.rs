@@ -16,6 +16,7 @@ use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::name::{Account, RecordKey, Region, StackName};
 use crate::resource_types;
 use crate::state::tree::key_of;
+use crate::template::account_readers::admitting_cdkd;
 use crate::template::{NestedStack, ParameterSources, PseudoParameters, Template, nest};
 
 /// The stacks that a run deploys.
@@ -159,6 +160,13 @@ impl SelectedStack {
         let topics: indexmap::IndexSet<&String> =
             input.notification_arns.iter().chain(&self.notification_arns).collect();
         self.notification_arns = topics.into_iter().cloned().collect();
+    }
+
+    /// Lets the cdkd of other accounts assume the roles with which CDK wants them to read outputs of the stack.
+    pub fn admit_readers(&mut self) {
+        if let Some(template) = admitting_cdkd(&self.template) {
+            self.template = template;
+        }
     }
 
     /// Collects the values of the stack's parameters from the manifest and from `run`, the parameters in the

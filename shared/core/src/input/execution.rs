@@ -126,6 +126,9 @@ pub struct StartDestroy {
     pub retain: Vec<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub retain_all: bool,
+    /// With `retain_all`: CloudFormation has imported the stacks, so other stacks may go on importing from them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub hand_over: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub lock_wait_seconds: u32,
     #[serde(skip_serializing_if = "is_default")]
@@ -213,6 +216,7 @@ mod tests {
             region: region(),
             retain: names(),
             retain_all: true,
+            hand_over: true,
             lock_wait_seconds: 9,
             stack_concurrency: NonZero::new(2),
             dry_run: true,

@@ -41,7 +41,16 @@ pub const DEPLOY: Form = Form {
 
 pub const DESTROY: Form = Form {
     name: "the input of `cdkd-destroy`",
-    fields: &["stacks", "region", "retain", "retainAll", "lockWaitSeconds", "stackConcurrency", "dryRun"],
+    fields: &[
+        "stacks",
+        "region",
+        "retain",
+        "retainAll",
+        "handOver",
+        "lockWaitSeconds",
+        "stackConcurrency",
+        "dryRun",
+    ],
     only_reads: false,
 };
 

@@ -56,6 +56,7 @@ use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::plan::provider::ProviderKind;
 use crate::references::imported::Imported;
+use crate::references::proxy::ProxyPlan;
 use crate::state::{PendingDelete, Record, Row};
 use crate::template::{Answers, BoundParameters};
 
@@ -226,6 +227,8 @@ pub struct Plan {
     pub replaced: Vec<String>,
     /// The ids of the resources that were moved here, by this run or by one that has not succeeded.
     pub moved: Vec<String>,
+    /// What happens to the proxy stack, if the stack has one or gets one.
+    pub proxy: Option<ProxyPlan>,
     pub warnings: Vec<String>,
 }
 
@@ -246,6 +249,7 @@ impl Plan {
             held: Vec::new(),
             replaced: Vec::new(),
             moved: Vec::new(),
+            proxy: None,
             warnings: Vec::new(),
         }
     }

@@ -59,6 +59,9 @@ pub struct RecordReferences {
     /// The [`digest`] of the value that the stack was deployed with, by imported export, as far as it is known.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub built_on: BTreeMap<String, String>,
+    /// Whether CloudFormation may have a proxy stack of the same name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_proxy: bool,
 }
 
 /// Returns 16 hexadecimal digits of the SHA-256 of a value in stored form, to tell values apart.
@@ -92,6 +95,7 @@ impl RecordReferences {
             claims,
             superseded: record.superseded().keys().cloned().collect(),
             others,
+            has_proxy: record.proxy().has_any(),
             built_on: built_on
                 .into_iter()
                 .filter_map(|(name, digest)| Some((name, digest.as_str()?.to_owned())))

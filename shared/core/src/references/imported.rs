@@ -170,8 +170,19 @@ struct OutputRow {
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum ForeignRow {
-    Export { export: String, region: Region, value: String },
-    Output { stack: StackName, region: Region, output: String, value: String },
+    Export {
+        export: String,
+        region: Region,
+        value: String,
+    },
+    Output {
+        stack: StackName,
+        region: Region,
+        output: String,
+        value: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        role: Option<RoleArn>,
+    },
 }
 
 impl From<FoundValue> for FoundRow {
@@ -198,7 +209,7 @@ impl From<Imported> for Document {
         });
         let foreign_outputs = imported.foreign_outputs.into_iter().map(|(read, value)| {
             let RecordKey { stack, region } = read.source;
-            ForeignRow::Output { stack, region, output: read.output, value }
+            ForeignRow::Output { stack, region, output: read.output, value, role: read.role }
         });
         Self {
             exports: imported.exports.into_iter().map(|(name, found)| (name, found.into())).collect(),
@@ -226,8 +237,8 @@ impl From<Document> for Imported {
                 ForeignRow::Export { export, region, value } => {
                     imported.foreign_exports.insert(export, Foreign { region, value });
                 }
-                ForeignRow::Output { stack, region, output, value } => {
-                    let read = OutputRead { source: RecordKey::new(stack, region), output, role: None };
+                ForeignRow::Output { stack, region, output, value, role } => {
+                    let read = OutputRead { source: RecordKey::new(stack, region), output, role };
                     imported.foreign_outputs.insert(read, value);
                 }
             }

@@ -7,7 +7,7 @@
 //! [handshake](crate::protocol::handshake) does the steps of both sides in a safe order.
 //!
 //! [`extract`] reduces a record to its references, for code that reads many records. [`index`] gives a hint
-//! where an export is. [`picture`] shows all references to people.
+//! where an export is. [`picture`] shows all references to people. [`proxy`] lets CloudFormation take part.
 //!
 //! Nothing here reads or writes objects: functions get records, and return decisions and changed records.
 
@@ -19,6 +19,7 @@ pub mod imported;
 pub mod imports;
 pub mod index;
 pub mod picture;
+pub mod proxy;
 pub mod resolve;
 pub mod scan;
 

@@ -122,7 +122,7 @@ impl Scan {
     }
 
     /// Groups the exports by the stack that imports them.
-    fn by_consumer(&self) -> IndexMap<&RecordKey, Vec<&str>> {
+    pub(super) fn by_consumer(&self) -> IndexMap<&RecordKey, Vec<&str>> {
         let mut map: IndexMap<&RecordKey, Vec<&str>> = IndexMap::new();
         for consumer in &self.consumers {
             map.entry(&consumer.key).or_default().push(&consumer.export);
@@ -225,7 +225,7 @@ fn only_values_change(withdrawals: &[Withdrawal], scan: &Scan) -> bool {
     reasons.peek().is_some() && reasons.all(|why| *why == Why::Changes)
 }
 
-fn refusal(producer: &RecordKey, scan: &Scan, message: String) -> Error {
+pub(super) fn refusal(producer: &RecordKey, scan: &Scan, message: String) -> Error {
     let consumer = |consumer: &Consumer| {
         json!({
             "stack": consumer.key.stack.as_str(),

@@ -69,6 +69,9 @@ pub struct DestroyTask {
     /// Whether all resources stay there.
     #[serde(default)]
     pub retain_all: bool,
+    /// Whether CloudFormation has the stacks, so that their consumers lose nothing.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub hand_over: bool,
     /// Only in a dry run: the errors with which `begin` would refuse a real destroy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refusals: Vec<Cause>,
@@ -119,6 +122,9 @@ pub struct StackTreeIds {
     /// When CloudFormation had updated the stack when it was read, unless it is on record already.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_update: Option<i64>,
+    /// The outputs that others use. If there are any, the first stack becomes a proxy stack with them instead of being deleted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept_outputs: Vec<String>,
 }
 
 /// The values of parameters, by their names.

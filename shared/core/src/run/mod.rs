@@ -50,6 +50,7 @@ pub mod notice;
 pub mod order;
 pub mod prepare;
 pub mod progress;
+pub mod proxy;
 pub mod publish;
 pub mod resolve;
 pub mod review;

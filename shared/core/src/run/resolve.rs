@@ -20,6 +20,7 @@ use crate::references::export_state::{self, ReleasedExports};
 use crate::references::exports::{self, Difference, OutputRows, References, RemovedResources, Why};
 use crate::references::imported::Imported;
 use crate::references::imports;
+use crate::references::proxy::ProxyPlan;
 use crate::state::Record;
 use crate::state::tree::{NESTED, id, key_of};
 use crate::template::{
@@ -51,6 +52,8 @@ pub struct PlanDocument {
     pub replaced: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moved: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<ProxyPlan>,
     pub counts: Counts,
     pub warnings: Vec<String>,
     /// The outputs and exports that a deploy will publish, by their names (rule E3). They are null for a
@@ -92,6 +95,7 @@ impl PlanDocument {
             held: plan.held,
             replaced: plan.replaced,
             moved: plan.moved,
+            proxy: plan.proxy,
             counts,
             warnings: plan.warnings,
             outputs,
@@ -113,6 +117,7 @@ impl PlanDocument {
             held: self.held,
             replaced: self.replaced,
             moved: self.moved,
+            proxy: self.proxy,
             warnings: self.warnings,
         }
     }
@@ -143,8 +148,8 @@ impl Resolved {
         let changes = plan.has_steps() || plan.publishes;
         Self {
             outcome: if changes { Changes::Changes } else { Changes::Unchanged },
-            // `provision` may have to read attributes that only outputs use.
-            applies: plan.applies.len().max(usize::from(plan.publishes)),
+            // `provision` may have to read attributes that only outputs use, and looks after the proxy stack.
+            applies: plan.applies.len().max(usize::from(plan.publishes || plan.proxy.is_some())),
             deletes: plan.deletes.len(),
             held: !(plan.held.is_empty() && plan.replaced.is_empty())
                 || plan.deletes.iter().any(Step::lets_go),
@@ -403,7 +408,9 @@ impl UnplannedStack {
         if self.on_export_change == OnExportChange::Refuse {
             parts.values_mut().for_each(|part| part.difference.refuse_changes());
         }
-        Ok(Planned { plan, parts })
+        let mut planned = Planned { plan, parts };
+        self.plan_proxy(&tree.stack("")?.template, &mut planned)?;
+        Ok(planned)
     }
 
     /// Whether the stack needs no handshake with others. Then its imports are already on record, none of its

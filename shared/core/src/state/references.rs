@@ -10,6 +10,8 @@ use serde_json::{Map, Value, json};
 
 use super::Record;
 use crate::error::{Code, Error, Result};
+use crate::secrets::{dynamic_reference, placeholders};
+use crate::value::MASK;
 
 /// The first version whose records say what they import.
 const SAYS_IMPORTS: u64 = 4;
@@ -54,6 +56,33 @@ pub struct OutputRead {
 pub struct CfnImport {
     pub export_name: String,
     pub source_region: String,
+}
+
+/// What the [proxy stack](crate::references::proxy) of a stack is for. If it is for nothing, there is none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ProxySettings {
+    /// Stacks of CloudFormation can import the exports.
+    pub exports: bool,
+    /// The imports from CloudFormation protect their producers.
+    pub imports: bool,
+    /// Other accounts can read the outputs that CDK has generated for them.
+    pub outputs: bool,
+}
+
+impl ProxySettings {
+    pub const fn has_any(self) -> bool {
+        self.exports || self.imports || self.outputs
+    }
+
+    #[must_use]
+    pub const fn or(self, other: Self) -> Self {
+        Self {
+            exports: self.exports || other.exports,
+            imports: self.imports || other.imports,
+            outputs: self.outputs || other.outputs,
+        }
+    }
 }
 
 fn text(value: &Value, field: &str) -> Option<String> {
@@ -220,6 +249,28 @@ impl Record {
     /// Only [`crate::references::export_state`] may call this.
     pub(crate) fn set_claims(&mut self, names: &[String]) {
         self.set_list("claims", names.iter().map(|name| json!(name)).collect());
+    }
+
+    /// Returns what a proxy stack may hold for this stack. Only the record of a root says so.
+    pub fn proxy(&self) -> ProxySettings {
+        self.field("proxyStack").and_then(|it| ProxySettings::deserialize(it).ok()).unwrap_or_default()
+    }
+
+    pub fn set_proxy(&mut self, settings: ProxySettings) {
+        if settings.has_any() {
+            self.set("proxyStack", json!(settings));
+        } else {
+            self.unset("proxyStack");
+        }
+    }
+
+    /// Whether the value of an output contains a secret, or a mask in the place of one.
+    pub fn is_secret_output(&self, name: &str) -> bool {
+        let Some(value) = self.field("outputs").and_then(|outputs| outputs.get(name)) else { return false };
+        let notes = self.output_texts().shift_remove(name).map(|note| json!({ "": note }));
+        let text = value.as_str().unwrap_or_default();
+        !placeholders::lift(value, notes.as_ref()).secrets().is_empty()
+            || notes.is_none() && (text.contains(MASK) || !dynamic_reference::find_all(text).is_empty())
     }
 
     fn names(&self, field: &str) -> Vec<String> {

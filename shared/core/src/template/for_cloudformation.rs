@@ -10,6 +10,8 @@ pub const LONGEST_BODY: usize = 51_200;
 /// The metadata that has the original policies of a resource while CloudFormation retains it. Besides, CloudFormation may ignore
 /// an update that changes only policies.
 const MARK: &str = "cdkd:adopted";
+/// The metadata that has the expressions of outputs, as texts, while these have literal values.
+const EXPRESSIONS: &str = "cdkd:expressions";
 const POLICIES: [&str; 2] = ["DeletionPolicy", "UpdateReplacePolicy"];
 
 /// Writes a template for CloudFormation, with escapes for all letters outside ASCII. CloudFormation carries such letters out, but
@@ -53,9 +55,27 @@ pub fn retained(template: &Value) -> Value {
     template
 }
 
-/// Returns the template from which [`retained`] has made this one.
+/// Returns a template in which these outputs have literal values. Each pair has the name of an output and its value.
+pub fn with_literals<'o>(template: &Value, outputs: impl IntoIterator<Item = (&'o str, &'o str)>) -> Value {
+    let mut template = template.clone();
+    for (name, value) in outputs {
+        let expression = &template["Outputs"][name]["Value"];
+        if expression.is_object() {
+            template["Metadata"][EXPRESSIONS][name] = expression.to_string().into();
+            template["Outputs"][name]["Value"] = value.into();
+        }
+    }
+    template
+}
+
+/// Returns the template from which [`retained`] and [`with_literals`] have made this one.
 pub fn original(template: &Value) -> Value {
     let mut template = template.clone();
+    let metadata = template.get_mut("Metadata").and_then(Value::as_object_mut);
+    let expressions = metadata.and_then(|metadata| metadata.shift_remove(EXPRESSIONS)).unwrap_or_default();
+    for (name, text) in expressions.as_object().into_iter().flatten() {
+        template["Outputs"][name]["Value"] = text.as_str().and_then(|it| it.parse().ok()).unwrap_or_default();
+    }
     for resource in template["Resources"].as_object_mut().into_iter().flat_map(Map::values_mut) {
         let Some(resource) = resource.as_object_mut() else { continue };
         let Some(metadata) = resource.get_mut("Metadata").and_then(Value::as_object_mut) else { continue };

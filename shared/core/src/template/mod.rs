@@ -21,6 +21,7 @@
 //!
 //! Source: AWS CloudFormation User Guide, "Template anatomy" and "Intrinsic function reference".
 
+pub mod account_readers;
 mod analyzer;
 mod bind;
 mod check;

@@ -1,0 +1,128 @@
+//! Keeps the [proxy stack](cdkd_core::references::proxy) in step with a run. Every invocation repeats the steps of its phase, and
+//! one that is done already changes nothing.
+
+use cdkd_aws::references::proxy::ProxyStack;
+use cdkd_core::lifecycle::Worked;
+use cdkd_core::plan::Plan;
+use cdkd_core::references::export_state::take_back_except;
+use cdkd_core::references::proxy::{Proxy, ProxyPlan, output_of_import};
+use cdkd_core::run::StackRef;
+use cdkd_core::run::abort::UnfinishedState;
+use cdkd_core::run::begin::Begun;
+use cdkd_core::state::{ProxySettings, Record};
+use cdkd_core::{Code, Error, Result};
+
+use crate::exports::Exports;
+
+impl Exports<'_> {
+    const fn proxy(&self) -> ProxyStack<'_> {
+        ProxyStack { session: self.session, margin: self.margin }
+    }
+
+    /// Stores what the proxy stack may hold, so that every later run looks after it.
+    pub async fn note_proxy(&self, settings: ProxySettings) -> Result<()> {
+        let mut records = self.records.lock().await;
+        if self.record.borrow().proxy() != settings {
+            self.record.borrow_mut().set_proxy(settings);
+            records.record = self.record.borrow().clone();
+            records.save().await?;
+        }
+        Ok(())
+    }
+
+    /// Before an apply: takes out the exports that change, and adds the imports.
+    pub async fn open_proxy(&self, plan: &Plan, proxy: &ProxyPlan) -> Result<()> {
+        let before = self.record.borrow().proxy();
+        if !before.has_any() {
+            self.proxy().check().await?;
+        }
+        self.note_proxy(before.or(proxy.settings)).await?;
+        let imports = plan.imports.foreign_exports.iter().filter(|_| proxy.settings.imports);
+        let change = |present: &Proxy| {
+            let mut next = present.without(&proxy.leaving);
+            next.imports.extend(imports.clone().map(|(name, _)| name.clone()));
+            next
+        };
+        let outputs = self.proxy().change(&change).await?;
+        // A value may have changed before the import began to protect it. CloudFormation may garble other letters than ASCII.
+        for (name, planned) in imports.clone().filter(|(_, planned)| planned.value.is_ascii()) {
+            let held =
+                outputs.as_array().into_iter().flatten().find(|it| it["OutputKey"] == output_of_import(name));
+            if held.is_none_or(|held| held["OutputValue"] != planned.value) {
+                let message = format!("the export `{name}` of CloudFormation has changed since it was read");
+                return Err(
+                    Error::new(Code::ProducerBeingDestroyedError, message).hint("start the run again")
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes out exports before what they name is replaced.
+    pub async fn retract(&self, names: &[String]) -> Result<()> {
+        // CloudFormation changes a stack for one caller at a time.
+        let _turn = self.records.lock().await;
+        if self.record.borrow().proxy().exports {
+            self.proxy().change(&|present| present.without(names)).await?;
+        }
+        Ok(())
+    }
+
+    /// Gives the proxy stack what the records publish. With `begun`, that includes what this run has withdrawn.
+    pub async fn publish_proxy(&self, proxy: &ProxyPlan, begun: Option<&Begun>) -> Result<()> {
+        let records = self.records.lock().await;
+        let published = records.own().map(|(path, record)| {
+            let mut record = record.clone();
+            if let Some(begun) = begun {
+                take_back_except(&mut record, begun.withdrawn(path));
+            }
+            record
+        });
+        let published: Vec<Record> = published.collect();
+        let published: Vec<&Record> = published.iter().collect();
+        self.proxy().change(&|present| present.publishing(proxy, &published)).await.map(drop)
+    }
+
+    /// After a rollback: puts the exports back. The next deploy does so if this fails.
+    pub async fn restore_proxy(&self, stack: &StackRef, proxy: &ProxyPlan) {
+        let restored = async {
+            let record = self.record.borrow().clone();
+            if !record.was_deployed() && record.is_empty() {
+                return self.proxy().change(&|_| Proxy::default()).await.map(drop);
+            }
+            let begun = self.session.invocation.documents(&self.session.run).read_of::<Begun>(stack).await?;
+            self.publish_proxy(&ProxyPlan { settings: record.proxy(), ..proxy.clone() }, Some(&begun)).await
+        };
+        if let Err(error) = restored.await {
+            tracing::warn!(error = error.message(), "the proxy stack was not restored");
+        }
+    }
+
+    /// After the deletes: drops the imports on which no resource is built any more.
+    pub async fn close_proxy(&self, plan: &Plan, proxy: &ProxyPlan) -> Result<()> {
+        let is_held =
+            |name: &String| proxy.settings.imports && plan.imports.foreign_exports.contains_key(name);
+        let change = |present: &Proxy| Proxy {
+            imports: present.imports.iter().filter(|name| is_held(name)).cloned().collect(),
+            ..present.clone()
+        };
+        self.proxy().change(&change).await?;
+        self.note_proxy(proxy.settings).await
+    }
+
+    /// Destroys a stack with a proxy stack. That loses its exports before `delete` begins, and its imports afterwards.
+    pub async fn destroy_with_proxy(&self, delete: impl Future<Output = Result<Worked>>) -> Result<Worked> {
+        let only_imports = |present: &Proxy| Proxy { imports: present.imports.clone(), ..Proxy::default() };
+        match self.proxy().change(&only_imports).await {
+            Err(error) if error.code() == Code::StackHasActiveImportsError => {
+                return Ok(Worked::Failed(error, UnfinishedState::RolledBack));
+            }
+            other => other?,
+        };
+        let worked = delete.await?;
+        if let Worked::Done { .. } = worked {
+            self.proxy().change(&|_| Proxy::default()).await?;
+        }
+        Ok(worked)
+    }
+}

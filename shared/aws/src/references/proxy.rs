@@ -1,0 +1,152 @@
+//! Changes the [proxy stack](cdkd_core::references::proxy) of a stack, with the role `cdkd-exec`.
+//!
+//! Source: AWS CloudFormation API Reference, and User Guide, "Get exported outputs from a deployed CloudFormation stack".
+
+use std::time::Duration;
+
+use cdkd_core::name::RecordKey;
+use cdkd_core::references::proxy::{self, Proxy};
+use cdkd_core::resource_types::Service;
+use cdkd_core::services::ServiceRequest;
+use cdkd_core::{Code, Error, Result};
+use serde_json::{Value, json};
+
+use crate::clients::failure::Failure;
+use crate::references::cloudformation::{TemplateSource, is_missing};
+use crate::store::stack::Session;
+
+/// The time between two looks at a stack that changes.
+const PAUSE: Duration = Duration::from_millis(500);
+/// The status of a stack that CloudFormation could not create.
+const NOT_CREATED: &str = "ROLLBACK_COMPLETE";
+
+/// The proxy stack of the stack on which an invocation works.
+pub struct ProxyStack<'s> {
+    pub session: &'s Session,
+    /// The time that is kept free at the end of the invocation.
+    pub margin: Duration,
+}
+
+/// A proxy stack on which CloudFormation is not at work.
+struct Found {
+    description: Value,
+    content: Proxy,
+}
+
+impl ProxyStack<'_> {
+    async fn ask(&self, action: &'static str, mut input: Value) -> std::result::Result<Value, Failure> {
+        let Session { invocation, key, .. } = self.session;
+        input["StackName"] = json!(key.stack);
+        let services = invocation.aws.services.clone().unwrap_or_else(|| invocation.own_service_apis());
+        services.ask(&ServiceRequest { service: Service::CloudFormation, action, input }, &key.region).await
+    }
+
+    fn failed(&self, failure: Failure, verb: &str) -> Error {
+        let is_denied = failure.denied();
+        let error = failure.into_error(&format!("{verb} the proxy stack of {}", self.session.key));
+        if is_denied {
+            error.hint("allow it for the role `cdkd-exec`, as docs/proxy-stacks.md says")
+        } else {
+            error
+        }
+    }
+
+    /// Waits until CloudFormation does nothing to the stack, and reads it. Returns `None` if there is none.
+    async fn find(&self) -> Result<Option<Found>> {
+        let Session { invocation, key, .. } = self.session;
+        let description = loop {
+            let description = match self.ask("DescribeStacks", json!({})).await {
+                Ok(mut answer) => answer["Stacks"][0].take(),
+                Err(failure) if is_missing(&failure) => return Ok(None),
+                Err(failure) => return Err(self.failed(failure, "look at")),
+            };
+            match description["StackStatus"].as_str().unwrap_or_default() {
+                "DELETE_COMPLETE" => return Ok(None),
+                "REVIEW_IN_PROGRESS" => return Err(not_a_proxy(key)),
+                status if !status.ends_with("_IN_PROGRESS") => break description,
+                _ if invocation.left(self.margin) < PAUSE => {
+                    let message = format!("CloudFormation is still at work on the proxy stack of {key}");
+                    return Err(Error::new(Code::ServiceUnavailable, message));
+                }
+                _ => tokio::time::sleep(PAUSE).await,
+            }
+        };
+        let answer = self.ask("GetTemplate", json!({})).await.map_err(|it| self.failed(it, "read"))?;
+        let template: Value =
+            answer["TemplateBody"].as_str().and_then(|it| it.parse().ok()).unwrap_or_default();
+        if !proxy::is_proxy(&template) || proxy::owner(&template) != Some(&invocation.settings.prefix) {
+            return Err(not_a_proxy(key));
+        }
+        Ok(Some(Found { description, content: Proxy::of_template(&template) }))
+    }
+
+    /// Fails with `DeployedByCloudFormation` if CloudFormation has another stack of this name.
+    pub async fn check(&self) -> Result<()> {
+        self.find().await.map(drop)
+    }
+
+    /// Gives the proxy stack the content that `change` makes of the present one. That may create or delete it. Returns its
+    /// outputs as `DescribeStacks` lists them.
+    ///
+    /// Fails with `StackHasActiveImportsError` if that changes or removes an export in use.
+    pub async fn change(&self, change: &dyn Fn(&Proxy) -> Proxy) -> Result<Value> {
+        let Session { invocation, key, .. } = self.session;
+        let mut was_sent = false;
+        loop {
+            let found = self.find().await?;
+            let is_broken = found.as_ref().is_some_and(|it| it.description["StackStatus"] == NOT_CREATED);
+            let present =
+                found.as_ref().filter(|_| !is_broken).map(|it| it.content.clone()).unwrap_or_default();
+            let next = change(&present);
+            if next == present && !is_broken {
+                return Ok(found.map(|mut it| it.description["Outputs"].take()).unwrap_or_default());
+            }
+            // After a failure, this also finds a stack that has begun to import in the meantime.
+            proxy::refuse(key, &invocation.cloudformation_importers(key, present.touched_by(&next)).await?)?;
+            if was_sent {
+                let message = format!(
+                    "CloudFormation could not change the proxy stack of {key}: {}",
+                    self.reason().await
+                );
+                if is_broken {
+                    // The next run tries again if this fails.
+                    let _deleted = self.ask("DeleteStack", json!({})).await;
+                }
+                return Err(Error::new(Code::ProvisioningFailed, message));
+            }
+            let sent = match (found, is_broken || next.is_empty()) {
+                (Some(_), true) => self.ask("DeleteStack", json!({})).await,
+                (Some(_), false) => self.ask("UpdateStack", self.template(&next).await?).await,
+                (None, _) => self.ask("CreateStack", self.template(&next).await?).await,
+            };
+            sent.map_err(|failure| self.failed(failure, "change"))?;
+            // A stack that could not be created earlier is deleted first.
+            was_sent = !is_broken || self.find().await?.is_some();
+        }
+    }
+
+    /// Returns the input of a request with the template for this content.
+    async fn template(&self, content: &Proxy) -> Result<Value> {
+        let Session { invocation, key, run, .. } = self.session;
+        let (place, template) =
+            (run.stack_document(key, "proxy.json"), content.template(&invocation.settings.prefix));
+        Ok(match invocation.template_source(&place, &template).await? {
+            TemplateSource::Body(body) => json!({ "TemplateBody": body }),
+            TemplateSource::Url(url) => json!({ "TemplateURL": url }),
+        })
+    }
+
+    /// Returns why the last operation has failed.
+    async fn reason(&self) -> String {
+        let answer = self.ask("DescribeStackEvents", json!({})).await.unwrap_or_default();
+        let events = answer["StackEvents"].as_array().into_iter().flatten();
+        let mut reasons = events.filter_map(|event| event["ResourceStatusReason"].as_str());
+        reasons.find(|reason| !reason.is_empty()).unwrap_or("it gives no reason").to_owned()
+    }
+}
+
+fn not_a_proxy(key: &RecordKey) -> Error {
+    let message = format!("CloudFormation has a stack {key} that is not the proxy stack of this one");
+    Error::new(Code::DeployedByCloudFormation, message)
+        .hint("if `cdkdctl adopt` or `cdkdctl release` was interrupted, run it again; otherwise rename one of the stacks")
+}

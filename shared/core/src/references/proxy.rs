@@ -1,0 +1,316 @@
+//! A proxy stack stands for a stack of cdkd in CloudFormation, under the same name. It has no resources of the app: only
+//! exports as literal values, and imports (`docs/proxy-stacks.md`).
+//!
+//! An export leaves the proxy stack before its resource is touched, and enters it after it is on record. CloudFormation refuses
+//! to remove an export that a stack imports, so it decides every race with its own stacks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use super::exports::{Difference, OutputRows};
+use super::extract::digest;
+use super::scan::{self, Scan};
+use super::{abridged, quoted};
+use crate::error::{Code, Error, Result};
+use crate::name::RecordKey;
+use crate::state::{ProxySettings, Record};
+use crate::template::Template;
+use crate::template::account_readers::{READ_BY_OTHERS, has_reader_role};
+
+/// The field in the metadata of a template with which an app asks for a proxy stack.
+pub const REQUEST: &str = "cdkd:proxy-stack";
+/// The field in the metadata of a proxy stack that has the state prefix of its installation.
+const MARK: &str = "cdkd:proxy-of";
+/// CloudFormation needs at least one resource.
+const PLACEHOLDER: &str = "CdkdProxy";
+
+/// What a deploy does with the proxy stack.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProxyPlan {
+    pub settings: ProxySettings,
+    /// The exports that leave the proxy stack before any resource is touched.
+    pub leaving: Vec<String>,
+    /// The name of the output for each export of the root stack.
+    pub keys: BTreeMap<String, String>,
+}
+
+/// Returns the settings that a template asks for. Those that it does not name stay as they are.
+///
+/// # Errors
+/// Returns `InvalidTemplate` if the request has another form.
+pub fn settings(template: &Template, before: ProxySettings) -> Result<ProxySettings> {
+    #[derive(Default, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Request {
+        exports: Option<bool>,
+        imports: Option<bool>,
+    }
+    let request = match &template.metadata[REQUEST] {
+        Value::Null => Some(Request::default()),
+        given => Request::deserialize(given).ok().filter(|_| given.is_object()),
+    };
+    let request = request.ok_or_else(|| {
+        let message = format!("the metadata `{REQUEST}` of stack `{}` has an unknown form", template.stack);
+        Error::new(Code::InvalidTemplate, message)
+            .hint("it has `exports`, `imports` or both, each true or false")
+    })?;
+    Ok(ProxySettings {
+        exports: request.exports.unwrap_or(before.exports),
+        imports: request.imports.unwrap_or(before.imports),
+        outputs: has_reader_role(template),
+    })
+}
+
+impl ProxyPlan {
+    /// Plans the change from the settings on record to the wanted ones. `exported` are the exports of the whole tree before the
+    /// run, and `root` is what the root stack will publish.
+    pub fn new(
+        (before, settings): (ProxySettings, ProxySettings),
+        exported: Vec<String>,
+        difference: &Difference,
+        root: &OutputRows,
+    ) -> Self {
+        let leaving = match (before.exports, settings.exports) {
+            (false, _) => Vec::new(),
+            (true, false) => exported,
+            (true, true) => [difference.withdrawn_names(), difference.changed.clone()].concat(),
+        };
+        let exports = root.rows.iter().filter(|(_, row)| row.export);
+        Self {
+            settings,
+            leaving,
+            keys: exports.map(|(name, row)| (name.clone(), row.output.clone())).collect(),
+        }
+    }
+}
+
+/// An output of a proxy stack.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProxyOutput {
+    pub value: String,
+    pub export: Option<String>,
+}
+
+/// The content of a proxy stack. If it is empty, there is no stack.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Proxy {
+    /// The outputs by their names.
+    pub outputs: BTreeMap<String, ProxyOutput>,
+    /// The names of the exports that the stack imports.
+    pub imports: BTreeSet<String>,
+}
+
+/// Returns the state prefix of the installation to which a proxy stack belongs, also while it is given back to CloudFormation.
+pub fn owner(template: &Value) -> Option<&str> {
+    template["Metadata"][MARK].as_str()
+}
+
+/// Whether a template is that of a proxy stack, and has no other resources.
+pub fn is_proxy(template: &Value) -> bool {
+    let mut resources = template["Resources"].as_object().into_iter().flat_map(Map::keys);
+    owner(template).is_some() && resources.all(|id| id == PLACEHOLDER)
+}
+
+/// Returns the exports that the proxy stack may have, from the records of a stack and of its nested stacks.
+pub fn exports_of<'r>(records: impl Iterator<Item = &'r Record> + Clone) -> Vec<String> {
+    let has_exports = records.clone().any(|record| record.proxy().exports);
+    let exports =
+        records.filter(|_| has_exports).flat_map(|it| it.importable().into_iter().chain(it.withdrawing()));
+    exports.map(|(name, _)| name).collect()
+}
+
+/// Returns the name of the output that shows the value of an import.
+pub fn output_of_import(export: &str) -> String {
+    format!("Import{}", digest(&json!(export)))
+}
+
+impl Proxy {
+    pub fn of_template(template: &Value) -> Self {
+        let mut proxy = Self::default();
+        for (key, output) in template["Outputs"].as_object().into_iter().flatten() {
+            let export = output["Export"]["Name"].as_str().map(str::to_owned);
+            if let Some(value) = output["Value"].as_str() {
+                proxy.outputs.insert(key.clone(), ProxyOutput { value: value.into(), export });
+            }
+            proxy.imports.extend(output["Value"]["Fn::ImportValue"].as_str().map(str::to_owned));
+        }
+        proxy
+    }
+
+    /// Returns the template of the stack. `prefix` is the state prefix of the installation.
+    pub fn template(&self, prefix: &str) -> Value {
+        let mut template = json!({
+            "Description": "Stands for the stack of the same name that cdkd manages. Do not change it.",
+            "Metadata": { MARK: prefix },
+            "Resources": { PLACEHOLDER: { "Type": "AWS::CloudFormation::WaitConditionHandle" } },
+        });
+        for (key, ProxyOutput { value, export }) in &self.outputs {
+            template["Outputs"][key] = json!({ "Value": value });
+            if let Some(name) = export {
+                template["Outputs"][key]["Export"] = json!({ "Name": name });
+            }
+        }
+        for name in &self.imports {
+            template["Outputs"][output_of_import(name)] = json!({ "Value": { "Fn::ImportValue": name } });
+        }
+        template
+    }
+
+    /// Returns the template of the stack with the resources and the metadata of another template.
+    pub fn template_with(&self, prefix: &str, other: &Value) -> Value {
+        let mut template = self.template(prefix);
+        for section in ["Metadata", "Resources"] {
+            for (name, value) in other[section].as_object().into_iter().flatten() {
+                template[section][name] = value.clone();
+            }
+        }
+        template
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.outputs.is_empty() && self.imports.is_empty()
+    }
+
+    /// Returns the exports, each with the name of its output and its value.
+    pub fn exports(&self) -> BTreeMap<&str, (&str, &str)> {
+        let outputs = self.outputs.iter();
+        outputs
+            .filter_map(|(key, it)| Some((it.export.as_deref()?, (key.as_str(), it.value.as_str()))))
+            .collect()
+    }
+
+    /// Returns the exports that `next` removes or changes. CloudFormation refuses this for those in use.
+    pub fn touched_by(&self, next: &Self) -> Vec<String> {
+        let after = next.exports();
+        let touched = self.exports().into_iter().filter(|(name, before)| after.get(name) != Some(before));
+        touched.map(|(name, _)| name.to_owned()).collect()
+    }
+
+    #[must_use]
+    pub fn without(&self, exports: &[String]) -> Self {
+        let mut next = self.clone();
+        next.outputs.retain(|_, output| output.export.as_ref().is_none_or(|name| !exports.contains(name)));
+        next
+    }
+
+    /// Returns the content with what the records of a tree publish now, without secrets. That of the root comes first.
+    #[must_use]
+    pub fn publishing(&self, plan: &ProxyPlan, records: &[&Record]) -> Self {
+        let (known, mut outputs) = (self.exports(), BTreeMap::new());
+        let exporters = records.iter().filter(|_| plan.settings.exports);
+        let mut exports: Vec<_> = exporters.flat_map(|record| plain(record, record.importable())).collect();
+        // An export that may be in use keeps its output, so these choose their names first.
+        exports.sort_by_key(|(name, _)| !known.contains_key(name.as_str()));
+        for (name, value) in exports {
+            let key = known.get(name.as_str()).map(|(key, _)| (*key).to_owned());
+            let key = key.or_else(|| plan.keys.get(&name).cloned()).filter(|key| !outputs.contains_key(key));
+            let key = key.unwrap_or_else(|| format!("Export{}", digest(&json!(name))));
+            outputs.insert(key, ProxyOutput { value, export: Some(name) });
+        }
+        let root = records.first().filter(|_| plan.settings.outputs);
+        for (key, value) in root.into_iter().flat_map(|record| plain(record, record.outputs())) {
+            if key.starts_with(READ_BY_OTHERS) {
+                outputs.entry(key).or_insert(ProxyOutput { value, export: None });
+            }
+        }
+        Self { outputs, imports: self.imports.clone() }
+    }
+}
+
+/// Returns those of a record's values that are texts without secrets. CloudFormation would resolve a dynamic reference even if
+/// cdkd takes it for text.
+fn plain(record: &Record, values: Map<String, Value>) -> impl Iterator<Item = (String, String)> {
+    let values = values.into_iter().filter(|(name, _)| !record.is_secret_output(name));
+    values.filter_map(|(name, value)| {
+        Some((name, value.as_str().filter(|it| !it.contains("{{resolve:"))?.to_owned()))
+    })
+}
+
+/// Refuses to change or remove exports if stacks of CloudFormation import them.
+///
+/// # Errors
+/// Returns [`Code::StackHasActiveImportsError`], which names these stacks.
+pub fn refuse(producer: &RecordKey, importers: &Scan) -> Result<()> {
+    let by_importer = importers.by_consumer().into_iter();
+    let list: Vec<String> =
+        by_importer.map(|(key, names)| format!("{key} imports {}", quoted(names))).collect();
+    if list.is_empty() {
+        return Ok(());
+    }
+    let list = abridged(&list, 50, "; ");
+    let message =
+        format!("{producer} cannot change or take away what stacks of CloudFormation import: {list}");
+    Err(scan::refusal(producer, importers, message).hint(
+        "remove their `Fn::ImportValue` and deploy them, delete them, or take them over with `cdkdctl adopt`",
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::references::exports::{Why, Withdrawal};
+    use crate::references::testing::{producer, record};
+
+    const ALL: ProxySettings = ProxySettings { exports: true, imports: true, outputs: true };
+
+    fn plan(keys: &[(&str, &str)]) -> ProxyPlan {
+        let keys = keys.iter().map(|(name, key)| ((*name).to_owned(), (*key).to_owned())).collect();
+        ProxyPlan { settings: ALL, leaving: Vec::new(), keys }
+    }
+
+    #[test]
+    fn a_template_changes_only_the_settings_that_it_names() {
+        let asked = |request: Value| {
+            let template = json!({ "Metadata": { REQUEST: request }, "Resources": {} }).to_string();
+            settings(&Template::parse(template.as_bytes(), "P").unwrap(), ALL)
+        };
+        let expected = ProxySettings { exports: true, imports: false, outputs: false };
+        assert_eq!(asked(json!({ "imports": false })).unwrap(), expected);
+        for wrong in
+            [json!(true), json!({ "export": true }), json!({ "exports": "yes" }), json!([true, true])]
+        {
+            assert_eq!(asked(wrong).unwrap_err().code(), Code::InvalidTemplate);
+        }
+    }
+
+    #[test]
+    fn s11_secrets_and_withdrawn_exports_are_not_published() {
+        let outputs = json!({
+            "a:b": "é", "Secret": "x{{resolve:secretsmanager:s}}", "Masked": "***", "Gone": "g", "Plain": "p",
+            "PublishOutputA": "a", "PublishOutputB": "{{resolve:ssm-secure:/p}}",
+        });
+        let fields = json!({ "outputs": outputs, "exportNames": ["a:b", "Secret", "Masked", "Gone"], "withdrawing": { "Gone": "g" } });
+        let mut proxy = Proxy::default().publishing(&plan(&[("a:b", "Out")]), &[&record("P", fields)]);
+        proxy.imports.insert("theirs".into());
+        assert_eq!(proxy.outputs.keys().collect::<Vec<_>>(), ["Out", "PublishOutputA"]);
+        let template = proxy.template("cdkd");
+        assert!(is_proxy(&template));
+        assert_eq!(Proxy::of_template(&template), proxy);
+        let released = proxy.template_with("cdkd", &json!({ "Resources": { "Q": {} } }));
+        assert!(!is_proxy(&released) && Proxy::of_template(&released) == proxy);
+    }
+
+    #[test]
+    fn an_export_keeps_its_output_when_another_takes_that_name() {
+        let before = Proxy::default().publishing(&plan(&[("Z", "Out")]), &[&producer("P", &["Z"])]);
+        let after = before.publishing(&plan(&[("A", "Out"), ("Z", "Other")]), &[&producer("P", &["A", "Z"])]);
+        assert_eq!((before.touched_by(&after), after.exports().len()), (Vec::new(), 2));
+        assert_eq!(after.touched_by(&after.without(&["Z".into()])), ["Z"]);
+    }
+
+    #[test]
+    fn what_changes_or_goes_leaves_first() {
+        let gone = Withdrawal { name: "A".into(), why: Why::NotExported };
+        let difference =
+            Difference { withdrawn: vec![gone], changed: vec!["B".into()], ..Difference::default() };
+        let leaving = |before, after| {
+            let exported = ["A", "B", "C"].map(str::to_owned).into();
+            ProxyPlan::new((before, after), exported, &difference, &OutputRows::default()).leaving
+        };
+        assert_eq!(leaving(ALL, ALL), ["A", "B"]);
+        assert_eq!(leaving(ALL, ProxySettings::default()), ["A", "B", "C"]);
+        assert!(leaving(ProxySettings::default(), ALL).is_empty());
+    }
+}
