@@ -4,6 +4,7 @@
 //! `assembly.json` and the templates, which are in the runs bucket under `runs/{name}/`.
 
 mod adopt;
+mod followers;
 mod owners;
 mod redeploy;
 mod saved_plan;
@@ -19,6 +20,7 @@ use cdkd_core::assets::collect::collect;
 use cdkd_core::assets::images::collect_images;
 use cdkd_core::assets::table::{AssetRedirections, DeployTarget, Keys};
 use cdkd_core::error::Cause;
+use cdkd_core::input::options::OnExportChange;
 use cdkd_core::name::Region;
 use cdkd_core::plan;
 use cdkd_core::run::assembly::AssemblyDocument;
@@ -39,6 +41,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::adopt::Adoption;
+use crate::redeploy::Repeated;
 use crate::source::Source;
 
 /// How many requests are under way at once.
@@ -69,6 +72,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let dry_run = input.options.dry_run;
     let run = only_plans
         .unwrap_or(Run { dry_run, ..Run::new(payload.execution, payload.name, RunOperation::Deploy) });
+    let mut repeated = Repeated::new();
     let (location, adoption) = match &input.source {
         AssemblySource::Upload(location) => (location.clone(), Adoption::default()),
         AssemblySource::CloudFormation => {
@@ -83,7 +87,8 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
             adopt::read_stacks(&invocation, &run, &input, &request.region).await?
         }
         AssemblySource::Records => {
-            let location = redeploy::read_stacks(&invocation, &run, &input, &request.region).await?;
+            let location;
+            (location, repeated) = redeploy::read_stacks(&invocation, &run, &input, &request.region).await?;
             (location, Adoption::default())
         }
     };
@@ -109,7 +114,12 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     } else if dry_run && matches!(input.source, AssemblySource::Upload(_)) {
         review.to_save = Some(SavedPlan::new(&given, upload.version.clone())?);
     }
-    let (stacks, templates) = stack_configs(&run, &input, (&selection, &adoption));
+    let has_followers = input.options.on_export_change == OnExportChange::Follow
+        && !input.options.publish_only
+        && input.source != AssemblySource::CloudFormation;
+    let followers =
+        if has_followers { followers::add(&invocation, &mut selection).await? } else { Repeated::new() };
+    let (stacks, templates) = stack_configs(&run, &input, (&selection, &adoption), (&repeated, &followers));
     let document = AssemblyDocument {
         publish_only: input.options.publish_only,
         use_cdk_bootstrap_assets: source.stays_with_cdk_bootstrap(&input, &selection).await?,
@@ -260,9 +270,11 @@ fn stack_configs(
     run: &Run,
     input: &DeployInput,
     (selection, adoption): (&Selection, &Adoption),
+    (repeated, followers): (&Repeated, &Repeated),
 ) -> (Vec<StackConfig>, Vec<(String, Vec<u8>)>) {
     let mut to_write = Vec::new();
     let configs = selection.stacks.iter().map(|stack| {
+        let (key, follows) = (stack.key(), followers.contains_key(&stack.key()));
         let given = GivenParameters {
             run: input.parameters.of(stack.names()),
             manifest: stack.parameters.clone(),
@@ -271,13 +283,19 @@ fn stack_configs(
         let mut config = StackConfig {
             stack: stack.name.clone(),
             region: stack.region.clone(),
-            parameters: if input.options.publish_only { GivenParameters::default() } else { given },
+            parameters: if input.options.publish_only || follows {
+                GivenParameters::default()
+            } else {
+                given
+            },
             tags: stack.tags.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect(),
             termination_protection: stack.termination_protection,
             notification_arns: stack.notification_arns.clone(),
             templates: Templates::default(),
-            adopted: adoption.stacks.get(&stack.key()).cloned(),
-            existing: input.existing.of(stack.names()),
+            adopted: adoption.stacks.get(&key).cloned(),
+            existing: input.existing.of(stack.names()).into_iter().filter(|_| !follows).collect(),
+            repeats: repeated.get(&key).or_else(|| followers.get(&key)).cloned().unwrap_or_default(),
+            follows,
         };
         if !input.options.publish_only {
             let nested = stack.nested.iter().map(|(path, nested)| (path.clone(), nested.template.clone()));

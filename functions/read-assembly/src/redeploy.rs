@@ -7,6 +7,7 @@ use cdkd_aws::edge::Invocation;
 use cdkd_core::assembly::description::{StackDescription, assembly};
 use cdkd_core::assembly::forget::Forgotten;
 use cdkd_core::assembly::input::{DeployInput, Location};
+use cdkd_core::digest::Digest;
 use cdkd_core::error::nearest;
 use cdkd_core::name::{LogicalId, RecordKey, Region};
 use cdkd_core::plan::Recorded;
@@ -19,21 +20,37 @@ use serde_json::Value;
 
 use crate::write_assembly;
 
+/// The digests of the kept templates that a run repeats, by stack and path.
+pub(crate) type Repeated = BTreeMap<RecordKey, BTreeMap<String, Digest>>;
+
+/// A stack as it was deployed last.
+pub(crate) struct Kept {
+    pub stack: StackDescription,
+    pub digests: BTreeMap<String, Digest>,
+    /// The logical ids of the resources that were left out.
+    forgotten: Vec<String>,
+}
+
 /// Writes the stacks of the input as they were deployed last. Returns the place of the assembly.
 pub(crate) async fn read_stacks(
     invocation: &Invocation,
     run: &Run,
     input: &DeployInput,
     region: &Region,
-) -> Result<Location> {
+) -> Result<(Location, Repeated)> {
     let read = input.stacks.iter().map(|name| async {
         let key = RecordKey::new(name.parse()?, region.clone());
-        let (stack, forgotten) = read_stack(invocation, &key, &input.forget).await?;
-        Ok::<_, Error>(((key, stack), forgotten))
+        Ok::<_, Error>((read_stack(invocation, &key, &input.forget).await?, key))
     });
-    let (stacks, forgotten): (BTreeMap<_, _>, Vec<_>) = try_join_all(read).await?.into_iter().unzip();
-    check_found(&input.forget, &forgotten.concat(), &stacks)?;
-    write_assembly(invocation, run, "deployed/", assembly(&invocation.settings.account, &stacks)).await
+    let (mut stacks, mut repeated, mut forgotten) = (BTreeMap::new(), Repeated::new(), Vec::new());
+    for (kept, key) in try_join_all(read).await? {
+        forgotten.extend(kept.forgotten);
+        repeated.insert(key.clone(), kept.digests);
+        stacks.insert(key, kept.stack);
+    }
+    check_found(&input.forget, &forgotten, &stacks)?;
+    let files = assembly(&invocation.settings.account, &stacks);
+    Ok((write_assembly(invocation, run, "deployed/", files).await?, repeated))
 }
 
 /// Refuses to forget what no template has. Otherwise a mistyped name would have no effect.
@@ -55,12 +72,12 @@ fn check_found(
     Error::all(errors.collect())
 }
 
-/// Reads a stack without the resources to `forget`. Returns also the logical ids of those it had.
-async fn read_stack(
+/// Reads a stack without the resources to `forget`.
+pub(crate) async fn read_stack(
     invocation: &Invocation,
     key: &RecordKey,
     forget: &[LogicalId],
-) -> Result<(StackDescription, Vec<String>)> {
+) -> Result<Kept> {
     let tree = invocation.records().tree(key, &[]).await?;
     let record = tree.merged().filter(Record::was_deployed);
     let (record, deploy) =
@@ -74,10 +91,12 @@ async fn read_stack(
         forgotten.extend(Forgotten { ids: forget, known, path }.remove_from(template)?);
         Ok::<_, Error>(())
     };
+    let (root, digest) = template(invocation, key).await?;
+    let mut digests = BTreeMap::from([(String::new(), digest)]);
     // The parameters get the values that are on record, as in every deploy that gives none.
     let mut stack = StackDescription {
         stack_id: deploy.stack_id,
-        template: template(invocation, key).await?,
+        template: root,
         tags: deploy.tags,
         termination_protection: deploy.termination_protection,
         ..StackDescription::default()
@@ -85,7 +104,8 @@ async fn read_stack(
     remove("", &mut stack.template)?;
     // Parents come before their children.
     for (path, _) in tree.nested() {
-        let mut template = template(invocation, &key_of(key, path)).await?;
+        let (mut template, digest) = template(invocation, &key_of(key, path)).await?;
+        digests.insert(path.to_owned(), digest);
         remove(path, &mut template)?;
         let (parent, logical_id) = parts(path);
         if let Some(parent) = stack.at(parent) {
@@ -93,14 +113,15 @@ async fn read_stack(
             parent.nested.insert(logical_id.to_owned(), nested);
         }
     }
-    Ok((stack, forgotten))
+    Ok(Kept { stack, digests, forgotten })
 }
 
-async fn template(invocation: &Invocation, key: &RecordKey) -> Result<Value> {
+async fn template(invocation: &Invocation, key: &RecordKey) -> Result<(Value, Digest)> {
     let settings = &invocation.settings;
     let place = key.deployed_template(&settings.prefix);
     let found = invocation.aws.store.get(&settings.state_bucket, &place).await?;
-    let template = found.and_then(|object| serde_json::from_slice(&object.body).ok());
+    let template =
+        found.and_then(|object| Some((serde_json::from_slice(&object.body).ok()?, Digest::of(&object.body))));
     template.ok_or_else(|| {
         Error::new(Code::StackNotFound, format!("the template of {key} is not kept"))
             .hint("another tool has deployed it: deploy the app")

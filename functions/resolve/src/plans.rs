@@ -17,6 +17,7 @@ use cdkd_core::run::prepare::{PreparedStack, held};
 use cdkd_core::run::resolve::{Planned, UnplannedStack};
 use cdkd_core::run::review::{Names, Review, is_downstream};
 use cdkd_core::run::saved_plan::{Basis, check_bases, digest_of_records};
+use cdkd_core::run::unchanged::Certainty;
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::state::tree::key_of;
 use cdkd_core::{Error, Result};
@@ -29,6 +30,8 @@ use crate::{each, read};
 /// The plans of a whole deploy, each as if those before it were carried out.
 pub(crate) struct RunPlans<'a> {
     pub stacks: Vec<(UnplannedStack, Planned)>,
+    /// The followers that hold no old value. They count as stacks outside of the run.
+    pub left_alone: Vec<RecordKey>,
     pub released: ReleasedExports,
     pub view: View<'a>,
     keys: Vec<RecordKey>,
@@ -38,7 +41,7 @@ pub(crate) struct RunPlans<'a> {
     invocation: &'a Invocation,
     review: &'a Review,
     /// The construct paths of each stack's resources, if people read the plans or name resources.
-    paths: Vec<BTreeMap<String, String>>,
+    paths: BTreeMap<RecordKey, BTreeMap<String, String>>,
 }
 
 impl<'a> RunPlans<'a> {
@@ -55,7 +58,11 @@ impl<'a> RunPlans<'a> {
         let mut unplanned = Error::collect(each(stacks, read).await)?;
         let review = &config.deploy()?.review;
         let is_compared = review.approved.is_some() || review.to_save.is_some();
-        let digests: Vec<Digest> = unplanned.iter().filter(|_| is_compared).map(digest_of_records).collect();
+        let digests: BTreeMap<RecordKey, Digest> = unplanned
+            .iter()
+            .filter(|_| is_compared)
+            .map(|it| (it.key().clone(), digest_of_records(it)))
+            .collect();
         let moves = Box::pin(moves::decide((invocation, run, &view), review, &mut unplanned)).await?;
         let paths = if run.dry_run || review.is_needed() {
             paths(invocation, run, &unplanned).await?
@@ -73,14 +80,22 @@ impl<'a> RunPlans<'a> {
         }
         let mut forecast = forecast(&unplanned)?;
         let released = forecast.released();
-        let mut planned = Vec::new();
+        let mut keys: Vec<RecordKey> = stacks.iter().map(StackRef::key).collect();
+        let paths = keys.iter().cloned().zip(paths).collect();
+        let (mut planned, mut left_alone, mut certainty) = (Vec::new(), Vec::new(), Certainty::new(&keys));
         for stack in unplanned {
             let plan = match view.import(stack.key(), &stack.reads(), &forecast, &released).await {
                 Ok(imported) => read::plan(invocation, &stack, &imported).await,
                 Err(error) => Err(error),
             };
             match &plan {
+                // No stack skips its steps in a run with moves.
+                Ok(plan) if moves.decided.is_empty() && certainty.leave_alone(&stack, plan) => {
+                    left_alone.push(stack.key().clone());
+                    continue;
+                }
                 Ok(plan) => {
+                    certainty.add(&stack, plan, !plan.plan.has_steps());
                     for (path, part) in &plan.parts {
                         forecast.plan(&key_of(stack.key(), path), &part.listing);
                     }
@@ -89,7 +104,7 @@ impl<'a> RunPlans<'a> {
             }
             planned.push(plan.map(|plan| (stack, plan)));
         }
-        let keys: Vec<RecordKey> = stacks.iter().map(StackRef::key).collect();
+        keys.retain(|key| !left_alone.contains(key));
         let stacks = Error::collect(planned).map_err(|error| match moves.offered.first() {
             Some(Move { from, to, .. }) => {
                 let hint = error.hint_text().map(|hint| format!(". Otherwise: {hint}")).unwrap_or_default();
@@ -97,24 +112,27 @@ impl<'a> RunPlans<'a> {
             }
             None => error,
         })?;
-        let basis_of = |(record, (stack, planned)): (Digest, &(UnplannedStack, Planned))| {
-            (stack.key().clone(), Basis::new(record, stack, &planned.plan, &keys))
+        let basis_of = |(stack, planned): &(UnplannedStack, Planned)| {
+            Some((
+                stack.key().clone(),
+                Basis::new(digests.get(stack.key())?.clone(), stack, &planned.plan, &keys),
+            ))
         };
-        let bases: Vec<_> = digests.into_iter().zip(&stacks).map(basis_of).collect();
+        let bases: Vec<_> = stacks.iter().filter_map(basis_of).collect();
         if let Some(approved) = &review.approved {
             check_bases(approved, &bases)?;
         }
-        Ok(Self { stacks, released, view, keys, moves, bases, invocation, review, paths })
+        Ok(Self { stacks, left_alone, released, view, keys, moves, bases, invocation, review, paths })
+    }
+
+    fn paths_of(&self, key: &RecordKey) -> &BTreeMap<String, String> {
+        self.paths.get(key).unwrap_or(const { &BTreeMap::new() })
     }
 
     /// Returns the reasons for which the review refuses the plans, apart from a missing approval.
     pub fn refusals(&self) -> Vec<Error> {
-        let stacks = self.stacks.iter().enumerate().map(|(at, (stack, planned))| {
-            (
-                Names { key: stack.key(), paths: self.paths.get(at).unwrap_or(const { &BTreeMap::new() }) },
-                &planned.plan,
-                &stack.record,
-            )
+        let stacks = self.stacks.iter().map(|(stack, planned)| {
+            (Names { key: stack.key(), paths: self.paths_of(stack.key()) }, &planned.plan, &stack.record)
         });
         let stacks: Vec<_> = stacks.collect();
         let moves = stacks
@@ -126,13 +144,13 @@ impl<'a> RunPlans<'a> {
     /// Returns the documents that show the plans to people.
     pub async fn shown(&self) -> Vec<Value> {
         let mut shown = Vec::new();
-        for ((stack, planned), paths) in self.stacks.iter().zip(&self.paths) {
+        for (stack, planned) in &self.stacks {
             let (key, difference) = (stack.key(), planned.difference());
             let names: Vec<_> =
                 difference.changed.iter().cloned().chain(difference.withdrawn_names()).collect();
             let Moves { decided, offered, ambiguities, .. } = &self.moves;
             let around = show::Around {
-                paths: paths.clone(),
+                paths: self.paths_of(key).clone(),
                 moves: decided
                     .iter()
                     .filter(|it| it.leaves(key) || it.enters(key))
@@ -153,7 +171,8 @@ impl<'a> RunPlans<'a> {
         &self,
         (stack, planned): &(UnplannedStack, Planned),
     ) -> Result<(PreparedStack, Vec<Error>)> {
-        let (mut prepared, errors) = self.look(planned).await;
+        let (mut prepared, mut errors) = self.look(planned).await;
+        errors.extend(stack.check_follower(planned).err());
         prepared.bound = self.review.bound(&planned.plan);
         if !stack.recreate.is_empty() {
             prepared.recreate.clone_from(&stack.recreate);

@@ -14,7 +14,7 @@ use cdkd_core::references::scan;
 use cdkd_core::run::Document as _;
 use cdkd_core::run::assets::UnpublishedAssets;
 use cdkd_core::run::config::RunConfig;
-use cdkd_core::run::finish::StackSummary;
+use cdkd_core::run::finish::{Outcome, StackReport, StackSummary};
 use cdkd_core::run::order::id;
 use cdkd_core::run::prepare::{Prepared, PreparedStack, protection};
 use cdkd_core::run::unchanged::{Certainty, UnchangedStacks, idle_commit};
@@ -110,8 +110,14 @@ pub(crate) async fn find_unchanged(
     if !plans.moves.decided.is_empty() {
         return unchanged;
     }
-    let keys: Vec<RecordKey> = stacks.iter().map(StackRef::key).collect();
-    let mut certainty = Certainty::new(&keys);
+    let rows = plans
+        .left_alone
+        .iter()
+        .map(|key| (StackSummary::new(key, Outcome::Unchanged), StackReport::default()));
+    unchanged.stacks.extend(rows);
+    let stacks: Vec<&StackRef> =
+        stacks.iter().filter(|stack| !plans.left_alone.contains(&stack.key())).collect();
+    let mut certainty = Certainty::new(&stacks.iter().map(|stack| stack.key()).collect::<Vec<_>>());
     for ((stack, planned), given) in plans.stacks.iter().zip(stacks) {
         let idle =
             invocation.evaluate(&given.region, &stack.stack.lookups, || idle_commit(stack, planned)).await;

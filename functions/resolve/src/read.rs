@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::store::stack::read_journal;
+use cdkd_core::digest::Digest;
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::journal::Change;
 use cdkd_core::references::imported::Imported;
 use cdkd_core::run::begin::Begun;
-use cdkd_core::run::config::RunConfig;
+use cdkd_core::run::config::{RunConfig, StackConfig};
 use cdkd_core::run::resolve::{DeployedTemplates, FoundRecords, Planned, UnplannedStack};
 use cdkd_core::run::stack::{StackInputs, placeholder_stack_id};
 use cdkd_core::run::{Run, StackRef};
@@ -52,6 +53,7 @@ pub(crate) async fn stack(
     stack.routing = invocation.routing(&key, Some(config));
     stack.on_export_change = config.deploy()?.on_export_change;
     let of_run = config.deploy()?.stack(&key)?;
+    check_repeated(invocation, &stack, of_run).await?;
     stack.adopted.clone_from(&of_run.adopted);
     stack.existing.clone_from(&of_run.existing);
     // The rules of a template may ask for resources of the account.
@@ -107,6 +109,24 @@ async fn not_retained(invocation: &Invocation, key: &RecordKey, new: &[&str]) ->
         .detail("stack", key.stack.as_str())
     });
     Error::all(errors.collect())
+}
+
+/// Refuses to repeat a deploy that is no longer the last one. Its templates were read before the stack was locked, and would undo
+/// the newer deploy.
+async fn check_repeated(invocation: &Invocation, stack: &UnplannedStack, config: &StackConfig) -> Result<()> {
+    let deploy = stack.record.deploy().unwrap_or_default();
+    let has_same_settings =
+        deploy.tags == config.tags && deploy.termination_protection == config.termination_protection;
+    let mut is_last = !config.follows || has_same_settings;
+    for (path, digest) in &config.repeats {
+        let kept = kept_template(invocation, &key_of(stack.key(), path)).await?;
+        is_last &= kept.is_some_and(|kept| Digest::of(&kept) == *digest);
+    }
+    if is_last {
+        return Ok(());
+    }
+    let message = format!("another run has changed {} since its template was read", stack.key());
+    Err(Error::new(Code::PlanOutdated, message).hint("start the run again"))
 }
 
 /// Reads the template of the last deploy, which is kept beside the record.

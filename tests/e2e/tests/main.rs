@@ -17,6 +17,7 @@ mod command;
 mod custom;
 mod drift;
 mod faults;
+mod followers;
 mod foreign;
 mod garbage;
 mod greeter;

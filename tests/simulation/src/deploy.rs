@@ -280,6 +280,8 @@ impl World {
                 asset_count: 0,
             },
             adopted: None,
+            repeats: std::collections::BTreeMap::new(),
+            follows: false,
             existing: IndexMap::new(),
         };
         let inputs =

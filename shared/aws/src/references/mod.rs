@@ -437,7 +437,7 @@ impl<'a> View<'a> {
     }
 
     /// Returns what the records of a region say about references.
-    fn extracts_of<'f>(&'f self, region: &'f Region) -> Pending<'f, Result<Rc<RegionReferences>>> {
+    pub fn extracts_of<'f>(&'f self, region: &'f Region) -> Pending<'f, Result<Rc<RegionReferences>>> {
         Box::pin(async move {
             if let Some(known) = self.extracts.borrow().get(region) {
                 return Ok(Rc::clone(known));

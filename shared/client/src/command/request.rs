@@ -7,7 +7,7 @@ use cdkd_core::Code;
 use cdkd_core::assembly::input::ALL_STACKS;
 use cdkd_core::input::execution::{Adoption, StartDeploy};
 use cdkd_core::input::moves::MoveResources;
-use cdkd_core::input::options::OnDataLoss;
+use cdkd_core::input::options::{OnDataLoss, OnExportChange};
 use clap::Args;
 use serde_json::{Map, Value, json};
 
@@ -43,6 +43,7 @@ pub struct Which {
 
 /// Everything that decides a plan.
 #[derive(Args, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub struct What {
     #[command(flatten)]
     pub which: Which,
@@ -76,6 +77,9 @@ pub struct What {
     /// Does not ask CloudFormation for exports and outputs that no stack of cdkd has
     #[arg(long)]
     no_cfn_fallback: bool,
+    /// Also deploys the stacks that import a value which changes, even those of other apps
+    #[arg(long)]
+    update_consumers: bool,
 }
 
 pub fn parameter(text: &str) -> std::result::Result<(String, String), String> {
@@ -155,6 +159,9 @@ impl What {
         };
         input.options.previous_parameters = !self.no_previous_parameters;
         input.options.cfn_fallback = !self.no_cfn_fallback;
+        if self.update_consumers {
+            input.options.on_export_change = OnExportChange::Follow;
+        }
         input.options.on_data_loss = self.on_data_loss();
         self.which.request(input, output, terminal).await
     }

@@ -75,6 +75,17 @@ impl AssemblyReader {
         }
     }
 
+    /// Reads an assembly whose documents are at hand. `document` returns the one at a canonical path, if there is one.
+    ///
+    /// Fails as [`Self::supply`] and [`Self::finish`].
+    pub fn read(request: Request, document: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Selection> {
+        let mut reader = Self::new(request);
+        while let Some(path) = reader.needed.keys().next().cloned() {
+            reader.supply(&path, document(&path))?;
+        }
+        reader.finish()
+    }
+
     /// Returns the canonical paths of the documents that have to be supplied next. The list is empty when the
     /// reader has everything.
     pub fn need(&self) -> Vec<String> {

@@ -11,7 +11,7 @@ use super::constructs::Construct;
 use super::input::{DeployInput, StackValues};
 use super::manifest::TemplateFacts;
 use super::nested::NestedTemplate;
-use super::order::{Dependencies, sort_into_levels};
+use super::order::{Dependencies, add_without_circles, sort_into_levels};
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::name::{Account, RecordKey, Region, StackName};
 use crate::resource_types;
@@ -86,20 +86,52 @@ impl Selection {
         levels
     }
 
-    /// Removes the stacks for which `out` returns true. A stack that depends on one of them now depends on
-    /// the dependencies of the removed one.
+    /// Adds stacks of other assemblies. `producers` says from which stacks each one imports. These dependencies count where they
+    /// concern an added stack, unless they would close a circle.
     ///
-    /// Never fails in practice, because removing stacks cannot create a circle.
-    pub fn leave_out(&mut self, out: impl Fn(&SelectedStack) -> bool) -> Result<()> {
+    /// Never fails in practice, as [`Self::leave_out`].
+    pub fn add(
+        &mut self,
+        added: Vec<SelectedStack>,
+        producers: &BTreeMap<RecordKey, BTreeSet<RecordKey>>,
+    ) -> Result<()> {
+        let first = self.stacks.len();
+        self.stacks.extend(added);
+        let (positions, mut dependencies) = self.dependencies();
+        let mut more = Vec::new();
+        // An added stack is there for the new values, so its own dependencies come first.
+        for (n, stack) in self.stacks.iter().enumerate().rev() {
+            let needs =
+                producers.get(&stack.key()).into_iter().flatten().filter_map(|key| positions.get(key));
+            more.extend(needs.filter(|need| n >= first || **need >= first).map(|need| (n, *need)));
+        }
+        add_without_circles(&mut dependencies, more);
+        self.sort(&dependencies, &(0..self.stacks.len()).collect())
+    }
+
+    /// Returns the position of each stack, and the dependencies between these positions.
+    fn dependencies(&self) -> (BTreeMap<RecordKey, usize>, Dependencies) {
         let positions: BTreeMap<RecordKey, usize> =
             self.stacks.iter().enumerate().map(|(n, stack)| (stack.key(), n)).collect();
         let of = |stack: &SelectedStack| {
             stack.dependencies.iter().filter_map(|key| positions.get(key)).copied().collect()
         };
-        let dependencies: Dependencies = self.stacks.iter().map(of).enumerate().collect();
-        let kept: BTreeSet<usize> =
-            self.stacks.iter().enumerate().filter(|(_, stack)| !out(stack)).map(|(n, _)| n).collect();
-        let order = sort_into_levels(&dependencies, &kept)
+        let dependencies = self.stacks.iter().map(of).enumerate().collect();
+        (positions, dependencies)
+    }
+
+    /// Removes the stacks for which `out` returns true. A stack that depends on one of them now depends on
+    /// the dependencies of the removed one.
+    ///
+    /// Never fails in practice, because removing stacks cannot create a circle.
+    pub fn leave_out(&mut self, out: impl Fn(&SelectedStack) -> bool) -> Result<()> {
+        let kept = self.stacks.iter().enumerate().filter(|(_, stack)| !out(stack)).map(|(n, _)| n).collect();
+        self.sort(&self.dependencies().1, &kept)
+    }
+
+    /// Keeps the stacks at these positions, in the order of their dependencies.
+    fn sort(&mut self, dependencies: &Dependencies, kept: &BTreeSet<usize>) -> Result<()> {
+        let order = sort_into_levels(dependencies, kept)
             .map_err(|_| Error::new(Code::InternalError, "the stacks of the run have no order"))?;
         let keys: Vec<RecordKey> = self.stacks.iter().map(SelectedStack::key).collect();
         let mut stacks: BTreeMap<usize, SelectedStack> =

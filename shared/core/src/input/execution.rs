@@ -56,7 +56,7 @@ fn type_of(name: &str) -> &'static str {
         "requireApproval" => "`never`, `any-change`, `broadening` or `destructive`",
         "stackConcurrency" => "a whole number above 0",
         "lockWaitSeconds" => "a whole number that is not negative",
-        "onExportChange" => "`warn` or `refuse`",
+        "onExportChange" => "`warn`, `refuse` or `follow`",
         "wait" => "`usable` or `settled`",
         _ => "true or false",
     }

@@ -75,14 +75,16 @@ impl Default for Options {
     }
 }
 
-/// What a deploy does when it changes the value of an export that others import, while the resource behind
-/// the old value stays.
+/// What a deploy does when it changes the value of an export that stacks outside of the run import.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OnExportChange {
+    /// It names these stacks, if the resource behind the old value stays.
     #[default]
     Warn,
     Refuse,
+    /// It deploys them again ([`crate::run::followers`]).
+    Follow,
 }
 
 /// The changes that somebody has to approve, as `--require-approval` of the CDK command line tool names them.

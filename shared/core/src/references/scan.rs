@@ -211,7 +211,8 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
     );
     if let Intent::Withdraw(_) = intent {
         hint.push_str(
-            " (a consumer that stops importing, or is to get the new value, may be deployed in the same execution)",
+            " (a consumer that stops importing, or is to get the new value, may be deployed in the same execution, \
+             which `--update-consumers` does for new values)",
         );
     }
     hint.push_str(". There is no way to force it; `Fn::GetStackOutput` reads without protecting");

@@ -1,6 +1,8 @@
 //! The document `run.json`: what a run has to do. It is written before anything is touched, by
 //! `rewrite-template` for a deploy and by `begin` for a destroy.
 
+use std::collections::BTreeMap;
+
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -111,6 +113,12 @@ pub struct StackConfig {
     /// The physical ids of existing resources that become part of the stack, by the ids of the resources.
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     pub existing: IndexMap<String, String>,
+    /// If the run repeats the last deploy: the digests of the kept templates from which its own were made, by path.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub repeats: BTreeMap<String, Digest>,
+    /// Whether the stack is in the run only as a [follower](super::followers).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub follows: bool,
 }
 
 /// The ARNs of a stack of CloudFormation and of its nested stacks, parents first.

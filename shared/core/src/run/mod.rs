@@ -43,6 +43,7 @@ pub mod conversion;
 mod counts;
 pub mod destroy;
 pub mod finish;
+pub mod followers;
 pub mod intent;
 pub mod line;
 pub mod moves;

@@ -435,6 +435,7 @@ impl UnplannedStack {
     pub fn around(&self, planned: &Planned, consumers: &BTreeMap<String, Vec<String>>) -> show::Around {
         let mut around = show::Around {
             assets: self.stack.inputs.config.templates.asset_count,
+            follows: self.follows(),
             ..show::Around::default()
         };
         for (path, part) in &planned.parts {

@@ -54,16 +54,16 @@ impl UnchangedStacks {
 }
 
 /// What is certain of the stacks of a deploy before any is deployed. They are added in the order of the run.
-pub struct Certainty<'a> {
-    stacks: &'a [RecordKey],
+pub struct Certainty {
+    stacks: Vec<RecordKey>,
     /// The outputs and exports that will have the values of the plan, by their records.
     values: BTreeMap<RecordKey, BTreeSet<String>>,
     has_changes: bool,
 }
 
-impl<'a> Certainty<'a> {
-    pub const fn new(stacks: &'a [RecordKey]) -> Self {
-        Self { stacks, values: BTreeMap::new(), has_changes: false }
+impl Certainty {
+    pub fn new(stacks: &[RecordKey]) -> Self {
+        Self { stacks: stacks.to_vec(), values: BTreeMap::new(), has_changes: false }
     }
 
     /// Adds the next stack. `is_idle` says whether its commit would write nothing. Returns whether it is unchanged.
@@ -76,9 +76,27 @@ impl<'a> Certainty<'a> {
         is_certain && is_idle
     }
 
+    /// Takes a [follower](super::followers) out of the run if it is certain to hold no old value. Returns whether it has done so.
+    pub fn leave_alone(&mut self, stack: &UnplannedStack, planned: &Planned) -> bool {
+        let is_current =
+            stack.follows() && self.keeps_imports(planned) && stack.holds_current_values(planned);
+        if is_current {
+            self.stacks.retain(|key| key != stack.key());
+        }
+        is_current
+    }
+
     /// Whether a plan is still the same when the stacks before it are deployed.
     fn holds(&self, stack: &UnplannedStack, planned: &Planned) -> bool {
-        let (imports, lookups) = (&planned.plan.imports, &stack.stack.lookups);
+        let lookups = &stack.stack.lookups;
+        // Any stack may write a parameter of SSM.
+        let may_read_news = lookups.lacks_parameters() || self.has_changes && lookups.reads_resources();
+        !may_read_news && self.keeps_imports(planned)
+    }
+
+    /// Whether the values that a plan reads from other stacks are still the same then.
+    fn keeps_imports(&self, planned: &Planned) -> bool {
+        let imports = &planned.plan.imports;
         let exports = imports.exports.iter().map(|(name, found)| (&found.producer, name));
         let outputs = imports.outputs.iter().map(|(read, found)| (&found.producer, &read.output));
         let stays = |(producer, name): (&RecordKey, &String)| {
@@ -86,9 +104,7 @@ impl<'a> Certainty<'a> {
                 || self.values.get(producer).is_some_and(|names| names.contains(name))
         };
         let waits = !imports.later_exports.is_empty() || !imports.later_outputs.is_empty();
-        // Any stack may write a parameter of SSM.
-        let may_read_news = lookups.lacks_parameters() || self.has_changes && lookups.reads_resources();
-        !waits && !may_read_news && exports.chain(outputs).all(stays)
+        !waits && exports.chain(outputs).all(stays)
     }
 }
 

@@ -30,10 +30,12 @@ pub fn concerns(plans: &[Value], approval: Option<Approval>) -> Vec<String> {
     }
     let stages =
         plans.iter().filter(|plan| plan["changes"] == true).filter_map(|plan| plan["unnamedStage"].as_str());
+    let followers = plans.iter().filter(|plan| plan["follows"] == true);
     let concerns = [
         reason(plans, approval.unwrap_or(Approval::Broadening)),
         about("it may delete the data in", resources(plans, |it| it["losesData"] == true)),
         about("it changes stages that you did not name:", stages.collect()),
+        about("it deploys consumers again:", followers.map(|plan| word(&plan["stack"])).collect()),
     ];
     concerns.into_iter().flatten().collect()
 }

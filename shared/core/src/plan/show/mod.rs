@@ -61,6 +61,8 @@ pub struct Around {
     pub ambiguous: Vec<Value>,
     /// The stage of the stack, if the input names nothing in it.
     pub unnamed_stage: Option<String>,
+    /// Whether the stack is in the run only because it imports from others of it.
+    pub follows: bool,
 }
 
 /// A difference between two sets of properties.
@@ -123,6 +125,9 @@ pub fn document(plan: &Plan, around: &Around) -> Value {
     }
     if let Some(stage) = &around.unnamed_stage {
         document["unnamedStage"] = json!(stage);
+    }
+    if around.follows {
+        document["follows"] = json!(true);
     }
     document
 }

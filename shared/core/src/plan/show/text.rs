@@ -172,6 +172,9 @@ fn stack(out: &mut String, plan: &Value) {
     if let Some(stage) = plan["unnamedStage"].as_str().filter(|_| plan["changes"] == true) {
         wrapped(out, 2, &format!("! it is in the stage {stage}, which was not named"));
     }
+    if plan["follows"] == true {
+        wrapped(out, 2, "! it follows what it imports, with the template of its last deploy");
+    }
     for warning in items(&plan["warnings"]) {
         wrapped(out, 2, &format!("! {}", word(warning)));
     }

@@ -1,0 +1,59 @@
+//! Adds the stacks that may have to [follow](cdkd_core::run::followers) the exports of a run.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cdkd_aws::edge::Invocation;
+use cdkd_aws::references::View;
+use cdkd_core::assembly::description::assembly;
+use cdkd_core::assembly::input::StackValues;
+use cdkd_core::assembly::{AssemblyReader, Request, SelectedStack, Selection};
+use cdkd_core::name::RecordKey;
+use cdkd_core::run::followers::Producers;
+use cdkd_core::{Code, Result};
+use futures::stream::{self, StreamExt as _};
+
+use crate::IN_FLIGHT;
+use crate::redeploy::{Repeated, read_stack};
+
+/// Adds the stacks that import from the selected ones, directly or through others, and returns them. Those whose templates are
+/// not kept stay outside of the run.
+pub(crate) async fn add(invocation: &Invocation, selection: &mut Selection) -> Result<Repeated> {
+    let mut last: BTreeSet<RecordKey> = selection.stacks.iter().map(SelectedStack::key).collect();
+    let (view, mut producers) = (View::new(invocation), Producers::default());
+    for region in last.iter().map(|key| &key.region).collect::<BTreeSet<_>>() {
+        producers.add(view.extracts_of(region).await?.iter());
+    }
+    let (mut seen, mut followers, mut repeated) = (last.clone(), Vec::new(), Repeated::new());
+    while !last.is_empty() {
+        let next: Vec<RecordKey> =
+            producers.consumers_of(&last).filter(|key| !seen.contains(key)).cloned().collect();
+        let reads = next.iter().map(|key| read_stack(invocation, key, &[]));
+        let found: Vec<_> = stream::iter(reads).buffered(IN_FLIGHT).collect().await;
+        last.clear();
+        for (key, kept) in next.into_iter().zip(found) {
+            seen.insert(key.clone());
+            let kept = match kept {
+                Err(error) if matches!(error.code(), Code::StackNotFound | Code::UnsupportedStateVersion) => {
+                    selection.notices.push(format!("{key} cannot follow: {}", error.message()));
+                    continue;
+                }
+                kept => kept?,
+            };
+            let account = invocation.settings.account.clone();
+            let files = assembly(&account, &BTreeMap::from([(key.clone(), kept.stack)]));
+            let request = Request {
+                stacks: Vec::new(),
+                exclusively: true,
+                region: key.region.clone(),
+                account,
+                parameters: StackValues::default(),
+                publish_only: false,
+            };
+            followers.extend(AssemblyReader::read(request, |path| files.get(path).cloned())?.stacks);
+            repeated.insert(key.clone(), kept.digests);
+            last.insert(key);
+        }
+    }
+    selection.add(followers, &producers.0)?;
+    Ok(repeated)
+}
