@@ -33,7 +33,7 @@ use cdkd_core::run::begin::{note_deploy, stack_id_of};
 use cdkd_core::run::config::RunConfig;
 use cdkd_core::run::resolve::PlanDocument;
 use cdkd_core::run::stack::PlannedStack;
-use cdkd_core::run::{Run, RunOperation, StackRef, clean_up};
+use cdkd_core::run::{Run, RunOperation, StackRef, clean_up, retirement};
 use cdkd_core::{Code, Error, Result, plan};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -260,7 +260,8 @@ async fn delete_left_over(
     if let Some(proxy) = proxy {
         Box::pin(exports.publish_proxy(proxy, None)).await?;
     }
-    let deletes = plan::deletes_in(&planned.tree()?, &host.record().borrow())?;
+    let mut deletes = plan::deletes_in(&planned.tree()?, &host.record().borrow())?;
+    retirement::keep(&mut deletes, &plan.retired);
     let worked = engine.delete_all(deletes).await?;
     if let (Some(proxy), Worked::Done { .. }) = (proxy, &worked) {
         Box::pin(exports.close_proxy(plan, proxy)).await?;

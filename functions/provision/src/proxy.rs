@@ -100,8 +100,11 @@ impl Exports<'_> {
 
     /// After the deletes: drops the imports on which no resource is built any more.
     pub async fn close_proxy(&self, plan: &Plan, proxy: &ProxyPlan) -> Result<()> {
-        let is_held =
-            |name: &String| proxy.settings.imports && plan.imports.foreign_exports.contains_key(name);
+        let is_held = |name: &String| {
+            // A resource that stays for a retired export may be built on any earlier import.
+            proxy.settings.imports
+                && (plan.imports.foreign_exports.contains_key(name) || !plan.retired.is_empty())
+        };
         let change = |present: &Proxy| Proxy {
             imports: present.imports.iter().filter(|name| is_held(name)).cloned().collect(),
             ..present.clone()

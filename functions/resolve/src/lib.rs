@@ -21,6 +21,7 @@ mod names;
 mod plans;
 mod prepare;
 mod read;
+mod retire;
 
 use std::collections::BTreeMap;
 
@@ -148,6 +149,7 @@ async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<
     let mut unplanned = read::stack(invocation, run, stack, &config, Lookups::default()).await?;
     let of_stack = prepared.of(unplanned.key());
     unplanned.recreate.clone_from(&of_stack.recreate);
+    unplanned.retire.clone_from(&of_stack.retire);
     // The producers in this run have been deployed by now, so no forecast is needed.
     let view = View::of_run(invocation, run, config.deploy()?);
     let mut released = prepared.released();

@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 
 use crate::intent::{check_importers, importers};
 use crate::moves::{self, Moves};
-use crate::{each, read};
+use crate::{each, read, retire};
 
 /// The plans of a whole deploy, each as if those before it were carried out.
 pub(crate) struct RunPlans<'a> {
@@ -79,13 +79,19 @@ impl<'a> RunPlans<'a> {
             stack.recreate = ids;
         }
         let mut forecast = forecast(&unplanned)?;
-        let released = forecast.released();
+        let retired =
+            Box::pin(retire::decide((invocation, &view), review.retires, &forecast, &mut unplanned)).await?;
+        let released = &forecast.released() - &retired;
         let mut keys: Vec<RecordKey> = stacks.iter().map(StackRef::key).collect();
         let paths = keys.iter().cloned().zip(paths).collect();
         let (mut planned, mut left_alone, mut certainty) = (Vec::new(), Vec::new(), Certainty::new(&keys));
         for stack in unplanned {
             let plan = match view.import(stack.key(), &stack.reads(), &forecast, &released).await {
-                Ok(imported) => read::plan(invocation, &stack, &imported).await,
+                Ok(mut imported) => {
+                    let here = retired.iter().filter(|(owner, _)| owner.region == stack.key().region);
+                    imported.retired.extend(here.map(|(_, name)| name.clone()));
+                    read::plan(invocation, &stack, &imported).await
+                }
                 Err(error) => Err(error),
             };
             match &plan {
@@ -174,6 +180,7 @@ impl<'a> RunPlans<'a> {
         let (mut prepared, mut errors) = self.look(planned).await;
         errors.extend(stack.check_follower(planned).err());
         prepared.bound = self.review.bound(&planned.plan);
+        prepared.retire.clone_from(&stack.retire);
         if !stack.recreate.is_empty() {
             prepared.recreate.clone_from(&stack.recreate);
             prepared.warnings.extend(self.downstream(stack.key()).await?);

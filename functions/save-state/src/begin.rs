@@ -88,7 +88,9 @@ pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<B
             let order = uses(invocation, &begun).await;
             let recover = begun.iter().any(|one| one.recover);
             let reviews = config.deploy()?.review.is_needed()
-                || begun.iter().any(|one| one.record.has_unfinished_moves());
+                || begun
+                    .iter()
+                    .any(|one| one.record.has_unfinished_moves() || !one.record.retired().is_empty());
             // Publishing may have written documents about some of the stacks.
             let mut earlier: BTreeMap<RecordKey, _> =
                 stacks.into_iter().map(|stack| (stack.key(), stack.documents)).collect();

@@ -96,7 +96,12 @@ async fn graph(format: Option<&str>, invocation: &Invocation) -> Result<Value> {
         })?,
     };
     let records = View::new(invocation).all_extracts().await?;
-    let picture = picture::of(records.iter().flat_map(|region| region.iter()))?.render(format);
+    let mut picture = picture::of(records.iter().flat_map(|region| region.iter()))?;
+    for (key, export, importers) in picture.retired_in_proxies() {
+        let found = invocation.cloudformation_importers(&key, vec![export]).await?;
+        importers.extend(found.consumers.into_iter().map(|consumer| consumer.key));
+    }
+    let picture = picture.render(format);
     let key = format!("answers/strong-ref-scan/{}.{}", invocation.request_id, format.name());
     let answer = match picture {
         Value::String(text) if text.len() > LARGEST => {

@@ -43,6 +43,7 @@ mod records;
 mod references;
 mod refusals;
 mod release;
+mod retirement;
 mod rotation;
 mod scan;
 mod scrub;

@@ -46,10 +46,14 @@ pub enum Rule {
     IntentFirst,
     /// A call without an answer is repeated with the same client token (P1).
     SameToken,
+    /// A follower is deployed only if its kept template is still the one that was read (E45).
+    Repeated,
+    /// The clean-up leaves the resources that retired exports name (E46).
+    RetiredKept,
 }
 
 impl Rule {
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 23] = [
         Self::Locked,
         Self::OwnWrite,
         Self::ImportsFirst,
@@ -71,5 +75,7 @@ impl Rule {
         Self::Superseded,
         Self::IntentFirst,
         Self::SameToken,
+        Self::Repeated,
+        Self::RetiredKept,
     ];
 }

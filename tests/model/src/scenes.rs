@@ -87,7 +87,7 @@ fn produces(version: u32, export: Option<&'static str>) -> Job {
 fn nested(job: Job) -> Job {
     match job {
         Job::Deploy(template) => Job::Deploy(Template { nested: true, ..template }),
-        Job::Destroy => Job::Destroy,
+        other => other,
     }
 }
 
@@ -99,7 +99,7 @@ fn consumes(export: &'static str, producer: &str) -> Job {
 fn refused(job: Job) -> Job {
     match job {
         Job::Deploy(template) => Job::Deploy(Template { refused: true, ..template }),
-        Job::Destroy => Job::Destroy,
+        other => other,
     }
 }
 
@@ -233,6 +233,28 @@ pub fn superseded() -> Scene {
     scene("superseded", world, vec![line])
 }
 
+/// A run replaces an exported queue and lets its consumer follow, while the app of that consumer stops importing.
+pub fn followed() -> Scene {
+    let mut world = with_consumer(with_producer(world(), "P", "X"), "C", "P", "X");
+    world.templates.insert(key("C"), Template { import: Some(("X", key("P"))), ..Template::default() });
+    let run = together(("P", produces(2, Some("X"))), ("C", Job::Follow));
+    scene("followed", world, vec![run, line("C", &[Job::Deploy(Template::default())])])
+}
+
+/// A producer retires its export and is deployed again, while its consumer is destroyed.
+pub fn retired() -> Scene {
+    let world = with_consumer(with_producer(world(), "P", "X"), "C", "P", "X");
+    let jobs = [true, false].map(|retires| Job::Deploy(Template { retires, ..Template::default() }));
+    scene("retired", world, vec![line("P", &jobs), line("C", &[Job::Destroy])])
+}
+
+/// The same happens while a new consumer is deployed. That is never refused here, to show that safety does not need it.
+pub fn retired_and_wanted() -> Scene {
+    let mut scene = Scene { name: "retired and wanted", ..retired() };
+    scene.lines.push(line("D", &[consumes("X", "P")]));
+    scene
+}
+
 /// Returns the scenes that every test run explores completely, also with a death, a stop or a lost answer.
 pub fn all() -> Vec<Scene> {
     [
@@ -247,16 +269,17 @@ pub fn all() -> Vec<Scene> {
         nested_destroyed(),
         nested_withdrawn(),
         nested_alone(),
+        retired(),
     ]
     .into()
 }
 
 /// Returns the scenes in which one run works on two stacks. With a death they have tens of thousands of states.
 pub fn of_two_stacks() -> Vec<Scene> {
-    [held(), replaced_in_a_run(), superseded()].into()
+    [held(), replaced_in_a_run(), superseded(), followed()].into()
 }
 
 /// Returns the scenes with three stacks or three runs. With a death they have millions of states.
 pub fn large() -> Vec<Scene> {
-    [twice(), withdrawn(), two_consumers(), nested_replaced()].into()
+    [twice(), withdrawn(), two_consumers(), nested_replaced(), retired_and_wanted()].into()
 }

@@ -210,7 +210,7 @@ impl Scene {
     fn one_gets_through(&self, state: &State) -> bool {
         self.lines.iter().filter_map(|line| line.runs.last()).any(|jobs| {
             let mut world = state.world.clone();
-            undisturbed(Run::new("again".into(), jobs, world.now), &mut world)
+            undisturbed(Run::new("again".into(), jobs, &world), &mut world)
         })
     }
 
@@ -221,7 +221,7 @@ impl Scene {
         for (at, stack) in consumers_first.enumerate() {
             // If another tool died, a person has to remove its lock.
             world.locks.retain(|_, lock| lock.execution().is_some());
-            let run = Run::new(format!("last-{at}"), &[(stack.clone(), Job::Destroy)], world.now);
+            let run = Run::new(format!("last-{at}"), &[(stack.clone(), Job::Destroy)], &world);
             if !undisturbed(run, &mut world) {
                 return false;
             }
@@ -296,7 +296,7 @@ impl Model for Scene {
                     let next = state.workers[at].next;
                     let stack =
                         line.runs[next].first().map(|(key, _)| key.stack.as_str()).unwrap_or_default();
-                    let run = Run::new(format!("{stack}-{at}-{next}"), &line.runs[next], state.world.now);
+                    let run = Run::new(format!("{stack}-{at}-{next}"), &line.runs[next], &state.world);
                     state.workers[at].next += 1;
                     state.workers[at].run = Some(Print::new(run));
                     return Some(state);
@@ -389,6 +389,7 @@ impl Model for Scene {
             Property::always("what is there is on record, or in the journal", |_, state: &State| {
                 state.world.things.keys().all(|id| state.world.knows(id))
             }),
+            Property::always("no follower undoes a newer deploy", |_, state: &State| !state.world.has_undone),
             Property::always("no export has two owners", |_, state: &State| {
                 let mut seen = std::collections::BTreeSet::new();
                 state.world.records.values().flat_map(|it| it.export_names()).all(|name| seen.insert(name))

@@ -16,6 +16,8 @@ use cdkd_core::state::{Record, Row};
 use cdkd_core::value::Node;
 use serde_json::{Value, json};
 
+use crate::run::Template;
+
 /// Returns the key of a stack.
 pub fn key(stack: &str) -> RecordKey {
     RecordKey::parse(stack, "us-east-1").unwrap()
@@ -135,6 +137,10 @@ pub struct World {
     pub gone: BTreeSet<String>,
     /// The physical id of the resource that was created with each client token.
     pub tokens: BTreeMap<String, String>,
+    /// The templates of the last deploys, of the stacks that may follow.
+    pub templates: BTreeMap<RecordKey, Template>,
+    /// Whether a follower has been deployed with a template that was no longer its last one.
+    pub has_undone: bool,
 }
 
 pub const QUEUE: &str = "AWS::SQS::Queue";

@@ -59,6 +59,8 @@ fn shown_by(rule: Rule) -> &'static str {
         Rule::CleanUpLast => "replaced in a run",
         Rule::HeldWithdrawn => "held",
         Rule::Superseded => "superseded",
+        Rule::Repeated => "followed",
+        Rule::RetiredKept => "retired",
     }
 }
 

@@ -359,6 +359,7 @@ impl<'a> View<'a> {
         for (name, found) in resolver.all_found() {
             imported.exports.insert(name.to_owned(), found.clone());
         }
+        imported.retired = resolver.retired;
         Ok(())
     }
 

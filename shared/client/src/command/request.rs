@@ -7,7 +7,7 @@ use cdkd_core::Code;
 use cdkd_core::assembly::input::ALL_STACKS;
 use cdkd_core::input::execution::{Adoption, StartDeploy};
 use cdkd_core::input::moves::MoveResources;
-use cdkd_core::input::options::{OnDataLoss, OnExportChange};
+use cdkd_core::input::options::{OnDataLoss, OnExportChange, OnExportRemoval};
 use clap::Args;
 use serde_json::{Map, Value, json};
 
@@ -80,6 +80,9 @@ pub struct What {
     /// Also deploys the stacks that import a value which changes, even those of other apps
     #[arg(long)]
     update_consumers: bool,
+    /// Keeps exports that the app no longer has, with their resources, for the stacks that import them
+    #[arg(long)]
+    retire_exports: bool,
 }
 
 pub fn parameter(text: &str) -> std::result::Result<(String, String), String> {
@@ -161,6 +164,9 @@ impl What {
         input.options.cfn_fallback = !self.no_cfn_fallback;
         if self.update_consumers {
             input.options.on_export_change = OnExportChange::Follow;
+        }
+        if self.retire_exports {
+            input.options.on_export_removal = OnExportRemoval::Retire;
         }
         input.options.on_data_loss = self.on_data_loss();
         self.which.request(input, output, terminal).await

@@ -4,6 +4,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use cdkd_client::{Client, Error, Execution, Machine, Result, StackState};
 use cdkd_core::Code;
+use cdkd_core::name::RecordKey;
+use cdkd_core::references::export_state::lock_of;
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -25,9 +27,15 @@ pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
         return Ok(());
     }
     let stacks = client.stacks().await?;
+    let graph = graph_of(&client, terminal).await;
     if output.json {
         let rows = stacks.iter().map(|stack| {
-            json!({ "stack": stack.key.stack, "region": stack.key.region, "state": stack.state.name(), "changed": stack.changed })
+            let mut row = json!({ "stack": stack.key.stack, "region": stack.key.region, "state": stack.state.name(), "changed": stack.changed });
+            let retired = retired(&graph, &stack.key);
+            if !retired.is_empty() {
+                row["retired"] = json!(retired);
+            }
+            row
         });
         terminal.print(&format!("{:#}", Value::from(rows.collect::<Vec<_>>())));
         return Ok(());
@@ -52,7 +60,41 @@ pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
         ]
     });
     terminal.print(&table(&rows.collect::<Vec<_>>()));
+    for stack in &stacks {
+        for export in retired(&graph, &stack.key) {
+            let importers: Vec<String> =
+                show::items(&export["importers"]).map(|it| plain(&it["stack"])).collect();
+            let waits = if importers.is_empty() {
+                "has no importer left, and goes with the next deploy".to_owned()
+            } else {
+                format!("waits for {}", importers.join(", "))
+            };
+            terminal.print(&format!(
+                "the retired export `{}` of {} {waits}",
+                plain(&export["export"]),
+                stack.key
+            ));
+        }
+    }
     Ok(())
+}
+
+/// Returns the references between all stacks. The list of stacks is of use without them too.
+async fn graph_of(client: &Client, terminal: &Terminal) -> Value {
+    let graph = client.graph("json").await;
+    let graph = graph
+        .inspect_err(|error| terminal.note(&format!("retired exports are not shown: {}", error.message)));
+    graph.ok().and_then(|text| text.parse().ok()).unwrap_or_default()
+}
+
+/// Returns the retired exports of a stack and of its nested stacks.
+fn retired<'g>(graph: &'g Value, root: &RecordKey) -> Vec<&'g Value> {
+    let is_within = |stack: &&Value| {
+        RecordKey::parse(&plain(&stack["stack"]), &plain(&stack["region"]))
+            .is_ok_and(|key| lock_of(&key) == *root)
+    };
+    let with_retired = show::items(&graph["stacks"]).filter(|stack| stack["retired"].is_array());
+    with_retired.filter(is_within).flat_map(|stack| show::items(&stack["retired"])).collect()
 }
 
 /// A deployed stack.

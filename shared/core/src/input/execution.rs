@@ -57,6 +57,7 @@ fn type_of(name: &str) -> &'static str {
         "stackConcurrency" => "a whole number above 0",
         "lockWaitSeconds" => "a whole number that is not negative",
         "onExportChange" => "`warn`, `refuse` or `follow`",
+        "onExportRemoval" => "`refuse` or `retire`",
         "wait" => "`usable` or `settled`",
         _ => "true or false",
     }
@@ -177,7 +178,7 @@ mod tests {
 
     use super::*;
     use crate::assembly::input::{DeployInput, DestroyInput, DriftInput, ScrubInput};
-    use crate::input::options::{Approval, OnDataLoss, OnExportChange, Patience, Wait};
+    use crate::input::options::{Approval, OnDataLoss, OnExportChange, OnExportRemoval, Patience, Wait};
 
     #[test]
     fn the_functions_read_the_options_that_a_client_writes() {
@@ -190,6 +191,7 @@ mod tests {
             use_cdk_bootstrap_assets: Some(false),
             exclusively: true,
             on_export_change: OnExportChange::Refuse,
+            on_export_removal: OnExportRemoval::Retire,
             wait: Wait::Settled,
             service_calls: false,
             require_approval: Approval::AnyChange,

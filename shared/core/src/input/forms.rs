@@ -27,6 +27,7 @@ pub const DEPLOY: Form = Form {
         "options.useCdkBootstrapAssets",
         "options.exclusively",
         "options.onExportChange",
+        "options.onExportRemoval",
         "options.wait",
         "options.serviceCalls",
         "options.lockWaitSeconds",

@@ -34,6 +34,8 @@ pub struct Options {
     #[serde(skip_serializing_if = "is_default")]
     pub on_export_change: OnExportChange,
     #[serde(skip_serializing_if = "is_default")]
+    pub on_export_removal: OnExportRemoval,
+    #[serde(skip_serializing_if = "is_default")]
     pub wait: Wait,
     /// Whether resources are created through the APIs of their services, if the installation allows it.
     #[serde(skip_serializing_if = "is_on")]
@@ -64,6 +66,7 @@ impl Default for Options {
             use_cdk_bootstrap_assets: None,
             exclusively: false,
             on_export_change: OnExportChange::Warn,
+            on_export_removal: OnExportRemoval::Refuse,
             wait: Wait::Usable,
             service_calls: true,
             require_approval: Approval::Never,
@@ -85,6 +88,16 @@ pub enum OnExportChange {
     Refuse,
     /// It deploys them again ([`crate::run::followers`]).
     Follow,
+}
+
+/// What a deploy does when its template no longer has an export that others import.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum OnExportRemoval {
+    #[default]
+    Refuse,
+    /// The export stays for these stacks ([`crate::run::retirement`]).
+    Retire,
 }
 
 /// The changes that somebody has to approve, as `--require-approval` of the CDK command line tool names them.

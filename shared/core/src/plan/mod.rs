@@ -57,7 +57,7 @@ use crate::name::RecordKey;
 use crate::plan::provider::ProviderKind;
 use crate::references::imported::Imported;
 use crate::references::proxy::ProxyPlan;
-use crate::state::{PendingDelete, Record, Row};
+use crate::state::{PendingDelete, Record, RetiredExports, Row};
 use crate::template::{Answers, BoundParameters};
 
 /// The largest number of resources that a warning names.
@@ -229,6 +229,8 @@ pub struct Plan {
     pub moved: Vec<String>,
     /// What happens to the proxy stack, if the stack has one or gets one.
     pub proxy: Option<ProxyPlan>,
+    /// The exports that stay for their importers although the template no longer has them.
+    pub retired: RetiredExports,
     pub warnings: Vec<String>,
 }
 
@@ -250,6 +252,7 @@ impl Plan {
             replaced: Vec::new(),
             moved: Vec::new(),
             proxy: None,
+            retired: RetiredExports::new(),
             warnings: Vec::new(),
         }
     }

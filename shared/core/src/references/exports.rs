@@ -198,11 +198,14 @@ impl RemovedResources {
         if let Some(id) = references.find(|id| self.ids.contains(*id)) {
             return Some(id);
         }
-        let text = value.as_str()?;
-        self.things
-            .iter()
-            .find(|(_, row)| identities(row).iter().any(|identity| contains_name(text, identity)))
-            .map(|(id, _)| id.as_str())
+        self.found_in(value.as_str()?).next()
+    }
+
+    /// Returns the logical ids of those resources whose physical ids or attributes a text contains.
+    pub(crate) fn found_in<'d>(&'d self, text: &str) -> impl Iterator<Item = &'d str> {
+        let things = self.things.iter();
+        let found = things.filter(move |(_, row)| identities(row).iter().any(|it| contains_name(text, it)));
+        found.map(|(id, _)| id.as_str())
     }
 }
 

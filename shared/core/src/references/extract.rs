@@ -14,7 +14,7 @@ use sha2::{Digest as _, Sha256};
 use super::imports::Reads;
 use crate::error::Result;
 use crate::name::{RecordKey, Region, StackName};
-use crate::state::Record;
+use crate::state::{Record, RetiredExports};
 
 /// The version of [`RecordReferences::of`]. Increase it whenever that function returns something else for the
 /// same record.
@@ -59,6 +59,9 @@ pub struct RecordReferences {
     /// The [`digest`] of the value that the stack was deployed with, by imported export, as far as it is known.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub built_on: BTreeMap<String, String>,
+    /// Those of the exports that are retired.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub retired: RetiredExports,
     /// Whether CloudFormation may have a proxy stack of the same name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_proxy: bool,
@@ -89,6 +92,7 @@ impl RecordReferences {
             says_imports: record.says_imports(),
             says_exports: record.says_exports(),
             reads: Reads::of(record),
+            retired: record.retired().into_iter().filter(|(name, _)| exports.contains_key(name)).collect(),
             exports,
             texts,
             withdrawing,

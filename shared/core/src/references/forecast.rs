@@ -10,7 +10,7 @@ use super::export_state::{ReleasedExports, is_within};
 use super::exports::{OutputRow, OutputRows};
 use super::resolve::FoundValue;
 use crate::error::{Code, Error, Result, nearest};
-use crate::name::RecordKey;
+use crate::name::{RecordKey, Region};
 use crate::secrets::placeholders;
 use crate::state::Record;
 
@@ -85,6 +85,11 @@ impl Forecast {
             member.released.clone().into_iter().map(move |name| (key.clone(), name))
         };
         self.stacks.iter().flat_map(of).collect()
+    }
+
+    /// Whether a stack of the run will export a name in a region.
+    pub fn will_export(&self, region: &Region, name: &str) -> bool {
+        self.stacks.iter().any(|member| member.key.region == *region && member.names.contains(name))
     }
 
     /// Whether a record belongs to a stack of the run, or to one nested in it.

@@ -1,6 +1,6 @@
 //! The values that a stack reads from other stacks, as they were found.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ use crate::value::{Node, Piece, Reason, Text};
 /// The exports and outputs that a stack reads from other stacks, with their values and producers.
 ///
 /// The serialized form is for carrying out the deploy. All values are known by then, so it lacks
-/// `later_exports` and `later_outputs`.
+/// `later_exports`, `later_outputs` and `retired`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "Document", into = "Document")]
 pub struct Imported {
@@ -32,6 +32,8 @@ pub struct Imported {
     /// Exports that are known only after the deploy of another stack of this run (rule E37).
     pub later_exports: BTreeMap<String, RecordKey>,
     pub later_outputs: IndexMap<OutputRead, RecordKey>,
+    /// Those of the exports that only stacks may import which do so already.
+    pub retired: BTreeSet<String>,
 }
 
 /// An export of a stack that CloudFormation manages.

@@ -103,6 +103,8 @@ pub struct Resolver {
     exported: BTreeSet<String>,
     /// The names that the stack exports itself. It cannot import them.
     own_names: BTreeSet<String>,
+    /// The names that were found, and are retired.
+    pub retired: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -138,7 +140,14 @@ impl Resolver {
         };
         let names =
             names.into_iter().map(|name| (name.to_owned(), hit(name).unwrap_or(State::Miss))).collect();
-        Self { own: own.clone(), released, names, exported: BTreeSet::new(), own_names: BTreeSet::new() }
+        Self {
+            own: own.clone(),
+            released,
+            names,
+            exported: BTreeSet::new(),
+            own_names: BTreeSet::new(),
+            retired: BTreeSet::new(),
+        }
     }
 
     /// Returns the producers whose records have to be read, each of them once.
@@ -165,6 +174,7 @@ impl Resolver {
             let now = record.filter(|record| record.says_exports());
             *state = match now.and_then(|record| Some((record, record.export(name)?))) {
                 Some((record, now)) => {
+                    self.retired.extend(record.retired().into_keys().filter(|retired| retired == name));
                     let patch = now != *value;
                     State::Found(FoundValue::on_record(key, record, name, now, patch))
                 }
@@ -214,6 +224,7 @@ impl Resolver {
                 if misses.contains(name) && found.get(name).is_none_or(|(best, _)| rank < *best) {
                     let text = record.texts.get(name).cloned();
                     let one = FoundValue { producer: key.clone(), value: value.clone(), text, patch: true };
+                    self.retired.extend(record.retired.contains_key(name).then(|| name.clone()));
                     found.insert(name.clone(), (rank, one));
                 }
                 self.exported.insert(name.clone());

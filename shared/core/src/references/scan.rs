@@ -212,7 +212,7 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
     if let Intent::Withdraw(_) = intent {
         hint.push_str(
             " (a consumer that stops importing, or is to get the new value, may be deployed in the same execution, \
-             which `--update-consumers` does for new values)",
+             which `--update-consumers` does for new values; `--retire-exports` keeps a removed export for them)",
         );
     }
     hint.push_str(". There is no way to force it; `Fn::GetStackOutput` reads without protecting");

@@ -54,6 +54,7 @@ pub mod progress;
 pub mod proxy;
 pub mod publish;
 pub mod resolve;
+pub mod retirement;
 pub mod review;
 pub mod rewrite;
 pub mod saved_plan;

@@ -44,6 +44,9 @@ pub struct PreparedStack {
     /// The ids of the resources to replace although they have not changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub recreate: Vec<String>,
+    /// The exports that are retired, each with the stacks that import it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub retire: BTreeMap<String, Vec<String>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bound: Option<Bound>,
     /// Whether the stack skips all later steps. For the others, it counts as a stack outside of the run.

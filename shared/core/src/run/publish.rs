@@ -122,7 +122,11 @@ pub(super) fn record_outputs(
     for (path, record) in records.own_mut() {
         let published = evaluation.stacks.get(path).map_or(&nothing, |stack| &stack.published);
         export_state::remember_old_values(record, plan.replaced.iter().map(String::as_str));
-        export_state::publish(record, published, held.iter().map(String::as_str));
+        export_state::publish(record, published, held.iter().chain(plan.retired.keys()).map(String::as_str));
+        let retired =
+            plan.retired.iter().filter(|(name, _)| path.is_empty() || record.export(name).is_some());
+        let retired = retired.map(|(name, ids)| (name.clone(), ids.clone())).collect();
+        record.set_retired(&retired);
         if let Some(key) = keys.get(path) {
             record.migrate(key);
         }

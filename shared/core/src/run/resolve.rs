@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::prepare::PreparedStack;
+use super::retirement::without;
 use super::stack::BoundStack;
 use super::{StackRef, document};
 use crate::assembly::constructs::{path_in, shortened};
@@ -21,8 +22,8 @@ use crate::references::exports::{self, Difference, OutputRows, References, Remov
 use crate::references::imported::Imported;
 use crate::references::imports;
 use crate::references::proxy::ProxyPlan;
-use crate::state::Record;
 use crate::state::tree::{NESTED, id, key_of};
+use crate::state::{Record, RetiredExports};
 use crate::template::{
     self, Answers, BoundParameters, Imports, OutputRead, Reads, Resources, StackTree, Template, ValueSources,
 };
@@ -54,6 +55,8 @@ pub struct PlanDocument {
     pub moved: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy: Option<ProxyPlan>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub retired: RetiredExports,
     pub counts: Counts,
     pub warnings: Vec<String>,
     /// The outputs and exports that a deploy will publish, by their names (rule E3). They are null for a
@@ -96,6 +99,7 @@ impl PlanDocument {
             replaced: plan.replaced,
             moved: plan.moved,
             proxy: plan.proxy,
+            retired: plan.retired,
             counts,
             warnings: plan.warnings,
             outputs,
@@ -118,6 +122,7 @@ impl PlanDocument {
             replaced: self.replaced,
             moved: self.moved,
             proxy: self.proxy,
+            retired: self.retired,
             warnings: self.warnings,
         }
     }
@@ -184,7 +189,7 @@ pub struct UnplannedStack {
     pub record: Record,
     nested: BTreeMap<String, Record>,
     on_record: bool,
-    deployed: DeployedTemplates,
+    pub(super) deployed: DeployedTemplates,
     pub routing: Routing,
     /// The text from which the ids of new nested stacks are made.
     seed: String,
@@ -198,6 +203,8 @@ pub struct UnplannedStack {
     pub existing: IndexMap<String, String>,
     /// The ids of the resources to replace although they have not changed.
     pub recreate: Vec<String>,
+    /// The exports to retire, or to keep retired, each with the stacks that import it.
+    pub retire: BTreeMap<String, Vec<String>>,
 }
 
 impl UnplannedStack {
@@ -228,6 +235,7 @@ impl UnplannedStack {
             adopted: None,
             existing: IndexMap::new(),
             recreate: Vec::new(),
+            retire: BTreeMap::new(),
         }
     }
 
@@ -305,7 +313,7 @@ impl UnplannedStack {
     }
 
     fn before(&self, path: &str) -> Option<Record> {
-        self.own(path).map(before)
+        self.own(path).map(|own| without(before(own), self.retire.keys()))
     }
 
     /// Returns the names that each stack of the tree will export, and its record before the run. Nested
@@ -353,6 +361,8 @@ impl UnplannedStack {
         self.routing.name_providers(&mut plan);
         plan.imports = imported.clone();
         plan.kept.clone_from(&self.deployed.same);
+        self.check_retired_imports(imported)?;
+        self.keep_retired(&tree, &mut plan)?;
         let doomed = RemovedResources::of(plan.steps(), &self.record);
         let new = |path: &str| Record::new(&key_of(self.key(), path));
         let mut parts = IndexMap::new();
@@ -390,8 +400,9 @@ impl UnplannedStack {
             }
         }
         plan.publishes = !plan.moved.is_empty()
+            || plan.retired != self.record.retired()
             || parts.iter().any(|(path, part)| match self.own(path) {
-                Some(own) => part.listing.differs(own),
+                Some(own) => part.listing.differs(&without(own.clone(), self.retire.keys())),
                 None => part.listing.differs(&new(path)),
             });
         for path in self.nested.keys().filter(|path| tree.stack(path).is_err()) {

@@ -10,7 +10,7 @@ use super::saved_plan::{Basis, SavedPlan, outdated};
 use crate::assembly::input::DeployInput;
 use crate::error::{Cause, Code, Error, Result, TemplateLocation, nearest};
 use crate::input::moves::MoveResources;
-use crate::input::options::{Approval, OnDataLoss};
+use crate::input::options::{Approval, OnDataLoss, OnExportRemoval};
 use crate::name::RecordKey;
 use crate::plan::losses::{loses_data, undoes_move};
 use crate::plan::show::approval;
@@ -25,6 +25,8 @@ use crate::state::{Import, OutputRead, Record};
 pub struct Review {
     pub require_approval: Approval,
     pub refuses_data_loss: bool,
+    /// Whether exports in use are retired, if the templates no longer have them.
+    pub retires: bool,
     /// The names of resources: see [`Names::is_called`].
     pub allow_data_loss: Vec<String>,
     pub recreate: Vec<String>,
@@ -93,6 +95,7 @@ impl Review {
             require_approval: input.options.require_approval,
             refuses_data_loss: input.options.on_data_loss == OnDataLoss::Refuse
                 || !input.allow_data_loss.is_empty(),
+            retires: input.options.on_export_removal == OnExportRemoval::Retire,
             allow_data_loss: input.allow_data_loss.clone(),
             recreate: input.recreate.clone(),
             moves: input.moves.clone(),

@@ -79,6 +79,7 @@ fn planned_part(given: StartDeploy) -> StartDeploy {
         use_cdk_bootstrap_assets,
         exclusively,
         on_export_change,
+        on_export_removal,
         on_data_loss,
         previous_parameters,
         ..
@@ -88,6 +89,7 @@ fn planned_part(given: StartDeploy) -> StartDeploy {
         use_cdk_bootstrap_assets,
         exclusively,
         on_export_change,
+        on_export_removal,
         on_data_loss,
         previous_parameters,
         ..Options::default()

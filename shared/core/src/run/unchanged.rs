@@ -68,8 +68,9 @@ impl Certainty {
 
     /// Adds the next stack. `is_idle` says whether its commit would write nothing. Returns whether it is unchanged.
     pub fn add(&mut self, stack: &UnplannedStack, planned: &Planned, is_idle: bool) -> bool {
-        let is_certain = self.holds(stack, planned);
-        for (path, part) in planned.parts.iter().filter(|_| is_certain) {
+        let holds = self.holds(stack, planned);
+        let is_certain = holds && !waits(planned);
+        for (path, part) in planned.parts.iter().filter(|_| holds) {
             self.values.insert(key_of(stack.key(), path), part.certain.clone());
         }
         self.has_changes |= !(is_certain && is_idle);
@@ -78,15 +79,17 @@ impl Certainty {
 
     /// Takes a [follower](super::followers) out of the run if it is certain to hold no old value. Returns whether it has done so.
     pub fn leave_alone(&mut self, stack: &UnplannedStack, planned: &Planned) -> bool {
-        let is_current =
-            stack.follows() && self.keeps_imports(planned) && stack.holds_current_values(planned);
+        let is_current = stack.follows()
+            && !waits(planned)
+            && self.keeps_imports(planned)
+            && stack.holds_current_values(planned);
         if is_current {
             self.stacks.retain(|key| key != stack.key());
         }
         is_current
     }
 
-    /// Whether a plan is still the same when the stacks before it are deployed.
+    /// Whether what a plan knows is still true when the stacks before it are deployed.
     fn holds(&self, stack: &UnplannedStack, planned: &Planned) -> bool {
         let lookups = &stack.stack.lookups;
         // Any stack may write a parameter of SSM.
@@ -103,9 +106,14 @@ impl Certainty {
             !self.stacks.contains(&lock_of(producer))
                 || self.values.get(producer).is_some_and(|names| names.contains(name))
         };
-        let waits = !imports.later_exports.is_empty() || !imports.later_outputs.is_empty();
-        !waits && exports.chain(outputs).all(stays)
+        exports.chain(outputs).all(stays)
     }
+}
+
+/// Whether a plan lacks values that other stacks have yet to publish.
+fn waits(planned: &Planned) -> bool {
+    let imports = &planned.plan.imports;
+    !imports.later_exports.is_empty() || !imports.later_outputs.is_empty()
 }
 
 /// Returns the row and the report of a stack if its plan has nothing to do, and its commit would write neither a record nor

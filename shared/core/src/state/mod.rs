@@ -10,5 +10,5 @@ pub mod tree;
 
 pub use moves::{Arrival, Place};
 pub use record::{CURRENT_VERSION, Deploy, PendingDelete, Record};
-pub use references::{CfnImport, Entry, Import, OutputRead, ProxySettings};
+pub use references::{CfnImport, Entry, Import, OutputRead, ProxySettings, RetiredExports};
 pub use row::{Row, RowView, STACK, is_same};

@@ -5,6 +5,8 @@
 //! [`crate::references::export_state`] writes what is exported. A test searches the sources for other
 //! callers.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -57,6 +59,9 @@ pub struct CfnImport {
     pub export_name: String,
     pub source_region: String,
 }
+
+/// The retired exports, each with the ids of the resources that it names.
+pub type RetiredExports = BTreeMap<String, BTreeSet<String>>;
 
 /// What the [proxy stack](crate::references::proxy) of a stack is for. If it is for nothing, there is none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -249,6 +254,19 @@ impl Record {
     /// Only [`crate::references::export_state`] may call this.
     pub(crate) fn set_claims(&mut self, names: &[String]) {
         self.set_list("claims", names.iter().map(|name| json!(name)).collect());
+    }
+
+    /// Returns the exports that stay only for the stacks which import them already. A root also has those of nested stacks.
+    pub fn retired(&self) -> RetiredExports {
+        self.field("retired").and_then(|it| RetiredExports::deserialize(it).ok()).unwrap_or_default()
+    }
+
+    pub(crate) fn set_retired(&mut self, exports: &RetiredExports) {
+        if exports.is_empty() {
+            self.unset("retired");
+        } else {
+            self.set("retired", json!(exports));
+        }
     }
 
     /// Returns what a proxy stack may hold for this stack. Only the record of a root says so.

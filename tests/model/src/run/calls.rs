@@ -9,6 +9,7 @@ use cdkd_core::state::{PendingDelete, Row};
 use serde_json::{Value, json};
 
 use super::{Q, Run};
+use crate::rules::Rule;
 use crate::world::{PARAMETER, QUEUE};
 
 impl Run {
@@ -62,9 +63,11 @@ impl Run {
         }
     }
 
-    pub(super) fn next_delete(&mut self) -> Option<Request> {
+    pub(super) fn next_delete(&mut self, switched: Option<Rule>) -> Option<Request> {
         let template = self.template();
         let (queue, parameter) = (template.queue_id(), template.parameter_id());
+        let is_retired = self.part().planned.as_ref().is_some_and(|it| !it.plan.retired.is_empty());
+        let is_retired = is_retired && switched != Some(Rule::RetiredKept);
         let record = self.record();
         let gone = |logical_id: &str, row: &Row, then: Change| {
             (logical_id.to_owned(), row.physical_id().to_owned(), then)
@@ -72,7 +75,8 @@ impl Run {
         let waiting = record.pending_deletes().into_iter().next();
         let waiting = waiting.map(|it| gone(&it.logical_id.clone(), &it.row.clone(), Change::Forget(it)));
         let wanted = |id: &str| {
-            (id == queue && template.queue.is_some()) || (id == parameter && template.import.is_some())
+            (id == queue && (template.queue.is_some() || is_retired))
+                || (id == parameter && template.import.is_some())
         };
         let unwanted = |(id, row): &(&str, Row)| !wanted(id) && row.resource_type() != NESTED;
         let row = record.rows().find(unwanted).map(|(id, row)| (id.to_owned(), row));

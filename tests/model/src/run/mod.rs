@@ -51,6 +51,8 @@ const R: &str = "R";
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Job {
     Deploy(Template),
+    /// Deploys the template that the stack has when the run begins, as a run does with its followers.
+    Follow,
     Destroy,
 }
 
@@ -65,6 +67,8 @@ pub struct Template {
     pub nested: bool,
     /// Whether AWS refuses all calls.
     pub refused: bool,
+    /// Whether an export in use is retired, if the template no longer has it.
+    pub retires: bool,
 }
 
 impl Template {
@@ -80,6 +84,11 @@ impl Template {
     fn parameter_id(&self) -> String {
         tree::id(self.path(), R)
     }
+}
+
+/// Returns the template of a stack's last deploy.
+fn kept_template(world: &World, key: &RecordKey) -> Option<Template> {
+    world.templates.get(key).cloned()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,6 +172,8 @@ enum CleanUpState {
 struct Part {
     key: RecordKey,
     job: Job,
+    /// The kept template of a follower, as it was read before the stack was locked.
+    repeats: Option<Template>,
     /// Whether an earlier invocation may have worked under this lock or the one before it.
     over: bool,
     /// Whether `ended.json` exists, which is written just before the stack is unlocked.
@@ -233,10 +244,17 @@ struct Memory {
 
 impl Run {
     /// Creates a run. In `jobs`, producers come before their consumers.
-    pub fn new(execution: String, jobs: &[(RecordKey, Job)], now: i64) -> Self {
+    pub fn new(execution: String, jobs: &[(RecordKey, Job)], world: &World) -> Self {
+        let now = world.now;
+        let repeats = |key, job: &Job| kept_template(world, key).filter(|_| *job == Job::Follow);
+        // A stack that imports nothing any more does not follow.
+        let jobs = jobs.iter().filter(|(key, job)| {
+            *job != Job::Follow || repeats(key, job).is_some_and(|it| it.import.is_some())
+        });
         let part = |(key, job): &(RecordKey, Job)| Part {
             key: key.clone(),
             job: job.clone(),
+            repeats: kept_template(world, key).filter(|_| *job == Job::Follow),
             over: false,
             ended: false,
             begun: None,
@@ -245,7 +263,7 @@ impl Run {
             clean_up: CleanUpState::Due,
             keep: Keep::Truth,
         };
-        let parts: Vec<Part> = jobs.iter().map(part).collect();
+        let parts: Vec<Part> = jobs.map(part).collect();
         let mut later: Vec<(usize, Group)> = (1..parts.len()).map(|at| (at, Group::Begin)).collect();
         if parts.len() > 1 {
             later.push((0, Group::Prepare));
@@ -558,7 +576,7 @@ impl Run {
                 Some(request) => self.start(&Call::new(self.slice(), request), world, switched),
                 None => self.go_on(world, switched),
             },
-            Some(Step::CleanUp) => match self.next_delete() {
+            Some(Step::CleanUp) => match self.next_delete(switched) {
                 Some(request) => self.start(&Call::new(self.slice(), request), world, switched),
                 None => self.go_on(world, switched),
             },
@@ -567,10 +585,21 @@ impl Run {
                 self.go_on(world, switched);
             }
             Some(Step::Commit) => {
+                self.keep_template(world);
                 self.commit(switched);
                 self.go_on(world, switched);
             }
             _ => {}
+        }
+    }
+
+    /// Replaces the kept template. Only stacks that may follow have one in this model.
+    fn keep_template(&self, world: &mut World) {
+        if self.part().job == Job::Destroy {
+            world.templates.remove(self.key());
+        } else if let Some(kept) = world.templates.get_mut(self.key()) {
+            world.has_undone |= self.part().repeats.as_ref().is_some_and(|repeated| repeated != kept);
+            *kept = self.template();
         }
     }
 
@@ -582,6 +611,7 @@ impl Run {
     fn template(&self) -> Template {
         match &self.part().job {
             Job::Deploy(template) => template.clone(),
+            Job::Follow => self.part().repeats.clone().unwrap_or_default(),
             Job::Destroy => Template::default(),
         }
     }
@@ -744,7 +774,7 @@ impl Run {
                 self.prepare(world);
                 self.go_on(world, switched);
             }
-            Some(Step::Plan) => match self.plan(world) {
+            Some(Step::Plan) => match self.plan(world, switched) {
                 Ok(()) => self.go_on(world, switched),
                 Err(error) => self.fail(&error, world),
             },

@@ -19,17 +19,17 @@ use cdkd_core::run::clean_up::{take_back_held, withdraw_held};
 use cdkd_core::run::prepare::{PreparedStack, held};
 use cdkd_core::run::publish::{self, Evaluation, StackEvaluation};
 use cdkd_core::run::resolve::{Planned, StackChanges, before};
-use cdkd_core::run::{commit, intent};
+use cdkd_core::run::{commit, intent, retirement};
 use cdkd_core::state::stack_records::{StackRecords, Write};
 use cdkd_core::state::tree::{self, NESTED};
-use cdkd_core::state::{Deploy, Record, Row};
+use cdkd_core::state::{Deploy, Record, RetiredExports, Row};
 use cdkd_core::template::Reads;
 use cdkd_core::value::{Node, Piece, Reason, Text};
 use cdkd_core::{Code, Error, Result};
 use serde_json::{Map, Value, json};
 
 use super::calls::version;
-use super::{CleanUpState, Job, Run, Step as RunStep, Template};
+use super::{CleanUpState, Job, Run, Step as RunStep, Template, kept_template};
 use crate::rules::Rule;
 use crate::world::{Print, QUEUE, World};
 
@@ -232,9 +232,15 @@ impl Run {
     }
 
     /// Plans the stack from the current records, unless the run has a plan already.
-    pub(super) fn plan(&mut self, world: &World) -> Result<()> {
+    pub(super) fn plan(&mut self, world: &World, switched: Option<Rule>) -> Result<()> {
         if self.part().planned.is_some() {
             return Ok(());
+        }
+        if let Some(kept) = &self.part().repeats
+            && switched != Some(Rule::Repeated)
+            && kept_template(world, self.key()).as_ref() != Some(kept)
+        {
+            return Err(Error::new(Code::PlanOutdated, "another run has changed the stack"));
         }
         let mut imported = Imported::default();
         if let Some((name, producer)) = &self.template().import {
@@ -251,6 +257,19 @@ impl Run {
         Ok(())
     }
 
+    /// Returns the exports that stay for the stacks which import them now.
+    fn retired(&self, world: &World, record: &Record) -> RetiredExports {
+        let template = self.template();
+        if template.export.is_some() || !template.retires && record.retired().is_empty() {
+            return RetiredExports::new();
+        }
+        let records: Vec<_> =
+            world.records.iter().map(|(key, record)| (key, RecordReferences::of(record))).collect();
+        let found = scan::consumers(self.key(), None, records.iter().map(|(key, record)| (*key, Ok(record))));
+        let consumers = found.unwrap_or_default().consumers.into_iter();
+        consumers.map(|consumer| (consumer.export, [template.queue_id()].into())).collect()
+    }
+
     /// Compares the template with the records.
     fn changes(&self, world: &World, imported: Imported) -> Planned {
         let template = self.template();
@@ -259,7 +278,10 @@ impl Run {
         let queue = template.queue_id();
         let row = records.record.row(&queue);
         let replaced = row.clone().filter(|row| template.queue.is_some() && template.queue != version(row));
-        let deletes = plan::deletes(self.key(), &records.record, |id| template.has(id)).unwrap_or_default();
+        let retired = self.retired(world, &records.record);
+        let mut deletes =
+            plan::deletes(self.key(), &records.record, |id| template.has(id)).unwrap_or_default();
+        retirement::keep(&mut deletes, &retired);
         let steps = deletes.into_iter().chain(replaced.clone().map(|row| replace(&queue, row)));
         let doomed = RemovedResources::of(&steps.collect::<Vec<_>>(), &records.record);
         let mut listing = OutputRows::default();
@@ -280,7 +302,10 @@ impl Run {
         paths.insert(template.path());
         let part = |path: &str| {
             let own = records.own().find(|(own, _)| *own == path).map(|(_, record)| before(record));
-            let own = own.unwrap_or_else(|| Record::new(&records.key_of(path)));
+            let own = retirement::without(
+                own.unwrap_or_else(|| Record::new(&records.key_of(path))),
+                retired.keys(),
+            );
             let (listing, reads) =
                 if path == template.path() { (listing.clone(), reads.clone()) } else { Default::default() };
             (path.to_owned(), StackChanges::new(&own, listing, &references, &doomed, reads))
@@ -288,7 +313,7 @@ impl Run {
         let nested = template.nested.then(|| (template.path().to_owned(), NESTED_ID.to_owned()));
         let parts = paths.into_iter().map(part).collect();
         let nested = nested.into_iter().collect();
-        Planned { plan: Plan { imports: imported, nested, ..Plan::new(self.key()) }, parts }
+        Planned { plan: Plan { imports: imported, nested, retired, ..Plan::new(self.key()) }, parts }
     }
 
     pub(super) fn write_intent(&mut self, switched: Option<Rule>) {

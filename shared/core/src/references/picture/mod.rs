@@ -7,10 +7,11 @@ mod layout;
 mod page;
 mod text;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
+use super::export_state::lock_of;
 use super::extract::{RecordReferences, digest};
 use super::scan::cannot_say;
 use crate::error::{Code, Error, Result};
@@ -60,7 +61,18 @@ struct StackNode {
     exports: Vec<String>,
     /// The exports that a run is taking away, or was taking away when it died.
     withdrawing: Vec<String>,
+    retired: Vec<Retired>,
     reads: Vec<Read>,
+}
+
+/// A retired export, and what it waits for.
+#[derive(Clone, Debug, PartialEq)]
+struct Retired {
+    export: String,
+    resources: BTreeSet<String>,
+    importers: BTreeSet<RecordKey>,
+    /// Whether stacks of CloudFormation may import it.
+    is_in_proxy: bool,
 }
 
 /// An export or output that a stack reads from another one.
@@ -74,6 +86,8 @@ struct Read {
     stale: bool,
     /// Whether the source has no record, or has a record without this export.
     missing: bool,
+    /// Whether the export stays only for the stacks that import it.
+    retired: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -136,13 +150,21 @@ pub fn of<'r>(
                 stale: value
                     .is_some_and(|value| built_on.map_or(superseded, |built_on| digest(value) != *built_on)),
                 missing: value.is_none() && !withdrawn,
+                retired: producer.is_some_and(|producer| producer.retired.contains_key(export_name)),
                 source,
             });
         }
         for OutputRead { source_stack, source_region, output_name } in &reads.output_reads {
             let source = source(source_stack, source_region);
             let missing = of(&source).is_none();
-            all.push(Read { kind: Kind::Weak, name: output_name.clone(), source, stale: false, missing });
+            all.push(Read {
+                kind: Kind::Weak,
+                name: output_name.clone(),
+                source,
+                stale: false,
+                missing,
+                retired: false,
+            });
         }
         for CfnImport { export_name, source_region } in &reads.cfn_imports {
             let source = Source::CloudFormation(source_region.clone());
@@ -152,12 +174,26 @@ pub fn of<'r>(
                 source,
                 stale: false,
                 missing: false,
+                retired: false,
             });
         }
         if !record.says_imports {
             silent.push((*key).clone());
         }
+        let retired = record.retired.iter().map(|(export, resources)| {
+            let is_it = |import: &Import| {
+                import.export_name == *export && key.region.as_str() == import.source_region
+            };
+            let importers = extracts.iter().filter(|(_, (_, reads))| reads.imports.iter().any(is_it));
+            Retired {
+                export: export.clone(),
+                resources: resources.clone(),
+                importers: importers.map(|(key, _)| (*key).clone()).collect(),
+                is_in_proxy: extracts.get(&lock_of(key)).is_some_and(|(root, _)| root.has_proxy),
+            }
+        });
         stacks.push(StackNode {
+            retired: retired.collect(),
             key: (*key).clone(),
             exports: record.exports.keys().cloned().collect(),
             withdrawing: record.withdrawing.clone(),
@@ -179,6 +215,17 @@ fn unreadable(key: &RecordKey, error: &Error) -> Error {
 }
 
 impl Picture {
+    /// Returns the retired exports that stacks of CloudFormation may import, each with its stack and its importers so far.
+    pub fn retired_in_proxies(&mut self) -> Vec<(RecordKey, String, &mut BTreeSet<RecordKey>)> {
+        let of_stacks = self.stacks.iter_mut().flat_map(|StackNode { key, retired, .. }| {
+            retired
+                .iter_mut()
+                .filter(|it| it.is_in_proxy)
+                .map(|it| (key.clone(), it.export.clone(), &mut it.importers))
+        });
+        of_stacks.collect()
+    }
+
     /// Returns the document of [`Self::to_json`] for [`Format::Json`], and text for the other formats.
     pub fn render(&self, format: Format) -> Value {
         match format {
@@ -207,7 +254,7 @@ impl StackNode {
             let reads = self.reads.iter().filter(|read| read.kind == kind);
             reads.map(Read::to_json).collect()
         };
-        json!({
+        let mut document = json!({
             "stack": self.key.stack.as_str(),
             "region": self.key.region.as_str(),
             "imports": of(Kind::Strong),
@@ -215,7 +262,15 @@ impl StackNode {
             "cfnImports": of(Kind::Foreign),
             "exports": self.exports,
             "withdrawing": self.withdrawing,
-        })
+        });
+        if !self.retired.is_empty() {
+            let retired = self.retired.iter().map(|it| {
+                let importers = it.importers.iter().map(|key| json!({ "stack": key.stack, "region": key.region }));
+                json!({ "export": it.export, "resources": it.resources, "importers": importers.collect::<Value>() })
+            });
+            document["retired"] = retired.collect();
+        }
+        document
     }
 }
 
@@ -229,7 +284,7 @@ impl Read {
             Source::CloudFormation(region) => json!({ name: self.name, "region": region }),
             Source::Odd(stack, region) => json!({ name: self.name, "stack": stack, "region": region }),
         };
-        for (field, holds) in [("stale", self.stale), ("missing", self.missing)] {
+        for (field, holds) in [("stale", self.stale), ("missing", self.missing), ("retired", self.retired)] {
             if holds {
                 document[field] = json!(true);
             }
@@ -243,6 +298,8 @@ impl Read {
             Some("missing")
         } else if self.stale {
             Some("old value")
+        } else if self.retired {
+            Some("retired")
         } else {
             None
         }

@@ -1,0 +1,164 @@
+//! An export in use can be retired: the template no longer has it, but it stays on record for the stacks that import it, with the
+//! resources that it names. No other stack may begin to import it.
+//!
+//! A retired export is protected like any other. The first deploy that finds no importer withdraws it, and scans again before it
+//! deletes anything. So safety does not depend on the refusal of new importers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use indexmap::IndexMap;
+use serde_json::Value;
+
+use super::resolve::{UnplannedStack, before};
+use crate::error::{Code, Error, Result};
+use crate::plan::{Operation, Plan, Step};
+use crate::references::export_state;
+use crate::references::exports::RemovedResources;
+use crate::references::imported::Imported;
+use crate::references::imports::Reads;
+use crate::schedule::reachable;
+use crate::state::tree::id;
+use crate::state::{Record, RetiredExports};
+use crate::template::StackTree;
+
+/// Returns a record as a plan sees it that leaves these exports alone.
+pub fn without<'n>(mut record: Record, retired: impl IntoIterator<Item = &'n String>) -> Record {
+    export_state::withdraw(&mut record, retired.into_iter().map(String::as_str));
+    record
+}
+
+/// Takes the resources that retired exports name out of the steps of a clean-up, and returns their ids. All that would be deleted
+/// before or after them stays too: a subnet needs its VPC, and is of no use without its route table.
+pub fn keep(deletes: &mut Vec<Step>, retired: &RetiredExports) -> Vec<String> {
+    let named: BTreeSet<&String> = retired.values().flatten().collect();
+    let removes = |step: &&Step| !named.is_empty() && step.operation != Operation::Note;
+    let mut neighbours: BTreeMap<&str, Vec<&str>> =
+        deletes.iter().filter(removes).map(|it| (&*it.id, Vec::new())).collect();
+    for step in deletes.iter().filter(removes) {
+        for need in &step.needs {
+            let Some(of_need) = neighbours.get_mut(need.as_str()) else { continue };
+            of_need.push(&step.id);
+            neighbours.entry(&step.id).or_default().push(need);
+        }
+    }
+    let first =
+        deletes.iter().filter(removes).filter(|step| named.contains(&step.logical_id)).map(|step| &*step.id);
+    let kept = reachable(first, |id| neighbours.get(id).cloned().unwrap_or_default());
+    let kept: Vec<String> = kept.into_iter().map(str::to_owned).collect();
+    deletes.retain(|step| !kept.contains(&step.id));
+    for step in deletes {
+        step.needs.retain(|need| !kept.contains(need));
+    }
+    kept
+}
+
+impl UnplannedStack {
+    /// Takes what the exports to retire need out of a plan.
+    ///
+    /// # Errors
+    /// Returns `StackHasActiveImportsError` for an export that cannot stay as it is.
+    pub(super) fn keep_retired(&self, tree: &StackTree<'_>, plan: &mut Plan) -> Result<()> {
+        let key = self.key();
+        for (path, record) in self.records().filter(|_| !self.retire.is_empty()) {
+            let record = before(record);
+            for (name, importers) in &self.retire {
+                let Some(value) = record.export(name) else { continue };
+                let (ids, importers) = (self.named_by(path, &record, (name, &value)), importers.join(", "));
+                let is_replaced = |step: &&Step| step.operation == Operation::Replace || step.may_replace;
+                let replaced =
+                    plan.applies.iter().filter(is_replaced).find(|step| ids.contains(&step.logical_id));
+                let has_output =
+                    tree.stack(path).is_ok_and(|stack| stack.template.outputs.contains_key(name));
+                let obstacle = replaced.map(|step| format!("the deploy may replace `{}`", step.logical_id));
+                if let Some(obstacle) = obstacle.or(has_output.then(|| "an output has that name".to_owned()))
+                {
+                    let message =
+                        format!("{key} cannot keep the export `{name}` for {importers}, because {obstacle}");
+                    return Err(Error::new(Code::StackHasActiveImportsError, message).hint(
+                        "give the new one another logical id, or wait until these stacks no longer import it",
+                    ));
+                }
+                plan.warnings
+                    .push(format!("the export `{name}` of {key} is retired, and stays for {importers}"));
+                plan.retired.insert(name.clone(), ids);
+            }
+        }
+        let kept = keep(&mut plan.deletes, &plan.retired);
+        plan.warnings.extend((!kept.is_empty()).then(|| {
+            format!(
+                "retired exports of {key} keep {}; the first deploy without importers removes them",
+                kept.join(", ")
+            )
+        }));
+        Ok(())
+    }
+
+    /// Returns the ids of the resources that an export of the stack at `path` names, or may name.
+    fn named_by(&self, path: &str, record: &Record, (name, value): (&str, &Value)) -> BTreeSet<String> {
+        let mut ids = self.record.retired().remove(name).unwrap_or_default();
+        let all = RemovedResources::all(&self.record);
+        ids.extend(all.found_in(value.as_str().unwrap_or_default()).map(str::to_owned));
+        let (outputs, Some(deployed)) = (record.outputs(), self.deployed.templates.get(path)) else {
+            return ids;
+        };
+        // A record says neither which output was exported, nor which conditions held.
+        for holds in [true, false] {
+            let conditions: IndexMap<_, _> =
+                deployed.conditions.keys().map(|name| (name.clone(), holds)).collect();
+            let twins = deployed
+                .output_references(&conditions)
+                .into_iter()
+                .filter(|(key, _)| outputs.get(*key) == Some(value));
+            ids.extend(twins.flat_map(|(_, named)| named).map(|logical_id| id(path, logical_id)));
+        }
+        ids
+    }
+
+    /// Refuses imports of retired exports that are not on record.
+    pub(super) fn check_retired_imports(&self, imported: &Imported) -> Result<()> {
+        let is_known = |name: &str| {
+            self.records().filter_map(|(_, record)| Reads::of(record).ok()).any(|reads| {
+                reads.imports.iter().any(|it| it.export_name == name)
+                    || reads.cfn_imports.iter().any(|it| it.export_name == name)
+            })
+        };
+        let new =
+            imported.exports.iter().filter(|(name, _)| imported.retired.contains(*name) && !is_known(name));
+        let errors = new.map(|(name, found)| {
+            let message = format!(
+                "{} cannot begin to import `{name}`, because {} has retired it",
+                self.key(),
+                found.producer
+            );
+            Error::new(Code::ExportNotFound, message)
+                .hint("import what has taken its place")
+                .detail("export", name.as_str())
+        });
+        Error::all(errors.collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::plan;
+    use crate::references::testing::{key, record};
+
+    #[test]
+    fn e46_what_is_deleted_before_or_after_a_named_resource_stays_with_it() {
+        let row = |needs: &[&str]| json!({ "physicalId": "p", "resourceType": "AWS::SQS::Queue", "dependencies": needs });
+        let rows = json!({
+            "Vpc": row(&[]), "Subnet": row(&["Vpc"]), "Table": row(&[]), "Association": row(&["Subnet", "Table"]),
+            "Stays": row(&[]), "Policy": row(&["Stays"]), "Apart": row(&[]),
+        });
+        let record = record("Net", json!({ "resources": rows }));
+        let mut deletes = plan::deletes(&key("Net"), &record, |id| id == "Stays").unwrap();
+        let retired = RetiredExports::from([("X".into(), ["Subnet".into(), "Stays".into()].into())]);
+        let mut kept = keep(&mut deletes, &retired);
+        kept.sort();
+        assert_eq!(kept, ["Association", "Subnet", "Table", "Vpc"]);
+        assert_eq!(deletes.iter().map(|step| &*step.id).collect::<BTreeSet<_>>(), ["Apart", "Policy"].into());
+    }
+}
