@@ -9,13 +9,13 @@ Metadata:
       - Label: {default: State}
         Parameters: [StateBucket, StatePrefix]
       - Label: {default: Permissions to create resources}
-        Parameters: [ExecPolicies, ExecRoleName, PermissionsBoundary, ServiceCalls]
+        Parameters: [ExecPolicies, ExecRoleName, PermissionsBoundary, StackRoles, ServiceCalls]
       - Label: {default: Guardrails of the account}
         Parameters: [RolesBoundary, RolePath, WriteBucketDefaults]
       - Label: {default: Assets}
         Parameters: [AssetStorage, ImageBuilds, BuildKitImage, GarbageSchedule]
       - Label: {default: Other accounts}
-        Parameters: [ReaderRoles]
+        Parameters: [TrustedAccounts, ReaderRoles]
       - Label: {default: Functions}
         Parameters: [FunctionTimeLimit, ShortTimeLimit, MemorySize, PermissionDelay, LogRetentionDays, SweepSchedule]
       - Label: {default: Search for secrets in plain text}
@@ -67,6 +67,12 @@ Parameters:
     Type: String
     Default: ""
     Description: ARN of the permissions boundary of cdkd-exec; empty means RolesBoundary
+  StackRoles:
+    Type: CommaDelimitedList
+    Default: ""
+    Description: >-
+      ARNs of the roles that a stack may name as its `cloudFormationExecutionRoleArn`, to be deployed with it instead of
+      cdkd-exec; * stands for any characters
   RolesBoundary:
     Type: String
     Default: ""
@@ -93,6 +99,13 @@ Parameters:
     Description: >-
       Whether cdkd calls services directly for types whose handlers in Cloud Control wait for up to two minutes, such as
       roles, queues and rules; off means that Cloud Control creates all that it supports
+  TrustedAccounts:
+    Type: CommaDelimitedList
+    Default: ""
+    AllowedPattern: "^$|^[0-9]{12}$"
+    Description: >-
+      Accounts that may deploy here with the role cdkd-deployer-<region>, and plan with cdkd-planner-<region>; empty means
+      that there are no such roles
   ReaderRoles:
     Type: CommaDelimitedList
     Default: ""
@@ -194,6 +207,8 @@ Conditions:
   DefaultStateBucket: !Equals [!Ref StateBucket, ""]
   DefaultExecPolicies: !Equals [!Join ["", !Ref ExecPolicies], ""]
   DefaultReaderRoles: !Equals [!Join ["", !Ref ReaderRoles], ""]
+  HasStackRoles: !Not [!Equals [!Join ["", !Ref StackRoles], ""]]
+  TrustsAccounts: !Not [!Equals [!Join ["", !Ref TrustedAccounts], ""]]
   HasPermissionsBoundary: !Not [!Equals [!Ref PermissionsBoundary, ""]]
   HasScrubSchedule: !Not [!Equals [!Ref ScrubSchedule, "off"]]
   HasDriftSchedule: !Not [!Equals [!Ref DriftSchedule, "off"]]
@@ -658,6 +673,7 @@ Resources:
           CDKD_STATE_BUCKET: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
           CDKD_STATE_PREFIX: !Ref StatePrefix
           CDKD_RUNS_BUCKET: !Ref RunsBucket
+          CDKD_STACK_ROLES: !Join [",", !Ref StackRoles]
 
   # ---- rewrite-template: decides where assets go, and redirects the references to them in the templates of a run.
 
@@ -1599,6 +1615,20 @@ Resources:
             Action: sts:AssumeRole
             Resource: !GetAtt ExecRole.Arn
 
+  StackRolesPolicy:
+    Type: AWS::IAM::Policy
+    Condition: HasStackRoles
+    Properties:
+      PolicyName: cdkd-stack-roles
+      Roles: [!Ref ProvisionRole]
+      PolicyDocument:
+        Version: "2012-10-17"
+        Statement:
+          - Sid: UseStackRoles
+            Effect: Allow
+            Action: [iam:PassRole, sts:AssumeRole]
+            Resource: !Ref StackRoles
+
   ProvisionFunction:
     Type: AWS::Lambda::Function
     Properties:
@@ -1623,6 +1653,7 @@ Resources:
           CDKD_STATE_PREFIX: !Ref StatePrefix
           CDKD_RUNS_BUCKET: !Ref RunsBucket
           CDKD_EXEC_ROLE: !GetAtt ExecRole.Arn
+          CDKD_STACK_ROLES: !Join [",", !Ref StackRoles]
           CDKD_PERMISSION_DELAY: !Ref PermissionDelay
           CDKD_SERVICE_CALLS: !Ref ServiceCalls
 
@@ -2710,6 +2741,92 @@ Resources:
           CDKD_STATE_PREFIX: !Ref StatePrefix
           CDKD_RUNS_BUCKET: !Ref RunsBucket
 
+  # ---- The roles with which trusted accounts start runs
+
+  DeployerRole:
+    Type: AWS::IAM::Role
+    Condition: TrustsAccounts
+    Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
+      PermissionsBoundary: !If [HasRolesBoundary, !Ref RolesBoundary, !Ref AWS::NoValue]
+      RoleName: !Sub "cdkd-deployer-${AWS::Region}"
+      Description: Uploads apps, and starts and follows deploys of cdkd
+      AssumeRolePolicyDocument:
+        Version: "2012-10-17"
+        Statement:
+          - Effect: Allow
+            Principal:
+              AWS: !Ref TrustedAccounts
+            Action: sts:AssumeRole
+      Policies:
+        - PolicyName: cdkd
+          PolicyDocument:
+            Version: "2012-10-17"
+            Statement:
+              - Sid: StartRuns
+                Effect: Allow
+                Action: [states:StartExecution, states:ListExecutions, states:DescribeStateMachine]
+                Resource:
+                  - !Ref DeployMachine
+                  - !Ref PlanMachine
+              - Sid: FollowRuns
+                Effect: Allow
+                Action: [states:DescribeExecution, states:StopExecution]
+                Resource:
+                  - !Sub "arn:${AWS::Partition}:states:${AWS::Region}:${AWS::AccountId}:execution:cdkd-deploy:*"
+                  - !Sub "arn:${AWS::Partition}:states:${AWS::Region}:${AWS::AccountId}:execution:cdkd-plan:*"
+              - Sid: Upload
+                Effect: Allow
+                Action: [s3:GetObject, s3:PutObject]
+                Resource: !Sub "${UploadsBucket.Arn}/*"
+              - Sid: ReadResults
+                Effect: Allow
+                Action: s3:GetObject
+                Resource: !Sub "${RunsBucket.Arn}/runs/*"
+              - Sid: TellWhatIsMissing
+                Effect: Allow
+                Action: s3:ListBucket
+                Resource:
+                  - !GetAtt UploadsBucket.Arn
+                  - !GetAtt RunsBucket.Arn
+
+  PlannerRole:
+    Type: AWS::IAM::Role
+    Condition: TrustsAccounts
+    Properties:
+      Path: !If [HasRolePath, !Ref RolePath, !Ref AWS::NoValue]
+      PermissionsBoundary: !If [HasRolesBoundary, !Ref RolesBoundary, !Ref AWS::NoValue]
+      RoleName: !Sub "cdkd-planner-${AWS::Region}"
+      Description: Uploads apps, and starts and follows plans of cdkd
+      AssumeRolePolicyDocument:
+        Version: "2012-10-17"
+        Statement:
+          - Effect: Allow
+            Principal:
+              AWS: !Ref TrustedAccounts
+            Action: sts:AssumeRole
+      Policies:
+        - PolicyName: cdkd
+          PolicyDocument:
+            Version: "2012-10-17"
+            Statement:
+              - Sid: StartPlans
+                Effect: Allow
+                Action: [states:StartExecution, states:DescribeStateMachine]
+                Resource: !Ref PlanMachine
+              - Sid: FollowPlans
+                Effect: Allow
+                Action: states:DescribeExecution
+                Resource: !Sub "arn:${AWS::Partition}:states:${AWS::Region}:${AWS::AccountId}:execution:cdkd-plan:*"
+              - Sid: Upload
+                Effect: Allow
+                Action: [s3:GetObject, s3:PutObject]
+                Resource: !Sub "${UploadsBucket.Arn}/plans/*"
+              - Sid: ReadResults
+                Effect: Allow
+                Action: s3:GetObject
+                Resource: !Sub "${RunsBucket.Arn}/runs/plan~*"
+
 Outputs:
   DeployMachine:
     Description: The state machine that deploys stacks; start it with {"assembly":"s3://bucket/key.zip"}
@@ -2744,6 +2861,9 @@ Outputs:
   ResolveRoleArn:
     Description: The role that reads outputs from other accounts; reader-role.yaml takes it as a reader there
     Value: !GetAtt ResolveRole.Arn
+  ProvisionRoleArn:
+    Description: The role that calls services directly; the role of a stack may trust it beside CloudFormation
+    Value: !GetAtt ProvisionRole.Arn
   IndexQueue:
     Description: The queue of events about state records
     Value: !Ref IndexEvents

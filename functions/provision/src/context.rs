@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cdkd_aws::edge::settings;
+use cdkd_aws::edge::{Invocation, settings};
 use cdkd_aws::providers::call_rates::CallRates;
 use cdkd_aws::providers::cloud_control::CloudControl;
 use cdkd_aws::providers::live::LiveResources;
@@ -39,6 +39,8 @@ pub(crate) fn rate(provider: ProviderKind, type_name: &str) -> &str {
 
 pub(crate) struct Context<'s> {
     pub session: &'s Session,
+    /// The invocation with the role of the stack.
+    pub acting: Invocation,
     /// The client of Cloud Control for the region of the stack.
     pub cloud: Rc<CloudControl>,
     pub services: Rc<ServiceApis>,
@@ -50,16 +52,17 @@ pub(crate) struct Context<'s> {
 }
 
 impl<'s> Context<'s> {
-    pub fn new(session: &'s Session, record: Record, margin: Duration) -> Self {
-        let Session { invocation, run, key, .. } = session;
+    pub fn new(session: &'s Session, acting: Invocation, record: Record, margin: Duration) -> Self {
+        let Session { run, key, .. } = session;
         Self {
             session,
-            cloud: invocation.aws.cloud_control.of(&key.region),
-            services: invocation.aws.services.clone().unwrap_or_else(|| invocation.own_service_apis()),
+            cloud: acting.aws.cloud_control.of(&key.region),
+            services: acting.aws.services.clone().unwrap_or_else(|| acting.own_service_apis()),
             record: RefCell::new(record),
             margin,
-            secrets: Secrets::new(SecretReader::new(invocation, run, &key.region)),
+            secrets: Secrets::new(SecretReader::new(&acting, run, &key.region)),
             call_rates: CallRates::default(),
+            acting,
         }
     }
 

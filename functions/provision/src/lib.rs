@@ -34,6 +34,7 @@ use cdkd_core::run::config::RunConfig;
 use cdkd_core::run::resolve::PlanDocument;
 use cdkd_core::run::stack::PlannedStack;
 use cdkd_core::run::{Run, RunOperation, StackRef, clean_up, retirement};
+use cdkd_core::state::Deploy;
 use cdkd_core::{Code, Error, Result, plan};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -100,9 +101,14 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let limit = Duration::from_millis(u64::try_from(invocation.deadline - settings::now()).unwrap_or(0));
     let margin = (limit / 5).clamp(Duration::from_millis(1500), Duration::from_secs(15));
     let worked = Session::work_on(&invocation, &run, &stack, Then::Leave, async |session| {
-        let records = session.record().await?;
+        let mut records = session.record().await?;
         let config = invocation.documents(&run).read::<RunConfig>().await?;
-        let context = Context::new(session, records.record.clone(), margin);
+        if action == Action::Apply {
+            note_role(session, &config, &mut records).await?;
+        }
+        let role = records.record.deploy().and_then(|deploy| deploy.role);
+        let acting = Box::pin(invocation.acting_as(role.as_ref())).await?;
+        let context = Context::new(session, acting, records.record.clone(), margin);
         let neighbours = config.stacks().into_iter().filter(|key| *key != session.key);
         let host = AwsHost::new(&context, records, neighbours.collect());
         let (engine, ended) =
@@ -130,6 +136,19 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         }
     };
     answer(&worked??)
+}
+
+/// Stores the role of this deploy before its first call. Whoever finishes the calls, or destroys the stack, uses it too.
+async fn note_role(session: &Session, config: &RunConfig, records: &mut StackRecordStore) -> Result<()> {
+    let role = &config.deploy()?.stack(&session.key)?.role;
+    if records.record.deploy().and_then(|deploy| deploy.role) == *role {
+        return Ok(());
+    }
+    let is_stored = records.stored("").is_some();
+    note_deploy(&mut records.record, is_stored, &session.stack_id);
+    let deploy = Deploy { role: role.clone(), ..records.record.deploy().unwrap_or_default() };
+    records.record.set_deploy(&deploy);
+    records.save().await.map(drop)
 }
 
 /// Saves the records and writes down what the slice did. Returns the stack with the digest of that document,
@@ -162,7 +181,7 @@ async fn write_done(session: &Session, stack: &StackRef, log: &StepLog) -> Resul
 }
 
 fn settings_of(context: &Context<'_>, config: &RunConfig, action: Action) -> Settings {
-    let Session { invocation, key, nonce, .. } = context.session;
+    let (Session { key, nonce, .. }, invocation) = (context.session, &context.acting);
     let millis = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
     let role = invocation.settings.exec_role.as_deref().unwrap_or_default();
     Settings {

@@ -119,7 +119,11 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         && input.source != AssemblySource::CloudFormation;
     let followers =
         if has_followers { followers::add(&invocation, &mut selection).await? } else { Repeated::new() };
-    let (stacks, templates) = stack_configs(&run, &input, (&selection, &adoption), (&repeated, &followers));
+    let roles = &invocation.settings.stack_roles;
+    let ignored = selection.stacks.iter().filter_map(|stack| stack.role_warning(roles));
+    selection.warnings.extend(ignored.filter(|_| !input.options.publish_only));
+    let (stacks, templates) =
+        stack_configs((&run, roles), &input, (&selection, &adoption), (&repeated, &followers));
     let document = AssemblyDocument {
         publish_only: input.options.publish_only,
         use_cdk_bootstrap_assets: source.stays_with_cdk_bootstrap(&input, &selection).await?,
@@ -213,6 +217,7 @@ fn config(
             service_calls: input.options.service_calls,
             patience: input.options.patience,
             review,
+            pending_outputs: input.pending_outputs.clone(),
             stacks,
         }),
         levels: levels(selection),
@@ -267,7 +272,7 @@ fn levels(selection: &Selection) -> Vec<Vec<StackOfLevel>> {
 
 /// Returns what the run's document says about each stack, and the templates to write, byte for byte as they are in the assembly.
 fn stack_configs(
-    run: &Run,
+    (run, allowed_roles): (&Run, &[String]),
     input: &DeployInput,
     (selection, adoption): (&Selection, &Adoption),
     (repeated, followers): (&Repeated, &Repeated),
@@ -291,6 +296,7 @@ fn stack_configs(
             tags: stack.tags.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect(),
             termination_protection: stack.termination_protection,
             notification_arns: stack.notification_arns.clone(),
+            role: stack.role(allowed_roles),
             templates: Templates::default(),
             adopted: adoption.stacks.get(&key).cloned(),
             existing: input.existing.of(stack.names()).into_iter().filter(|_| !follows).collect(),

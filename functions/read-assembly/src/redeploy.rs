@@ -99,6 +99,7 @@ pub(crate) async fn read_stack(
         template: root,
         tags: deploy.tags,
         termination_protection: deploy.termination_protection,
+        role: deploy.role.map(|role| role.to_string()),
         ..StackDescription::default()
     };
     remove("", &mut stack.template)?;

@@ -52,7 +52,7 @@ impl<'a> RunPlans<'a> {
         config: &'a RunConfig,
         stacks: &[StackRef],
     ) -> Result<Self> {
-        let view = View::of_run(invocation, run, config.deploy()?);
+        let view = View::ahead_of_run(invocation, run, config.deploy()?);
         let read =
             |stack| read::stack(invocation, run, stack, config, config.early_lookups(&StackRef::key(stack)));
         let mut unplanned = Error::collect(each(stacks, read).await)?;

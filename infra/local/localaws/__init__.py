@@ -10,8 +10,9 @@ REQUIRED_MINISTACK = "1.5.33"
 def install() -> None:
     """Applies all corrections. Call it once, after the environment is set and before the server starts."""
     from . import (admin, cloudcontrol, cloudformation, code_updates, codebuild, durations, ec2, ecr, events,
-                   exports, expressions, function_logs, functions, guardrails, iam, kms, provisioners, quotas, rds, recent,
-                   rollback_triggers, rotation, runtimes, s3, sns, speed, sqs, ssm, stack_policy, stepfunctions, waits)
+                   exports, expressions, function_logs, functions, guardrails, handler_roles, iam, kms, provisioners, quotas, rds, recent,
+                   rollback_triggers, rotation, runtimes, s3, sns, speed, sqs, ssm, stack_policy, stepfunctions,
+                   sts, waits)
 
     speed.install()
     provisioners.install()
@@ -31,6 +32,8 @@ def install() -> None:
     expressions.install()
     events.install()
     cloudcontrol.install()
+    handler_roles.install()
+    sts.install()
     cloudformation.install()
     exports.install()
     stack_policy.install()

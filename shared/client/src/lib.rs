@@ -28,6 +28,8 @@ mod stacks;
 mod upload;
 
 use aws_config::SdkConfig;
+use aws_config::sts::AssumeRoleProvider;
+use aws_credential_types::provider::SharedCredentialsProvider;
 use cdkd_core::Code;
 use cdkd_core::name::Region;
 use cdkd_http::Failure;
@@ -81,6 +83,23 @@ impl Client {
             s3: aws_sdk_s3::Client::new(config),
             states: aws_sdk_sfn::Client::new(config),
         })
+    }
+
+    /// Returns a client of the cdkd in another account, with a role that `cdkdctl install --trust` has created there. `role`
+    /// is its path and name without the region, such as `/cdkd-deployer`.
+    ///
+    /// # Errors
+    /// Fails if the role cannot be assumed. STS does not say whether it is missing or has no trust.
+    pub async fn abroad(&self, account: &str, role: &str) -> Result<Self> {
+        let arn = format!("arn:{}:iam::{account}:role{role}-{}", self.region.partition().name, self.region);
+        let provider =
+            AssumeRoleProvider::builder(&arn).session_name("cdkdctl").configure(&self.config).build().await;
+        // The provider would hide the answer of STS behind that of the first request.
+        let trial =
+            aws_sdk_sts::Client::new(&self.config).assume_role().role_arn(&arn).role_session_name("cdkdctl");
+        trial.send().await.map_err(|error| Error::of_sdk(&error, &format!("assume the role {arn}")))?;
+        let config = self.config.to_builder().credentials_provider(SharedCredentialsProvider::new(provider));
+        Self::of(&config.build()).await
     }
 
     /// Returns the name of one of cdkd's buckets, such as `cdkd-runs-123456789012-eu-west-1`.

@@ -268,6 +268,7 @@ impl World {
     pub fn unplanned(&self, played: &Played<'_>) -> Result<UnplannedStack> {
         let Stack { key, record, .. } = &self.stacks[played.run.stack];
         let config = StackConfig {
+            role: None,
             stack: key.stack.clone(),
             region: key.region.clone(),
             parameters: GivenParameters::default(),

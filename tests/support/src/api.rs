@@ -180,6 +180,11 @@ impl Api {
         Ok(Self { user: Some((field("AccessKeyId"), field("SecretAccessKey"))), ..self.clone() })
     }
 
+    /// Returns the id and the secret of the key with which requests are signed.
+    pub(crate) fn access_key(&self) -> (&str, &str) {
+        self.user.as_ref().map_or((self.account.as_str(), "test"), |(key, secret)| (key, secret))
+    }
+
     /// Returns the same client for another region.
     #[must_use]
     pub fn in_region(&self, region: &str) -> Self {
@@ -283,8 +288,7 @@ impl Api {
         request: &mut Request<Full<Bytes>>,
         body: &[u8],
     ) -> std::result::Result<(), Box<dyn std::error::Error>> {
-        let (key, secret) =
-            self.user.as_ref().map_or((self.account.as_str(), "test"), |(key, secret)| (key, secret));
+        let (key, secret) = self.access_key();
         let identity = Credentials::new(key, secret, None, None, "local").into();
         let mut settings = SigningSettings::default();
         let mut payload = SignableBody::Bytes(body);

@@ -65,8 +65,8 @@ impl Api {
             .env("AWS_SHARED_CREDENTIALS_FILE", "/dev/null")
             .env("AWS_ENDPOINT_URL", self.endpoint())
             .env("AWS_REGION", self.region())
-            .env("AWS_ACCESS_KEY_ID", self.account())
-            .env("AWS_SECRET_ACCESS_KEY", "test")
+            .env("AWS_ACCESS_KEY_ID", self.access_key().0)
+            .env("AWS_SECRET_ACCESS_KEY", self.access_key().1)
             // A profile in the developer's `~/.cdk.json` would win over these credentials.
             .env("HOME", workspace::target())
             .current_dir(workspace::root())

@@ -22,6 +22,7 @@ impl Provider for ServiceProvider<'_> {
             let task = call.task(&states, self.0.place());
             let (type_name, identifier) = (task.type_name, task.identifier);
             let request = async {
+                services.check_may_change(type_name)?;
                 if body[WITH_OPTIONS].is_object() {
                     let snapshot = deletes::snapshot_name(
                         session.key.stack.as_str(),

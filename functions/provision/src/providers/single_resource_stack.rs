@@ -109,8 +109,8 @@ impl<'s> StackProvider<'s> {
     }
 
     fn stacks(&self) -> SingleResourceStacks<'s> {
-        let Session { invocation, key, run, .. } = self.context.session;
-        SingleResourceStacks { invocation, key, run, margin: self.context.margin }
+        let Session { key, run, .. } = self.context.session;
+        SingleResourceStacks { invocation: &self.context.acting, key, run, margin: self.context.margin }
     }
 
     /// Completes an answer, and masks the secrets in its message. CloudFormation never shows those to which a template refers.

@@ -18,6 +18,8 @@ pub struct Settings {
     pub other_buckets: Vec<String>,
     /// The role with which Cloud Control acts.
     pub exec_role: Option<String>,
+    /// The ARNs, or patterns for them, of the roles that stacks may name instead. Only `read-assembly` and `provision` get them.
+    pub stack_roles: Vec<String>,
     /// Whether services are called directly where Cloud Control would wait. They always are for types that it
     /// does not support.
     pub service_calls: bool,
@@ -57,6 +59,7 @@ impl Settings {
                 .unwrap_or_else(|| format!("cdkd-runs-{account}-{region}")),
             other_buckets: list("CDKD_OTHER_BUCKETS").unwrap_or_default(),
             exec_role: variable("CDKD_EXEC_ROLE"),
+            stack_roles: list("CDKD_STACK_ROLES").unwrap_or_default(),
             service_calls: variable("CDKD_SERVICE_CALLS").is_none_or(|calls| calls == "on"),
             permission_delay: Duration::from_secs(
                 variable("CDKD_PERMISSION_DELAY").and_then(|seconds| seconds.parse().ok()).unwrap_or(10),

@@ -582,6 +582,7 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
             tags: tags.collect::<Map<_, _>>(),
             termination_protection: stack.enable_termination_protection().unwrap_or_default(),
             notification_arns: stack.notification_arns().to_vec(),
+            role: stack.role_arn.clone(),
             exports: exports.collect(),
             rollback_triggers,
             nested: try_join_all(nested).await?.into_iter().collect(),

@@ -10,3 +10,4 @@ pub mod schedules;
 mod secret_identifiers;
 pub mod service_apis;
 pub mod single_resource_stacks;
+mod stack_role;

@@ -18,7 +18,7 @@ use aws_smithy_types::error::ErrorMetadata;
 use base64::Engine as _;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::lifecycle::provider::call_service;
-use cdkd_core::name::{Account, Region};
+use cdkd_core::name::{Account, Region, RoleArn};
 use cdkd_core::protocol::routing::reading;
 use cdkd_core::protocol::step::{Answer, Progress};
 use cdkd_core::resource_types::Service;
@@ -42,6 +42,8 @@ const NOT_LIVE_YET: Duration = Duration::from_millis(100);
 pub struct ServiceApis {
     /// The configuration with the credentials of the role.
     config: SdkConfig,
+    /// The role of a stack, if it trusts only CloudFormation. The APIs are then only read, with the role of cdkd.
+    closed_role: Option<RoleArn>,
 }
 
 impl ServiceApis {
@@ -52,12 +54,37 @@ impl ServiceApis {
             .credentials_provider(provider)
             .identity_cache(IdentityCache::lazy().build())
             .time_source(SharedTimeSource::new(SystemTimeSource::new()));
-        Rc::new(Self { config: config.build() })
+        Rc::new(Self { config: config.build(), closed_role: None })
     }
 
     /// Returns the APIs for a function that only reads, with its own role.
     pub fn with_own_role(config: &SdkConfig) -> Rc<Self> {
-        Rc::new(Self { config: config.clone() })
+        Rc::new(Self { config: config.clone(), closed_role: None })
+    }
+
+    /// Returns the APIs for a stack with a role of its own. `own` is the configuration of the function.
+    pub(crate) async fn for_stack(&self, own: &SdkConfig, role: &RoleArn) -> cdkd_core::Result<Rc<Self>> {
+        match (AssumedRole { config: own.clone(), role: role.to_string() }).assume().await {
+            Ok(_) => Ok(Self::new(own, role.to_string())),
+            Err(failure) if failure.code == "AccessDenied" => {
+                Ok(Rc::new(Self { config: self.config.clone(), closed_role: Some(role.clone()) }))
+            }
+            Err(failure) => Err(failure.into_error(&format!("assume the role {role}"))),
+        }
+    }
+
+    /// Refuses to change a resource with more rights than its stack has.
+    pub fn check_may_change(&self, type_name: &str) -> Answer<()> {
+        let Some(role) = &self.closed_role else { return Ok(()) };
+        let message = format!(
+            "Cloud Control cannot make this change, and the stack's role {role} does not trust the role of `cdkd-provision`"
+        );
+        let failure = Failure { status: Some(403), code: "RoleNotAssumable".to_owned(), message };
+        Err(refused(&failure, &format!("change a resource of type {type_name}")))
+    }
+
+    pub(crate) const fn only_reads(&self) -> bool {
+        self.closed_role.is_some()
     }
 
     /// Carries out a task to its end.
@@ -165,32 +192,37 @@ struct AssumedRole {
     role: String,
 }
 
+impl AssumedRole {
+    async fn assume(&self) -> Result<Credentials, Failure> {
+        let form = form_urlencoded::Serializer::new(String::new())
+            .append_pair("Action", "AssumeRole")
+            .append_pair("Version", "2011-06-15")
+            .append_pair("RoleArn", &self.role)
+            .append_pair("RoleSessionName", "cdkd")
+            .finish();
+        let region = self.config.region().and_then(|region| region.as_ref().parse::<Region>().ok());
+        let region = region.ok_or_else(Failure::unreadable)?;
+        let answer =
+            http::form(&clients::patient(&self.config, &region), &region, "sts", form).await?.xml()?;
+        let given = &answer["AssumeRoleResult"]["Credentials"];
+        let text = |name: &str| given[name].as_str().unwrap_or_default().to_owned();
+        let expires = DateTime::from_str(&text("Expiration"), Format::DateTime);
+        let expires = expires.ok().and_then(|time| SystemTime::try_from(time).ok());
+        let token = Some(text("SessionToken"));
+        Ok(Credentials::new(text("AccessKeyId"), text("SecretAccessKey"), token, expires, "cdkd-exec"))
+    }
+}
+
 impl ProvideCredentials for AssumedRole {
     fn provide_credentials<'a>(&'a self) -> future::ProvideCredentials<'a>
     where
         Self: 'a,
     {
         future::ProvideCredentials::new(async {
-            let form = form_urlencoded::Serializer::new(String::new())
-                .append_pair("Action", "AssumeRole")
-                .append_pair("Version", "2011-06-15")
-                .append_pair("RoleArn", &self.role)
-                .append_pair("RoleSessionName", "cdkd")
-                .finish();
-            let region = self.config.region().and_then(|region| region.as_ref().parse::<Region>().ok());
-            let region = region.ok_or_else(|| CredentialsError::not_loaded("there is no region"))?;
-            let answer = http::form(&clients::patient(&self.config, &region), &region, "sts", form).await;
-            let answer = answer.map_err(|failure| {
+            self.assume().await.map_err(|failure| {
                 let what = format!("the role {} cannot be assumed: {}", self.role, failure.message);
                 CredentialsError::provider_error(what)
-            })?;
-            let answer = xml::read(&answer.body).map_err(CredentialsError::unhandled)?;
-            let given = &answer["AssumeRoleResult"]["Credentials"];
-            let text = |name: &str| given[name].as_str().unwrap_or_default().to_owned();
-            let expires = DateTime::from_str(&text("Expiration"), Format::DateTime);
-            let expires = expires.ok().and_then(|time| SystemTime::try_from(time).ok());
-            let token = Some(text("SessionToken"));
-            Ok(Credentials::new(text("AccessKeyId"), text("SecretAccessKey"), token, expires, "cdkd-exec"))
+            })
         })
     }
 }
@@ -375,7 +407,7 @@ mod tests {
 
     fn apis<'a>(answers: impl IntoIterator<Item = Option<(u16, &'a str)>>) -> (ServiceApis, Script) {
         let (config, script) = scripted(answers);
-        (ServiceApis { config }, script)
+        (ServiceApis { config, closed_role: None }, script)
     }
 
     async fn carry_out(

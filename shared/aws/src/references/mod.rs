@@ -9,6 +9,7 @@ pub mod proxy;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::time::Duration;
 
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region, RoleArn};
@@ -18,6 +19,7 @@ use cdkd_core::references::extract::{self, RecordReferences};
 use cdkd_core::references::forecast::{Ahead, Forecast};
 use cdkd_core::references::imported::{Foreign, Imported};
 use cdkd_core::references::index::{self, Index};
+use cdkd_core::references::pending::PendingOutputs;
 use cdkd_core::references::resolve::{self, Resolver};
 use cdkd_core::references::scan::{self, Scan};
 use cdkd_core::run::Run;
@@ -87,6 +89,9 @@ fn not_asked(error: Error, why: &str) -> Error {
     error.detail("cloudFormation", why)
 }
 
+/// How often a role is tried that may be new, once a second.
+const NEW_ROLE_TRIES: u32 = 15;
+
 /// The result of reading a record, which may not exist.
 type Read = Rc<Result<Option<Loaded>>>;
 
@@ -103,6 +108,9 @@ pub struct View<'a> {
     /// The run whose documents keep the exports of CloudFormation. It is `None` if CloudFormation is not
     /// asked.
     fallback: Option<&'a Run>,
+    pending: PendingOutputs,
+    /// Whether the pending outputs count as not known yet.
+    is_before_pending: bool,
     /// The exports of CloudFormation in the regions for which it was asked.
     foreign: RefCell<BTreeMap<Region, Rc<Answer<Published>>>>,
 }
@@ -117,6 +125,8 @@ impl<'a> View<'a> {
             estate: OnceCell::new(),
             locks: OnceCell::new(),
             fallback: None,
+            pending: PendingOutputs::default(),
+            is_before_pending: false,
             foreign: RefCell::default(),
         }
     }
@@ -129,7 +139,16 @@ impl<'a> View<'a> {
     /// Creates a view that asks CloudFormation for what no record has, unless the options of the run forbid
     /// it.
     pub fn of_run(invocation: &'a Invocation, run: &'a Run, task: &DeployTask) -> Self {
-        Self { fallback: task.cfn_fallback.then_some(run), ..Self::new(invocation) }
+        Self {
+            fallback: task.cfn_fallback.then_some(run),
+            pending: task.pending_outputs.clone(),
+            ..Self::new(invocation)
+        }
+    }
+
+    /// Creates the view for the plans of a whole run, which may be made before other accounts are deployed.
+    pub fn ahead_of_run(invocation: &'a Invocation, run: &'a Run, task: &DeployTask) -> Self {
+        Self { is_before_pending: true, ..Self::of_run(invocation, run, task) }
     }
 
     /// Finds the values that a template imports or reads from other stacks.
@@ -166,10 +185,15 @@ impl<'a> View<'a> {
         }
         let mut outputs = Vec::new();
         let mut through: BTreeMap<(&RoleArn, &RecordKey), Vec<&OutputRead>> = BTreeMap::new();
+        let account = self.invocation.settings.account.as_str();
         for read in reads.outputs.keys() {
             // All stacks that this run deploys are in this account.
-            let abroad = read.abroad(self.invocation.settings.account.as_str()).is_some();
-            let ahead = if abroad { None } else { forecast.output(own, &read.source, &read.output)? };
+            let ahead = if read.abroad(account).is_none() {
+                forecast.output(own, &read.source, &read.output)?
+            } else {
+                (self.is_before_pending && self.pending.has(read, account))
+                    .then(|| Ahead::After(read.source.clone()))
+            };
             match (ahead, &read.role) {
                 (Some(Ahead::Value(found)), _) => {
                     imported.outputs.insert(read.clone(), found);
@@ -182,7 +206,16 @@ impl<'a> View<'a> {
             }
         }
         for ((role, source), reads) in through {
-            self.read_through(own, role, source, &reads, &mut imported).await?;
+            // The role may have been created a moment ago, and IAM takes a while to spread that.
+            let mut tries =
+                if reads.iter().any(|read| self.pending.has(read, account)) { NEW_ROLE_TRIES } else { 1 };
+            while let Err(error) = self.read_through(own, role, source, &reads, &mut imported).await {
+                tries -= 1;
+                if tries == 0 || error.code() != Code::AccessDenied {
+                    return Err(error);
+                }
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
         }
         self.load(outputs.iter().map(|read| read.source.clone()).collect()).await;
         for read in outputs {

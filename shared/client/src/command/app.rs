@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use cdkd_client::Result;
+use cdkd_core::assembly::Request;
+use cdkd_core::assembly::accounts::{Accounts, split};
 use cdkd_core::assembly::manifest::{ArtifactKind, Manifest};
 use cdkd_core::assembly::path::resolve;
 use cdkd_core::assembly::source::{Source as _, ZipBytes};
@@ -161,16 +163,30 @@ impl App {
 
     /// Reads which stacks the synthesized app has.
     pub fn all_stacks(&self) -> Result<Assembly> {
-        let zip = self.zip()?;
-        let zip = zip.as_deref().map(ZipBytes::new).transpose()?;
+        self.stacks_in(self.zip()?.as_deref().map(ZipBytes::new).transpose()?.as_ref())
+    }
+
+    /// Returns the runs for a request that concerns other accounts. `zip` is what [`Self::zip`] has returned.
+    pub fn accounts(&self, zip: Option<&[u8]>, request: &Request) -> Result<Option<Accounts>> {
+        // The run says what is wrong with an assembly.
+        let Ok(zip) = zip.map(ZipBytes::new).transpose() else { return Ok(None) };
+        let Ok(assembly) = self.stacks_in(zip.as_ref()) else { return Ok(None) };
+        Ok(split(&assembly, request, &|path| self.document(zip.as_ref(), path).ok().flatten())?)
+    }
+
+    fn document(&self, zip: Option<&ZipBytes<'_>>, path: &str) -> Result<Option<Vec<u8>>> {
+        Ok(match zip {
+            Some(zip) => zip.document(path)?,
+            None => std::fs::read(self.assembly.join(path)).ok(),
+        })
+    }
+
+    fn stacks_in(&self, zip: Option<&ZipBytes<'_>>) -> Result<Assembly> {
         let (mut manifests, mut folders) = (Vec::new(), vec![String::new()]);
         while let Some(folder) = folders.pop() {
             let path = resolve(&folder, "manifest.json")?;
-            let bytes = match &zip {
-                Some(zip) => zip.document(&path)?,
-                None => std::fs::read(self.assembly.join(&path)).ok(),
-            };
-            let bytes = bytes
+            let bytes = self
+                .document(zip, &path)?
                 .ok_or_else(|| Error::new(Code::InvalidAssembly, format!("the assembly has no `{path}`")))?;
             let manifest = Manifest::parse(&to_utf8(bytes), &folder)?;
             let inner = manifest.artifacts.values().filter_map(|artifact| match &artifact.kind {

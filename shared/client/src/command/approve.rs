@@ -85,8 +85,10 @@ fn needs_review(input: &StartDeploy) -> bool {
 
 /// Deploys at once if nobody has to look at the plan. Otherwise plans first.
 pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Terminal) -> Result<Ended> {
-    let plans_first =
-        approver.asks(terminal) || approver.demanded() != Approval::Never || needs_review(&request.input);
+    let plans_first = approver.asks(terminal)
+        || approver.demanded() != Approval::Never
+        || needs_review(&request.input)
+        || request.has_other_accounts();
     if request.input.plan_id.is_some() || !plans_first {
         return request.deploy(terminal).await;
     }

@@ -112,6 +112,9 @@ impl Deploy {
             request.print(output, terminal);
             return Ok(None);
         }
+        if !self.watch {
+            Box::pin(self.what.reach_accounts(&mut request, terminal)).await?;
+        }
         let ended = Box::pin(deploy(&mut request, approver, terminal)).await?;
         let outputs = show::outputs_of_stacks(&ended.result);
         let written = outputs_file.map_or(Ok(()), |file| write(&file, &format!("{outputs:#}\n")));

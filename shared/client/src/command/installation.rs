@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use cdkd_client::{Client, InstallOptions, Installation, Machine, Package, Result};
 use cdkd_core::Code;
+use cdkd_core::name::Account;
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -20,6 +21,9 @@ pub struct Install {
     /// A parameter of the installation, as `infra/template.yaml` describes them
     #[arg(long = "parameter", short, value_name = "NAME=VALUE", value_parser = assignment)]
     parameters: Vec<(String, String)>,
+    /// An account that may plan and deploy here. These replace the accounts that were trusted before
+    #[arg(long, value_name = "ACCOUNT", value_delimiter = ',', value_parser = account)]
+    trust: Vec<String>,
     /// The role with which CloudFormation creates the resources of cdkd
     #[arg(long, value_name = "ARN")]
     role_arn: Option<String>,
@@ -37,9 +41,17 @@ pub struct Install {
     yes: bool,
 }
 
+fn account(text: &str) -> std::result::Result<String, String> {
+    text.parse::<Account>()
+        .map(|account| account.to_string())
+        .map_err(|_| "write the twelve digits of an account".to_owned())
+}
+
 impl Install {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let mut parameters: BTreeMap<String, String> = self.parameters.iter().cloned().collect();
+        parameters
+            .extend((!self.trust.is_empty()).then(|| ("TrustedAccounts".to_owned(), self.trust.join(","))));
         let may_build = |question: &str| match (output.print, self.yes) {
             (true, _) => Err(not_built("`--print` does not build them")),
             (_, true) => Ok(true),
@@ -73,6 +85,12 @@ impl Install {
                     "cdkd creates resources with a role of its own, `cdkd-exec`, which gets AdministratorAccess. \
                      `--parameter ExecPolicies=ARN,…` gives it less.",
                 );
+            }
+            if !self.trust.is_empty() {
+                let accounts = self.trust.join(", ");
+                terminal.note(&format!(
+                    "Whoever may assume roles in {accounts} can then create here whatever cdkd can."
+                ));
             }
             let place = format!("account {}, region {}", client.account, client.region);
             if !terminal.confirm(&format!("{verb} cdkd {} in {place}?", package.version()))? {

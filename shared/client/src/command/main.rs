@@ -5,6 +5,7 @@
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command line tool talks to its terminal")]
 
 mod account;
+mod accounts;
 mod adopt;
 mod app;
 mod approve;
@@ -16,6 +17,7 @@ mod find_package;
 mod follow;
 mod installation;
 mod interrupt;
+mod merge;
 mod outputs;
 mod plan;
 mod print;

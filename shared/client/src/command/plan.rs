@@ -47,6 +47,7 @@ impl Plan {
             request.print(output, terminal);
             return Ok(());
         }
+        Box::pin(self.what.reach_accounts(&mut request, terminal)).await?;
         let ended = Box::pin(request.plan(terminal)).await?;
         let shown = ended.shown();
         // The plan of a run that fails because of changes is in its documents all the same.

@@ -4,14 +4,18 @@ use std::path::Path;
 
 use cdkd_client::{Assembly, Client, Machine, Result};
 use cdkd_core::Code;
-use cdkd_core::assembly::input::ALL_STACKS;
+use cdkd_core::assembly;
+use cdkd_core::assembly::accounts::{AccountPlan, AccountRun, Accounts};
+use cdkd_core::assembly::input::{ALL_STACKS, StackValues};
 use cdkd_core::input::execution::{Adoption, StartDeploy};
 use cdkd_core::input::moves::MoveResources;
 use cdkd_core::input::options::{OnDataLoss, OnExportChange, OnExportRemoval};
+use cdkd_core::name::Account;
 use clap::Args;
 use serde_json::{Map, Value, json};
 
 use crate::account::connect_in;
+use crate::accounts::{Installations, check_input};
 use crate::app::App;
 use crate::follow::{Ended, follow};
 use crate::select::{OfApp, top_level};
@@ -83,6 +87,16 @@ pub struct What {
     /// Keeps exports that the app no longer has, with their resources, for the stacks that import them
     #[arg(long)]
     retire_exports: bool,
+    /// The `RolePath` of the installations in other accounts
+    #[arg(long, value_name = "PATH", value_parser = role_path)]
+    role_path: Option<String>,
+}
+
+fn role_path(text: &str) -> std::result::Result<String, String> {
+    let is_path = text.starts_with('/') && text.ends_with('/');
+    is_path
+        .then(|| text.to_owned())
+        .ok_or_else(|| "write it between slashes, such as `/platform/`".to_owned())
 }
 
 pub fn parameter(text: &str) -> std::result::Result<(String, String), String> {
@@ -109,11 +123,33 @@ pub struct Request {
     pub app: Option<App>,
     /// What still has to be uploaded.
     upload: Option<Upload>,
+    /// There are none if only the account of the client is concerned.
+    installations: Option<Installations>,
+    /// What each of these has to plan.
+    runs: Vec<AccountRun>,
 }
 
-enum Upload {
+pub enum Upload {
     Folder(Assembly),
     Zip(Vec<u8>),
+}
+
+impl Upload {
+    /// Uploads the app, and returns its address.
+    pub async fn send(&self, client: &Client, only_plans: bool, terminal: &Terminal) -> Result<String> {
+        terminal.status("uploading the cloud assembly");
+        let tell = terminal.meter();
+        let below = async |prefix: &str| match self {
+            Self::Folder(assembly) => client.upload_below(prefix, assembly, &tell).await,
+            Self::Zip(zip) => client.upload_zip_below(prefix, zip.clone(), &tell).await,
+        };
+        let address = match below("").await {
+            Err(error) if only_plans && error.code == Code::AccessDenied.name() => below(ONLY_PLANS).await?,
+            other => other?,
+        };
+        terminal.detail(&format!("the assembly is {address}"));
+        Ok(address)
+    }
 }
 
 impl Which {
@@ -140,7 +176,14 @@ impl Which {
         input.options.use_cdk_bootstrap_assets =
             (self.use_cdk_bootstrap_assets || app.uses_cdk_bootstrap_assets()?).then_some(true);
         show::person(&client.caller).clone_into(&mut input.started_by);
-        Ok(Request { client, input, app: Some(app), upload: Some(upload) })
+        Ok(Request {
+            client,
+            input,
+            app: Some(app),
+            upload: Some(upload),
+            installations: None,
+            runs: Vec::new(),
+        })
     }
 }
 
@@ -172,6 +215,34 @@ impl What {
         self.which.request(input, output, terminal).await
     }
 
+    /// Extends a request to the other accounts that its stacks or its plan concern, and makes sure that all can be reached.
+    pub async fn reach_accounts(&self, request: &mut Request, terminal: &Terminal) -> Result<()> {
+        let (runs, accounts, are_required): (_, Vec<Account>, _) = if let Some(id) = &request.input.plan_id {
+            let Some(plans) = AccountPlan::parse(id)? else { return Ok(()) };
+            (Vec::new(), plans.into_iter().map(|plan| plan.account).collect(), true)
+        } else {
+            let Some(Accounts { runs, are_required }) = request.accounts()? else { return Ok(()) };
+            let accounts = runs.iter().map(|run| run.account.clone()).collect();
+            (runs, accounts, are_required)
+        };
+        let roles = (self.role_path.as_deref().unwrap_or("/"), request.input.options.dry_run);
+        match Installations::connect(&request.client, &accounts, roles).await? {
+            // Those who trust no account deploy each with credentials of its own.
+            (reached, Some(error)) if !are_required && reached.are_only(&request.client) => {
+                terminal.announce(&format!(
+                    "Stacks of other accounts are left out, because {}.",
+                    error.message()
+                ));
+            }
+            (_, Some(error)) => return Err(error.into()),
+            (reached, None) => {
+                check_input(&runs, &request.input)?;
+                (request.installations, request.runs) = (Some(reached), runs);
+            }
+        }
+        Ok(())
+    }
+
     const fn on_data_loss(&self) -> OnDataLoss {
         if self.refuse_data_loss { OnDataLoss::Refuse } else { OnDataLoss::Allow }
     }
@@ -185,7 +256,14 @@ impl What {
         };
         input.options.on_data_loss = self.on_data_loss();
         let allow_data_loss = self.allow_data_loss.clone();
-        if *self != (Self { refuse_data_loss: self.refuse_data_loss, allow_data_loss, ..Self::default() }) {
+        if *self
+            != (Self {
+                refuse_data_loss: self.refuse_data_loss,
+                allow_data_loss,
+                role_path: self.role_path.clone(),
+                ..Self::default()
+            })
+        {
             let error = cdkd_core::Error::new(
                 Code::InvalidInput,
                 "a plan has its app, its stacks and its parameters already",
@@ -196,7 +274,7 @@ impl What {
         }
         let client = connect_in(None, output, terminal).await?;
         show::person(&client.caller).clone_into(&mut input.started_by);
-        Ok(Request { client, input, app: None, upload: None })
+        Ok(Request { client, input, app: None, upload: None, installations: None, runs: Vec::new() })
     }
 }
 
@@ -215,6 +293,27 @@ fn moves(given: &[String]) -> Result<Option<MoveResources>> {
 }
 
 impl Request {
+    fn accounts(&self) -> Result<Option<Accounts>> {
+        let (Some(app), input) = (&self.app, &self.input) else { return Ok(None) };
+        let request = assembly::Request {
+            stacks: input.stacks.clone(),
+            exclusively: input.options.exclusively,
+            region: input.region.as_deref().map_or_else(|| Ok(self.client.region.clone()), str::parse)?,
+            account: self.client.account.parse()?,
+            parameters: StackValues::read("parameters", &input.parameters)?,
+            publish_only: false,
+        };
+        let zip = match &self.upload {
+            Some(Upload::Zip(zip)) => Some(zip.as_slice()),
+            _ => None,
+        };
+        app.accounts(zip, &request)
+    }
+
+    pub const fn has_other_accounts(&self) -> bool {
+        self.installations.is_some()
+    }
+
     /// Returns a setting of the app, or of that in the current folder.
     pub fn setting<T>(&self, get: impl FnOnce(&Settings) -> Result<T>) -> Result<T> {
         match &self.app {
@@ -243,29 +342,29 @@ impl Request {
     /// Uploads the app, unless that is done.
     pub async fn upload(&mut self, terminal: &Terminal) -> Result<()> {
         let Some(upload) = self.upload.take() else { return Ok(()) };
-        terminal.status("uploading the cloud assembly");
-        let tell = terminal.meter();
-        let below = async |prefix: &str| match &upload {
-            Upload::Folder(assembly) => self.client.upload_below(prefix, assembly, &tell).await,
-            Upload::Zip(zip) => self.client.upload_zip_below(prefix, zip.clone(), &tell).await,
-        };
-        let address = match below("").await {
-            Err(error) if self.input.options.dry_run && error.code == Code::AccessDenied.name() => {
-                below(ONLY_PLANS).await?
-            }
-            other => other?,
-        };
-        terminal.detail(&format!("the assembly is {address}"));
-        self.input.assembly = Some(address);
+        self.input.assembly = Some(upload.send(&self.client, self.input.options.dry_run, terminal).await?);
         Ok(())
     }
 
     pub async fn plan(&mut self, terminal: &Terminal) -> Result<Ended> {
+        if let (Some(installations), Some(upload)) = (&self.installations, &self.upload) {
+            return Box::pin(installations.plan(&self.runs, (&self.input, upload), terminal)).await;
+        }
         Box::pin(self.upload(terminal)).await?;
         follow(&self.client, &self.client.start_plan(&self.input).await?, terminal).await
     }
 
     pub async fn deploy(&mut self, terminal: &Terminal) -> Result<Ended> {
+        if let Some(installations) = &self.installations {
+            let plans =
+                AccountPlan::parse(self.input.plan_id.as_deref().unwrap_or_default())?.ok_or_else(|| {
+                    cdkd_core::Error::new(
+                        Code::StackNotFound,
+                        "no account has a stack with resources to deploy",
+                    )
+                })?;
+            return Box::pin(installations.deploy(&plans, &self.input, terminal)).await;
+        }
         Box::pin(self.upload(terminal)).await?;
         follow(&self.client, &self.client.start(Machine::Deploy, &json!(self.input)).await?, terminal).await
     }

@@ -29,7 +29,8 @@ pub fn summary(result: &Value, terminal: &Terminal) -> String {
         let counts = stack["counts"].as_object().into_iter().flatten();
         let counts: Vec<String> = counts.filter_map(|(operation, count)| counted(operation, count)).collect();
         let counts = if counts.is_empty() { String::new() } else { format!(" ({})", counts.join(", ")) };
-        lines.push(format!("{name} {region}: {}{counts}\n", terminal.paint_result(color, outcome)));
+        let account = stack["account"].as_str().map(|account| format!("{account} ")).unwrap_or_default();
+        lines.push(format!("{name} {account}{region}: {}{counts}\n", terminal.paint_result(color, outcome)));
         for (output, value) in stack["outputs"].as_object().into_iter().flatten() {
             lines.push(format!("  {output} = {}\n", plain(value)));
         }

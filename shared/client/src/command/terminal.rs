@@ -45,6 +45,8 @@ pub struct Terminal {
     ci: bool,
     /// The lines at the bottom that change. Without a terminal, or if only results are printed, there are none.
     live: Option<ProgressBar>,
+    /// What stands before each line of the progress.
+    prefix: String,
     progress: OutputStyle,
     results: OutputStyle,
 }
@@ -130,11 +132,18 @@ impl Terminal {
         Self {
             quiet,
             live,
+            prefix: String::new(),
             verbose: output.verbose,
             ci: output.ci,
             progress: OutputStyle::of(&Term::stderr(), output.no_color),
             results: OutputStyle::of(&Term::stdout(), output.no_color),
         }
+    }
+
+    /// Returns a terminal for one of several runs at the same time. It has no lines that change.
+    pub fn of_account(&self, account: &str) -> Self {
+        self.clear();
+        Self { live: None, prefix: format!("{account}  "), ..*self }
     }
 
     /// Creates a terminal without colors, for tests.
@@ -172,7 +181,7 @@ impl Terminal {
 
     /// Prints a sentence to the standard error, even if no progress is shown.
     pub fn announce(&self, sentence: &str) {
-        self.log(&self.progress.render(&self.progress.fit(sentence)));
+        self.log(&self.progress.render(&self.progress.fit(&format!("{}{sentence}", self.prefix))));
     }
 
     /// Prints a sentence if `--verbose` asks for it.
@@ -226,7 +235,7 @@ impl Terminal {
     /// Prints a row of a table that grows with the progress. What does not fit on the line is cut off.
     pub fn row(&self, row: &str) {
         if !self.quiet {
-            self.log(&self.progress.cut(row));
+            self.log(&self.progress.cut(&format!("{}{row}", self.prefix)));
         }
     }
 

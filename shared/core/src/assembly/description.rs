@@ -27,6 +27,8 @@ pub struct StackDescription {
     pub tags: Map<String, Value>,
     pub termination_protection: bool,
     pub notification_arns: Vec<String>,
+    /// The ARN of the role that has changed its resources, if it has one of its own.
+    pub role: Option<String>,
     /// When CloudFormation has last updated the stack, in milliseconds since 1970, or 0 if it has only created it.
     pub last_update: i64,
     /// The names that the stack exports, each with the name of its output.
@@ -114,6 +116,7 @@ pub fn assembly(
             "properties": {
                 "stackName": stack, "templateFile": template, "parameters": found.parameters, "tags": found.tags,
                 "terminationProtection": found.termination_protection, "notificationArns": found.notification_arns,
+                "cloudFormationExecutionRoleArn": found.role,
             },
         });
         artifacts.insert(stack.to_string(), artifact);
@@ -144,6 +147,7 @@ mod tests {
     fn stack(template: Value, resources: &[(&str, &str)]) -> StackDescription {
         let resources = resources.iter().map(|(id, physical)| ((*id).to_owned(), (*physical).to_owned()));
         StackDescription {
+            role: None,
             stack_id: "arn:stack".into(),
             template,
             parameters: Map::from_iter([("Size".to_owned(), json!("2"))]),

@@ -17,6 +17,7 @@ use crate::input::moves::MoveResources;
 use crate::input::options::{LONGEST_WAIT, Options};
 use crate::input::{Form, forms, selection};
 use crate::name::{LogicalId, Region, StackName};
+use crate::references::pending::PendingOutputs;
 
 /// The input of `cdkd-deploy`.
 #[derive(Clone, Debug, PartialEq)]
@@ -37,6 +38,7 @@ pub struct DeployInput {
     pub allow_data_loss: Vec<String>,
     pub tags: BTreeMap<String, String>,
     pub notification_arns: Vec<String>,
+    pub pending_outputs: PendingOutputs,
     pub options: Options,
     /// The warnings about unknown fields.
     pub warnings: Vec<String>,
@@ -156,6 +158,7 @@ impl DeployInput {
             allow_data_loss: given.allow_data_loss,
             tags: given.stack_tags,
             notification_arns: given.notification_arns,
+            pending_outputs: given.pending_outputs,
             options: given.options,
             warnings,
         };
@@ -225,7 +228,7 @@ impl fmt::Display for Location {
 
 impl StackValues {
     /// Reads a field whose form is `{"Stack": {"Name": "value"}}`, or `{"Stack:Name": "value"}` as in the CDK CLI.
-    fn read(field: &str, given: &Map<String, Value>) -> Result<Self> {
+    pub fn read(field: &str, given: &Map<String, Value>) -> Result<Self> {
         let mut all: IndexMap<String, IndexMap<String, String>> = IndexMap::new();
         for (key, value) in given.iter().filter(|(_, value)| !value.is_null()) {
             let wrong = |expected| forms::DEPLOY.wrong_field(&format!("{field}.{key}"), expected);

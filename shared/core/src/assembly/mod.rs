@@ -7,6 +7,7 @@
 //!
 //! The formats are described by the JSON schemas in the npm package `@aws-cdk/cloud-assembly-schema`.
 
+pub mod accounts;
 pub mod asset_manifest;
 pub mod constructs;
 pub mod description;
@@ -27,6 +28,7 @@ pub mod select;
 pub mod selection;
 pub mod source;
 pub mod stack_policy;
+pub mod stack_role;
 pub mod tree;
 mod validation;
 pub mod zip;

@@ -18,12 +18,13 @@ use super::manifest::{ArtifactKind, Manifest, TemplateFacts};
 use super::metadata::{Level, Metadata};
 use super::nested::{NestedTemplate, nested_template_paths};
 use super::path::{folder, resolve};
-use super::select::{Request, StackSelector, StackToDeploy};
+use super::select::{Request, StackSelector, StackToDeploy, unnamed_stage};
 use super::selection::{MAX_LISTED, SelectedStack, Selection, pluralize, pseudo, sources};
 use super::tree::{Assembly, AssemblyStack};
 use super::{constructs, validation};
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::json::to_utf8;
+use crate::name::Account;
 use crate::state::tree::{id, key_of};
 use crate::template::{Links, ParameterSources, Template, links, yaml};
 
@@ -37,6 +38,8 @@ pub struct AssemblyReader {
     request: Request,
     /// The documents that have to be supplied next, by their canonical paths.
     needed: IndexMap<String, Purpose>,
+    /// The account of the stacks that name none, if that is not the one of the request.
+    home: Option<Account>,
     manifests: IndexMap<String, Manifest>,
     selector: Option<StackSelector>,
     documents: IndexMap<String, Vec<u8>>,
@@ -68,6 +71,7 @@ impl AssemblyReader {
             request,
             needed: IndexMap::from([("manifest.json".to_owned(), Purpose::Manifest(String::new()))]),
             manifests: IndexMap::new(),
+            home: None,
             selector: None,
             documents: IndexMap::new(),
             missing: BTreeSet::new(),
@@ -79,7 +83,16 @@ impl AssemblyReader {
     ///
     /// Fails as [`Self::supply`] and [`Self::finish`].
     pub fn read(request: Request, document: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Selection> {
-        let mut reader = Self::new(request);
+        Self::read_from(None, request, document)
+    }
+
+    /// Does the same as [`Self::read`] for somebody in the account `home`.
+    pub(super) fn read_from(
+        home: Option<&Account>,
+        request: Request,
+        document: impl Fn(&str) -> Option<Vec<u8>>,
+    ) -> Result<Selection> {
+        let mut reader = Self { home: home.cloned(), ..Self::new(request) };
         while let Some(path) = reader.needed.keys().next().cloned() {
             reader.supply(&path, document(&path))?;
         }
@@ -212,7 +225,12 @@ impl AssemblyReader {
             self.needed.extend(
                 (!self.request.publish_only).then(|| (validation::REPORT.to_owned(), Purpose::Report)),
             );
-            StackSelector::start(Assembly::from_manifests(&self.manifests)?, self.request.clone())?
+            let mut assembly = Assembly::from_manifests(&self.manifests)?;
+            for environment in assembly.stacks.iter_mut().map(|stack| &mut stack.artifact.environment) {
+                environment.account =
+                    environment.account.take().or_else(|| self.home.as_ref().map(Account::to_string));
+            }
+            StackSelector::start(assembly, self.request.clone())?
         };
         loop {
             self.request_documents_of_selected(&selector)?;
@@ -363,6 +381,7 @@ impl AssemblyReader {
             all.exports.extend(more.exports);
             all.imports.extend(more.imports);
             all.outputs.extend(more.outputs);
+            all.abroad.extend(more.abroad);
             all.parameters.extend(more.parameters);
             all.read_parameters.extend(more.read_parameters);
         }
@@ -422,12 +441,17 @@ impl AssemblyReader {
             tags,
             termination_protection: artifact.termination_protection,
             notification_arns: artifact.notification_arns,
+            execution_role: artifact.execution_role,
             template_url: artifact.template_url,
             dependencies: to_deploy.dependencies,
+            abroad: to_deploy.abroad,
             asset_manifests,
             legacy_assets: metadata.legacy_assets,
             constructs,
-            unnamed_stage: self.selector.as_ref().and_then(|selector| selector.unnamed_stage(stack)),
+            unnamed_stage: self
+                .selector
+                .as_ref()
+                .and_then(|selector| unnamed_stage(&selector.assembly, &self.request.stacks, stack)),
         })
     }
 }

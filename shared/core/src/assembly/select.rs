@@ -39,6 +39,8 @@ pub struct StackToDeploy {
     /// The stacks of the run that have to be deployed before this one, without those that follow from the
     /// dependencies of others.
     pub dependencies: Vec<RecordKey>,
+    /// The stacks of other accounts on which it depends or whose outputs it reads, as indices.
+    pub abroad: Vec<usize>,
 }
 
 /// Selects the stacks of a run in two steps. First it follows the dependencies that the manifests declare.
@@ -78,18 +80,6 @@ impl StackSelector {
     /// The stacks that are selected so far, as indices in [`Assembly::stacks`].
     pub fn selected(&self) -> impl Iterator<Item = usize> {
         self.selected.iter().copied()
-    }
-
-    /// Returns the stage of a stack, if the input names nothing in that stage. The CDK command line tool would not deploy it then.
-    pub fn unnamed_stage(&self, stack: &AssemblyStack) -> Option<String> {
-        let (stage, _) = stack.artifact.display_name.rsplit_once('/').filter(|_| !stack.folder.is_empty())?;
-        let mut named = self
-            .request
-            .stacks
-            .iter()
-            .filter(|pattern| *pattern != "*")
-            .flat_map(|pattern| find_stacks(&self.assembly, pattern));
-        (!named.any(|n| self.folder(n) == Some(&stack.folder))).then(|| stage.to_owned())
     }
 
     /// Whether the links of a stack are known, because its template has been read.
@@ -210,9 +200,20 @@ impl StackSelector {
                 key,
                 included_as_dependency,
                 dependencies,
+                abroad: self.abroad(*index, stack),
             }))
         };
         order.levels.iter().flatten().filter_map(to_deploy).collect()
+    }
+
+    fn abroad(&self, index: usize, stack: &AssemblyStack) -> Vec<usize> {
+        let is_needed = |other: &usize| {
+            let Some(account) = foreign_account(&self.assembly, &self.request, *other) else { return false };
+            let mut read = self.links.get(&index).into_iter().flat_map(|links| &links.abroad);
+            stack.dependencies.contains(other)
+                || read.any(|(of, key)| of.as_str() == account && self.key(*other).as_ref() == Some(key))
+        };
+        (0..self.assembly.stacks.len()).filter(is_needed).collect()
     }
 
     /// Returns the dependencies of every stack, from the manifests and from the templates.
@@ -350,6 +351,19 @@ impl StackSelector {
         }
         check_unique(&records)
     }
+}
+
+/// Returns the stage of a stack, if the patterns name nothing in that stage. The CDK command line tool would not deploy it then.
+pub(super) fn unnamed_stage(
+    assembly: &Assembly,
+    patterns: &[String],
+    stack: &AssemblyStack,
+) -> Option<String> {
+    let (stage, _) = stack.artifact.display_name.rsplit_once('/').filter(|_| !stack.folder.is_empty())?;
+    let named =
+        patterns.iter().filter(|pattern| *pattern != "*").flat_map(|pattern| find_stacks(assembly, pattern));
+    (!named.filter_map(|n| assembly.stacks.get(n)).any(|it| it.folder == stack.folder))
+        .then(|| stage.to_owned())
 }
 
 /// Finds the stacks that a name or glob names. A name is compared with stack names first, then with display
@@ -490,7 +504,7 @@ fn wrong_account(assembly: &Assembly, request: &Request, found: &[usize], what: 
         Code::WrongAccount,
         format!("{what} belongs to account {listed}; this cdkd deploys to {}", request.account),
     )
-    .hint("start the run in that account's cdkd, or synthesize with this account as `env.account`")
+    .hint("start the run in that account's cdkd, as `cdkdctl deploy` does, or synthesize with this account as `env.account`")
     .detail("accounts", accounts.into_iter().collect::<Vec<_>>())
 }
 

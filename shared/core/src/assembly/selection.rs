@@ -54,11 +54,15 @@ pub struct SelectedStack {
     pub tags: IndexMap<String, String>,
     pub termination_protection: bool,
     pub notification_arns: Vec<String>,
+    /// The role that CloudFormation would use. It contains placeholders.
+    pub execution_role: Option<String>,
     /// The address to which the CDK CLI would upload the template. It contains placeholders.
     pub template_url: Option<String>,
     /// The stacks of this selection that have to be deployed before this one, without those that follow from
     /// the dependencies of others.
     pub dependencies: Vec<RecordKey>,
+    /// The stacks of other accounts on which it depends, as indices in the assembly.
+    pub abroad: Vec<usize>,
     pub asset_manifests: Vec<AssetManifest>,
     /// The constructs that have assets of the legacy synthesizer.
     pub legacy_assets: Vec<String>,

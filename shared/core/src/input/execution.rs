@@ -14,6 +14,7 @@ use super::moves::MoveResources;
 use super::options::{Options, is_default};
 use super::{Form, check_fields, present};
 use crate::error::{Code, Error, Result};
+use crate::references::pending::PendingOutputs;
 
 /// Reads an input, and returns it with the warnings about unknown fields. A field that is `null` counts as absent.
 ///
@@ -46,9 +47,8 @@ pub fn read<T: DeserializeOwned>(input: &Value, form: &Form) -> Result<(T, Vec<S
 fn type_of(name: &str) -> &'static str {
     match name {
         "assembly" | "planId" | "region" => "a string",
-        "allowDataLoss" | "forget" | "notificationArns" | "recreate" | "retain" | "stacks" => {
-            "a list of strings"
-        }
+        "allowDataLoss" | "forget" | "notificationArns" | "pendingOutputs" | "recreate" | "retain"
+        | "stacks" => "a list of strings",
         "options" | "parameters" => "an object",
         "stackTags" => "a map of strings",
         "moveResources" => "`auto`, or an object with `auto`, `resources` or `environments`",
@@ -99,6 +99,8 @@ pub struct StartDeploy {
     /// Topics to notify beside those in the assembly.
     #[serde(skip_serializing_if = "is_default")]
     pub notification_arns: Vec<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub pending_outputs: PendingOutputs,
     #[serde(skip_serializing_if = "is_default")]
     pub options: Options,
     #[serde(skip_serializing_if = "is_default")]

@@ -18,6 +18,7 @@ pub const DEPLOY: Form = Form {
         "allowDataLoss",
         "stackTags",
         "notificationArns",
+        "pendingOutputs",
         "options",
         "options.dryRun",
         "options.fail",

@@ -18,6 +18,7 @@ pub mod forecast;
 pub mod imported;
 pub mod imports;
 pub mod index;
+pub mod pending;
 pub mod picture;
 pub mod proxy;
 pub mod resolve;

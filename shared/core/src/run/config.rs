@@ -14,8 +14,9 @@ use crate::assets::table::AssetRedirections;
 use crate::digest::Digest;
 use crate::error::{Cause, Code, Error, Result};
 use crate::input::options::{OnExportChange, Patience, Wait, is_default};
-use crate::name::{LogicalId, RecordKey, Region, StackName};
+use crate::name::{LogicalId, RecordKey, Region, RoleArn, StackName};
 use crate::plan::Retained;
+use crate::references::pending::PendingOutputs;
 use crate::state::tree::key_of;
 use crate::template::Lookups;
 
@@ -61,6 +62,8 @@ pub struct DeployTask {
     pub patience: Patience,
     #[serde(default, skip_serializing_if = "is_default")]
     pub review: Review,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pending_outputs: PendingOutputs,
     pub stacks: Vec<StackConfig>,
 }
 
@@ -106,6 +109,9 @@ pub struct StackConfig {
     pub tags: Map<String, Value>,
     pub termination_protection: bool,
     pub notification_arns: Vec<String>,
+    /// The role that changes the resources, if it is not that of cdkd.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<RoleArn>,
     pub templates: Templates,
     /// What CloudFormation has created, if the run takes the stack over.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -70,6 +70,7 @@ impl Evaluation {
                 parameters: tree.parameters(path, known)?.stored(),
                 tags: tree.tags(path, known)?,
                 termination_protection: root && bound.inputs.config.termination_protection,
+                role: bound.inputs.config.role.clone().filter(|_| root),
                 ..Deploy::default()
             };
             let reads = tree.reads(path, ValueSources::nothing())?;

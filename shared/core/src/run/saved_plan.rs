@@ -45,6 +45,10 @@ pub struct Basis {
     steps: Digest,
 }
 
+pub(crate) fn is_plan_id(id: &str) -> bool {
+    id.len() == ID_LENGTH && id.bytes().all(|digit| digit.is_ascii_hexdigit())
+}
+
 /// Returns the id of the plan that an input wants deployed.
 ///
 /// # Errors
@@ -54,8 +58,7 @@ pub fn requested_id(input: &Value) -> Result<Option<String>> {
         return Ok(None);
     }
     let (given, _) = read::<StartDeploy>(input, &forms::DEPLOY)?;
-    let is_id = |id: &String| id.len() == ID_LENGTH && id.bytes().all(|digit| digit.is_ascii_hexdigit());
-    let id = given.plan_id.clone().filter(is_id);
+    let id = given.plan_id.clone().filter(|id| is_plan_id(id));
     let id =
         id.ok_or_else(|| forms::DEPLOY.wrong_field("planId", "the 40 characters that a plan has printed"))?;
     let Options { dry_run, publish_only, .. } = given.options;

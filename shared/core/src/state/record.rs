@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use super::row::{Row, RowView};
 use crate::error::{Code, Error, Result};
-use crate::name::{RecordKey, Region};
+use crate::name::{RecordKey, Region, RoleArn};
 use crate::schema;
 use crate::value::same;
 
@@ -47,6 +47,8 @@ pub struct Deploy {
     pub parameters: Map<String, Value>,
     pub tags: Map<String, Value>,
     pub termination_protection: bool,
+    /// The role with which the resources were changed last, if it is not that of cdkd (rule U9).
+    pub role: Option<RoleArn>,
     /// For each export that the last successful deploy imported, the
     /// [`digest`](crate::references::extract::digest) of the value that the stack was built on.
     pub built_on: Map<String, Value>,
@@ -317,6 +319,7 @@ impl Record {
             parameters: object("parameters"),
             tags: object("tags"),
             termination_protection: flag("terminationProtection"),
+            role: deploy.get("role").and_then(|role| role.as_str()?.parse().ok()),
             built_on: object("builtOn"),
             former_names: object("formerNames"),
             has_accepted_changes: flag("acceptedChanges"),
@@ -349,6 +352,10 @@ impl Record {
             } else {
                 fields.shift_remove(name);
             }
+        }
+        match &deploy.role {
+            Some(role) => drop(fields.insert("role".into(), json!(role))),
+            None => drop(fields.shift_remove("role")),
         }
         self.set("deploy", Value::Object(fields));
     }

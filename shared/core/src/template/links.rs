@@ -15,7 +15,7 @@ use super::{
     conditions, holds,
 };
 use crate::error::TemplateLocation;
-use crate::name::RecordKey;
+use crate::name::{Account, RecordKey};
 use crate::resource_types::facts;
 use crate::value::{Node, Reason};
 
@@ -28,6 +28,8 @@ pub struct Links {
     pub imports: BTreeSet<String>,
     /// The stacks of the same account whose outputs it reads by `Fn::GetStackOutput`.
     pub outputs: BTreeSet<RecordKey>,
+    /// Those of other accounts.
+    pub abroad: BTreeSet<(Account, RecordKey)>,
     /// The names of the SSM parameters that it makes.
     pub parameters: BTreeSet<String>,
     /// The names of those that its own parameters or dynamic references read.
@@ -114,12 +116,11 @@ impl Links {
                 Some(ReadTarget::Export(name)) => {
                     self.imports.insert(name);
                 }
-                // A run never deploys stacks of other accounts, so reads from these do not matter for the
-                // order.
-                Some(ReadTarget::Output(read)) if read.abroad(&pseudo.account).is_none() => {
-                    self.outputs.insert(read.source);
-                }
-                Some(ReadTarget::Output(_)) | None => {}
+                Some(ReadTarget::Output(read)) => match read.abroad(&pseudo.account) {
+                    Some(account) => drop(self.abroad.insert((account, read.source))),
+                    None => drop(self.outputs.insert(read.source)),
+                },
+                None => {}
             }
         }
         let text_of = |name: &str, expression: &Value| {

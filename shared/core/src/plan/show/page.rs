@@ -40,7 +40,7 @@ fn rights(plan: &Value) -> String {
 }
 
 fn stack(plan: &Value) -> String {
-    let mut out = format!("<h2>{} ({})</h2>\n", word(&plan["stack"]), word(&plan["region"]));
+    let mut out = format!("<h2>{}</h2>\n", escaped(&super::text::title(plan)));
     if plan["changes"] != true {
         return out + "<p>Nothing to change.</p>\n";
     }

@@ -85,7 +85,7 @@ pub fn report(plans: &[Value], remarks: Remarks<'_>) -> String {
     if remarks.refusals > 0 {
         line(&mut out, 0, &format!("A deploy would be refused for {}.", several(remarks.refusals, "reason")));
     } else if let Some(id) = remarks.plan_id.filter(|_| changed > 0) {
-        line(&mut out, 0, &format!("Deploy it: cdkdctl deploy --plan {id}"));
+        out.extend(["Deploy it: cdkdctl deploy --plan ", id, "\n"]);
     }
     let summary = match (changed, plans.len()) {
         (0, 0) => "No stack is planned.".to_owned(),
@@ -104,7 +104,7 @@ fn rights(out: &mut String, plan: &Value) {
     if rights.is_empty() {
         return;
     }
-    wrapped(out, 0, &format!("{} ({}) widens permissions:", word(&plan["stack"]), word(&plan["region"])));
+    wrapped(out, 0, &format!("{} widens permissions:", title(plan)));
     let mut resource = "";
     for right in rights {
         let id = word(&right["id"]);
@@ -118,9 +118,14 @@ fn rights(out: &mut String, plan: &Value) {
     out.push('\n');
 }
 
+/// Names the stack of a plan with its region, and with its account if the plans are of several.
+pub(super) fn title(plan: &Value) -> String {
+    let account = plan["account"].as_str().map(|account| format!("{account}, ")).unwrap_or_default();
+    format!("{} ({account}{})", word(&plan["stack"]), word(&plan["region"]))
+}
+
 fn stack(out: &mut String, plan: &Value) {
-    let name = format!("{} ({})", word(&plan["stack"]), word(&plan["region"]));
-    wrapped(out, 0, &format!("{name}: {}", counts(plan)));
+    wrapped(out, 0, &format!("{}: {}", title(plan), counts(plan)));
     let resources = items(&plan["resources"]);
     let mut nested = "";
     for resource in resources {

@@ -1,0 +1,40 @@
+//! Lets the providers act with the role of a stack (rule U9).
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use cdkd_core::Result;
+use cdkd_core::assembly::stack_role::is_allowed;
+use cdkd_core::name::RoleArn;
+
+use super::cloud_control::CloudControl;
+use crate::Aws;
+use crate::clients::executions::Executions;
+use crate::edge::Invocation;
+use crate::edge::settings::Settings;
+use crate::store::Store;
+
+impl Invocation {
+    /// Returns an invocation that changes resources with a role, if the installation allows that one. Its trust policy
+    /// decides whether services are called directly.
+    pub async fn acting_as(&self, role: Option<&RoleArn>) -> Result<Self> {
+        let role = role.filter(|role| is_allowed(role, &self.settings.stack_roles));
+        let (Some(role), Some(services)) = (role, &self.aws.services) else { return Ok(self.clone()) };
+        let config = self.aws.config.clone();
+        let services = services.for_stack(&config, role).await?;
+        let settings = Settings {
+            exec_role: Some(role.to_string()),
+            service_calls: self.settings.service_calls && !services.only_reads(),
+            ..(*self.settings).clone()
+        };
+        let aws = Aws {
+            store: Store::new(&config, &settings),
+            cloud_control: Rc::new(CloudControl::new(&config, settings.exec_role.clone())),
+            services: Some(services),
+            executions: Executions::new(&config),
+            roles: RefCell::default(),
+            config,
+        };
+        Ok(Self { aws: Rc::new(aws), settings: Rc::new(settings), ..self.clone() })
+    }
+}

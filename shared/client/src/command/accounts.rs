@@ -1,0 +1,223 @@
+//! Plans and deploys in several accounts, with one run in the installation of each.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cdkd_client::{Client, Machine, Result};
+use cdkd_core::assembly::accounts::{AccountPlan, AccountRun};
+use cdkd_core::assembly::input::ALL_STACKS;
+use cdkd_core::input::execution::{Adoption, StartDeploy};
+use cdkd_core::name::Account;
+use cdkd_core::{Code, Error};
+use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use serde_json::{Map, Value, json};
+
+use crate::follow::{Ended, follow};
+use crate::merge::merge;
+use crate::request::Upload;
+use crate::terminal::Terminal;
+
+/// The runs that have ended, by their accounts.
+pub type Results = BTreeMap<Account, Ended>;
+
+/// A client for each account.
+pub struct Installations(BTreeMap<Account, Client>);
+
+impl Installations {
+    /// Connects to all accounts. Returns those that could be reached, and an error that names the others.
+    pub async fn connect(
+        home: &Client,
+        accounts: impl IntoIterator<Item = &Account>,
+        (role_path, only_plans): (&str, bool),
+    ) -> Result<(Self, Option<Error>)> {
+        let is_denied = |error: &cdkd_client::Error| error.code == Code::AccessDenied.name();
+        let connect = async |account: &Account| {
+            if account.as_str() == home.account {
+                return (account.clone(), Ok(home.clone()));
+            }
+            let with = async |role: &str| {
+                Box::pin(home.abroad(account.as_str(), &format!("{role_path}{role}"))).await
+            };
+            let client = match with("cdkd-deployer").await {
+                Err(error) if only_plans && is_denied(&error) => with("cdkd-planner").await,
+                other => other,
+            };
+            (account.clone(), client)
+        };
+        let (mut clients, mut closed) = (BTreeMap::new(), Vec::new());
+        for (account, client) in join_all(accounts.into_iter().map(connect)).await {
+            match client {
+                Err(error) if is_denied(&error) => closed.push(account.to_string()),
+                client => drop(clients.insert(account, client?)),
+            }
+        }
+        let error = (!closed.is_empty()).then(|| {
+            let message = format!("no cdkd in {} of account {} lets {} in", home.region, closed.join(" or "), home.caller);
+            Error::new(Code::WrongAccount, message).hint(format!(
+                "run `cdkdctl install --trust {}` there, and allow `sts:AssumeRole` for its roles here; or name only stacks of \
+                 this account, with `--exclusively`",
+                home.account
+            ))
+        });
+        Ok((Self(clients), error))
+    }
+
+    pub fn are_only(&self, home: &Client) -> bool {
+        self.0.keys().all(|account| account.as_str() == home.account)
+    }
+
+    fn client(&self, account: &Account) -> Result<&Client> {
+        let unknown =
+            || Error::new(Code::InternalError, format!("account {account} is not connected")).into();
+        self.0.get(account).ok_or_else(unknown)
+    }
+
+    /// Plans each account after those that it needs, so that it knows which of their outputs change.
+    pub async fn plan(
+        &self,
+        runs: &[AccountRun],
+        (input, upload): (&StartDeploy, &Upload),
+        terminal: &Terminal,
+    ) -> Result<Ended> {
+        let start = |run: &AccountRun, earlier: &Results| {
+            let mut input = input_of(run, input);
+            for (account, planned) in earlier.iter().filter(|(account, _)| run.needs.contains(account)) {
+                input.pending_outputs.add(account.as_str(), planned.shown());
+            }
+            let (account, terminal) = (run.account.clone(), terminal.of_account(run.account.as_str()));
+            async move {
+                let client = self.client(&account)?;
+                input.assembly = Some(upload.send(client, input.options.dry_run, &terminal).await?);
+                follow(client, &client.start_plan(&input).await?, &terminal).await
+            }
+        };
+        // A plan that fails because it has changes is complete.
+        let is_usable = |ended: &Ended| ended.error.is_none() || !ended.shown().is_empty();
+        let mut results = in_order(runs, |run| (&run.account, &run.needs), start, is_usable).await?;
+        let mut plans = Vec::new();
+        for run in runs {
+            let Some(planned) = results.get_mut(&run.account) else { continue };
+            plans.extend(planned.plan_id().map(|id| AccountPlan {
+                account: run.account.clone(),
+                id: id.to_owned(),
+                needs: run.needs.clone(),
+            }));
+            describe(run, &mut planned.result);
+        }
+        let is_kept = |planned: &Ended| {
+            planned.plan_id().is_some() || planned.error.is_none() && planned.shown().is_empty()
+        };
+        let is_whole = runs.iter().all(|run| results.get(&run.account).is_some_and(is_kept));
+        let id = (is_whole && !plans.is_empty()).then(|| AccountPlan::join(&plans));
+        Ok(merge(runs.iter().map(|run| &run.account), results, id.as_deref()))
+    }
+
+    /// Deploys each plan as soon as those that it needs have succeeded.
+    pub async fn deploy(
+        &self,
+        plans: &[AccountPlan],
+        input: &StartDeploy,
+        terminal: &Terminal,
+    ) -> Result<Ended> {
+        let start = |plan: &AccountPlan, _: &Results| {
+            let input = json!(StartDeploy { plan_id: Some(plan.id.clone()), ..input.clone() });
+            let (account, terminal) = (plan.account.clone(), terminal.of_account(plan.account.as_str()));
+            async move {
+                let client = self.client(&account)?;
+                follow(client, &client.start(Machine::Deploy, &input).await?, &terminal).await
+            }
+        };
+        let results =
+            in_order(plans, |plan| (&plan.account, &plan.needs), start, |ended| ended.error.is_none())
+                .await?;
+        Ok(merge(plans.iter().map(|plan| &plan.account), results, None))
+    }
+}
+
+/// Starts the work of each account when the results of those that it needs are usable. One whose needs fail has no result.
+///
+/// # Errors
+/// Fails only if the person has ended the waiting.
+async fn in_order<T, Work: Future<Output = Result<Ended>>>(
+    all: &[T],
+    place: fn(&T) -> (&Account, &BTreeSet<Account>),
+    start: impl Fn(&T, &Results) -> Work,
+    is_usable: fn(&Ended) -> bool,
+) -> Result<Results> {
+    let (mut waiting, mut results, mut running) =
+        (Vec::from_iter(all), Results::new(), FuturesUnordered::new());
+    loop {
+        let is_ready = |it: &mut &T| place(it).1.iter().all(|need| results.get(need).is_some_and(is_usable));
+        for ready in waiting.extract_if(.., is_ready) {
+            let work = Box::pin(start(ready, &results));
+            running.push(async move { (place(ready).0.clone(), work.await) });
+        }
+        let Some((account, ended)) = running.next().await else { return Ok(results) };
+        let ended = match ended {
+            Err(error) if error.code == Code::StillRunning.name() => return Err(error),
+            Err(error) => Ended { result: json!({}), plan: None, error: Some(error) },
+            Ok(ended) => ended,
+        };
+        results.insert(account, ended);
+    }
+}
+
+fn stack_of(key: &str) -> &str {
+    key.split_once(':').map_or(key, |(stack, _)| stack)
+}
+
+fn has_stack(run: &AccountRun, name: &str) -> bool {
+    name == ALL_STACKS || run.stacks.iter().any(|stack| stack.is_called(name))
+}
+
+/// Refuses what cannot be assigned to an account.
+pub fn check_input(runs: &[AccountRun], input: &StartDeploy) -> Result<()> {
+    if !input.recreate.is_empty() {
+        let error = Error::new(Code::InvalidInput, "`--recreate` works in one account at a time");
+        return Err(error.hint("name only the stack of the resource, with `--exclusively`").into());
+    }
+    let adopted = match &input.adopt {
+        Some(Adoption::Resources(resources)) => resources.keys().collect(),
+        _ => Vec::new(),
+    };
+    let mut stacks = input.parameters.keys().chain(adopted).map(|key| stack_of(key));
+    stacks.find(|name| !runs.iter().any(|run| has_stack(run, name))).map_or(Ok(()), |name| {
+        Err(Error::new(
+            Code::UnknownParameter,
+            format!("there are values for stack `{name}`, which is not deployed"),
+        )
+        .into())
+    })
+}
+
+/// Returns the part of an input that concerns an account. No account gets to see the values for another one.
+fn input_of(run: &AccountRun, whole: &StartDeploy) -> StartDeploy {
+    let here = |values: &mut Map<String, Value>| values.retain(|key, _| has_stack(run, stack_of(key)));
+    let mut input = whole.clone();
+    input.stacks = run.stacks.iter().map(|stack| stack.display_name.clone()).collect();
+    input.options.exclusively = true;
+    here(&mut input.parameters);
+    if let Some(Adoption::Resources(resources)) = &mut input.adopt {
+        here(resources);
+    }
+    input
+}
+
+/// Adds to the result of a plan why its stacks are there. The run was given all of them by name.
+fn describe(run: &AccountRun, result: &mut Value) {
+    for stack in &run.stacks {
+        if let Some(notices) = result["notices"].as_array_mut().filter(|_| !stack.is_named) {
+            notices.push(json!(format!(
+                "stack `{}` is included: other stacks depend on it",
+                stack.display_name
+            )));
+        }
+        let is_stack = |plan: &&mut Value| {
+            plan["stack"] == stack.key.stack.as_str() && plan["region"] == stack.key.region.as_str()
+        };
+        let plan = result["shown"].as_array_mut().into_iter().flatten().find(is_stack);
+        if let Some((plan, stage)) = plan.zip(stack.unnamed_stage.as_ref()) {
+            plan["unnamedStage"] = json!(stage);
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! Splits a deploy into one run for each account. Every account has an installation of its own (rule G12).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::order::{Dependencies, sort_into_levels};
+use super::reader::AssemblyReader;
+use super::select::{Request, find_stacks, stack_not_found, unnamed_stage};
+use super::tree::Assembly;
+use crate::error::{Code, Error, Result};
+use crate::name::{Account, RecordKey};
+use crate::run::saved_plan::is_plan_id;
+
+/// The runs of a deploy, producers first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Accounts {
+    pub runs: Vec<AccountRun>,
+    /// Whether one run in the caller's account would leave out something that the caller has asked for by name, and is
+    /// either all of that name or needed by the run.
+    pub are_required: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AccountRun {
+    pub account: Account,
+    pub stacks: Vec<AccountStack>,
+    /// The accounts whose runs have to succeed first, with those that they need in turn.
+    pub needs: BTreeSet<Account>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AccountStack {
+    pub key: RecordKey,
+    pub display_name: String,
+    pub id: String,
+    /// Whether the request names it. Otherwise other stacks need it.
+    pub is_named: bool,
+    pub unnamed_stage: Option<String>,
+}
+
+impl AccountStack {
+    pub fn is_called(&self, name: &str) -> bool {
+        [self.key.stack.as_str(), &self.display_name, &self.id].contains(&name)
+    }
+}
+
+struct Splitter<'a> {
+    assembly: &'a Assembly,
+    request: &'a Request,
+    /// The account of each stack.
+    accounts: Vec<Account>,
+}
+
+/// Returns the runs for a request, or `None` if it concerns only the account of the caller. No stacks, `*` and `**` mean those
+/// of that account. `document` returns a file of the assembly.
+///
+/// # Errors
+/// Fails with `CircularDependency` if two accounts need each other, and as [`AssemblyReader::read`].
+pub fn split(
+    assembly: &Assembly,
+    request: &Request,
+    document: &dyn Fn(&str) -> Option<Vec<u8>>,
+) -> Result<Option<Accounts>> {
+    let home = &request.account;
+    let of_stacks = assembly.stacks.iter().map(|stack| stack.artifact.environment.account.as_ref());
+    // A placeholder for an account is refused when the stack is named.
+    let accounts: Vec<Account> =
+        of_stacks.map(|it| it.and_then(|it| it.parse().ok()).unwrap_or_else(|| home.clone())).collect();
+    if accounts.iter().all(|account| account == home) {
+        return Ok(None);
+    }
+    Splitter { assembly, request, accounts }.split(document)
+}
+
+impl Splitter<'_> {
+    fn is_own(&self, index: usize) -> bool {
+        self.accounts.get(index) == Some(&self.request.account)
+    }
+
+    /// Returns the stacks that the request names, and whether a name stands for none in the caller's account.
+    fn named(&self) -> Result<(BTreeSet<usize>, bool)> {
+        let own = || (0..self.accounts.len()).filter(|n| self.is_own(*n));
+        let (mut named, mut is_abroad) =
+            (own().filter(|_| self.request.stacks.is_empty()).collect::<BTreeSet<_>>(), false);
+        for pattern in &self.request.stacks {
+            let found = find_stacks(self.assembly, pattern);
+            if ["*", "**"].contains(&pattern.as_str()) {
+                named.extend(own());
+            } else if found.is_empty() {
+                return Err(stack_not_found(self.assembly, pattern));
+            } else {
+                is_abroad |= !found.iter().any(|n| self.is_own(*n));
+                named.extend(found);
+            }
+        }
+        Ok((named, is_abroad))
+    }
+
+    fn split(&self, document: &dyn Fn(&str) -> Option<Vec<u8>>) -> Result<Option<Accounts>> {
+        let (home, (named, mut are_required)) = (&self.request.account, self.named()?);
+        let (mut wanted, mut selections) = (named.clone(), BTreeMap::new());
+        let mut to_read: BTreeSet<&Account> = named.iter().filter_map(|n| self.accounts.get(*n)).collect();
+        while let Some(account) = to_read.pop_first() {
+            let here = wanted.iter().filter(|n| self.accounts.get(**n) == Some(account));
+            let stacks =
+                here.filter_map(|n| self.assembly.stacks.get(*n)).map(|it| it.artifact.display_name.clone());
+            let request =
+                Request { stacks: stacks.collect(), account: account.clone(), ..self.request.clone() };
+            let selection = match AssemblyReader::read_from(Some(home), request, document) {
+                // The run says what is wrong, and where in the app.
+                Err(_) if wanted.iter().all(|n| self.is_own(*n)) => return Ok(None),
+                selection => selection?,
+            };
+            for needed in
+                selection.stacks.iter().flat_map(|stack| &stack.abroad).filter(|_| !self.request.exclusively)
+            {
+                are_required |= account == home && named.contains(needed);
+                to_read.extend(self.accounts.get(*needed).filter(|_| wanted.insert(*needed)));
+            }
+            selections.insert(account, selection);
+        }
+        if selections.keys().all(|account| *account == home) {
+            return Ok(None);
+        }
+        let mut runs = Vec::new();
+        for (account, selection) in selections {
+            let needed =
+                selection.stacks.iter().flat_map(|stack| &stack.abroad).filter(|n| wanted.contains(n));
+            let stacks = selection.stacks.iter().filter_map(|stack| {
+                let mut all = self.assembly.stacks.iter().enumerate();
+                let (index, found) = all.find(|(_, it)| it.artifact.display_name == stack.display_name)?;
+                Some(AccountStack {
+                    key: stack.key(),
+                    display_name: stack.display_name.clone(),
+                    id: stack.id.clone(),
+                    is_named: named.contains(&index),
+                    unnamed_stage: unnamed_stage(self.assembly, &self.request.stacks, found),
+                })
+            });
+            let needs = needed
+                .filter_map(|n| self.accounts.get(*n))
+                .filter(|other| *other != account)
+                .cloned()
+                .collect();
+            runs.push(AccountRun { account: account.clone(), stacks: stacks.collect(), needs });
+        }
+        Ok(Some(Accounts { runs: in_order(&runs)?, are_required }))
+    }
+}
+
+fn in_order(runs: &[AccountRun]) -> Result<Vec<AccountRun>> {
+    let position = |account: &Account| runs.iter().position(|run| run.account == *account);
+    let needs: Dependencies =
+        runs.iter().map(|run| run.needs.iter().filter_map(position).collect()).enumerate().collect();
+    let order = sort_into_levels(&needs, &(0..runs.len()).collect()).map_err(|circle| {
+        let names: Vec<&str> =
+            circle.iter().filter_map(|n| runs.get(*n)).map(|run| run.account.as_str()).collect();
+        Error::new(
+            Code::CircularDependency,
+            format!("the stacks of accounts depend on each other in a circle: {}", names.join(" → ")),
+        )
+        .hint("deploy them with several commands, producers first, each with `--exclusively`")
+    })?;
+    let mut sorted: Vec<AccountRun> = Vec::new();
+    for run in order.levels.iter().flatten().filter_map(|n| runs.get(*n)) {
+        let indirect = sorted.iter().filter(|it| run.needs.contains(&it.account)).flat_map(|it| &it.needs);
+        sorted.push(AccountRun { needs: indirect.chain(&run.needs).cloned().collect(), ..run.clone() });
+    }
+    Ok(sorted)
+}
+
+/// The saved plan of one account within that of several.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AccountPlan {
+    pub account: Account,
+    pub id: String,
+    pub needs: BTreeSet<Account>,
+}
+
+impl AccountPlan {
+    /// Returns the id of all plans together: `ACCOUNT:ID` for each, with `:ACCOUNT` for each need, and commas between them.
+    pub fn join(plans: &[Self]) -> String {
+        let one = |plan: &Self| {
+            let needs = plan.needs.iter().filter(|need| plans.iter().any(|other| other.account == **need));
+            [plan.account.as_str(), &plan.id]
+                .into_iter()
+                .chain(needs.map(Account::as_str))
+                .collect::<Vec<_>>()
+                .join(":")
+        };
+        plans.iter().map(one).collect::<Vec<_>>().join(",")
+    }
+
+    /// Reads what [`Self::join`] writes. Returns `None` for the id of a single plan.
+    ///
+    /// # Errors
+    /// Returns `InvalidInput` for an id that was cut or changed.
+    pub fn parse(id: &str) -> Result<Option<Vec<Self>>> {
+        if !id.contains(':') {
+            return Ok(None);
+        }
+        let mut plans: Vec<Self> = Vec::new();
+        for part in id.trim().split(',') {
+            let mut fields = part.split(':');
+            let (account, id) = (fields.next().and_then(|it| it.parse().ok()), fields.next());
+            let is_earlier = |account: &Account| plans.iter().any(|plan| plan.account == *account);
+            let needs: Option<_> = fields.map(|need| need.parse().ok().filter(is_earlier)).collect();
+            let (Some(account), Some(id), Some(needs)) =
+                (account.filter(|it| !is_earlier(it)), id.filter(|id| is_plan_id(id)), needs)
+            else {
+                return Err(Error::new(
+                    Code::InvalidInput,
+                    format!("`{part}` is no part of the id of a plan"),
+                )
+                .hint("give the whole id that `cdkdctl plan` has printed"));
+            };
+            plans.push(Self { account, id: id.to_owned(), needs });
+        }
+        Ok(Some(plans))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,88 @@
+//! Decides with which role the resources of a stack are changed (rule U9).
+
+use super::glob::glob_matches;
+use super::selection::SelectedStack;
+use crate::name::RoleArn;
+
+/// Whether one of the installation's patterns matches a role. As in a policy of IAM, `*` also matches the slashes of a path.
+pub fn is_allowed(role: &RoleArn, allowed: &[String]) -> bool {
+    allowed.iter().any(|pattern| glob_matches(&pattern.trim().replace('*', "**"), role.as_str()))
+}
+
+impl SelectedStack {
+    /// Returns the role that the app names for CloudFormation, if the installation allows it.
+    pub fn role(&self, allowed: &[String]) -> Option<RoleArn> {
+        self.named_role()?.parse().ok().filter(|role| is_allowed(role, allowed))
+    }
+
+    /// Returns a warning if the stack is deployed without a role that its app has chosen. Every app names that of
+    /// `cdk bootstrap` without having chosen it.
+    pub fn role_warning(&self, allowed: &[String]) -> Option<String> {
+        let named = self.named_role().filter(|_| self.role(allowed).is_none())?;
+        let of_bootstrap = format!("**:role/cdk-*-cfn-exec-role-{}-{}", self.account, self.region);
+        (!glob_matches(&of_bootstrap, &named)).then(|| {
+            format!(
+                "stack `{}` is deployed with the role of cdkd, which may do more than its own role {named}: add that one to the \
+                 parameter `StackRoles` of the installation",
+                self.name
+            )
+        })
+    }
+
+    fn named_role(&self) -> Option<String> {
+        let named = self.execution_role.as_ref()?.replace("${AWS::Partition}", self.region.partition().name);
+        Some(
+            named
+                .replace("${AWS::AccountId}", self.account.as_str())
+                .replace("${AWS::Region}", self.region.as_str()),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use serde_json::json;
+
+    use crate::assembly::description::{StackDescription, assembly};
+    use crate::assembly::input::StackValues;
+    use crate::assembly::{AssemblyReader, Request};
+    use crate::references::testing::key;
+
+    #[test]
+    fn u9_a_role_is_used_if_it_is_allowed_and_only_a_chosen_one_is_missed() {
+        let of = |name: &str| format!("arn:${{AWS::Partition}}:iam::${{AWS::AccountId}}:role/{name}");
+        let standard = of("cdk-hnb659fds-cfn-exec-role-${AWS::AccountId}-${AWS::Region}");
+        for (named, allowed, is_used, warns) in [
+            (None, "*", false, false),
+            (Some(standard.clone()), "", false, false),
+            (Some(standard), "arn:aws:iam::123456789012:role/cdk-*-us-east-1", true, false),
+            (Some(of("team/web")), "", false, true),
+            (Some(of("team/web")), "arn:aws:iam::123456789012:role/*", true, false),
+            (Some(of("team/web")), "arn:aws:iam::123456789012:role/team/api", false, true),
+            (Some("no role".to_owned()), "*", false, true),
+        ] {
+            let (key, account) = (key("Web"), "123456789012".parse().unwrap());
+            let described =
+                StackDescription { template: json!({}), role: named.clone(), ..StackDescription::default() };
+            let files = assembly(&account, &BTreeMap::from([(key.clone(), described)]));
+            let request = Request {
+                stacks: Vec::new(),
+                exclusively: false,
+                region: key.region,
+                account,
+                parameters: StackValues::default(),
+                publish_only: false,
+            };
+            let stack =
+                AssemblyReader::read(request, |path| files.get(path).cloned()).unwrap().stacks.remove(0);
+            let allowed = [allowed.to_owned()];
+            assert_eq!(
+                (stack.role(&allowed).is_some(), stack.role_warning(&allowed).is_some()),
+                (is_used, warns),
+                "{named:?}"
+            );
+        }
+    }
+}

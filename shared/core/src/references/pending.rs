@@ -1,0 +1,69 @@
+//! Outputs of other accounts that get new values before a deploy begins. Its plan treats them as not known yet (rule G12).
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::template::OutputRead;
+
+/// The outputs as `ACCOUNT/STACK/REGION/OUTPUT`. `*` stands for all outputs of a stack.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PendingOutputs(BTreeSet<String>);
+
+impl PendingOutputs {
+    /// Adds the outputs that the documents of an account's plans create or change.
+    pub fn add(&mut self, account: &str, plans: &[Value]) {
+        fn items<'v>(plan: &'v Value, field: &str) -> impl Iterator<Item = &'v Value> {
+            plan[field].as_array().into_iter().flatten()
+        }
+        for plan in plans {
+            let [stack, region] = ["stack", "region"].map(|field| plan[field].as_str().unwrap_or_default());
+            let changed =
+                items(plan, "outputs").chain(items(plan, "exports")).filter(|it| it.get("after").is_some());
+            // Nothing can be read with a role that CDK has yet to create for the reader.
+            let admits_reader = items(plan, "resources")
+                .any(|it| it["id"].as_str().is_some_and(|id| id.contains("GetStackOutput")));
+            let names = changed.filter_map(|it| it["name"].as_str()).chain(admits_reader.then_some("*"));
+            self.0.extend(names.map(|name| format!("{account}/{stack}/{region}/{name}")));
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether a stack in the account `own` reads one of them.
+    pub fn has(&self, read: &OutputRead, own: &str) -> bool {
+        read.abroad(own).is_some_and(|account| {
+            let stack = format!("{account}/{}/{}", read.source.stack, read.source.region);
+            [read.output.as_str(), "*"].iter().any(|name| self.0.contains(&format!("{stack}/{name}")))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::references::testing::key;
+
+    #[test]
+    fn g12_only_what_changes_in_another_account_is_pending() {
+        let mut pending = PendingOutputs::default();
+        let outputs = json!([{"name": "New", "after": "1"}, {"name": "Gone", "before": "1"}]);
+        let plans = [
+            json!({"stack": "Net", "region": "us-east-1", "outputs": outputs}),
+            json!({"stack": "Data", "region": "us-east-1", "resources": [{"id": "GetStackOutputRole1A"}]}),
+        ];
+        pending.add("111111111111", &plans);
+        let has = |account: &str, stack: &str, output: &str| {
+            let role = format!("arn:aws:iam::{account}:role/reader").parse().ok();
+            pending.has(&OutputRead { source: key(stack), output: output.to_owned(), role }, "123456789012")
+        };
+        assert!(has("111111111111", "Net", "New") && has("111111111111", "Data", "Any"));
+        assert!(!has("111111111111", "Net", "Gone") && !has("111111111111", "Net", "Same"));
+        assert!(!has("222222222222", "Net", "New"));
+    }
+}
