@@ -194,6 +194,34 @@ fn l11_a_fence_that_came_too_late_is_taken_away() {
 }
 
 #[test]
+fn l11_a_fence_that_is_renewed_too_late_takes_away_no_entry_of_another_run() {
+    let fence = |invocation: &str| {
+        let (execution, stack_id) = ("one".into(), "id".into());
+        Print::new(vec![Entry::Fence {
+            invocation: invocation.into(),
+            execution,
+            deadline: NOW + 3000,
+            stack_id,
+        }])
+    };
+    let mut world = world();
+    put_lock(&mut world, "P", "old");
+    world.journals.entry(key("P")).or_default().insert(0, fence("earlier"));
+    let mut old = Worker::new("P", &world, Enter::new(lease("P", "old", NOW + 60_000)), nothing);
+    while world.journals[&key("P")].len() < 2 {
+        old.act(&mut world);
+    }
+    // While `old` waits, the journal is removed, and `new` begins another one.
+    put_lock(&mut world, "P", "new");
+    world.journals.entry(key("P")).or_default().insert(1, fence("new"));
+    while old.end.is_none() {
+        old.act(&mut world);
+    }
+    assert_eq!(old.end.unwrap().unwrap_err().code(), Code::LockLostError);
+    assert_eq!(world.journals[&key("P")].keys().collect::<Vec<_>>(), [&0, &1]);
+}
+
+#[test]
 fn l11_nothing_is_read_before_an_earlier_invocation_must_be_over() {
     let earlier = |world: &mut World, deadline: i64| {
         let fence = Entry::Fence {

@@ -199,9 +199,10 @@ impl Enter {
             Next::End(Ok(renewed)) => {
                 Next::End(Ok(Entered { renewed: entered.renewed || renewed, ..entered }))
             }
-            // The fence is removed, because nobody else would do that before the next run of the stack.
+            // The fence is removed, because nobody else would do that before the next run of the stack. After a wait, that is the
+            // renewal: the first fence may have gone with its journal, and its number may belong to another run by now.
             Next::End(Err(lost)) if lost.code() == Code::LockLostError => {
-                self.on(Entering::Leaving(lost), Effect::RemoveEntry { number: entered.found.next })
+                self.on(Entering::Leaving(lost), Effect::RemoveEntry { number: entered.next - 1 })
             }
             Next::End(Err(error)) => self.give_back(error, entered.next),
         }
