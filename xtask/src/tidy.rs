@@ -97,9 +97,10 @@ fn every_task_retries_what_may_pass_and_catches_the_rest() {
 
 #[test]
 fn every_failure_under_the_lock_is_aborted() {
-    // These states come before the lock, or after the last stack was unlocked.
+    // These states come before the lock, or after the last stack was unlocked, or release their locks themselves.
     let without_lock = [
         "Read assembly",
+        "Convert records",
         "Rewrite templates",
         "Plan",
         "Publish assets",

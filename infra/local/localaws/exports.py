@@ -26,7 +26,8 @@ def _check(stack_id: str, known: Exports, new: Exports) -> None:
         after = new.get(name)
         if before["StackId"] != stack_id:
             if after is not None:
-                raise ValueError(f"Export with name {name} is already exported by stack {before['StackId'].split('/')[1]}")
+                owner = before["StackId"].split("/")[1]
+                raise ValueError(f"Export with name {name} is already exported by stack {owner}")
             continue
         is_same = after is not None and after["Value"] == before["Value"] and (
             admin.settings.literal_exports or after["IsLiteral"] == before.get("IsLiteral"))

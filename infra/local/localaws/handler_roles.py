@@ -1,7 +1,7 @@
 """Cloud Control: a handler acts with the role in the request, so CloudFormation has to be able to assume it.
 
-A change fails if the role lacks the first permission that the schema of the type lists for the handler. That is the one for
-the change itself in most types; the others are needed only for some properties.
+A change fails if the role lacks the first permission that the schema of the type lists for the handler. That is the
+one for the change itself in most types; the others are needed only for some properties.
 
 Source: AWS Cloud Control API User Guide, "Security", and ``handlers.permissions`` in the resource schemas.
 """

@@ -86,6 +86,12 @@ fn g12_three_accounts_beside_cloudformation_and_the_tool() {
         run(api, &[&[verb, text(&folder(&world, "estate", &app)), "App*"], more].concat())
     };
     let both = || [held(&web), held(&jobs)].map(Option::unwrap_or_default);
+    // Without any trust, the own account is deployed alone, even if the stacks of others could not be.
+    let broken = Stack::of_text("NetAbroad", "no template").environment(&format!("aws://{WEB}/us-east-1"));
+    let alone = run(api, &["deploy", text(&folder(&world, "alone", &App::from([net(), broken]))), "Net*"]);
+    assert!(alone.progress.contains("Stacks of other accounts are left out"), "{}", alone.progress);
+    alone.shows("Net us-east-1: unchanged");
+
     install(&web, &["--trust", home]);
     let said = command(api, "deploy", "one", &[]).refuses(&format!("install --trust {home}"));
     assert!(said.contains(JOBS) && !said.contains(WEB), "{said}");

@@ -41,9 +41,19 @@ pub(crate) fn delete(api: &Api, name: &str) -> bool {
 
 /// Returns the value of an export in CloudFormation.
 fn exported(world: &World, name: &str) -> Option<String> {
-    let found = world.aws.api().query(Query::CloudFormation, "ListExports", &[]).unwrap();
-    let exports = found.all("Exports/member");
-    exports.iter().find(|it| it.get("Name") == Some(name)).map(|it| it.get("Value").unwrap().to_owned())
+    let mut token = String::new();
+    loop {
+        let request = [("NextToken", token.as_str())];
+        let found = world
+            .aws
+            .api()
+            .query(Query::CloudFormation, "ListExports", if token.is_empty() { &[] } else { &request })
+            .unwrap();
+        if let Some(export) = found.all("Exports/member").iter().find(|it| it.get("Name") == Some(name)) {
+            return export.get("Value").map(str::to_owned);
+        }
+        found.get("NextToken").filter(|next| !next.is_empty())?.clone_into(&mut token);
+    }
 }
 
 fn lives(world: &World, queue: &str) -> bool {

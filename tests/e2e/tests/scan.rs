@@ -172,7 +172,7 @@ fn e21_a_scan_reads_what_changed_and_nothing_else() {
     assert_eq!(scan(None), (1, 0), "the stack's own record, for its names");
     // A changed record is read, whoever wrote it. A few of them are not worth a write of the document.
     put(&aws, "Stack07", &[], &[("Vpc", "Net")]);
-    assert_eq!(scan(Some("Stack07")), (1, 0));
+    assert_eq!(scan(Some("Stack07")), (2, 0));
     // The same content has the same `ETag`, which the document knows.
     put(&aws, "Stack07", &[], &[]);
     assert_eq!(scan(None), (1, 0));

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use cdkd_core::input::pending::PendingOutputs;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region, RoleArn};
 use cdkd_core::protocol::step::{Effect, Reply};
@@ -19,7 +20,6 @@ use cdkd_core::references::extract::{self, RecordReferences};
 use cdkd_core::references::forecast::{Ahead, Forecast};
 use cdkd_core::references::imported::{Foreign, Imported};
 use cdkd_core::references::index::{self, Index};
-use cdkd_core::references::pending::PendingOutputs;
 use cdkd_core::references::resolve::{self, Resolver};
 use cdkd_core::references::scan::{self, Scan};
 use cdkd_core::run::Run;
@@ -186,13 +186,15 @@ impl<'a> View<'a> {
         let mut outputs = Vec::new();
         let mut through: BTreeMap<(&RoleArn, &RecordKey), Vec<&OutputRead>> = BTreeMap::new();
         let account = self.invocation.settings.account.as_str();
+        let is_pending = |read: &OutputRead| {
+            read.abroad(account).is_some_and(|of| self.pending.has(&of, &read.source, &read.output))
+        };
         for read in reads.outputs.keys() {
             // All stacks that this run deploys are in this account.
             let ahead = if read.abroad(account).is_none() {
                 forecast.output(own, &read.source, &read.output)?
             } else {
-                (self.is_before_pending && self.pending.has(read, account))
-                    .then(|| Ahead::After(read.source.clone()))
+                (self.is_before_pending && is_pending(read)).then(|| Ahead::After(read.source.clone()))
             };
             match (ahead, &read.role) {
                 (Some(Ahead::Value(found)), _) => {
@@ -207,8 +209,7 @@ impl<'a> View<'a> {
         }
         for ((role, source), reads) in through {
             // The role may have been created a moment ago, and IAM takes a while to spread that.
-            let mut tries =
-                if reads.iter().any(|read| self.pending.has(read, account)) { NEW_ROLE_TRIES } else { 1 };
+            let mut tries = if reads.iter().any(|read| is_pending(read)) { NEW_ROLE_TRIES } else { 1 };
             while let Err(error) = self.read_through(own, role, source, &reads, &mut imported).await {
                 tries -= 1;
                 if tries == 0 || error.code() != Code::AccessDenied {

@@ -167,11 +167,12 @@ impl App {
     }
 
     /// Returns the runs for a request that concerns other accounts. `zip` is what [`Self::zip`] has returned.
-    pub fn accounts(&self, zip: Option<&[u8]>, request: &Request) -> Result<Option<Accounts>> {
+    pub fn accounts(&self, zip: Option<&[u8]>, request: &Request) -> Option<Accounts> {
         // The run says what is wrong with an assembly.
-        let Ok(zip) = zip.map(ZipBytes::new).transpose() else { return Ok(None) };
-        let Ok(assembly) = self.stacks_in(zip.as_ref()) else { return Ok(None) };
-        Ok(split(&assembly, request, &|path| self.document(zip.as_ref(), path).ok().flatten())?)
+        let zip = zip.map(ZipBytes::new).transpose().ok()?;
+        split(&self.stacks_in(zip.as_ref()).ok()?, request, &|path| {
+            self.document(zip.as_ref(), path).ok().flatten()
+        })
     }
 
     fn document(&self, zip: Option<&ZipBytes<'_>>, path: &str) -> Result<Option<Vec<u8>>> {

@@ -89,6 +89,7 @@ enum Command {
     /// Deploys an app, or some of its stacks
     Deploy(deploy::Deploy),
     /// Deploys an app whenever its files change, and shows its logs
+    #[command(mut_arg("plan", |it| it.hide(true)), mut_arg("dry_run", |it| it.hide(true)), mut_arg("watch", |it| it.hide(true)))]
     Watch(deploy::Deploy),
     /// Shows what a deploy would change
     #[command(visible_alias = "diff")]

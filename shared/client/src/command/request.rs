@@ -10,7 +10,6 @@ use cdkd_core::assembly::input::{ALL_STACKS, StackValues};
 use cdkd_core::input::execution::{Adoption, StartDeploy};
 use cdkd_core::input::moves::MoveResources;
 use cdkd_core::input::options::{OnDataLoss, OnExportChange, OnExportRemoval};
-use cdkd_core::name::Account;
 use clap::Args;
 use serde_json::{Map, Value, json};
 
@@ -217,14 +216,15 @@ impl What {
 
     /// Extends a request to the other accounts that its stacks or its plan concern, and makes sure that all can be reached.
     pub async fn reach_accounts(&self, request: &mut Request, terminal: &Terminal) -> Result<()> {
-        let (runs, accounts, are_required): (_, Vec<Account>, _) = if let Some(id) = &request.input.plan_id {
-            let Some(plans) = AccountPlan::parse(id)? else { return Ok(()) };
-            (Vec::new(), plans.into_iter().map(|plan| plan.account).collect(), true)
-        } else {
-            let Some(Accounts { runs, are_required }) = request.accounts()? else { return Ok(()) };
-            let accounts = runs.iter().map(|run| run.account.clone()).collect();
-            (runs, accounts, are_required)
+        let found = match &request.input.plan_id {
+            Some(id) => AccountPlan::parse(id)?.map(|plans| Accounts {
+                accounts: plans.into_iter().map(|plan| plan.account).collect(),
+                runs: Ok(Vec::new()),
+                are_required: true,
+            }),
+            None => request.accounts()?,
         };
+        let Some(Accounts { accounts, runs, are_required }) = found else { return Ok(()) };
         let roles = (self.role_path.as_deref().unwrap_or("/"), request.input.options.dry_run);
         match Installations::connect(&request.client, &accounts, roles).await? {
             // Those who trust no account deploy each with credentials of its own.
@@ -236,6 +236,7 @@ impl What {
             }
             (_, Some(error)) => return Err(error.into()),
             (reached, None) => {
+                let runs = runs?;
                 check_input(&runs, &request.input)?;
                 (request.installations, request.runs) = (Some(reached), runs);
             }
@@ -307,7 +308,7 @@ impl Request {
             Some(Upload::Zip(zip)) => Some(zip.as_slice()),
             _ => None,
         };
-        app.accounts(zip, &request)
+        Ok(app.accounts(zip, &request))
     }
 
     pub const fn has_other_accounts(&self) -> bool {

@@ -4,18 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::order::{Dependencies, sort_into_levels};
 use super::reader::AssemblyReader;
-use super::select::{Request, find_stacks, stack_not_found, unnamed_stage};
+use super::select::{Request, find_stacks, unnamed_stage};
+use super::selection::Selection;
 use super::tree::Assembly;
 use crate::error::{Code, Error, Result};
+use crate::input::execution::is_plan_id;
 use crate::name::{Account, RecordKey};
-use crate::run::saved_plan::is_plan_id;
 
-/// The runs of a deploy, producers first.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// The accounts that a deploy concerns.
+#[derive(Clone, Debug)]
 pub struct Accounts {
-    pub runs: Vec<AccountRun>,
-    /// Whether one run in the caller's account would leave out something that the caller has asked for by name, and is
-    /// either all of that name or needed by the run.
+    pub accounts: BTreeSet<Account>,
+    /// Their runs, producers first. The error does not matter if the other accounts are left out.
+    pub runs: Result<Vec<AccountRun>>,
+    /// Whether they must not be left out: a name matches only their stacks, or an own stack needs a named one of them.
     pub are_required: bool,
 }
 
@@ -52,21 +54,19 @@ struct Splitter<'a> {
 
 /// Returns the runs for a request, or `None` if it concerns only the account of the caller. No stacks, `*` and `**` mean those
 /// of that account. `document` returns a file of the assembly.
-///
-/// # Errors
-/// Fails with `CircularDependency` if two accounts need each other, and as [`AssemblyReader::read`].
+/// It is left to the run to say what is wrong with a name or with an own stack.
 pub fn split(
     assembly: &Assembly,
     request: &Request,
     document: &dyn Fn(&str) -> Option<Vec<u8>>,
-) -> Result<Option<Accounts>> {
+) -> Option<Accounts> {
     let home = &request.account;
     let of_stacks = assembly.stacks.iter().map(|stack| stack.artifact.environment.account.as_ref());
     // A placeholder for an account is refused when the stack is named.
     let accounts: Vec<Account> =
         of_stacks.map(|it| it.and_then(|it| it.parse().ok()).unwrap_or_else(|| home.clone())).collect();
     if accounts.iter().all(|account| account == home) {
-        return Ok(None);
+        return None;
     }
     Splitter { assembly, request, accounts }.split(document)
 }
@@ -77,7 +77,7 @@ impl Splitter<'_> {
     }
 
     /// Returns the stacks that the request names, and whether a name stands for none in the caller's account.
-    fn named(&self) -> Result<(BTreeSet<usize>, bool)> {
+    fn named(&self) -> Option<(BTreeSet<usize>, bool)> {
         let own = || (0..self.accounts.len()).filter(|n| self.is_own(*n));
         let (mut named, mut is_abroad) =
             (own().filter(|_| self.request.stacks.is_empty()).collect::<BTreeSet<_>>(), false);
@@ -86,16 +86,16 @@ impl Splitter<'_> {
             if ["*", "**"].contains(&pattern.as_str()) {
                 named.extend(own());
             } else if found.is_empty() {
-                return Err(stack_not_found(self.assembly, pattern));
+                return None;
             } else {
                 is_abroad |= !found.iter().any(|n| self.is_own(*n));
                 named.extend(found);
             }
         }
-        Ok((named, is_abroad))
+        Some((named, is_abroad))
     }
 
-    fn split(&self, document: &dyn Fn(&str) -> Option<Vec<u8>>) -> Result<Option<Accounts>> {
+    fn split(&self, document: &dyn Fn(&str) -> Option<Vec<u8>>) -> Option<Accounts> {
         let (home, (named, mut are_required)) = (&self.request.account, self.named()?);
         let (mut wanted, mut selections) = (named.clone(), BTreeMap::new());
         let mut to_read: BTreeSet<&Account> = named.iter().filter_map(|n| self.accounts.get(*n)).collect();
@@ -105,24 +105,32 @@ impl Splitter<'_> {
                 here.filter_map(|n| self.assembly.stacks.get(*n)).map(|it| it.artifact.display_name.clone());
             let request =
                 Request { stacks: stacks.collect(), account: account.clone(), ..self.request.clone() };
-            let selection = match AssemblyReader::read_from(Some(home), request, document) {
-                // The run says what is wrong, and where in the app.
-                Err(_) if wanted.iter().all(|n| self.is_own(*n)) => return Ok(None),
-                selection => selection?,
-            };
-            for needed in
-                selection.stacks.iter().flat_map(|stack| &stack.abroad).filter(|_| !self.request.exclusively)
-            {
+            let selection = AssemblyReader::read_from(Some(home), request, document);
+            let needed = selection.iter().flat_map(|it| &it.stacks).flat_map(|stack| &stack.abroad);
+            for needed in needed.filter(|_| !self.request.exclusively) {
                 are_required |= account == home && named.contains(needed);
                 to_read.extend(self.accounts.get(*needed).filter(|_| wanted.insert(*needed)));
             }
             selections.insert(account, selection);
         }
-        if selections.keys().all(|account| *account == home) {
-            return Ok(None);
-        }
+        let accounts: BTreeSet<Account> = selections.keys().copied().cloned().collect();
+        let has_others = accounts.iter().any(|account| account != home);
+        has_others.then(|| Accounts {
+            accounts,
+            runs: self.runs(selections, (&named, &wanted)),
+            are_required,
+        })
+    }
+
+    /// `wanted` are the `named` stacks, and those that other accounts need.
+    fn runs(
+        &self,
+        selections: BTreeMap<&Account, Result<Selection>>,
+        (named, wanted): (&BTreeSet<usize>, &BTreeSet<usize>),
+    ) -> Result<Vec<AccountRun>> {
         let mut runs = Vec::new();
         for (account, selection) in selections {
+            let selection = selection?;
             let needed =
                 selection.stacks.iter().flat_map(|stack| &stack.abroad).filter(|n| wanted.contains(n));
             let stacks = selection.stacks.iter().filter_map(|stack| {
@@ -143,7 +151,7 @@ impl Splitter<'_> {
                 .collect();
             runs.push(AccountRun { account: account.clone(), stacks: stacks.collect(), needs });
         }
-        Ok(Some(Accounts { runs: in_order(&runs)?, are_required }))
+        in_order(&runs)
     }
 }
 

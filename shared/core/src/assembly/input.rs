@@ -15,9 +15,9 @@ use crate::error::{Code, Error, Result, nearest};
 use crate::input::execution::{Adoption, StartDeploy, StartDestroy, StartDrift, StartScrub, read};
 use crate::input::moves::MoveResources;
 use crate::input::options::{LONGEST_WAIT, Options};
+use crate::input::pending::PendingOutputs;
 use crate::input::{Form, forms, selection};
 use crate::name::{LogicalId, Region, StackName};
-use crate::references::pending::PendingOutputs;
 
 /// The input of `cdkd-deploy`.
 #[derive(Clone, Debug, PartialEq)]

@@ -14,7 +14,14 @@ use super::moves::MoveResources;
 use super::options::{Options, is_default};
 use super::{Form, check_fields, present};
 use crate::error::{Code, Error, Result};
-use crate::references::pending::PendingOutputs;
+use crate::input::pending::PendingOutputs;
+
+/// How many hexadecimal digits the id of a plan has.
+pub(crate) const PLAN_ID_LENGTH: usize = 40;
+
+pub(crate) fn is_plan_id(id: &str) -> bool {
+    id.len() == PLAN_ID_LENGTH && id.bytes().all(|digit| digit.is_ascii_hexdigit())
+}
 
 /// Reads an input, and returns it with the warnings about unknown fields. A field that is `null` counts as absent.
 ///

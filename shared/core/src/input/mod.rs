@@ -7,6 +7,7 @@ pub mod execution;
 pub mod forms;
 pub mod moves;
 pub mod options;
+pub mod pending;
 pub mod selection;
 pub(crate) mod spelling;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::template::OutputRead;
+use crate::name::{Account, RecordKey};
 
 /// The outputs as `ACCOUNT/STACK/REGION/OUTPUT`. `*` stands for all outputs of a stack.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,16 +29,10 @@ impl PendingOutputs {
         }
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// Whether a stack in the account `own` reads one of them.
-    pub fn has(&self, read: &OutputRead, own: &str) -> bool {
-        read.abroad(own).is_some_and(|account| {
-            let stack = format!("{account}/{}/{}", read.source.stack, read.source.region);
-            [read.output.as_str(), "*"].iter().any(|name| self.0.contains(&format!("{stack}/{name}")))
-        })
+    pub fn has(&self, account: &Account, stack: &RecordKey, output: &str) -> bool {
+        [output, "*"]
+            .iter()
+            .any(|name| self.0.contains(&format!("{account}/{}/{}/{name}", stack.stack, stack.region)))
     }
 }
 
@@ -59,8 +53,7 @@ mod tests {
         ];
         pending.add("111111111111", &plans);
         let has = |account: &str, stack: &str, output: &str| {
-            let role = format!("arn:aws:iam::{account}:role/reader").parse().ok();
-            pending.has(&OutputRead { source: key(stack), output: output.to_owned(), role }, "123456789012")
+            pending.has(&account.parse().unwrap(), &key(stack), output)
         };
         assert!(has("111111111111", "Net", "New") && has("111111111111", "Data", "Any"));
         assert!(!has("111111111111", "Net", "Gone") && !has("111111111111", "Net", "Same"));

@@ -18,7 +18,6 @@ pub mod forecast;
 pub mod imported;
 pub mod imports;
 pub mod index;
-pub mod pending;
 pub mod picture;
 pub mod proxy;
 pub mod resolve;

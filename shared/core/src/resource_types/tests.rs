@@ -128,6 +128,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("shared/core/src/plan/build.rs", "AWS::Lambda::Function"),
     // cdkd writes these resources into templates of its own.
     ("shared/core/src/plan/release.rs", "AWS::CloudFormation::WaitConditionHandle"),
+    ("shared/core/src/references/proxy.rs", "AWS::CloudFormation::WaitConditionHandle"),
     ("shared/core/src/plan/single_resource_stack.rs", "AWS::SecretsManager::Secret"),
 ];
 

@@ -14,9 +14,9 @@ use crate::assets::table::AssetRedirections;
 use crate::digest::Digest;
 use crate::error::{Cause, Code, Error, Result};
 use crate::input::options::{OnExportChange, Patience, Wait, is_default};
+use crate::input::pending::PendingOutputs;
 use crate::name::{LogicalId, RecordKey, Region, RoleArn, StackName};
 use crate::plan::Retained;
-use crate::references::pending::PendingOutputs;
 use crate::state::tree::key_of;
 use crate::template::Lookups;
 

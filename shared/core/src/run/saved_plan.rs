@@ -11,16 +11,13 @@ use super::resolve::UnplannedStack;
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
 use crate::format::{self, Format};
-use crate::input::execution::{StartDeploy, read};
+use crate::input::execution::{PLAN_ID_LENGTH, StartDeploy, is_plan_id, read};
 use crate::input::forms;
 use crate::input::options::{Approval, OnDataLoss, Options};
 use crate::name::RecordKey;
 use crate::plan::Plan;
 use crate::references::export_state::lock_of;
 use crate::references::resolve::FoundValue;
-
-/// How many hexadecimal digits an id has.
-const ID_LENGTH: usize = 40;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SavedPlan {
@@ -43,10 +40,6 @@ pub struct Basis {
     lookups: Digest,
     templates: Digest,
     steps: Digest,
-}
-
-pub(crate) fn is_plan_id(id: &str) -> bool {
-    id.len() == ID_LENGTH && id.bytes().all(|digit| digit.is_ascii_hexdigit())
 }
 
 /// Returns the id of the plan that an input wants deployed.
@@ -168,7 +161,7 @@ impl SavedPlan {
 }
 
 fn id_of(body: &[u8]) -> String {
-    Digest::of(body).to_string().chars().take(ID_LENGTH).collect()
+    Digest::of(body).to_string().chars().take(PLAN_ID_LENGTH).collect()
 }
 
 pub(super) fn outdated(why: &str) -> Error {

@@ -51,7 +51,8 @@ fn runs(
             .collect::<Vec<_>>()
             .join(" ")
     };
-    Ok(split(&assembly, &request, &document)?.map(|it| (it.runs.iter().map(line).collect(), it.are_required)))
+    let split = split(&assembly, &request, &document);
+    split.map(|it| Ok((it.runs?.iter().map(line).collect(), it.are_required))).transpose()
 }
 
 #[test]
@@ -78,7 +79,7 @@ fn g12_accounts_come_after_those_that_their_stacks_need() {
     check(&["Web1", "Data2"], true, &["Data2", "Web1 <2"], true);
     check(&["Alone*"], false, &["Alone1", "Alone4"], false);
     check(&["Job4"], false, &["Any0", "Job4 <1"], true);
-    assert_eq!(runs(app, &["Nope"], false).unwrap_err().code(), Code::StackNotFound);
+    check(&["Job4", "Nope"], false, &[], false);
     let needing: &[(&str, &[&str])] = &[("App1", &["App2"]), ("App2", &[])];
     assert!(runs(needing, &["App*"], false).unwrap().unwrap().1);
 }
