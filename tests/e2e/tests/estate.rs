@@ -117,6 +117,7 @@ fn g12_three_accounts_beside_cloudformation_and_the_tool() {
     assert!(plan.contains(&id), "{plan}");
     run(&planner, &["deploy", "--plan", id.trim()]).refuses("WrongAccount");
     command(api, "deploy", "one", &["--require-approval", "any-change"]).refuses("ApprovalRequired");
+    command(api, "deploy", "one", &["--allow-data-loss", "Q"]).refuses("`STACK.Q`");
     assert!(api.queue("one").unwrap().is_none());
 
     run(api, &["deploy", "--plan", id.trim()]).shows(&format!("AppWeb {WEB} us-east-1: deployed"));

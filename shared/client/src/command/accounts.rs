@@ -176,6 +176,14 @@ pub fn check_input(runs: &[AccountRun], input: &StartDeploy) -> Result<()> {
         let error = Error::new(Code::InvalidInput, "`--recreate` works in one account at a time");
         return Err(error.hint("name only the stack of the resource, with `--exclusively`").into());
     }
+    // Each run sees only its own stacks, so none would notice that another one has the same logical id.
+    if let Some(id) = input.allow_data_loss.iter().find(|name| !name.contains(['.', '/'])) {
+        let error = Error::new(
+            Code::InvalidInput,
+            format!("`--allow-data-loss {id}` may mean a resource in each account"),
+        );
+        return Err(error.hint(format!("write `STACK.{id}`, or its construct path")).into());
+    }
     let adopted = match &input.adopt {
         Some(Adoption::Resources(resources)) => resources.keys().collect(),
         _ => Vec::new(),
