@@ -44,7 +44,7 @@ impl Exports<'_> {
             next
         };
         let outputs = self.proxy().change(&change).await?;
-        // A value may have changed before the import began to protect it. CloudFormation may garble other letters than ASCII.
+        // A value may have changed before the import began to protect it. CloudFormation may garble letters outside of ASCII.
         for (name, planned) in imports.clone().filter(|(_, planned)| planned.value.is_ascii()) {
             let held =
                 outputs.as_array().into_iter().flatten().find(|it| it["OutputKey"] == output_of_import(name));

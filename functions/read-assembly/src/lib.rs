@@ -343,7 +343,7 @@ async fn check(
     }
     for stack in &mut selection.stacks {
         stack.take_settings(input);
-        // Other runs have to leave the resources as they are.
+        // An adoption or a repeated deploy must not change the roles.
         if matches!(input.source, AssemblySource::Upload(_)) {
             stack.admit_readers();
         }

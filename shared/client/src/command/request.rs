@@ -122,9 +122,9 @@ pub struct Request {
     pub app: Option<App>,
     /// What still has to be uploaded.
     upload: Option<Upload>,
-    /// There are none if only the account of the client is concerned.
+    /// The clients of all accounts, unless only the account of `client` is concerned.
     installations: Option<Installations>,
-    /// What each of these has to plan.
+    /// The stacks that each of these accounts has to plan.
     runs: Vec<AccountRun>,
 }
 
@@ -227,7 +227,7 @@ impl What {
         let Some(Accounts { accounts, runs, are_required }) = found else { return Ok(()) };
         let roles = (self.role_path.as_deref().unwrap_or("/"), request.input.options.dry_run);
         match Installations::connect(&request.client, &accounts, roles).await? {
-            // Those who trust no account deploy each with credentials of its own.
+            // If no other account trusts this one, each is probably deployed by a command of its own.
             (reached, Some(error)) if !are_required && reached.are_only(&request.client) => {
                 terminal.announce(&format!(
                     "Stacks of other accounts are left out, because {}.",

@@ -17,7 +17,8 @@ pub struct Accounts {
     pub accounts: BTreeSet<Account>,
     /// Their runs, producers first. The error does not matter if the other accounts are left out.
     pub runs: Result<Vec<AccountRun>>,
-    /// Whether they must not be left out: a name matches only their stacks, or an own stack needs a named one of them.
+    /// Whether the other accounts must not be left out. That is so if a name matches only their stacks, or if a stack of the
+    /// caller's account needs one of theirs that the request names.
     pub are_required: bool,
 }
 
@@ -54,7 +55,7 @@ struct Splitter<'a> {
 
 /// Returns the runs for a request, or `None` if it concerns only the account of the caller. No stacks, `*` and `**` mean those
 /// of that account. `document` returns a file of the assembly.
-/// It is left to the run to say what is wrong with a name or with an own stack.
+/// A name that matches no stack also gives `None`, because the run reports it.
 pub fn split(
     assembly: &Assembly,
     request: &Request,
@@ -62,7 +63,7 @@ pub fn split(
 ) -> Option<Accounts> {
     let home = &request.account;
     let of_stacks = assembly.stacks.iter().map(|stack| stack.artifact.environment.account.as_ref());
-    // A placeholder for an account is refused when the stack is named.
+    // A stack with an invalid account counts as the caller's here, and is refused when it is read.
     let accounts: Vec<Account> =
         of_stacks.map(|it| it.and_then(|it| it.parse().ok()).unwrap_or_else(|| home.clone())).collect();
     if accounts.iter().all(|account| account == home) {
