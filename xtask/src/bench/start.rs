@@ -4,10 +4,12 @@
 use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use cdkd_build::Architecture;
+use cdkd_build::workspace::Executable;
 use cdkd_test_support::{ACCOUNT, Archive, FUNCTIONS, Options, Package, REGION, workspace};
 use serde_json::json;
 
@@ -27,10 +29,9 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Builds the release package, or finds it built, and measures it.
 pub fn measure() -> Result<Vec<Row>, String> {
-    let package = Package::release(cdkd_build::Architecture::OF_HOST)?;
+    let package = Package::release(Architecture::OF_HOST)?;
     let mut rows = Vec::new();
-    for name in FUNCTIONS {
-        let binary = cargo_target().join("release").join(name);
+    for Executable { name, path: binary, .. } in Architecture::OF_HOST.build(&FUNCTIONS)? {
         let bytes = fs::metadata(&binary).map_err(|error| format!("{}: {error}", binary.display()))?.len();
         rows.push(Row::new(format!("{name}: binary"), megabytes(bytes), "MB").below(BINARY));
         let zip = package.files.get(&format!("cdkd-{name}.zip")).map_or(0, |zip| zip.len() as u64);
@@ -50,8 +51,8 @@ pub fn measure() -> Result<Vec<Row>, String> {
 /// Builds `cdkdctl` as for a release, and measures it.
 fn command() -> Result<[Row; 2], String> {
     let build = ["build", "--profile=command", "--package", "cdkd-client", "--bin", "cdkdctl"];
-    workspace::run(workspace::cargo().args(build))?;
-    let binary = cargo_target().join("command/cdkdctl");
+    let program = workspace::executables(workspace::cargo().args(build))?.pop();
+    let binary = program.ok_or("cargo built no `cdkdctl`")?.path;
     let bytes = fs::metadata(&binary).map_err(|error| format!("{}: {error}", binary.display()))?.len();
     let times = (0..STARTS).map(|_| first_request(&binary).map(|time| time.as_secs_f64() * 1000.0));
     let time = median(times.collect::<Result<_, _>>()?);
@@ -209,11 +210,6 @@ pub(super) fn processor_time(pid: u32) -> Result<f64, String> {
     // The name of the process may contain spaces. `utime` and `stime` are the fields 14 and 15 (proc_pid_stat(5)).
     let fields = text.rsplit(") ").next().unwrap_or_default().split(' ').skip(11).take(2);
     Ok(fields.filter_map(|field| field.parse::<f64>().ok()).sum::<f64>() * 10.0)
-}
-
-/// Returns the folder in which cargo puts what it builds.
-fn cargo_target() -> PathBuf {
-    std::env::var_os("CARGO_TARGET_DIR").map_or_else(workspace::target, PathBuf::from)
 }
 
 #[expect(clippy::cast_precision_loss, reason = "sizes are far below 2^52")]
