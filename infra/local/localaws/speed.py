@@ -75,7 +75,26 @@ def _make_ids_without_system_calls() -> None:
     uuid.uuid4 = lambda: uuid.UUID(int=random.getrandbits(128), version=4)
 
 
+def _parse_yaml_in_c() -> None:
+    """ministack uses the parser in Python, which is slow on the template of cdkd."""
+    import yaml
+    from ministack.services.cloudformation import engine
+
+    if yaml.__with_libyaml__:
+        constructors = engine.CfnLoader.yaml_constructors
+        engine.CfnLoader = type("CfnLoader", (yaml.CSafeLoader,), {"yaml_constructors": constructors})
+
+
+def _share_the_session_of_botocore() -> None:
+    """ministack makes a session for each service whose model it reads."""
+    import botocore.session
+
+    botocore.session.get_session = functools.cache(botocore.session.get_session)
+
+
 def install() -> None:
+    _share_the_session_of_botocore()
+    _parse_yaml_in_c()
     _send_events_without_threads()
     _make_ids_without_system_calls()
     _parse_policies_once()
