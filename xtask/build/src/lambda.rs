@@ -41,7 +41,11 @@ impl Architecture {
         let path = env::join_paths(iter::once(install_tools()?).chain(env::split_paths(&others)));
         let mut cargo = workspace::cargo();
         cargo.env("PATH", path.map_err(|error| error.to_string())?);
-        cargo.args(["zigbuild", "--release", &format!("--target={}.{}.{}", self.triple, GLIBC.0, GLIBC.1)]);
+        cargo.args([
+            "zigbuild",
+            "--profile=function",
+            &format!("--target={}.{}.{}", self.triple, GLIBC.0, GLIBC.1),
+        ]);
         workspace::executables(
             cargo.args(packages.iter().flat_map(|name| ["--package", name, "--bin", name])),
         )

@@ -2,12 +2,12 @@
 //! error.
 
 pub mod batches;
+mod panics;
 pub mod settings;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -22,7 +22,6 @@ use aws_smithy_http_client::tls::{Provider, rustls_provider::CryptoMode};
 use aws_smithy_types::retry::ReconnectMode;
 use cdkd_core::run::finish;
 use cdkd_core::{Code, Error, Result};
-use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
 use lambda_runtime::{Diagnostic, LambdaEvent, service_fn};
 use serde::{Deserialize, Serialize};
@@ -119,12 +118,14 @@ fn serve(
     handler: &dyn Fn(Value, Invocation) -> LocalBoxFuture<'static, Result<Value>>,
 ) -> Result<(), StartupError> {
     start_logging();
+    panics::install_hook();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let clients: OnceCell<(Rc<Aws>, Rc<Settings>)> = OnceCell::new();
         let clients = &clients;
         lambda_runtime::run(service_fn(move |event: LambdaEvent<Value>| async move {
             let context = event.context;
+            panics::blame(&context.request_id);
             let work = async {
                 let (aws, settings) = clients.get_or_try_init(async || connect()).await?;
                 let invocation = Invocation {
@@ -136,39 +137,20 @@ fn serve(
                 };
                 handler(event.payload, invocation).await
             };
-            let outcome =
-                AssertUnwindSafe(work).catch_unwind().await.unwrap_or_else(|panic| Err(panicked(&*panic)));
-            outcome.map_err(|error| {
-                tracing::warn!(code = error.code().name(), message = error.message(), "failed");
-                Failed(error)
-            })
+            work.await.map_err(|error| diagnostic(&error))
         }))
         .await
     })
 }
 
-#[derive(Debug)]
-struct Failed(Error);
-
 /// The number of characters that a function says of its error. Step Functions keeps 32,768 of them, and this text is escaped
 /// once more in there (Step Functions API Reference, `LambdaFunctionFailedEventDetails`).
 const CAUSE: usize = 16_000;
 
-impl From<Failed> for Diagnostic {
-    fn from(Failed(error): Failed) -> Self {
-        let error_message = finish::cause(&error, &[], CAUSE);
-        Diagnostic { error_type: error.code().name().to_owned(), error_message }
-    }
-}
-
-fn panicked(panic: &(dyn std::any::Any + Send)) -> Error {
-    let what = panic
-        .downcast_ref::<&str>()
-        .map(|text| (*text).to_owned())
-        .or_else(|| panic.downcast_ref::<String>().cloned())
-        .unwrap_or_else(|| "a panic".to_owned());
-    Error::new(Code::InternalError, format!("cdkd stopped in the middle of its work: {what}"))
-        .hint("start the run again; what was done is on record. Please report this")
+/// Logs an error, and returns it as Lambda takes it.
+fn diagnostic(error: &Error) -> Diagnostic {
+    tracing::warn!(code = error.code().name(), message = error.message(), "failed");
+    Diagnostic { error_type: error.code().name().to_owned(), error_message: finish::cause(error, &[], CAUSE) }
 }
 
 /// Makes the function write warnings and errors as JSON lines to its log group. At lower levels the SDK and
