@@ -7,6 +7,7 @@ use cdkd_aws::edge::{Invocation, settings};
 use cdkd_aws::providers::call_rates::CallRates;
 use cdkd_aws::providers::live::LiveResources;
 use cdkd_aws::providers::schedules::Schedule;
+use cdkd_aws::tasks::concurrently;
 use cdkd_core::drift::observations::{self, Observations};
 use cdkd_core::drift::report::{ChangedResource, CheckedStack, NotCompared};
 use cdkd_core::drift::steps::{Batch, BatchResult};
@@ -16,7 +17,6 @@ use cdkd_core::plan::live::owners::without_other_resources;
 use cdkd_core::plan::live::resource::{Resource, of_row};
 use cdkd_core::state::{Record, Row};
 use cdkd_core::{Code, Error, Result, plan, schedule, schema, services};
-use futures::StreamExt as _;
 use serde_json::Value;
 
 use crate::accept::accept;
@@ -178,7 +178,7 @@ impl Checker<'_> {
             let row = record.row(&resource.logical_id);
             self.see(resource, row.as_ref(), (observations.of(resource), resources)).await
         });
-        futures::stream::iter(reads).buffered(AT_ONCE).collect().await
+        concurrently(AT_ONCE, reads).await
     }
 
     /// `earlier` is what AWS had at an earlier check, and `all` are all resources of the stack.

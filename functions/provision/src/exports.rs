@@ -8,6 +8,7 @@ use cdkd_aws::references::EstateEffects;
 use cdkd_aws::store::protocol::{EffectHandler, drive};
 use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::Result;
+use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Step;
 use cdkd_core::protocol::handshake::{Handshake, StackIntent};
@@ -70,20 +71,22 @@ struct Withdrawal<'a> {
 }
 
 impl EffectHandler for Withdrawal<'_> {
-    async fn carry_out(&self, effect: Effect) -> Result<Reply> {
-        let Effect::Save { draft, .. } = effect else {
-            let Effect::Index(_) = effect else { return self.others.carry_out(effect).await };
-            self.records.lock().await.index().await;
-            return Ok(Reply::Done);
-        };
-        let mut records = self.records.lock().await;
-        records.record = self.record.borrow().clone();
-        match draft {
-            Draft::Intent => withdraw_held(&mut records, self.names),
-            Draft::Found => take_back_held(&mut records, self.names),
-        }
-        *self.record.borrow_mut() = records.record.clone();
-        let changed = records.save().await?;
-        Ok(Reply::Saved { changed, withdrawing: draft == Draft::Intent })
+    fn carry_out(&self, effect: Effect) -> Pending<'_, Result<Reply>> {
+        Box::pin(async move {
+            let Effect::Save { draft, .. } = effect else {
+                let Effect::Index(_) = effect else { return self.others.carry_out(effect).await };
+                self.records.lock().await.index().await;
+                return Ok(Reply::Done);
+            };
+            let mut records = self.records.lock().await;
+            records.record = self.record.borrow().clone();
+            match draft {
+                Draft::Intent => withdraw_held(&mut records, self.names),
+                Draft::Found => take_back_held(&mut records, self.names),
+            }
+            *self.record.borrow_mut() = records.record.clone();
+            let changed = records.save().await?;
+            Ok(Reply::Saved { changed, withdrawing: draft == Draft::Intent })
+        })
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use cdkd_aws::edge::settings;
 use cdkd_aws::store::stack::{Session, StackRecordStore};
+use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_core::lifecycle::provider::Provider;
 use cdkd_core::lifecycle::{Host, Pending, Reach};
 use cdkd_core::name::RecordKey;
@@ -21,7 +22,6 @@ use cdkd_core::state::{Record, Row};
 use cdkd_core::template::Lookups;
 use cdkd_core::value::Node;
 use cdkd_core::{Error, Result};
-use futures::future;
 
 use crate::context::{Context, rate};
 use crate::exports::Exports;
@@ -164,7 +164,7 @@ impl Host for AwsHost<'_> {
                     .iter()
                     .filter(|_| !is_destroy)
                     .map(|key| invocation.records().tree(key, &[]));
-                for (key, tree) in self.neighbours.iter().zip(future::try_join_all(reads).await?) {
+                for (key, tree) in self.neighbours.iter().zip(try_concurrently(UNLIMITED, reads).await?) {
                     if let Some(record) = tree.merged() {
                         visit(key, &record);
                     }

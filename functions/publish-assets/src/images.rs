@@ -14,6 +14,7 @@ use cdkd_aws::assets::images::{ImageRegistry, LayerUpload, StoredManifest, regis
 use cdkd_aws::clients::failure::Failure;
 use cdkd_aws::clients::failure::Refusal;
 use cdkd_aws::edge::Invocation;
+use cdkd_aws::tasks::{UNLIMITED, concurrently};
 use cdkd_core::assembly::asset_manifest::ImageSource;
 use cdkd_core::assets::image_archive::{Blob, Manifest, Parts, Published, Scan};
 use cdkd_core::assets::images::{Image, tagged_name};
@@ -23,7 +24,7 @@ use cdkd_core::name::Region;
 use cdkd_core::{Code, Error, Result};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use futures::future::{LocalBoxFuture, join_all};
+use futures::future::LocalBoxFuture;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use serde_json::Value;
 use tokio::sync::Semaphore;
@@ -119,7 +120,7 @@ impl<'a> Images<'a> {
                     let looks = images.iter().map(|image| async {
                         (!self.is_published(image, found.get(&image.name.tag)).await).then_some(*image)
                     });
-                    join_all(looks).await.into_iter().flatten().collect()
+                    concurrently(UNLIMITED, looks).await.into_iter().flatten().collect()
                 }
                 Err(refusal) => {
                     let error = Rc::new(self.publishing.explain(first.destination(), refusal));
@@ -129,7 +130,7 @@ impl<'a> Images<'a> {
                 }
             }
         });
-        join_all(looks).await.into_iter().flatten().collect()
+        concurrently(UNLIMITED, looks).await.into_iter().flatten().collect()
     }
 
     /// Whether the image that has the tag is the one that is to be published.
@@ -174,7 +175,7 @@ impl<'a> Images<'a> {
                 Err(Stop::Refused(refusal)) => self.publishing.refuse(address, image.destination(), refusal),
             }
         });
-        stream::iter(work).buffer_unordered(IMAGES).collect::<()>().await;
+        concurrently(IMAGES, work).await;
     }
 
     /// Publishes an image, and returns its digest.

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::store::Object;
+use cdkd_aws::tasks::{UNLIMITED, concurrently, try_concurrently};
 use cdkd_core::Result;
 use cdkd_core::assets::published::{AssetToPublish, PublishedAssets};
-use futures::future::{join_all, try_join_all};
 
 /// How often the documents are written while assets are published. After an invocation that dies, the next one publishes again
 /// what was not written.
@@ -34,8 +34,11 @@ impl<'a> PublishedIndex<'a> {
             let found = invocation.aws.store.get(&invocation.settings.runs_bucket, &place).await?;
             Ok::<_, cdkd_core::Error>(found.map(|object| (storage, object)))
         };
-        let read: BTreeMap<_, _> =
-            try_join_all(storages.into_iter().map(read)).await?.into_iter().flatten().collect();
+        let read: BTreeMap<_, _> = try_concurrently(UNLIMITED, storages.into_iter().map(read))
+            .await?
+            .into_iter()
+            .flatten()
+            .collect();
         let earlier = read
             .iter()
             .map(|(storage, object)| (storage.clone(), PublishedAssets::parse(&object.body)))
@@ -91,6 +94,6 @@ impl<'a> PublishedIndex<'a> {
             }
             Ok(())
         });
-        join_all(writes).await.into_iter().collect()
+        concurrently(UNLIMITED, writes).await.into_iter().collect()
     }
 }

@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use cdkd_aws::clients::failure::Refusal;
 use cdkd_aws::edge::{Invocation, answer, settings};
+use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_core::assets::collect::{Destination, denied};
 use cdkd_core::error::Kind;
 use cdkd_core::garbage::marks::PublishAgain;
@@ -32,8 +33,6 @@ use cdkd_core::name::Region;
 use cdkd_core::run::assets::{Assets, StackAssets, UnpublishedAssets, together};
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::{Code, Error, Result};
-use futures::future::try_join_all;
-use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -66,7 +65,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     }
     let documents = &invocation.documents(run);
     let lists = payload.stacks.iter().map(|stack| documents.read_of::<StackAssets>(stack));
-    let lists: Vec<StackAssets> = stream::iter(lists).buffered(LISTS).try_collect().await?;
+    let lists = try_concurrently(LISTS, lists).await?;
     let needs: Vec<BTreeSet<Address>> =
         lists.iter().map(|list| addresses(&invocation, &list.assets)).collect();
     let Some((upload, assets)) = together(lists)? else {
@@ -113,7 +112,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         let unpublished = UnpublishedAssets { execution: run.execution.clone(), error: error.cause() };
         Some(async move { documents.write_of(stack, &unpublished).await })
     });
-    let stacks = try_join_all(stacks).await?;
+    let stacks = try_concurrently(UNLIMITED, stacks).await?;
     answer(&Answer { done: true, published, skipped, left, stacks })
 }
 
@@ -150,7 +149,7 @@ async fn keep(invocation: &Invocation, regions: BTreeSet<&Region>, assets: &Asse
             other => other,
         }
     });
-    let kept = try_join_all(keep).await?;
+    let kept = try_concurrently(UNLIMITED, keep).await?;
     Ok(kept.into_iter().fold(PublishAgain::default(), |mut all, more| {
         all.assets.extend(more.assets);
         all.after = all.after.max(more.after);

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use cdkd_aws::clients::failure::Refusal;
-use futures::stream::{self, StreamExt as _};
+use cdkd_aws::tasks::concurrently;
 
 use crate::Publishing;
 use crate::plan::{Job, address};
@@ -46,7 +46,7 @@ impl Publishing<'_> {
             let listing = listings.get(&job.file.bucket);
             async move { (!self.is_published(&job, listing).await).then_some(job) }
         });
-        let missing: Vec<Option<Job<'j>>> = stream::iter(looks).buffered(LOOKS).collect().await;
+        let missing = concurrently(LOOKS, looks).await;
         let failed = self.failed.borrow();
         missing.into_iter().flatten().filter(|job| !failed.contains_key(&address(job.file))).collect()
     }

@@ -4,6 +4,7 @@
 use std::io::Write as _;
 
 use cdkd_aws::clients::failure::Refusal;
+use cdkd_aws::tasks::concurrently;
 use cdkd_core::assembly::zip::{Method, content_start, damaged, inflate, raw};
 use cdkd_core::assets::archive::{self, Writer};
 use cdkd_core::assets::spans::{Span, WINDOW, spans};
@@ -62,7 +63,7 @@ impl<'a> Publishing<'a> {
             }
         }
         let copies = copies.iter().map(|(job, held)| self.copy(job, held));
-        stream::iter(copies).buffer_unordered(COPIES).collect::<()>().await;
+        concurrently(COPIES, copies).await;
 
         let zip_of = |job: &Job<'a>| sources(&job.body).next().map(|held| &held.object.key);
         small.sort_by_key(|(extent, job)| (zip_of(job), *extent));
@@ -76,10 +77,10 @@ impl<'a> Publishing<'a> {
         let groups = groups.iter().map(|(span, jobs)| {
             self.together(span, jobs.get(span.items.clone()).unwrap_or_default(), &memory)
         });
-        stream::iter(groups).buffer_unordered(GROUPS).collect::<()>().await;
+        concurrently(GROUPS, groups).await;
 
         let streams = large.iter().map(|job| self.alone(job));
-        stream::iter(streams).buffer_unordered(STREAMS).collect::<()>().await;
+        concurrently(STREAMS, streams).await;
     }
 
     /// Counts an object that was written, and remembers its `ETag`.
@@ -132,7 +133,7 @@ impl<'a> Publishing<'a> {
                 Err(error) => self.fail(address(job.file), error.detail("asset", job.file.name.as_str())),
             }
         });
-        stream::iter(writes).buffer_unordered(OF_A_GROUP).collect::<()>().await;
+        concurrently(OF_A_GROUP, writes).await;
     }
 
     async fn alone(&self, job: &Job<'a>) {

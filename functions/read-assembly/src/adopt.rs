@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::references::cloudformation::stack_name;
+use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_core::assembly::description::{AdoptedStack, StackDescription, assembly};
 use cdkd_core::assembly::input::{DeployInput, Location};
 use cdkd_core::name::{RecordKey, Region};
@@ -16,7 +17,6 @@ use cdkd_core::state::tree::NESTED;
 use cdkd_core::template::Template;
 use cdkd_core::template::account_readers::{READ_BY_OTHERS, has_reader_role};
 use cdkd_core::{Code, Error, Result};
-use futures::future::try_join_all;
 use serde_json::json;
 
 use crate::write_assembly;
@@ -47,7 +47,7 @@ pub(crate) async fn read_stacks(
         }
         Ok::<_, Error>((key, found))
     });
-    let found = try_join_all(read).await?;
+    let found = try_concurrently(UNLIMITED, read).await?;
     // These stacks are gone from CloudFormation when the run has ended, so what they import does not count.
     let all_ids: Vec<String> = found.iter().flat_map(|(_, found)| found.ids()).collect();
     let adopted: Vec<&str> = all_ids.iter().map(|id| stack_name(id)).collect();

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::references::View;
+use cdkd_aws::tasks::concurrently;
 use cdkd_core::assembly::description::assembly;
 use cdkd_core::assembly::input::StackValues;
 use cdkd_core::assembly::{AssemblyReader, Request, SelectedStack, Selection};
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::followers::Producers;
 use cdkd_core::{Code, Result};
-use futures::stream::{self, StreamExt as _};
 
 use crate::IN_FLIGHT;
 use crate::redeploy::{Repeated, read_stack};
@@ -28,7 +28,7 @@ pub(crate) async fn add(invocation: &Invocation, selection: &mut Selection) -> R
         let next: Vec<RecordKey> =
             producers.consumers_of(&last).filter(|key| !seen.contains(key)).cloned().collect();
         let reads = next.iter().map(|key| read_stack(invocation, key, &[]));
-        let found: Vec<_> = stream::iter(reads).buffered(IN_FLIGHT).collect().await;
+        let found = concurrently(IN_FLIGHT, reads).await;
         last.clear();
         for (key, kept) in next.into_iter().zip(found) {
             seen.insert(key.clone());

@@ -14,6 +14,7 @@ mod tool;
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::edge::{Invocation, answer};
+use cdkd_aws::tasks::concurrently;
 use cdkd_core::assembly::input::{AssemblySource, DeployInput, Location};
 use cdkd_core::assembly::{Request, SelectedStack, Selection};
 use cdkd_core::assets::collect::collect;
@@ -36,7 +37,6 @@ use cdkd_core::run::saved_plan::SavedPlan;
 use cdkd_core::run::{Run, RunOperation, StackRef};
 use cdkd_core::template::{self, Lookups, ParameterSources, RootStack, StackTree, Template, ValueSources};
 use cdkd_core::{Code, Error, Result, TemplateLocation};
-use futures::stream::{self, StreamExt};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -350,7 +350,7 @@ async fn check(
     }
     let changes_registry = selection.stacks.iter().any(SelectedStack::changes_registry);
     let checks = selection.stacks.iter().map(|stack| check_stack(invocation, stack, input, changes_registry));
-    let assets = Error::collect(stream::iter(checks).buffered(1).collect::<Vec<_>>().await)?;
+    let assets = Error::collect(concurrently(1, checks).await)?;
     Ok(assets.iter().flat_map(Assets::paths).map(str::to_owned).collect())
 }
 
@@ -398,7 +398,7 @@ async fn check_registry(invocation: &Invocation, region: &Region, types: Unliste
             None => Err(plan::unknown_type(&type_name).place(&place)),
         }
     };
-    Error::collect(stream::iter(types).map(ask).buffered(IN_FLIGHT).collect::<Vec<_>>().await).map(drop)
+    Error::collect(concurrently(IN_FLIGHT, types.into_iter().map(ask)).await).map(drop)
 }
 
 /// Types that only the registry of the account may know, each with the place of a resource.

@@ -2,6 +2,7 @@
 //! owners, and nothing is created twice.
 
 use cdkd_aws::edge::Invocation;
+use cdkd_aws::tasks::try_concurrently;
 use cdkd_core::assembly::input::DeployInput;
 use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::error::Kind;
@@ -41,7 +42,7 @@ pub(crate) async fn stacks_of_cloudformation(
             Err(_) => Ok(None),
         }
     });
-    let found: Vec<Option<RecordKey>> = stream::iter(looks).buffered(IN_FLIGHT).try_collect().await?;
+    let found = try_concurrently(IN_FLIGHT, looks).await?;
     let errors = found.into_iter().flatten().map(|key| {
         let name = &key.stack;
         let message = format!("CloudFormation has deployed {key}, so a deploy by cdkd would create all of its resources a second time");

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use cdkd_aws::edge::Invocation;
+use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_core::assembly::description::{StackDescription, assembly};
 use cdkd_core::assembly::forget::Forgotten;
 use cdkd_core::assembly::input::{DeployInput, Location};
@@ -15,7 +16,6 @@ use cdkd_core::run::Run;
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::{key_of, parts};
 use cdkd_core::{Code, Error, Result};
-use futures::future::try_join_all;
 use serde_json::Value;
 
 use crate::write_assembly;
@@ -43,7 +43,7 @@ pub(crate) async fn read_stacks(
         Ok::<_, Error>((read_stack(invocation, &key, &input.forget).await?, key))
     });
     let (mut stacks, mut repeated, mut forgotten) = (BTreeMap::new(), Repeated::new(), Vec::new());
-    for (kept, key) in try_join_all(read).await? {
+    for (kept, key) in try_concurrently(UNLIMITED, read).await? {
         forgotten.extend(kept.forgotten);
         repeated.insert(key.clone(), kept.digests);
         stacks.insert(key, kept.stack);

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use cdkd_aws::assets::uploaded_zip::UploadedZip;
 use cdkd_aws::edge::Invocation;
+use cdkd_aws::tasks::try_concurrently;
 use cdkd_core::assembly::input::{DeployInput, Location};
 use cdkd_core::assembly::parts::Parts;
 use cdkd_core::assembly::source::assembly_not_found;
@@ -12,7 +13,6 @@ use cdkd_core::assets::mode::{CDK_JSON, opted_out};
 use cdkd_core::assets::table::{AssetRedirections, DeployTarget};
 use cdkd_core::run::assets::{FoundUpload, Listing, Upload, missing_assets};
 use cdkd_core::{Code, Error, Result};
-use futures::stream::{self, StreamExt, TryStreamExt};
 
 use crate::IN_FLIGHT;
 
@@ -81,7 +81,7 @@ impl<'a> Source<'a> {
                 return opening.finish();
             }
             let reads = needed.iter().map(|path| self.document(path));
-            let documents: Vec<_> = stream::iter(reads).buffered(IN_FLIGHT).try_collect().await?;
+            let documents = try_concurrently(IN_FLIGHT, reads).await?;
             for (path, document) in needed.iter().zip(documents) {
                 // If there is nothing at all below the prefix, the error is about the address, not about a
                 // missing manifest.

@@ -1,10 +1,10 @@
 //! Finds the stacks that a run takes over from a newer version of the cdkd command line tool.
 
 use cdkd_aws::edge::Invocation;
+use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::run::{StackRef, conversion};
 use cdkd_core::{Code, Error, Result};
-use futures::future::try_join_all;
 
 /// Returns those of the stacks whose records have to be converted. Refuses them if that is not possible, or if CloudFormation
 /// has others of the run.
@@ -21,7 +21,8 @@ pub(crate) async fn to_convert(
         Error::collect(newer.iter().map(|(key, loaded)| conversion::convert(account, key, &loaded.record)))?;
         Ok::<_, Error>((!newer.is_empty(), key))
     });
-    let (newer, others): (Vec<_>, Vec<_>) = try_join_all(looks).await?.into_iter().partition(|(is, _)| *is);
+    let (newer, others): (Vec<_>, Vec<_>) =
+        try_concurrently(UNLIMITED, looks).await?.into_iter().partition(|(is, _)| *is);
     for (_, key) in others.iter().filter(|_| !newer.is_empty()) {
         // An earlier run may have converted it.
         let is_on_record = invocation.records().read(key).await?.is_some();

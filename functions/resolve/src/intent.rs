@@ -7,6 +7,7 @@ use cdkd_aws::edge::Invocation;
 use cdkd_aws::references::{EstateEffects, View};
 use cdkd_aws::store::protocol::{EffectHandler, drive};
 use cdkd_aws::store::stack::{Session, StackRecordStore, Then};
+use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::handshake::{Handshake, HandshakeResult, StackIntent};
 use cdkd_core::protocol::step::{Draft, Effect, Reply};
@@ -151,15 +152,17 @@ impl<'a> HandshakeEffects<'a> {
 }
 
 impl EffectHandler for HandshakeEffects<'_> {
-    async fn carry_out(&self, effect: Effect) -> Result<Reply> {
-        match effect {
-            Effect::Save { key, draft: Draft::Intent } => self.participant(&key)?.write().await,
-            Effect::Save { key, draft: Draft::Found } => self.participant(&key)?.take_back().await,
-            Effect::Index(key) => {
-                self.participant(&key)?.index().await;
-                Ok(Reply::Done)
+    fn carry_out(&self, effect: Effect) -> Pending<'_, Result<Reply>> {
+        Box::pin(async move {
+            match effect {
+                Effect::Save { key, draft: Draft::Intent } => self.participant(&key)?.write().await,
+                Effect::Save { key, draft: Draft::Found } => self.participant(&key)?.take_back().await,
+                Effect::Index(key) => {
+                    self.participant(&key)?.index().await;
+                    Ok(Reply::Done)
+                }
+                other => self.others.carry_out(other).await,
             }
-            other => self.others.carry_out(other).await,
-        }
+        })
     }
 }

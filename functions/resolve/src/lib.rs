@@ -27,6 +27,7 @@ use std::collections::BTreeMap;
 
 use cdkd_aws::edge::{Invocation, answer};
 use cdkd_aws::references::View;
+use cdkd_aws::tasks::concurrently;
 use cdkd_core::plan;
 use cdkd_core::references::export_state::ReleasedExports;
 use cdkd_core::references::forecast::Forecast;
@@ -39,7 +40,6 @@ use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
 use cdkd_core::state::Record;
 use cdkd_core::template::Lookups;
 use cdkd_core::{Code, Error, Result};
-use futures::StreamExt as _;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -193,5 +193,5 @@ async fn write(
 
 /// Does the same work for each item, several at a time. Returns the results in the order of the items.
 async fn each<'i, T, F: Future>(items: &'i [T], work: impl FnMut(&'i T) -> F) -> Vec<F::Output> {
-    futures::stream::iter(items.iter().map(work)).buffered(AT_ONCE).collect().await
+    concurrently(AT_ONCE, items.iter().map(work)).await
 }

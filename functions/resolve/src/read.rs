@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::store::stack::read_journal;
+use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_core::digest::Digest;
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::journal::Change;
@@ -133,7 +134,7 @@ async fn check_repeated(invocation: &Invocation, stack: &UnplannedStack, config:
 async fn kept_template(invocation: &Invocation, key: &RecordKey) -> Result<Option<Vec<u8>>> {
     let settings = &invocation.settings;
     let place = key.deployed_template(&settings.prefix);
-    let object = Box::pin(invocation.aws.store.get(&settings.state_bucket, &place)).await?;
+    let object = invocation.aws.store.get(&settings.state_bucket, &place).await?;
     Ok(object.map(|object| object.body))
 }
 
@@ -148,7 +149,7 @@ async fn deployed_templates(
         Ok::<_, Error>((path.as_str(), kept_template(invocation, &key_of(key, path)).await?))
     });
     let mut deployed = DeployedTemplates::default();
-    for (path, body) in std::iter::once(("", root)).chain(futures::future::try_join_all(reads).await?) {
+    for (path, body) in std::iter::once(("", root)).chain(try_concurrently(UNLIMITED, reads).await?) {
         let Some(body) = body else { continue };
         deployed.same.extend((inputs.kept_template(path) == Some(&body)).then(|| path.to_owned()));
         // A template that cannot be parsed any more is ignored. The record still has ids and attributes.

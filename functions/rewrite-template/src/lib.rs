@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use cdkd_aws::edge::{Invocation, answer};
+use cdkd_aws::tasks::{UNLIMITED, concurrently, try_concurrently};
 use cdkd_core::assets::table::Storage;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::run::assembly::AssemblyDocument;
@@ -17,8 +18,6 @@ use cdkd_core::run::stack::placeholder_stack_id;
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};
-use futures::future::try_join_all;
-use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -52,7 +51,8 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let markers = read_markers(&invocation, &assembly).await?;
     let has_images =
         assembly.assets.values().flat_map(|assets| &assets.manifests).any(|it| !it.images.is_empty());
-    let check = try_join_all(
+    let check = try_concurrently(
+        UNLIMITED,
         markers.clone().into_iter().filter_map(|(region, storage)| Some((region, storage?))).map(
             |(region, storage)| {
                 let invocation = &invocation;
@@ -98,7 +98,7 @@ async fn write(
     let (run, publish, stacks, ()) = futures::try_join!(
         documents.write(&config),
         publish,
-        try_join_all(refused),
+        try_concurrently(UNLIMITED, refused),
         documents.write_templates(templates)
     )?;
     Ok(Answer {
@@ -124,7 +124,7 @@ async fn read_markers(
         Ok::<_, Error>((region, marker.map(|marker| marker.storage)))
     };
     let regions = regions_to_check(assembly, &invocation.settings.account);
-    Ok(try_join_all(regions.into_iter().map(read)).await?.into_iter().collect())
+    Ok(try_concurrently(UNLIMITED, regions.into_iter().map(read)).await?.into_iter().collect())
 }
 
 /// A stack whose assets have their final places.
@@ -147,7 +147,7 @@ async fn rewrite_all(
 ) -> Result<Vec<RewrittenStack>> {
     let stacks = &assembly.config.deploy()?.stacks;
     let work = stacks.iter().map(|stack| rewrite_stack(invocation, run, assembly, storages, stack.clone()));
-    Error::collect(stream::iter(work).buffered(IN_FLIGHT).collect::<Vec<_>>().await)
+    Error::collect(concurrently(IN_FLIGHT, work).await)
 }
 
 async fn rewrite_stack(
@@ -208,5 +208,5 @@ async fn write_assets(
         };
         invocation.documents(run).write_of(&StackRef::from(&stack.key), &assets).await
     });
-    stream::iter(writes).buffered(IN_FLIGHT).try_collect().await
+    try_concurrently(IN_FLIGHT, writes).await
 }

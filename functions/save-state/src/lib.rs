@@ -33,10 +33,10 @@ mod turn;
 mod unlock;
 
 use cdkd_aws::edge::{Invocation, answer};
+use cdkd_aws::tasks::concurrently;
 use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::{Code, Error, Result};
-use futures::StreamExt as _;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -106,7 +106,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 /// Does the same work for each item, several at a time. Returns the results in the order of the items. Each
 /// is finished, even if another one fails.
 async fn each<'a, T, F: Future>(items: &'a [T], work: impl FnMut(&'a T) -> F) -> Vec<F::Output> {
-    futures::stream::iter(items.iter().map(work)).buffered(AT_ONCE).collect().await
+    concurrently(AT_ONCE, items.iter().map(work)).await
 }
 
 /// Returns the first error of several results, as [`Error::first`] does.

@@ -1,12 +1,12 @@
 //! This module reads what `provision` did in a stack, step by step. Each slice has written it down.
 
 use cdkd_aws::store::run::RunDocuments;
+use cdkd_aws::tasks::try_concurrently;
 use cdkd_core::Result;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::StackRef;
 use cdkd_core::run::apply::{Done, DoneStep};
 use cdkd_core::run::finish::StackReport;
-use futures::StreamExt as _;
 
 use crate::AT_ONCE;
 
@@ -16,8 +16,7 @@ pub(crate) async fn steps(documents: RunDocuments<'_>, stack: &StackRef) -> Resu
         let name = Done::name(number);
         async move { documents.read_named::<Done>(stack, &name).await }
     });
-    let slices: Vec<Result<Done>> = futures::stream::iter(reads).buffered(AT_ONCE).collect().await;
-    let slices = slices.into_iter().collect::<Result<Vec<_>>>()?;
+    let slices = try_concurrently(AT_ONCE, reads).await?;
     Ok(slices.into_iter().flat_map(|done| done.steps).collect())
 }
 

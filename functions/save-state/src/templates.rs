@@ -3,6 +3,7 @@
 
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::store::Condition;
+use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_core::Result;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::stack::StackInputs;
@@ -27,14 +28,14 @@ pub(crate) async fn write(
         invocation.aws.store.put(&settings.state_bucket, &place, body, Condition::Always).await?;
         Ok(place)
     });
-    futures::future::try_join_all(writes).await
+    try_concurrently(UNLIMITED, writes).await
 }
 
 /// Deletes the earlier versions of templates.
 pub(crate) async fn purge(invocation: &Invocation, keys: &[String]) -> Result<()> {
     let purges =
         keys.iter().map(|key| invocation.aws.store.purge(&invocation.settings.state_bucket, key, true));
-    futures::future::try_join_all(purges).await.map(drop)
+    try_concurrently(UNLIMITED, purges).await.map(drop)
 }
 
 /// Removes the templates of a stack that no longer exists.

@@ -11,6 +11,7 @@ use std::time::Duration;
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::edge::batches::{BatchAnswer, BatchRef};
 use cdkd_aws::secrets::secret_values::{SearchedSecrets, SecretValues};
+use cdkd_aws::tasks::concurrently;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::run::{Document as _, Run};
@@ -56,7 +57,7 @@ pub(crate) async fn examine(batch: BatchRef, invocation: &Invocation) -> Result<
     let in_time = units.iter().enumerate().skip(first).take_while(|(number, _)| in_time(*number));
     let work = in_time.map(|(number, unit)| search.unit(number, unit));
     // Each unit that was begun is brought to its end.
-    let results: Vec<_> = futures::stream::iter(work).buffered(STACKS).collect().await;
+    let results = concurrently(STACKS, work).await;
     let mut alive = None;
     for result in results {
         match result {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cdkd_aws::edge::batches::{BatchRef, ListPayload, Listed};
 use cdkd_aws::edge::{Invocation, settings};
 use cdkd_aws::secrets::secret_values::SecretValues;
+use cdkd_aws::tasks::concurrently;
 use cdkd_core::Result;
 use cdkd_core::assembly::input::ScrubInput;
 use cdkd_core::input::selection::Selection;
@@ -13,7 +14,6 @@ use cdkd_core::run::{Run, RunOperation};
 use cdkd_core::scrub::clean::{self, CleanStacks, SecretVersions};
 use cdkd_core::scrub::inventory::{self, Inventory, StoredObject};
 use cdkd_core::scrub::steps::{Batch, SearchPlan};
-use futures::StreamExt as _;
 
 /// How many secrets are asked for new versions at the same time.
 const AT_ONCE: usize = 16;
@@ -103,6 +103,6 @@ async fn rotated(invocation: &Invocation, clean: &BTreeMap<Region, CleanStacks>)
         let values = &values;
         async move { (secret, values.has_new_version(secret).await) }
     });
-    let looked: Vec<_> = futures::stream::iter(looks).buffer_unordered(AT_ONCE).collect().await;
+    let looked = concurrently(AT_ONCE, looks).await;
     looked.into_iter().filter(|(_, rotated)| *rotated).map(|(secret, _)| secret.clone()).collect()
 }

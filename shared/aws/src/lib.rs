@@ -13,6 +13,7 @@ pub mod providers;
 pub mod references;
 pub mod secrets;
 pub mod store;
+pub mod tasks;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

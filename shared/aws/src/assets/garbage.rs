@@ -16,6 +16,7 @@ use tokio::sync::Semaphore;
 use crate::clients::executions::region_of;
 use crate::edge::{Invocation, settings};
 use crate::store::Listed;
+use crate::tasks::try_concurrently;
 
 /// How many documents are read at the same time.
 const IN_FLIGHT: usize = 128;
@@ -108,8 +109,7 @@ impl Invocation {
             _ => None,
         });
         let runs = locks.map(|(place, key)| async move { self.run_with_lock(place, &key).await });
-        let runs: Vec<Option<Option<Run>>> =
-            futures::stream::iter(runs).buffer_unordered(IN_FLIGHT).try_collect().await?;
+        let runs = try_concurrently(IN_FLIGHT, runs).await?;
         let runs: Option<Vec<Option<Run>>> = runs.into_iter().collect();
         let waiting = listed.iter().filter_map(|object| match Source::of(&object.key) {
             Some(Source::Waiting(run)) => Some(run),

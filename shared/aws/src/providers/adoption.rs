@@ -37,8 +37,7 @@ use cdkd_core::template::cloudformation_only::find_resource_with_macro;
 use cdkd_core::template::for_cloudformation::{is_retained, retained, with_literals};
 use cdkd_core::template::yaml;
 use cdkd_core::{Code, Error, Result};
-use futures::future::{LocalBoxFuture, try_join_all};
-use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use futures::future::LocalBoxFuture;
 use serde_json::{Map, Value, json};
 
 use crate::clients;
@@ -47,6 +46,7 @@ use crate::clients::failure::Failure;
 use crate::edge::Invocation;
 use crate::edge::settings;
 use crate::references::cloudformation::{TemplateSource, existing, is_missing};
+use crate::tasks::{UNLIMITED, try_concurrently};
 
 /// How many requests are under way at once.
 const IN_FLIGHT: usize = 8;
@@ -169,7 +169,7 @@ impl Invocation {
                 };
                 names.iter().map(importer).collect::<Result<Vec<_>>>()
             });
-            let lists: Vec<Vec<Consumer>> = stream::iter(lists).buffered(IN_FLIGHT).try_collect().await?;
+            let lists = try_concurrently(IN_FLIGHT, lists).await?;
             let mut consumers = lists.concat();
             consumers.sort();
             Ok(Scan { consumers, ..Scan::default() })
@@ -294,7 +294,7 @@ impl Invocation {
             let deleted = deleted.send().await;
             deleted.map(drop).map_err(|error| of_sdk(&error, &format!("look at `{nested}`")))
         });
-        stream::iter(checks).buffer_unordered(IN_FLIGHT).try_collect::<()>().await?;
+        try_concurrently(IN_FLIGHT, checks).await?;
         let change_set = self.change_set(client, run, stack, template).await?;
         let (name, id) = (stack.stack_name().unwrap_or_default(), stack.stack_id().unwrap_or_default());
         let execute = client.execute_change_set().stack_name(id).change_set_name(change_set).send().await;
@@ -585,7 +585,7 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
             role: stack.role_arn.clone(),
             exports: exports.collect(),
             rollback_triggers,
-            nested: try_join_all(nested).await?.into_iter().collect(),
+            nested: try_concurrently(UNLIMITED, nested).await?.into_iter().collect(),
             resources: listed
                 .iter()
                 .filter_map(|it| {

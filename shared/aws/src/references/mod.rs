@@ -38,6 +38,7 @@ use crate::store::estate::{DeletedRecords, Estate, RegionReferences};
 use crate::store::protocol::{EffectHandler, LockAndJournal, unknown};
 use crate::store::records::Loaded;
 use crate::store::{Condition, Written};
+use crate::tasks::{UNLIMITED, concurrently, try_concurrently};
 
 /// Carries out the effects with which a handshake looks at other stacks. Everything is read after the run has
 /// written its intent.
@@ -54,31 +55,33 @@ impl<'a> EstateEffects<'a> {
 }
 
 impl EffectHandler for EstateEffects<'_> {
-    async fn carry_out(&self, effect: Effect) -> Result<Reply> {
-        let invocation = self.view.invocation;
-        Ok(match effect {
-            Effect::ReadLock(ref key) => {
-                let place = key.lock(&invocation.settings.prefix);
-                // Most stacks are not locked, which only a listing can say for certain (rule L17).
-                if !invocation.aws.store.is_listed(&invocation.settings.state_bucket, &place).await? {
-                    return Ok(Reply::Lock(None));
+    fn carry_out(&self, effect: Effect) -> Pending<'_, Result<Reply>> {
+        Box::pin(async move {
+            let invocation = self.view.invocation;
+            Ok(match effect {
+                Effect::ReadLock(ref key) => {
+                    let place = key.lock(&invocation.settings.prefix);
+                    // Most stacks are not locked, which only a listing can say for certain (rule L17).
+                    if !invocation.aws.store.is_listed(&invocation.settings.state_bucket, &place).await? {
+                        return Ok(Reply::Lock(None));
+                    }
+                    let ground = LockAndJournal { invocation, key };
+                    return ground.carry_out(effect.clone()).await;
                 }
-                let ground = LockAndJournal { invocation, key };
-                return ground.carry_out(effect.clone()).await;
-            }
-            Effect::ReadRecord { key, unless } => {
-                Reply::Record(invocation.other_records().read_if_changed(&key, unless).await?)
-            }
-            Effect::CheckOwners { own, names, released } => {
-                let _turn = self.turn.lock().await;
-                self.view.check_claims(&own, &names, &released).await?;
-                Reply::Done
-            }
-            Effect::Scan { producer, exports } => {
-                let _turn = self.turn.lock().await;
-                Reply::Scanned(self.view.consumers(&producer, exports.as_deref()).await?)
-            }
-            other => return Err(unknown(&other)),
+                Effect::ReadRecord { key, unless } => {
+                    Reply::Record(invocation.other_records().read_if_changed(&key, unless).await?)
+                }
+                Effect::CheckOwners { own, names, released } => {
+                    let _turn = self.turn.lock().await;
+                    self.view.check_claims(&own, &names, &released).await?;
+                    Reply::Done
+                }
+                Effect::Scan { producer, exports } => {
+                    let _turn = self.turn.lock().await;
+                    Reply::Scanned(self.view.consumers(&producer, exports.as_deref()).await?)
+                }
+                other => return Err(unknown(&other)),
+            })
         })
     }
 }
@@ -495,7 +498,7 @@ impl<'a> View<'a> {
             }
             Ok(extracts)
         });
-        futures::future::try_join_all(all).await
+        try_concurrently(UNLIMITED, all).await
     }
 
     /// Searches all records for consumers of a stack, or only of some of its exports (rules E21, E35).
@@ -509,7 +512,7 @@ impl<'a> View<'a> {
                     let reads = estate.locks.iter().map(|key| async move {
                         (key.clone(), self.invocation.records().read_lock(key).await)
                     });
-                    futures::future::join_all(reads).await
+                    concurrently(UNLIMITED, reads).await
                 })
                 .await;
         let held: Vec<_> = locks

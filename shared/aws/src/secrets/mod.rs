@@ -24,7 +24,6 @@ use cdkd_core::secrets::reference::{self, Reference};
 use cdkd_core::template::{Lookup, LookupResult, Lookups};
 use cdkd_core::value::{GeneratedSecret, Node, Piece, Secret, Text};
 use cdkd_core::{Code, Error, Result};
-use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::{Map, Value};
 use zeroize::Zeroize as _;
 
@@ -37,6 +36,7 @@ use crate::providers::custom;
 use crate::references::account::AccountResources;
 use crate::secrets::plaintext::{Plaintext, wipe};
 use crate::store::stack::Run;
+use crate::tasks::try_concurrently;
 
 /// How many look-ups run at the same time.
 const AT_ONCE: usize = 8;
@@ -116,7 +116,7 @@ impl SecretReader {
             self.known.borrow_mut().insert((secret, version), Rc::new(fetched));
             Ok::<_, Error>(())
         });
-        futures::stream::iter(fetches).buffer_unordered(AT_ONCE).try_collect::<Vec<()>>().await?;
+        try_concurrently(AT_ONCE, fetches).await?;
         let known = self.known.borrow();
         let found = wanted.iter().filter_map(|one| Some((one.0.name(), known.get(one)?.version.clone()?)));
         Ok(found.collect())
@@ -433,7 +433,7 @@ impl Invocation {
                 answer => Ok(Some((lookup.clone(), answer?))),
             }
         });
-        let found: Vec<_> = futures::stream::iter(looks).buffer_unordered(AT_ONCE).try_collect().await?;
+        let found = try_concurrently(AT_ONCE, looks).await?;
         lookups.extend(found.into_iter().flatten());
         Ok(!asked.is_empty())
     }

@@ -19,7 +19,6 @@ use cdkd_core::secrets::reference::{self, Reference};
 use cdkd_core::template::{Lookup, LookupResult};
 use cdkd_core::value::Secret;
 use cdkd_core::{Error, Result};
-use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::sync::OnceCell;
 use zeroize::Zeroizing;
 
@@ -30,6 +29,7 @@ use crate::clients::ssm::ParameterStore;
 use crate::edge::Invocation;
 use crate::secrets::plaintext::Plaintext;
 use crate::secrets::{not_read, part};
+use crate::tasks::try_concurrently;
 
 /// How many secrets, and how many values of one secret, are read at the same time.
 const AT_ONCE: usize = 8;
@@ -101,7 +101,7 @@ impl SecretValues {
             cell.get_or_try_init(|| self.read(&place, &secret.token)).await?;
             Ok::<_, Error>(Some((secret, cell, key)))
         });
-        let read: Vec<_> = futures::stream::iter(reads).buffered(AT_ONCE).try_collect().await?;
+        let read = try_concurrently(AT_ONCE, reads).await?;
         let mut plaintexts: Vec<(Secret, Zeroizing<String>, Option<bool>)> = Vec::new();
         let (mut lost, mut versions) = (BTreeSet::new(), BTreeSet::new());
         for (secret, cell, key) in read.into_iter().flatten() {
@@ -196,7 +196,7 @@ impl SecretValues {
                 }
             }
         });
-        let values: Vec<Option<Value>> = futures::stream::iter(reads).buffered(AT_ONCE).try_collect().await?;
+        let values = try_concurrently(AT_ONCE, reads).await?;
         Ok(History { values: values.into_iter().flatten().collect(), secret: true })
     }
 

@@ -29,6 +29,7 @@ use aws_sdk_s3::operation::get_object::builders::GetObjectFluentBuilder;
 use aws_sdk_s3::operation::list_object_versions::ListObjectVersionsOutput;
 use aws_sdk_s3::primitives::{AggregatedBytes, ByteStream, ByteStreamError};
 use aws_sdk_s3::types::{BucketLocationConstraint, Delete, ObjectIdentifier};
+use cdkd_core::lifecycle::Pending;
 use cdkd_core::scrub::inventory::StoredObject;
 use cdkd_core::{Code, Error, Result};
 use tokio::sync::OnceCell;
@@ -160,15 +161,17 @@ impl Store {
     ///
     /// If the bucket does not exist or its region cannot be found out, this is the client for the region of
     /// the functions. The request itself then says what is wrong.
-    pub(crate) async fn client(&self, bucket: &str) -> Result<Client> {
-        let known = self.clients.borrow_mut().entry(bucket.to_owned()).or_default().clone();
-        match known.get_or_try_init(|| self.locate(bucket)).await {
-            Ok(client) => Ok(client.clone()),
-            Err(failure) if failure.unknown() || failure.throttled() => {
-                Err(failure.into_error(&format!("find the region of bucket `{bucket}`")))
+    pub(crate) fn client<'a>(&'a self, bucket: &'a str) -> Pending<'a, Result<Client>> {
+        Box::pin(async move {
+            let known = self.clients.borrow_mut().entry(bucket.to_owned()).or_default().clone();
+            match known.get_or_try_init(|| self.locate(bucket)).await {
+                Ok(client) => Ok(client.clone()),
+                Err(failure) if failure.unknown() || failure.throttled() => {
+                    Err(failure.into_error(&format!("find the region of bucket `{bucket}`")))
+                }
+                Err(_) => Ok(self.home.clone()),
             }
-            Err(_) => Ok(self.home.clone()),
-        }
+        })
     }
 
     /// Returns a client for a region, for a bucket that may not exist.
@@ -200,14 +203,16 @@ impl Store {
     }
 
     /// Reads an object. Returns `None` if it does not exist.
-    pub async fn get(&self, bucket: &str, key: &str) -> Result<Option<Object>> {
-        for tries in 0.. {
-            let found = self.get_version(bucket, key, None).await?;
-            if found.is_some() || !Box::pin(self.is_hidden(bucket, key, tries)).await? {
-                return Ok(found);
+    pub fn get<'a>(&'a self, bucket: &'a str, key: &'a str) -> Pending<'a, Result<Option<Object>>> {
+        Box::pin(async move {
+            for tries in 0.. {
+                let found = self.get_version(bucket, key, None).await?;
+                if found.is_some() || !Box::pin(self.is_hidden(bucket, key, tries)).await? {
+                    return Ok(found);
+                }
             }
-        }
-        Ok(None)
+            Ok(None)
+        })
     }
 
     /// Whether an object of the state bucket exists that S3 has not found (rule L17). Then the caller reads it again.
@@ -378,62 +383,66 @@ impl Store {
     }
 
     /// Writes a document if the condition holds.
-    pub async fn put(
-        &self,
-        bucket: &str,
-        key: &str,
+    pub fn put<'a>(
+        &'a self,
+        bucket: &'a str,
+        key: &'a str,
         body: Vec<u8>,
-        condition: Condition<'_>,
-    ) -> Result<Written> {
-        let s3 = self.client(bucket).await?;
-        let nonce = settings::nonce()?;
-        let mut tries = 0;
-        loop {
-            tries += 1;
-            let request = s3
-                .put_object()
-                .bucket(bucket)
-                .key(key)
-                .expected_bucket_owner(&self.account)
-                .content_type("application/json")
-                .metadata(NONCE, &nonce)
-                .body(ByteStream::from(body.clone()));
-            let request = match condition {
-                Condition::Absent => request.if_none_match("*"),
-                Condition::Matches(etag) => request.if_match(etag),
-                Condition::Always => request,
-            };
-            let failure = match request.send().await {
-                Ok(answer) => return Ok(Written::Yes(answer.e_tag.unwrap_or_default())),
-                Err(error) => Failure::of(&error),
-            };
-            match failure.status {
-                Some(409) if failure.code == "ConditionalRequestConflict" && tries < CONFLICT_TRIES => {
-                    // Another request for this key was under way. It may have been an earlier try of this
-                    // write, which has then succeeded.
-                    if let Some(etag) = self.written_by(bucket, key, &nonce).await? {
-                        return Ok(Written::Yes(etag));
+        condition: Condition<'a>,
+    ) -> Pending<'a, Result<Written>> {
+        Box::pin(async move {
+            let s3 = self.client(bucket).await?;
+            let nonce = settings::nonce()?;
+            let mut tries = 0;
+            loop {
+                tries += 1;
+                let request = s3
+                    .put_object()
+                    .bucket(bucket)
+                    .key(key)
+                    .expected_bucket_owner(&self.account)
+                    .content_type("application/json")
+                    .metadata(NONCE, &nonce)
+                    .body(ByteStream::from(body.clone()));
+                let request = match condition {
+                    Condition::Absent => request.if_none_match("*"),
+                    Condition::Matches(etag) => request.if_match(etag),
+                    Condition::Always => request,
+                };
+                let failure = match request.send().await {
+                    Ok(answer) => return Ok(Written::Yes(answer.e_tag.unwrap_or_default())),
+                    Err(error) => Failure::of(&error),
+                };
+                match failure.status {
+                    Some(409) if failure.code == "ConditionalRequestConflict" && tries < CONFLICT_TRIES => {
+                        // Another request for this key was under way. It may have been an earlier try of this
+                        // write, which has then succeeded.
+                        if let Some(etag) = self.written_by(bucket, key, &nonce).await? {
+                            return Ok(Written::Yes(etag));
+                        }
+                        tokio::time::sleep(settings::jitter(Duration::from_millis(40 << tries))).await;
                     }
-                    tokio::time::sleep(settings::jitter(Duration::from_millis(40 << tries))).await;
-                }
-                Some(412) => {
-                    return Ok(match self.written_by(bucket, key, &nonce).await? {
-                        Some(etag) => Written::Yes(etag),
-                        None => Written::Lost,
-                    });
-                }
-                Some(404) if matches!(condition, Condition::Matches(_)) && failure.code != "NoSuchBucket" => {
-                    return Ok(Written::Gone);
-                }
-                _ => {
-                    return Err(bucket_error(
-                        failure,
-                        &format!("write `{key}` of bucket `{bucket}`"),
-                        bucket,
-                    ));
+                    Some(412) => {
+                        return Ok(match self.written_by(bucket, key, &nonce).await? {
+                            Some(etag) => Written::Yes(etag),
+                            None => Written::Lost,
+                        });
+                    }
+                    Some(404)
+                        if matches!(condition, Condition::Matches(_)) && failure.code != "NoSuchBucket" =>
+                    {
+                        return Ok(Written::Gone);
+                    }
+                    _ => {
+                        return Err(bucket_error(
+                            failure,
+                            &format!("write `{key}` of bucket `{bucket}`"),
+                            bucket,
+                        ));
+                    }
                 }
             }
-        }
+        })
     }
 
     /// Returns the `ETag` of the object if the write with this nonce has created it.
@@ -523,34 +532,36 @@ impl Store {
     }
 
     /// Lists all objects below a prefix in the order of their keys.
-    pub async fn list(&self, bucket: &str, prefix: &str) -> Result<Vec<Listed>> {
-        let s3 = self.client(bucket).await?;
-        let mut found = Vec::new();
-        let mut token = None;
-        loop {
-            let answer = s3
-                .list_objects_v2()
-                .bucket(bucket)
-                .prefix(prefix)
-                .set_continuation_token(token)
-                .expected_bucket_owner(&self.account)
-                .send()
-                .await
-                .map_err(|error| {
-                    bucket_error(
-                        Failure::of(&error),
-                        &format!("list `{prefix}` of bucket `{bucket}`"),
-                        bucket,
-                    )
-                })?;
-            for object in answer.contents.unwrap_or_default() {
-                found.push(Listed::from(object));
+    pub fn list<'a>(&'a self, bucket: &'a str, prefix: &'a str) -> Pending<'a, Result<Vec<Listed>>> {
+        Box::pin(async move {
+            let s3 = self.client(bucket).await?;
+            let mut found = Vec::new();
+            let mut token = None;
+            loop {
+                let answer = s3
+                    .list_objects_v2()
+                    .bucket(bucket)
+                    .prefix(prefix)
+                    .set_continuation_token(token)
+                    .expected_bucket_owner(&self.account)
+                    .send()
+                    .await
+                    .map_err(|error| {
+                        bucket_error(
+                            Failure::of(&error),
+                            &format!("list `{prefix}` of bucket `{bucket}`"),
+                            bucket,
+                        )
+                    })?;
+                for object in answer.contents.unwrap_or_default() {
+                    found.push(Listed::from(object));
+                }
+                token = answer.next_continuation_token;
+                if token.is_none() {
+                    return Ok(found);
+                }
             }
-            token = answer.next_continuation_token;
-            if token.is_none() {
-                return Ok(found);
-            }
-        }
+        })
     }
 
     /// Lists one page of the versions below a prefix. The markers are the key and the version id at which the
@@ -641,22 +652,30 @@ impl Store {
 
     /// Permanently removes all versions below a prefix, so that old documents do not pile up (rule L10).
     /// `keep_current` keeps the current version of each key.
-    pub async fn purge(&self, bucket: &str, prefix: &str, keep_current: bool) -> Result<()> {
-        let mut markers = (None, None);
-        loop {
-            let page = self.list_versions(bucket, prefix, markers).await?;
-            let versions = page.versions.unwrap_or_default().into_iter().filter_map(|version| {
-                let kept = keep_current && version.is_latest == Some(true);
-                (!kept).then_some((version.key, version.version_id))
-            });
-            let deleted = page.delete_markers.unwrap_or_default().into_iter().map(|m| (m.key, m.version_id));
-            let doomed: Vec<_> = versions.chain(deleted).collect();
-            self.delete_versions(bucket, prefix, doomed).await?;
-            if page.is_truncated != Some(true) {
-                return Ok(());
+    pub fn purge<'a>(
+        &'a self,
+        bucket: &'a str,
+        prefix: &'a str,
+        keep_current: bool,
+    ) -> Pending<'a, Result<()>> {
+        Box::pin(async move {
+            let mut markers = (None, None);
+            loop {
+                let page = self.list_versions(bucket, prefix, markers).await?;
+                let versions = page.versions.unwrap_or_default().into_iter().filter_map(|version| {
+                    let kept = keep_current && version.is_latest == Some(true);
+                    (!kept).then_some((version.key, version.version_id))
+                });
+                let deleted =
+                    page.delete_markers.unwrap_or_default().into_iter().map(|m| (m.key, m.version_id));
+                let doomed: Vec<_> = versions.chain(deleted).collect();
+                self.delete_versions(bucket, prefix, doomed).await?;
+                if page.is_truncated != Some(true) {
+                    return Ok(());
+                }
+                markers = (page.next_key_marker, page.next_version_id_marker);
             }
-            markers = (page.next_key_marker, page.next_version_id_marker);
-        }
+        })
     }
 
     /// Deletes up to 1,000 versions, which is one page of a listing.

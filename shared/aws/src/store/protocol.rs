@@ -1,43 +1,45 @@
 //! Carries out the effects that the machines of [`cdkd_core::protocol`] ask for.
 
-use std::future::Future;
 use std::time::Duration;
 
+use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::journal;
 use cdkd_core::protocol::step::{Effect, FoundLock, Machine, Next, Reply};
 use cdkd_core::state::lock::Lock;
 use cdkd_core::{Code, Error, Result};
-use futures::StreamExt as _;
 
 use crate::edge::Invocation;
 use crate::edge::settings;
 use crate::store::stack::read_journal;
 use crate::store::{Condition, Written};
+use crate::tasks::concurrently;
 
 /// How many effects are carried out at the same time.
 const AT_ONCE: usize = 16;
 
 /// Carries out effects. For an effect that it does not know, it returns the error of [`unknown`].
 pub trait EffectHandler {
-    fn carry_out(&self, effect: Effect) -> impl Future<Output = Result<Reply>>;
+    fn carry_out(&self, effect: Effect) -> Pending<'_, Result<Reply>>;
 }
 
 /// Runs a machine to its end, and returns its result.
-pub async fn drive<M: Machine>(world: &impl EffectHandler, machine: M) -> Result<M::Output> {
+pub async fn drive<M: Machine>(world: &dyn EffectHandler, machine: M) -> Result<M::Output> {
     let mut next = machine.step(settings::now(), Vec::new());
     loop {
         match next {
             Next::Go(machine, effects) => {
-                let all = effects
-                    .into_iter()
-                    .map(|effect| async move { world.carry_out(effect).await.unwrap_or_else(Reply::Failed) });
-                let replies = futures::stream::iter(all).buffered(AT_ONCE).collect().await;
+                let replies = carry_out_all(world, effects).await;
                 next = machine.step(settings::now(), replies);
             }
             Next::End(output) => return output,
         }
     }
+}
+
+fn carry_out_all(world: &dyn EffectHandler, effects: Vec<Effect>) -> Pending<'_, Vec<Reply>> {
+    let reply = move |effect| async move { world.carry_out(effect).await.unwrap_or_else(Reply::Failed) };
+    Box::pin(concurrently(AT_ONCE, effects.into_iter().map(reply)))
 }
 
 /// Creates the `InternalError` for an effect that the [`EffectHandler`] does not know.
@@ -62,60 +64,64 @@ pub struct LockAndJournal<'a> {
 }
 
 impl EffectHandler for LockAndJournal<'_> {
-    async fn carry_out(&self, effect: Effect) -> Result<Reply> {
-        let Self { invocation, key } = *self;
-        let store = &invocation.aws.store;
-        let settings = &invocation.settings;
-        let bucket = &settings.state_bucket;
-        let lock = |key: &RecordKey| key.lock(&settings.prefix);
-        let journal = key.journal(&settings.prefix);
-        Ok(match effect {
-            Effect::ReadLock(of) => Reply::Lock(
-                store
-                    .get(bucket, &lock(&of))
-                    .await?
-                    .map(|object| FoundLock { lock: Lock::parse(&object.body, &of), etag: object.etag }),
-            ),
-            Effect::CreateLock(new) => {
-                written(store.put(bucket, &lock(key), new.to_bytes(), Condition::Absent).await?)
-            }
-            Effect::ReplaceLock { lock: new, etag } => {
-                written(store.put(bucket, &lock(key), new.to_bytes(), Condition::Matches(&etag)).await?)
-            }
-            Effect::DeleteLock { etag } => {
-                let deleted = store.delete_matching(bucket, &lock(key), &etag).await?;
-                Reply::Written(deleted.then(String::new))
-            }
-            Effect::ForgetLocks => {
-                store.purge(bucket, &lock(key), true).await?;
-                Reply::Done
-            }
-            Effect::AskExecution(execution) => {
-                Reply::Execution(invocation.aws.executions.liveness(&execution).await?)
-            }
-            Effect::ReadJournal => Reply::Journal(read_journal(invocation, key).await?),
-            Effect::ListJournal => {
-                let listed = store.list(bucket, &journal).await?;
-                Reply::Last(listed.iter().filter_map(|object| journal::number(&journal, &object.key)).max())
-            }
-            Effect::WriteJournal { number, entries } => {
-                let place = journal::key(&journal, number);
-                written(store.put(bucket, &place, journal::to_bytes(&entries), Condition::Absent).await?)
-            }
-            Effect::RemoveEntry { number } => {
-                store.purge(bucket, &journal::key(&journal, number), false).await?;
-                Reply::Done
-            }
-            Effect::RemoveJournal => {
-                store.purge(bucket, &journal, false).await?;
-                Reply::Done
-            }
-            Effect::Wait { until } => {
-                let wait = u64::try_from(until - settings::now()).unwrap_or(0);
-                tokio::time::sleep(Duration::from_millis(wait)).await;
-                Reply::Done
-            }
-            other => return Err(unknown(&other)),
+    fn carry_out(&self, effect: Effect) -> Pending<'_, Result<Reply>> {
+        Box::pin(async move {
+            let Self { invocation, key } = *self;
+            let store = &invocation.aws.store;
+            let settings = &invocation.settings;
+            let bucket = &settings.state_bucket;
+            let lock = |key: &RecordKey| key.lock(&settings.prefix);
+            let journal = key.journal(&settings.prefix);
+            Ok(match effect {
+                Effect::ReadLock(of) => Reply::Lock(
+                    store
+                        .get(bucket, &lock(&of))
+                        .await?
+                        .map(|object| FoundLock { lock: Lock::parse(&object.body, &of), etag: object.etag }),
+                ),
+                Effect::CreateLock(new) => {
+                    written(store.put(bucket, &lock(key), new.to_bytes(), Condition::Absent).await?)
+                }
+                Effect::ReplaceLock { lock: new, etag } => {
+                    written(store.put(bucket, &lock(key), new.to_bytes(), Condition::Matches(&etag)).await?)
+                }
+                Effect::DeleteLock { etag } => {
+                    let deleted = store.delete_matching(bucket, &lock(key), &etag).await?;
+                    Reply::Written(deleted.then(String::new))
+                }
+                Effect::ForgetLocks => {
+                    store.purge(bucket, &lock(key), true).await?;
+                    Reply::Done
+                }
+                Effect::AskExecution(execution) => {
+                    Reply::Execution(invocation.aws.executions.liveness(&execution).await?)
+                }
+                Effect::ReadJournal => Reply::Journal(read_journal(invocation, key).await?),
+                Effect::ListJournal => {
+                    let listed = store.list(bucket, &journal).await?;
+                    Reply::Last(
+                        listed.iter().filter_map(|object| journal::number(&journal, &object.key)).max(),
+                    )
+                }
+                Effect::WriteJournal { number, entries } => {
+                    let place = journal::key(&journal, number);
+                    written(store.put(bucket, &place, journal::to_bytes(&entries), Condition::Absent).await?)
+                }
+                Effect::RemoveEntry { number } => {
+                    store.purge(bucket, &journal::key(&journal, number), false).await?;
+                    Reply::Done
+                }
+                Effect::RemoveJournal => {
+                    store.purge(bucket, &journal, false).await?;
+                    Reply::Done
+                }
+                Effect::Wait { until } => {
+                    let wait = u64::try_from(until - settings::now()).unwrap_or(0);
+                    tokio::time::sleep(Duration::from_millis(wait)).await;
+                    Reply::Done
+                }
+                other => return Err(unknown(&other)),
+            })
         })
     }
 }

@@ -11,12 +11,12 @@ use cdkd_core::run::conversion;
 use cdkd_core::state::Record;
 use cdkd_core::state::lock::Lock;
 use cdkd_core::state::tree::{key_of, merge, path_of};
-use futures::StreamExt as _;
 use serde::Deserialize;
 
 use crate::edge::Invocation;
 use crate::store::estate::IN_FLIGHT;
 use crate::store::{Changed, Object};
+use crate::tasks::concurrently;
 
 /// A record that was read.
 #[derive(Clone, Debug)]
@@ -93,7 +93,7 @@ impl Records<'_> {
             let mut listed = Vec::new();
             if found.is_none() {
                 // The listing shows both a record that S3 does not find yet (rule L17) and one of version 1.
-                listed = Box::pin(store.list(bucket, &format!("{}/{}/", settings.prefix, key.stack))).await?;
+                listed = store.list(bucket, &format!("{}/{}/", settings.prefix, key.stack)).await?;
                 if listed.iter().any(|object| object.key == place) {
                     found = self.get(&place).await?;
                 }
@@ -165,7 +165,7 @@ impl Records<'_> {
             let read = self.read(&key).await;
             (key, read)
         });
-        futures::stream::iter(reads).buffered(IN_FLIGHT).collect().await
+        concurrently(IN_FLIGHT, reads).await
     }
 
     /// Reads the record of a stack and those of its nested stacks. Nested stacks are found through their

@@ -18,11 +18,11 @@ use cdkd_core::state::tree::key_of;
 use cdkd_core::template::Lookups;
 use cdkd_core::{Code, Error, Result};
 use futures::future::{self, Either};
-use futures::{StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
 
 use crate::edge::Invocation;
 use crate::store::{Condition, Written};
+use crate::tasks::{UNLIMITED, concurrently, try_concurrently};
 
 /// How many templates of a stack are read or written at the same time.
 const IN_FLIGHT: usize = 32;
@@ -185,10 +185,11 @@ impl RunDocuments<'_> {
             let root = RecordKey::new(stack, region);
             let reads =
                 templates.digests.keys().map(|path| read(templates.key_of(self.run, &key_of(&root, path))));
-            futures::stream::iter(reads).buffered(IN_FLIGHT).collect::<()>().await;
+            concurrently(IN_FLIGHT, reads).await;
         };
         let names = stack.documents.keys().filter(|name| wanted(name));
-        let documents = future::join_all(names.map(|name| read(self.run.stack_document(&stack.key(), name))));
+        let documents =
+            concurrently(UNLIMITED, names.map(|name| read(self.run.stack_document(&stack.key(), name))));
         futures::join!(documents, templates);
     }
 
@@ -202,11 +203,10 @@ impl RunDocuments<'_> {
         })
     }
 
-    /// Reads an object of the runs bucket. The request is boxed, because its future is large and so many
-    /// steps contain it.
+    /// Reads an object of the runs bucket.
     async fn find(&self, key: &str) -> Result<Option<Vec<u8>>> {
         let Invocation { aws, settings, .. } = self.invocation;
-        let object = Box::pin(aws.store.get(&settings.runs_bucket, key)).await?;
+        let object = aws.store.get(&settings.runs_bucket, key).await?;
         Ok(object.map(|object| object.body))
     }
 
@@ -341,7 +341,7 @@ impl RunDocuments<'_> {
         let writes = templates.into_iter().map(|(key, template)| async move {
             self.put_body(&key, template, Condition::Always).await.map(drop)
         });
-        futures::stream::iter(writes).buffered(IN_FLIGHT).try_collect().await
+        try_concurrently(IN_FLIGHT, writes).await.map(drop)
     }
 
     /// Reads the templates of a stack. The result also has the settings of the stack from `config`.
@@ -359,7 +359,7 @@ impl RunDocuments<'_> {
                 run::check(&place, &body, Some(digest))?;
                 Ok::<_, Error>((path.clone(), body))
             });
-            let templates = futures::stream::iter(reads).buffered(IN_FLIGHT).try_collect::<Vec<_>>().await?;
+            let templates = try_concurrently(IN_FLIGHT, reads).await?;
             StackInputs::new(stack, templates.into_iter().collect())
         })
     }

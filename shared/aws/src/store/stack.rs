@@ -36,6 +36,7 @@ use crate::edge::Invocation;
 use crate::edge::settings;
 use crate::store::protocol::{EffectHandler, LockAndJournal, drive};
 pub use crate::store::stack_records::StackRecordStore;
+use crate::tasks::{UNLIMITED, concurrently, try_concurrently};
 
 /// How much of its time an invocation keeps for its own work when it waits for others, in milliseconds.
 const KEPT: i64 = 2000;
@@ -133,7 +134,7 @@ impl Session {
         work: impl AsyncFnOnce(&[Self]) -> Result<T>,
     ) -> Result<T> {
         let enter = stacks.iter().map(|stack| Self::enter(invocation, run, stack));
-        let entered: Vec<_> = futures::stream::iter(enter).buffered(AT_ONCE).collect().await;
+        let entered = concurrently(AT_ONCE, enter).await;
         let (mut sessions, mut failed) = (Vec::new(), Vec::new());
         for one in entered {
             match one {
@@ -146,7 +147,7 @@ impl Session {
                 Ok(done) => done,
                 Err(lost) => {
                     // The work was dropped in the middle, so nobody knows whether everything is on record.
-                    future::join_all(sessions.iter().map(Session::give_up)).await;
+                    concurrently(UNLIMITED, sessions.iter().map(Session::give_up)).await;
                     return Err(lost);
                 }
             },
@@ -159,7 +160,7 @@ impl Session {
             }
             left
         });
-        let left: Vec<_> = futures::stream::iter(leave).buffered(AT_ONCE).collect().await;
+        let left = concurrently(AT_ONCE, leave).await;
         let done = done?;
         Error::first(left.into_iter().filter_map(Result::err).collect()).map(|()| done)
     }
@@ -220,7 +221,7 @@ impl Session {
             let ground = LockAndJournal { invocation: &self.invocation, key: &key };
             let _held = drive(&ground, Hold::of_run(key.clone(), self.run.execution.clone())).await;
         });
-        futures::stream::iter(renewals).buffer_unordered(AT_ONCE).collect::<()>().await;
+        concurrently(AT_ONCE, renewals).await;
     }
 
     /// Does the first work of a run that has just taken the lock. `work` also gets the records as they are at
@@ -344,7 +345,7 @@ impl Session {
         self.journal.renew_if_due().await?;
         let settings = &self.invocation.settings;
         let journal = self.key.journal(&settings.prefix);
-        let purge = Box::pin(self.invocation.aws.store.purge(&settings.state_bucket, &journal, false));
+        let purge = self.invocation.aws.store.purge(&settings.state_bucket, &journal, false);
         self.journal.before_lease_ends(purge).await
     }
 }
@@ -353,12 +354,12 @@ impl Session {
 /// work is then dropped in the middle, because others may begin to work on the stack.
 async fn under_lease<T>(sessions: &[Session], work: Pin<Box<impl Future<Output = T>>>) -> Result<T> {
     // While the last stacks were entered, the leases of the first ones may have ended. Nothing was done under them.
-    future::try_join_all(sessions.iter().map(|session| session.journal.renew_if_due())).await?;
+    try_concurrently(UNLIMITED, sessions.iter().map(|session| session.journal.renew_if_due())).await?;
     let renewals: FuturesUnordered<_> = sessions.iter().map(|session| session.journal.keep_lease()).collect();
     // A renewal that is dropped on its way may still arrive. The next write would then find its number taken.
     let work = pin!(async {
         let done = work.await;
-        future::join_all(sessions.iter().map(|session| session.journal.gate.lock())).await;
+        concurrently(UNLIMITED, sessions.iter().map(|session| session.journal.gate.lock())).await;
         done
     });
     // The renewals come first: after a pause of the whole process, no request may leave under a lease that has ended.
@@ -401,32 +402,35 @@ impl TakeOverEffects<'_> {
 }
 
 impl EffectHandler for TakeOverEffects<'_> {
-    async fn carry_out(&self, effect: Effect) -> Result<Reply> {
-        let LockAndJournal { invocation, key } = self.ground;
-        match (effect, &mut *self.records.lock().await) {
-            (Effect::ReadRecords(journal), records) => {
-                let stack_id = journal.stack_id.as_deref().unwrap_or(self.stack_id).to_owned();
-                let open = Box::pin(StackRecordStore::open(invocation, key, &journal.changes));
-                *records = Some((self.before_fence_ends(open).await?, stack_id));
-            }
-            (Effect::Rewrite, Some((records, stack_id))) => {
-                if records.stored("").is_none() && !records.record.is_empty() {
-                    // A first deploy died before it saved the record. The rows come from its journal, so no
-                    // other tool has deployed the stack.
-                    note_deploy(&mut records.record, false, stack_id);
+    fn carry_out(&self, effect: Effect) -> Pending<'_, Result<Reply>> {
+        Box::pin(async move {
+            let LockAndJournal { invocation, key } = self.ground;
+            match (effect, &mut *self.records.lock().await) {
+                (Effect::ReadRecords(journal), records) => {
+                    let stack_id = journal.stack_id.as_deref().unwrap_or(self.stack_id).to_owned();
+                    let open = Box::pin(StackRecordStore::open(invocation, key, &journal.changes));
+                    *records = Some((self.before_fence_ends(open).await?, stack_id));
                 }
-                self.before_fence_ends(Box::pin(records.rewrite())).await?;
-            }
-            (Effect::WriteJournal { number, entries }, _) => {
-                if let [Entry::Fence { deadline, .. } | Entry::Renewal { deadline, .. }] = entries.as_slice()
-                {
-                    self.until.set(*deadline);
+                (Effect::Rewrite, Some((records, stack_id))) => {
+                    if records.stored("").is_none() && !records.record.is_empty() {
+                        // A first deploy died before it saved the record. The rows come from its journal, so no
+                        // other tool has deployed the stack.
+                        note_deploy(&mut records.record, false, stack_id);
+                    }
+                    self.before_fence_ends(Box::pin(records.rewrite())).await?;
                 }
-                return self.ground.carry_out(Effect::WriteJournal { number, entries }).await;
+                (Effect::WriteJournal { number, entries }, _) => {
+                    if let [Entry::Fence { deadline, .. } | Entry::Renewal { deadline, .. }] =
+                        entries.as_slice()
+                    {
+                        self.until.set(*deadline);
+                    }
+                    return self.ground.carry_out(Effect::WriteJournal { number, entries }).await;
+                }
+                (effect, _) => return self.ground.carry_out(effect).await,
             }
-            (effect, _) => return self.ground.carry_out(effect).await,
-        }
-        Ok(Reply::Done)
+            Ok(Reply::Done)
+        })
     }
 }
 
@@ -441,7 +445,7 @@ pub async fn read_journal(invocation: &Invocation, key: &RecordKey) -> Result<Jo
     // checkpoint is in the last object, where the invocation before has ended.
     let mut bodies: Vec<(u64, Vec<u8>)> = Vec::new();
     let mut rest = numbers.as_slice();
-    let mut many = 2;
+    let mut many = 1;
     while !rest.is_empty() && !bodies.iter().any(|(_, body)| journal::has_checkpoint(body)) {
         let (before, last) = rest.split_at(rest.len().saturating_sub(many));
         let reads = last.iter().map(|number| {
@@ -452,7 +456,7 @@ pub async fn read_journal(invocation: &Invocation, key: &RecordKey) -> Result<Jo
                 Ok::<_, Error>(object.map(|object| (*number, object.body)))
             }
         });
-        let read = futures::future::try_join_all(reads).await?;
+        let read = try_concurrently(UNLIMITED, reads).await?;
         bodies = read.into_iter().flatten().chain(bodies).collect();
         rest = before;
         many = 64.min(many * 8);
