@@ -418,7 +418,8 @@ fn every_link_of_a_document_leads_somewhere() {
     }
 }
 
-/// A library without tests says `test = false`, because cargo would compile it a second time. That must hide no test.
+/// A library without tests says `test = false` or `doctest = false`, because cargo would go through it again. That must hide no
+/// test.
 #[test]
 fn no_manifest_hides_a_test() {
     let grep = |text: &str, place: &str| {
@@ -426,9 +427,11 @@ fn no_manifest_hides_a_test() {
         let found = grep.args(["-rlE", text]).args(place.split(' ')).current_dir(workspace::root()).output();
         String::from_utf8(found.unwrap().stdout).unwrap()
     };
-    let manifests = grep("^(doc)?test = false", "--include=Cargo.toml functions shared tests xtask");
-    assert!(manifests.contains("functions/"));
-    for manifest in manifests.lines() {
-        assert_eq!(grep(r"#\[(tokio::)?test|```", &manifest.replace("Cargo.toml", "src")), "", "{manifest}");
+    for (setting, test) in [("^test = false", r"#\[(tokio::)?test"), ("^doctest = false", "^ *//[/!] ```")] {
+        let manifests = grep(setting, "--include=Cargo.toml functions shared tests xtask");
+        assert!(manifests.contains("functions/"));
+        for manifest in manifests.lines() {
+            assert_eq!(grep(test, &manifest.replace("Cargo.toml", "src")), "", "{manifest}");
+        }
     }
 }
