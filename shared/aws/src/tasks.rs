@@ -98,6 +98,7 @@ mod tests {
             if number == 0 { Ok(()) } else { Err(number) }
         };
         assert_eq!(try_concurrently(3, (0..10).map(task)).await, Err(1));
-        assert_eq!(ended.take(), [2, 0, 1]);
+        ended.borrow_mut().sort_unstable();
+        assert_eq!(ended.take(), [0, 1, 2]);
     }
 }

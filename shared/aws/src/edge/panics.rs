@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_fails_its_invocation_and_ends_the_process() {
+    fn f5_a_panic_fails_its_invocation_and_ends_the_process() {
         // The test starts itself once more, as the function.
         if settings::variable("AWS_LAMBDA_FUNCTION_NAME").as_deref() == Some("panics") {
             crate::edge::run(async |_, _| panic!("größer")).unwrap();
