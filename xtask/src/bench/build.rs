@@ -83,7 +83,9 @@ fn shell(folder: &Path, script: &str) -> Result<(), String> {
     for (name, _) in workspace::cargo().get_envs() {
         shell.env_remove(name);
     }
-    workspace::run(shell.args(["-c", script]).env_remove("CARGO_TARGET_DIR").current_dir(folder))
+    // The clone has its own target folder and its own settings.
+    shell.env_remove("CARGO_TARGET_DIR").env_remove("MALLOC_CONF");
+    workspace::run(shell.args(["-c", script]).current_dir(folder))
 }
 
 /// Returns the seconds that ended child processes have used: `cutime` and `cstime` of `proc_pid_stat(5)`.
