@@ -56,7 +56,10 @@ impl Deploy<'_> {
             .steps()
             .filter(|it| it.logical_id == target.logical_id)
             .filter_map(|it| it.before.clone());
-        let rows = engine.rows_of(target.logical_id).into_iter().map(|it| it.row).chain(planned);
+        // The remnant of a part has another type, and was never the resource of this logical id.
+        let counts = |it: &Holder| it.remnant().is_none() || it.row.resource_type() == target.type_name();
+        let rows =
+            engine.rows_of(target.logical_id).into_iter().filter(counts).map(|it| it.row).chain(planned);
         let generation = rows.map(|row| row.generation() + 1).max().unwrap_or(0);
         let (path, logical_id) = parts(target.logical_id);
         let stack = self.tree.stack(path)?;
