@@ -569,15 +569,19 @@ fn f6_s3_in_trouble_for_a_moment_is_waited_out() {
 #[test]
 fn a_part_whose_create_has_failed_does_not_count_as_an_earlier_resource() {
     let world = cdkd_e2e::world();
-    // Cloud Control refuses the policy at first, because it does not find the new queue yet.
-    world.change_settings(&json!({ "resource_delay": 3 }));
+    // Cloud Control refuses the policy as long as it does not find the new queue.
+    world.change_settings(&json!({ "resource_delay": 3600 }));
     let statement =
         json!({ "Effect": "Allow", "Principal": "*", "Action": "sqs:SendMessage", "Resource": "*" });
     let policy = json!({ "Type": "AWS::SQS::QueuePolicy", "Properties": {
         "Queues": [{ "Ref": "Queue" }], "PolicyDocument": { "Statement": [statement] },
     } });
     let killed = world.rule(Rule::on("s3", "PutObject").body("does not exist").nth(1).kill_after());
-    world.deploy(Stack::with("FailedPart", &json!({ "Queue": queue(30), "Policy": policy })));
-    assert_eq!(killed.fired(), 1);
+    let app = Stack::with("FailedPart", &json!({ "Queue": queue(30), "Policy": policy })).into();
+    let api = world.aws.api();
+    let execution = api.start_execution("cdkd-deploy", &json!({ "assembly": world.upload(&app) })).unwrap();
+    assert!(killed.fires_during(&execution));
+    world.change_settings(&json!({ "resource_delay": 0 }));
+    assert!(api.wait(&execution).unwrap().succeeded());
     assert_eq!(world.row("FailedPart", "Policy")["metadata"]["cdkd"]["generation"], 0);
 }
