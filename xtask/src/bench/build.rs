@@ -83,7 +83,7 @@ fn shell(folder: &Path, script: &str) -> Result<(), String> {
     for (name, _) in workspace::cargo().get_envs() {
         shell.env_remove(name);
     }
-    // The clone has its own target folder and its own settings.
+    // The clone must not inherit the target folder of this checkout, or the variable that `.cargo/config.toml` sets.
     shell.env_remove("CARGO_TARGET_DIR").env_remove("MALLOC_CONF");
     workspace::run(shell.args(["-c", script]).current_dir(folder))
 }

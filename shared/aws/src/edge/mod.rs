@@ -125,7 +125,7 @@ fn serve(
         let clients = &clients;
         lambda_runtime::run(service_fn(move |event: LambdaEvent<Value>| async move {
             let context = event.context;
-            panics::blame(&context.request_id);
+            panics::set_invocation(&context.request_id);
             let work = async {
                 let (aws, settings) = clients.get_or_try_init(async || connect()).await?;
                 let invocation = Invocation {

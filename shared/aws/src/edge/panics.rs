@@ -31,15 +31,15 @@ pub(super) fn install_hook() {
         let error =
             Error::new(Code::InternalError, format!("cdkd stopped in the middle of its work: {what}"))
                 .hint("start the run again; what was done is on record. Please report this");
-        // Without the report, Lambda says that the process has ended.
+        // If the report fails, Lambda fails the invocation with `Runtime.ExitError` instead.
         let _ = report(&error);
         // An abort could write a core dump, with the secrets that are in memory.
         process::exit(PANICKED);
     }));
 }
 
-/// Names the invocation that a panic fails from now on.
-pub(super) fn blame(request_id: &str) {
+/// Notes which invocation is under way, so that a panic is reported as its error.
+pub(super) fn set_invocation(request_id: &str) {
     *REQUEST.lock().unwrap_or_else(PoisonError::into_inner) = Some(request_id.to_owned());
 }
 
