@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use cdkd_e2e::{App, PATIENCE, Stack, World, WorldLease, says, world_with_time_limit};
+use cdkd_e2e::{App, Gate, PATIENCE, Stack, World, WorldLease, says, world_with_time_limit};
 use cdkd_fault_proxy::{LogEntry, Rule, RuleBuilder, When};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
@@ -391,6 +391,36 @@ fn l11_a_fence_in_a_journal_that_is_over_lets_nothing_through() {
     world.check_put_down(stack);
     world.destroy(stack);
     world.check_not_on_record(stack);
+}
+
+/// A function has stored its fence, and the response that confirms its lock is slow. Meanwhile another run keeps the resource that
+/// the function is about to delete, and leaves no journal that would refuse a write.
+#[test]
+fn l16_a_function_whose_lease_ended_while_it_entered_deletes_nothing() {
+    let world = cdkd_e2e::world();
+    let _quiet = world.quiet();
+    let (api, stack) = (world.aws.api(), "Revenant");
+    let setting =
+        json!({ "Type": "AWS::SSM::Parameter", "Properties": { "Type": "String", "Value": "kept" } });
+    let both = || Stack::with(stack, &json!({ "P": setting, "Other": setting }));
+    world.deploy(both());
+    let look = Rule::on("s3", "GetObject").resource(&lock_key(stack)).function("cdkd-provision");
+    let second_look = Gate::at(&world, look, 2, When::After);
+    let first = world.start_deploy(Stack::with(stack, &json!({ "Other": setting })), json!({}));
+    second_look.wait();
+    api.stop_execution(&first).unwrap();
+    world.deploy(both());
+    let (mark, began) = (world.mark(), Instant::now());
+    drop(second_look);
+    let has_given_up = |line: &String| line.contains(&format!("still works on {stack}"));
+    while !api.log_lines("/aws/lambda/cdkd-provision").unwrap().iter().any(has_given_up) {
+        assert_eq!(world.mutations(mark), [""; 0]);
+        assert!(began.elapsed() < PATIENCE, "{:#?}", world.since(mark));
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    assert_eq!(held_in(&world, stack).as_deref(), Some("kept"));
+    world.check_put_down(stack);
+    world.destroy(stack);
 }
 
 /// Whether an object of a journal says only that a run is still at work. Functions write one from time to time.

@@ -142,6 +142,11 @@ impl Session {
                 Err(error) => failed.push(error),
             }
         }
+        if failed.is_empty() {
+            // While the last stacks were entered, the leases of the first ones may have ended.
+            let resumed = concurrently(UNLIMITED, sessions.iter().map(Session::resume)).await;
+            failed.extend(resumed.into_iter().filter_map(Result::err));
+        }
         let done = match Error::first(failed) {
             Ok(()) => match under_lease(&sessions, Box::pin(work(&sessions))).await {
                 Ok(done) => done,
@@ -209,6 +214,19 @@ impl Session {
             session.renew_waiting().await;
         }
         Ok(session)
+    }
+
+    /// Renews a lease under which nothing was done yet. If it has ended before that, the lock is checked again, because another
+    /// run may have come and gone, and has then left no journal that would refuse the renewal.
+    async fn resume(&self) -> Result<()> {
+        let until = self.journal.until.get();
+        self.journal.renew_if_due().await?;
+        if settings::now() < until {
+            return Ok(());
+        }
+        drive(&LockAndJournal { invocation: &self.invocation, key: &self.key }, self.lease.hold())
+            .await
+            .map(drop)
     }
 
     /// Renews the locks of the run's other stacks, because nobody else does so while they wait for this one
@@ -353,8 +371,6 @@ impl Session {
 /// Does work that needs the leases of these sessions, and renews them meanwhile. Fails if one cannot be renewed in time. The
 /// work is then dropped in the middle, because others may begin to work on the stack.
 async fn under_lease<T>(sessions: &[Session], work: Pin<Box<impl Future<Output = T>>>) -> Result<T> {
-    // While the last stacks were entered, the leases of the first ones may have ended. Nothing was done under them.
-    try_concurrently(UNLIMITED, sessions.iter().map(|session| session.journal.renew_if_due())).await?;
     let renewals: FuturesUnordered<_> = sessions.iter().map(|session| session.journal.keep_lease()).collect();
     // A renewal that is dropped on its way may still arrive. The next write would then find its number taken.
     let work = pin!(async {
@@ -560,7 +576,10 @@ impl Writer {
         loop {
             let (now, until) = (settings::now(), self.until.get());
             let pause = millis(self.lease.renewal_due(until) - now);
-            if now < until && pause > Duration::ZERO {
+            if now >= until {
+                return self.lapsed();
+            }
+            if pause > Duration::ZERO {
                 tokio::time::sleep(pause).await;
                 continue;
             }

@@ -224,7 +224,8 @@ impl Enter {
 }
 
 impl Lease {
-    fn hold(&self) -> Hold {
+    /// Returns the machine that checks that the run still holds the lock.
+    pub fn hold(&self) -> Hold {
         Hold::new(self.key.clone(), self.execution.clone(), self.nonce.clone())
     }
 
