@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use cdkd_aws::edge::settings;
 use cdkd_aws::edge::{CaughtError, Invocation, answer};
-use cdkd_aws::store::stack::{Session, StackRecordStore, Then};
+use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::lifecycle::{DeployOptions, Engine, Host as _, Settings, StepLog, Worked};
 use cdkd_core::protocol::call::Slice;
 use cdkd_core::run::Document as _;
@@ -100,7 +100,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     // A fifth of the time, but 1.5 to 15 seconds, is kept free to save the records and to answer.
     let limit = Duration::from_millis(u64::try_from(invocation.deadline - settings::now()).unwrap_or(0));
     let margin = (limit / 5).clamp(Duration::from_millis(1500), Duration::from_secs(15));
-    let worked = Session::work_on(&invocation, &run, &stack, Then::Leave, async |session| {
+    let worked = Session::work_on(&invocation, &run, &stack, async |session| {
         let mut records = session.record().await?;
         let config = invocation.documents(&run).read::<RunConfig>().await?;
         if action == Action::Apply {
@@ -120,7 +120,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
             let mut records = host.exports.records.lock().await;
             records.record = context.record.borrow().clone();
             match save(session, &stack, &engine.log, &mut records).await {
-                Ok(stack) => Ok(worked.map(|worked| Answer::of(worked, stack))),
+                Ok(stack) => Ok(worked.map(|worked| (worked, stack))),
                 Err(error) => Err(worked.err().unwrap_or(error)),
             }
         };
@@ -135,7 +135,9 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
                 .await
         }
     };
-    answer(&worked??)
+    let (worked, journal) = worked?;
+    let (worked, stack) = worked?;
+    answer(&Answer::of(worked, stack.with_journal(journal)))
 }
 
 /// Stores the role of this deploy before its first call. Whoever finishes the calls, or destroys the stack, uses it too.

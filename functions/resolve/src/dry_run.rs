@@ -1,7 +1,7 @@
 //! A dry run plans all stacks of a deploy or a destroy. No stack is locked, and no record changes.
 
 use cdkd_aws::edge::Invocation;
-use cdkd_aws::store::stack::read_journal;
+use cdkd_aws::store::journal::read_journal;
 use cdkd_core::error::Cause;
 use cdkd_core::plan::diagnostics::check_properties;
 use cdkd_core::plan::{Plan, show};

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::references::{EstateEffects, View};
 use cdkd_aws::store::protocol::{EffectHandler, drive};
-use cdkd_aws::store::stack::{Session, StackRecordStore, Then};
+use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::handshake::{Handshake, HandshakeResult, StackIntent};
@@ -49,21 +49,22 @@ pub(crate) async fn check_importers(invocation: &Invocation, planned: &Planned) 
 }
 
 /// Writes the intent of a deploy, looks at other stacks, and takes the intent back if they forbid it.
-/// `inside` are the stacks of the run.
+/// `inside` are the stacks of the run. Returns the result with the stack as the next step needs it.
 pub(crate) async fn run_handshake(
     invocation: &Invocation,
     run: &Run,
     stack: &StackRef,
     planned: &Planned,
     (inside, released): (Vec<RecordKey>, ReleasedExports),
-) -> Result<HandshakeResult> {
-    let looked = Session::work_on(invocation, run, stack, Then::Leave, async |session| {
+) -> Result<(HandshakeResult, StackRef)> {
+    let looked = Session::work_on(invocation, run, stack, async |session| {
         let participant = Participant::open(session, stack, Some(planned)).await?;
         let effects = HandshakeEffects::new(invocation, vec![participant]);
         // A refusal has left the records as they were, so for the session it is not a failure.
         Ok(drive(&effects, Handshake::new(vec![planned.intent()], inside, released)).await)
     });
-    Ok(looked.await??.into_iter().next().unwrap_or_default())
+    let (looked, journal) = looked.await?;
+    Ok((looked?.into_iter().next().unwrap_or_default(), stack.clone().with_journal(journal)))
 }
 
 /// A stack of the run that takes part in a handshake.

@@ -125,7 +125,7 @@ async fn destroy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result
     let (config, prepared, found) = futures::try_join!(
         documents.read::<RunConfig>(),
         documents.read::<Prepared>(),
-        Box::pin(read::records(invocation, run, &key)),
+        Box::pin(read::records(invocation, run, &key, None)),
     )?;
     let record = found.root.unwrap_or_else(|| Record::new(&key));
     let mut plan = plan::destroy(&key, &record, &config.destroy()?.retained())?;
@@ -160,13 +160,16 @@ async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<
     }
     released.extend(planned.released());
     planned.hold(of_stack);
+    let mut stack = stack.clone();
     if !unplanned.is_idle(&planned) {
         let mut stacks = config.stacks();
         if stacks.len() == 1 {
             intent::check_consumers_early(invocation, &planned).await?;
         }
         stacks.retain(|key| !prepared.of(key).unchanged);
-        let looked = intent::run_handshake(invocation, run, stack, &planned, (stacks, released)).await?;
+        let looked;
+        (looked, stack) =
+            intent::run_handshake(invocation, run, &stack, &planned, (stacks, released)).await?;
         planned.plan.warnings.extend(looked.warnings);
         planned.plan.replaced = looked.replaced;
     }
@@ -174,7 +177,7 @@ async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<
         // If a resource turns out to be replaced, the old one has to stay until the other stacks of the run are deployed.
         planned.plan.replaced.extend(planned.plan.applies.iter().flat_map(|step| step.exports.clone()));
     }
-    write(invocation, run, stack, planned.document(&run.execution)).await
+    write(invocation, run, &stack, planned.document(&run.execution)).await
 }
 
 /// Writes the plan, unless an earlier try of this step has done so. A later plan would start from what the

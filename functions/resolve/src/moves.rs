@@ -2,7 +2,7 @@
 
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::references::View;
-use cdkd_aws::store::stack::{Session, StackRecordStore, Then};
+use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::input::moves::MoveResources;
 use cdkd_core::resource_types::facts;
 use cdkd_core::run::begin::note_deploy;
@@ -39,7 +39,7 @@ pub(crate) async fn decide(
     }
     let mut mover = Mover::new(stacks)?;
     for key in mover.partners() {
-        if let Some(record) = read::records(invocation, run, &key).await?.root {
+        if let Some(record) = read::records(invocation, run, &key, None).await?.root {
             mover.know(key, record);
         }
     }
@@ -109,7 +109,7 @@ pub(crate) async fn make(invocation: &Invocation, run: &Run, stacks: &[StackRef]
     };
     let involved = with(|it, stack| it.leaves(&stack.key()) || it.enters(&stack.key()));
     let departures = each(&involved, |stack| {
-        Session::work_on(invocation, run, stack, Then::Leave, async |session| {
+        Session::work_on(invocation, run, stack, async |session| {
             let mut records = session.record().await?;
             let departures = changes::departures(&session.key, &records.record, moves);
             session.change(&mut records, departures).await?;
@@ -117,10 +117,11 @@ pub(crate) async fn make(invocation: &Invocation, run: &Run, stacks: &[StackRef]
             Ok(changes::in_transit(&session.key, &records.record, moves))
         })
     });
-    let in_transit = &Error::collect(departures.await)?.concat();
+    let in_transit =
+        &Error::collect(departures.await)?.into_iter().flat_map(|(rows, _)| rows).collect::<Vec<_>>();
     let targets = with(|it, stack| it.enters(&stack.key()) && !it.leaves(&stack.key()));
     let arrivals = each(&targets, |stack| {
-        Session::work_on(invocation, run, stack, Then::Leave, async |session| {
+        Session::work_on(invocation, run, stack, async |session| {
             let mut records = session.record().await?;
             for change in changes::arrivals(&session.key, &records.record, in_transit, moves) {
                 change.apply(&mut records.record);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cdkd_aws::edge::Invocation;
-use cdkd_aws::store::stack::read_journal;
+use cdkd_aws::store::journal::read_journal;
 use cdkd_core::Error;
 use cdkd_core::plan::Operation;
 use cdkd_core::plan::diagnostics::{FixedName, fixed_names};

@@ -134,7 +134,7 @@ pub(crate) async fn find_unchanged(
 /// as it was found.
 pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<Run> {
     let keys = stacks.iter().map(StackRef::key).collect::<Vec<RecordKey>>();
-    let records = Error::collect(each(&keys, |key| read::records(invocation, run, key)).await)?;
+    let records = Error::collect(each(&keys, |key| read::records(invocation, run, key, None)).await)?;
     let config = invocation.documents(run).read::<RunConfig>().await?;
     let task = config.destroy()?;
     if task.hand_over {

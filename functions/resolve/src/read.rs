@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cdkd_aws::edge::Invocation;
-use cdkd_aws::store::stack::read_journal;
+use cdkd_aws::store::journal::{read_journal, read_journal_with_hint};
 use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_core::digest::Digest;
 use cdkd_core::name::RecordKey;
@@ -34,7 +34,7 @@ pub(crate) async fn stack(
         async { if run.dry_run { Ok(None) } else { documents.read_of::<Begun>(stack).await.map(Some) } };
     let (inputs, found, begun, kept) = futures::try_join!(
         Box::pin(documents.inputs(config, &key)),
-        Box::pin(records(invocation, run, &key)),
+        Box::pin(records(invocation, run, &key, stack.journal)),
         begun,
         kept_template(invocation, &key),
     )?;
@@ -74,9 +74,28 @@ pub(crate) async fn plan(
 }
 
 /// Reads the records as the next steps will find them, with the changes in the journal of an earlier run.
-pub(crate) async fn records(invocation: &Invocation, run: &Run, key: &RecordKey) -> Result<FoundRecords> {
-    let changes = if run.dry_run { Vec::new() } else { read_journal(invocation, key).await?.changes };
-    records_with(invocation, key, changes).await
+/// `hint` is where the journal ended after the step before ([`StackRef::journal`]).
+pub(crate) async fn records(
+    invocation: &Invocation,
+    run: &Run,
+    key: &RecordKey,
+    hint: Option<u64>,
+) -> Result<FoundRecords> {
+    let stored = || Box::pin(records_with(invocation, key, Vec::new()));
+    if run.dry_run {
+        return stored().await;
+    }
+    let journal = if hint.is_some() {
+        let (journal, stored) = futures::join!(read_journal_with_hint(invocation, key, hint), stored());
+        match journal? {
+            // Nobody has entered the stack since that step, so it does not matter which of the two was read first.
+            journal if hint == Some(journal.next) && journal.changes.is_empty() => return stored,
+            journal => journal,
+        }
+    } else {
+        read_journal(invocation, key).await?
+    };
+    records_with(invocation, key, journal.changes).await
 }
 
 /// Reads the records, and applies these changes of a journal to them.

@@ -7,7 +7,7 @@
 //! missing. So they decide only what people are told.
 
 use cdkd_aws::edge::{CaughtError, Invocation};
-use cdkd_aws::store::stack::{Session, StackRecordStore, Then, release_lock};
+use cdkd_aws::store::stack::{Session, StackRecordStore, release_lock};
 use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::abort::{self, Keep, StackProgress, UnfinishedState, remove_empty_nested};
@@ -193,9 +193,8 @@ pub(crate) async fn close_unfinished(
         return release_lock(invocation, &key, &run.execution, "").await;
     };
     let held = StackRef { nonce: Some(nonce), ..stack.clone() };
-    let kept = Session::work_on(invocation, run, &held, Then::Close, async |session| {
-        save(session, stack, keep).await
-    });
+    let kept =
+        Session::work_and_close(invocation, run, &held, async |session| save(session, stack, keep).await);
     match kept.await {
         // Another run holds the lock by now.
         Err(error) if error.code() == Code::LockLostError => Ok(()),

@@ -230,15 +230,17 @@ async fn load(
         Some(id) => id.clone(),
         None => new_stack_id(&invocation.settings.account, key, settings::random()?),
     };
-    Session::take_over(invocation, run, (key, taken), &new_id, async |session, records| {
-        let begun = Begun::new(&run.execution, &records, &session.stack_id);
-        let stack = StackRef { nonce: Some(session.nonce.clone()), ..StackRef::from(key) };
-        let stack = invocation.documents(run).write_of(&stack, &begun).await?;
-        let record = records.into_record();
-        let recover = !session.found.open.is_empty() || needs_recovery(&record);
-        Ok(LockedStack { stack, recover, record })
-    })
-    .await
+    let (locked, journal) =
+        Session::take_over(invocation, run, (key, taken), &new_id, async |session, records| {
+            let begun = Begun::new(&run.execution, &records, &session.stack_id);
+            let stack = StackRef { nonce: Some(session.nonce.clone()), ..StackRef::from(key) };
+            let stack = invocation.documents(run).write_of(&stack, &begun).await?;
+            let record = records.into_record();
+            let recover = !session.found.open.is_empty() || needs_recovery(&record);
+            Ok(LockedStack { stack, recover, record })
+        })
+        .await?;
+    Ok(LockedStack { stack: locked.stack.with_journal(journal), ..locked })
 }
 
 /// Finds out from the records, also those of nested stacks, which stacks of the run use each other. This only
@@ -529,7 +531,7 @@ async fn check_retain(
         }
     }
     // What a dead run has created may be only in its journal.
-    for journal in each(keys, |key| cdkd_aws::store::stack::read_journal(invocation, key)).await {
+    for journal in each(keys, |key| cdkd_aws::store::journal::read_journal(invocation, key)).await {
         known.extend(logical_ids(&journal?));
     }
     let errors = retain.iter().filter(|id| !known.contains(id.as_str())).map(|id| {

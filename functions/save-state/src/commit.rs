@@ -2,7 +2,7 @@
 
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::store::run::RunDocuments;
-use cdkd_aws::store::stack::{Session, StackRecordStore, Then, release_lock};
+use cdkd_aws::store::stack::{Session, StackRecordStore, release_lock};
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::Document as _;
 use cdkd_core::run::assets::StackAssets;
@@ -53,7 +53,7 @@ pub(crate) struct CommitAnswer {
 
 /// Makes old and new outputs visible, after the apply and before anything is deleted.
 pub(crate) async fn publish(invocation: &Invocation, run: &Run, stack: StackRef) -> Result<PublishAnswer> {
-    Session::work_on(invocation, run, &stack, Then::Leave, async |session| {
+    let ((), journal) = Session::work_on(invocation, run, &stack, async |session| {
         let config = invocation.documents(run).read::<RunConfig>().await?;
         let mut records = session.record().await?;
         let (planned, evaluation) = evaluate(session, &config, &stack, &records).await?;
@@ -65,7 +65,7 @@ pub(crate) async fn publish(invocation: &Invocation, run: &Run, stack: StackRef)
         Ok(())
     })
     .await?;
-    Ok(PublishAnswer { stack })
+    Ok(PublishAnswer { stack: stack.with_journal(journal) })
 }
 
 /// Returns the plan of a stack, and its templates evaluated with the current resources. Dynamic references in
@@ -92,7 +92,7 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
     let Payload { run, stack, cleaned, turn } = payload;
     let (saved, is_saved) = oneshot::channel();
     let documents = invocation.documents(&run);
-    let work = Session::work_on(invocation, &run, &stack, Then::Close, async |session| {
+    let work = Session::work_and_close(invocation, &run, &stack, async |session| {
         let (earlier, records) =
             futures::join!(documents.read_earlier_try::<Ended>(&stack), session.record());
         if let Some(earlier) = earlier? {

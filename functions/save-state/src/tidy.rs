@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cdkd_aws::edge::Invocation;
-use cdkd_aws::store::stack::read_journal;
+use cdkd_aws::store::journal::read_journal;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::Run;
 use cdkd_core::{Kind, Result};

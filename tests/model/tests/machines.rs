@@ -288,6 +288,22 @@ fn a_run_leaves_no_journal_and_no_lock_but_what_is_open() {
 }
 
 #[test]
+fn a_lock_that_is_renewed_while_its_stack_is_closed_is_released() {
+    let mut start = world();
+    run(&mut start, acquire("one")).unwrap();
+    start.now += 11 * 60_000;
+    let close = Close::new(lease("P", "one", start.now + 60_000), JournalRemainder::Nothing);
+    let close = Worker::new("P", &start, close, nothing);
+    let renewal = Worker::new("P", &start, Hold::of_run(key("P"), "one".into()), nothing);
+    let mut renewed = 0;
+    in_every_order(&start, &close, &renewal, &mut |world, close, renewal| {
+        renewed += usize::from(renewal.end == Some(Ok(true)));
+        assert_eq!((&close.end, world.locks.len()), (&Some(Ok(())), 0));
+    });
+    assert!(renewed > 0);
+}
+
+#[test]
 fn a_broken_lock_is_fenced_off_first() {
     let unlock = || Unlock::new(key("P"), "breaker".into(), NOW + 60_000);
     let mut world = world();

@@ -9,7 +9,9 @@
 //! versioning on buckets"). So an object of the state bucket is missing only if a listing does not show it either (rule L17).
 
 pub mod buckets;
+mod entering;
 pub mod estate;
+pub mod journal;
 pub mod protocol;
 pub mod records;
 pub mod run;

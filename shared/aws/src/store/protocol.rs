@@ -11,7 +11,7 @@ use cdkd_core::{Code, Error, Result};
 
 use crate::edge::Invocation;
 use crate::edge::settings;
-use crate::store::stack::read_journal;
+use crate::store::journal::read_journal;
 use crate::store::{Condition, Written};
 use crate::tasks::concurrently;
 

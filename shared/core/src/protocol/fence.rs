@@ -63,10 +63,12 @@ pub struct Entered {
     pub until: i64,
     /// Whether the lock was renewed, because a third of its life had passed.
     pub renewed: bool,
+    /// Whether the records were read. If not, whoever needs them reads them again, and learns what is wrong.
+    pub has_records: bool,
 }
 
 /// The machine that enters a stack. It checks that the run holds the lock, stores a fence, waits for earlier
-/// invocations and checks the lock again.
+/// invocations and checks the lock again. Together with that check, it reads the records.
 ///
 /// Fails with `LockLostError`, or with `EarlierInvocationAlive` if earlier invocations work longer than this
 /// one can wait.
@@ -92,6 +94,8 @@ enum Entering {
     Waiting(Entered),
     /// The wait is over, and the fence is renewed until this time.
     Renewing(Entered, i64),
+    /// The records are read together with the second look at the lock.
+    LookingAgain(Entered, Hold),
     HoldingOn(Entered, Hold),
     /// The invocation takes its fence back and then fails with this error.
     Leaving(Error),
@@ -158,7 +162,8 @@ impl Enter {
         // to keep.
         let mut with_fence = found.clone();
         with_fence.take(self.lease.fence(&found, until));
-        let entered = Entered { found, now: with_fence, next, until, renewed: self.renewed };
+        let entered =
+            Entered { found, now: with_fence, next, until, renewed: self.renewed, has_records: false };
         let Some(deadline) = busy else { return self.hold_on(now, entered) };
         if deadline + CLOCKS > self.lease.wait_until.max(now) {
             // This invocation ends its own fence, so that the next try does not wait for it as well.
@@ -185,9 +190,23 @@ impl Enter {
 
     /// Checks the lock again after the fence is stored. Before that, other runs may have taken the stack
     /// over, finished and removed the journal. From now on, others find the fence.
-    fn hold_on(self, now: i64, entered: Entered) -> Next<Self> {
-        let hold = self.lease.hold();
-        self.holding_on(hold.step(now, Vec::new()), entered)
+    ///
+    /// The records need not wait for that check. If the run still holds the lock, it has held it all the time.
+    fn hold_on(mut self, now: i64, entered: Entered) -> Next<Self> {
+        match self.lease.hold().step(now, Vec::new()) {
+            Next::Go(hold, effects) => {
+                let read = Effect::ReadRecords(Box::new(entered.found.clone()));
+                self.doing = Entering::LookingAgain(entered, hold);
+                Next::Go(self, [vec![read], effects].concat())
+            }
+            ended @ Next::End(_) => self.holding_on(ended, entered),
+        }
+    }
+
+    fn looked_again(self, now: i64, entered: Entered, hold: Hold, replies: Vec<Reply>) -> Next<Self> {
+        let mut replies = replies.into_iter();
+        let has_records = replies.next() == Some(Reply::Done);
+        self.holding_on(hold.step(now, replies.collect()), Entered { has_records, ..entered })
     }
 
     fn holding_on(mut self, next: Next<Hold>, entered: Entered) -> Next<Self> {
@@ -287,6 +306,7 @@ impl Machine for Enter {
             Entering::Looking(hold) => return self.looked(now, hold, replies),
             Entering::Starting { hold: false } => return self.read(),
             Entering::Holding(hold) => return self.holding(hold.step(now, replies)),
+            Entering::LookingAgain(entered, hold) => return self.looked_again(now, entered, hold, replies),
             Entering::HoldingOn(entered, hold) => return self.holding_on(hold.step(now, replies), entered),
             _ => {}
         }
@@ -509,6 +529,7 @@ impl TakeOver {
                 self.doing = TakingOver::Entering(Box::new(enter));
                 Next::Go(self, effects)
             }
+            Next::End(Ok(entered)) if entered.has_records => self.rewrite(entered),
             Next::End(Ok(entered)) => self.read(entered),
             Next::End(Err(error)) => Next::failed(error),
         }
@@ -517,6 +538,14 @@ impl TakeOver {
     fn read(self, entered: Entered) -> Next<Self> {
         let read = Effect::ReadRecords(Box::new(entered.found.clone()));
         self.on(TakingOver::Reading(entered), read)
+    }
+
+    fn rewrite(self, entered: Entered) -> Next<Self> {
+        if self.over || entered.found.next > 0 {
+            self.on(TakingOver::Rewriting(entered), Effect::Rewrite)
+        } else {
+            Next::End(Ok(entered))
+        }
     }
 
     /// Leaves the stack after nothing was done, so that nobody waits for this invocation. If it has created
@@ -539,10 +568,7 @@ impl Machine for TakeOver {
         match self.doing.clone() {
             TakingOver::Entering(enter) => self.entering(enter.step(now, replies)),
             TakingOver::Reading(entered) => match only(replies) {
-                Ok(Reply::Done) if self.over || entered.found.next > 0 => {
-                    self.on(TakingOver::Rewriting(entered), Effect::Rewrite)
-                }
-                Ok(Reply::Done) => Next::End(Ok(entered)),
+                Ok(Reply::Done) => self.rewrite(entered),
                 Ok(_) => Next::failed(out_of_step()),
                 Err(error) => self.retreat(&entered, error),
             },
@@ -586,7 +612,8 @@ pub enum JournalRemainder {
 #[derive(Clone, Debug, PartialEq)]
 enum Closing {
     Starting,
-    Removing,
+    /// The journal is removed together with the look at the lock.
+    Removing(Release),
     Appending(Append),
     Releasing(Release),
 }
@@ -596,9 +623,20 @@ impl Close {
         Self { lease, journal, doing: Closing::Starting }
     }
 
-    fn release(self, now: i64) -> Next<Self> {
+    fn start_release(&self, now: i64) -> Next<Release> {
         let Lease { key, execution, nonce, .. } = self.lease.clone();
-        self.releasing(Release::new(key, execution, nonce).step(now, Vec::new()))
+        Release::new(key, execution, nonce).step(now, Vec::new())
+    }
+
+    fn release(self, now: i64) -> Next<Self> {
+        let next = self.start_release(now);
+        self.releasing(next)
+    }
+
+    fn remove(mut self, now: i64) -> Next<Self> {
+        let Next::Go(release, look) = self.start_release(now) else { return Next::failed(out_of_step()) };
+        self.doing = Closing::Removing(release);
+        Next::Go(self, [look, vec![Effect::RemoveJournal]].concat())
     }
 
     fn releasing(mut self, next: Next<Release>) -> Next<Self> {
@@ -627,22 +665,19 @@ impl Close {
 impl Machine for Close {
     type Output = ();
 
-    fn step(mut self, now: i64, replies: Vec<Reply>) -> Next<Self> {
+    fn step(self, now: i64, mut replies: Vec<Reply>) -> Next<Self> {
         match self.doing.clone() {
             Closing::Starting => match self.journal.clone() {
-                JournalRemainder::Nothing => {
-                    self.doing = Closing::Removing;
-                    Next::go(self, Effect::RemoveJournal)
-                }
+                JournalRemainder::Nothing => self.remove(now),
                 JournalRemainder::Open { number, entries } => {
                     let append = Append::new(&self.lease, number, entries);
                     self.appending(now, append.step(now, Vec::new()))
                 }
             },
-            Closing::Removing => match only(replies) {
-                Ok(Reply::Done) => self.release(now),
-                Ok(_) => Next::failed(out_of_step()),
-                Err(error) => Next::failed(error),
+            Closing::Removing(release) => match replies.pop() {
+                Some(Reply::Done) => self.releasing(release.step(now, replies)),
+                Some(Reply::Failed(error)) => Next::failed(error),
+                _ => Next::failed(out_of_step()),
             },
             Closing::Appending(append) => self.appending(now, append.step(now, replies)),
             Closing::Releasing(release) => self.releasing(release.step(now, replies)),

@@ -231,6 +231,7 @@ pub struct Release {
     key: RecordKey,
     execution: String,
     nonce: String,
+    looks: u32,
     doing: Releasing,
 }
 
@@ -244,7 +245,13 @@ enum Releasing {
 
 impl Release {
     pub fn new(key: RecordKey, execution: String, nonce: String) -> Self {
-        Self { key, execution, nonce, doing: Releasing::Starting }
+        Self { key, execution, nonce, looks: 0, doing: Releasing::Starting }
+    }
+
+    fn look(mut self) -> Next<Self> {
+        self.looks += 1;
+        let look = Effect::ReadLock(self.key.clone());
+        self.on(Releasing::Looking, look)
     }
 
     fn on(mut self, doing: Releasing, effect: Effect) -> Next<Self> {
@@ -258,8 +265,7 @@ impl Machine for Release {
 
     fn step(self, _now: i64, replies: Vec<Reply>) -> Next<Self> {
         if self.doing == Releasing::Starting {
-            let look = Effect::ReadLock(self.key.clone());
-            return self.on(Releasing::Looking, look);
+            return self.look();
         }
         let reply = match only(replies) {
             Ok(reply) => reply,
@@ -271,6 +277,8 @@ impl Machine for Release {
             {
                 self.on(Releasing::Deleting, Effect::DeleteLock { etag })
             }
+            // Another step of the run may have renewed the lock since it was read.
+            (Releasing::Deleting, Reply::Written(None)) if self.looks < LOOKS => self.look(),
             (Releasing::Looking, Reply::Lock(Some(_))) | (Releasing::Deleting, Reply::Written(None)) => {
                 Next::End(Ok(()))
             }

@@ -134,6 +134,9 @@ pub struct StackRef {
     /// The token of the run's lock on the stack. There is none in a dry run and before `begin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nonce: Option<String>,
+    /// The number of the next object in the journal when the step before has ended. It is only a hint, which saves a round trip.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub journal: Option<u64>,
     /// The digests of the documents about this stack that were written so far, by the names of the documents.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub documents: BTreeMap<String, Digest>,
@@ -142,7 +145,7 @@ pub struct StackRef {
 impl From<&RecordKey> for StackRef {
     fn from(key: &RecordKey) -> Self {
         let documents = BTreeMap::new();
-        Self { stack: key.stack.clone(), region: key.region.clone(), nonce: None, documents }
+        Self { stack: key.stack.clone(), region: key.region.clone(), nonce: None, journal: None, documents }
     }
 }
 
@@ -156,6 +159,12 @@ impl StackRef {
     pub fn with_document(mut self, name: &str, digest: Digest) -> Self {
         self.documents.insert(name.to_owned(), digest);
         self
+    }
+
+    /// Tells the next step where the journal ends.
+    #[must_use]
+    pub fn with_journal(self, next: u64) -> Self {
+        Self { journal: Some(next), ..self }
     }
 }
 

@@ -97,7 +97,6 @@ enum Step {
     TakeOver,
     Leave,
     Enter,
-    Load,
     /// Finds the exports that have to stay until the clean-up.
     Prepare,
     Plan,
@@ -117,7 +116,7 @@ enum Step {
 }
 
 use Step::{
-    Acquire as A, Apply, CleanUp, Close as C, CloseUnfinished, Commit, Enter as E, Intent, Leave as L, Load,
+    Acquire as A, Apply, CleanUp, Close as C, CloseUnfinished, Commit, Enter as E, Intent, Leave as L,
     Nested as N, Save as S,
 };
 
@@ -144,15 +143,15 @@ impl Group {
     const fn steps(self) -> &'static [Step] {
         match self {
             Self::Begin => &[A, Step::TakeOver, L],
-            Self::Recover => &[E, Load, Step::Recover, S, L],
+            Self::Recover => &[E, Step::Recover, S, L],
             Self::Prepare => &[Step::Prepare],
-            Self::Resolve => &[Step::Plan, E, Load, Intent, L],
-            Self::Withdraw => &[E, Load, Intent, L],
-            Self::Apply => &[E, Load, Step::Recover, Apply, N, S, L],
-            Self::Publish => &[E, Load, Step::Publish, S, L],
-            Self::CleanUp => &[E, Load, Step::Release, Step::Recover, CleanUp, N, S, L],
-            Self::Commit => &[E, Load, Commit, S, C],
-            Self::Abort => &[E, Load, CloseUnfinished, S, C],
+            Self::Resolve => &[Step::Plan, E, Intent, L],
+            Self::Withdraw => &[E, Intent, L],
+            Self::Apply => &[E, Step::Recover, Apply, N, S, L],
+            Self::Publish => &[E, Step::Publish, S, L],
+            Self::CleanUp => &[E, Step::Release, Step::Recover, CleanUp, N, S, L],
+            Self::Commit => &[E, Commit, S, C],
+            Self::Abort => &[E, CloseUnfinished, S, C],
         }
     }
 }
@@ -690,7 +689,7 @@ impl Run {
 
     /// Whether the requests of the current step do not come from a machine.
     fn asks_itself(&self) -> bool {
-        matches!(self.step(), Some(Load | Step::Prepare | Step::Plan | N | CloseUnfinished | S))
+        matches!(self.step(), Some(Step::Prepare | Step::Plan | N | CloseUnfinished | S))
     }
 
     /// Goes on until there is a next request.
@@ -766,10 +765,6 @@ impl Run {
     /// Carries out the next read or write of a step that has no machine.
     fn store(&mut self, world: &mut World, switched: Option<Rule>) {
         match self.step() {
-            Some(Step::Load) => {
-                self.load(world);
-                self.go_on(world, switched);
-            }
             Some(Step::Prepare) => {
                 self.prepare(world);
                 self.go_on(world, switched);

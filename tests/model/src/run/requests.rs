@@ -10,7 +10,7 @@ use cdkd_core::state::lock::Liveness;
 use cdkd_core::state::tree;
 use cdkd_core::{Code, Error};
 
-use super::Run;
+use super::{Run, Step};
 use crate::rules::Rule;
 use crate::world::World;
 
@@ -54,7 +54,9 @@ impl Run {
             Effect::ReadRecords(journal) => {
                 self.memory.found = *journal;
                 self.load(world);
-                self.begun();
+                if self.step() == Some(Step::TakeOver) {
+                    self.begun();
+                }
                 Reply::Done
             }
             Effect::Rewrite => {

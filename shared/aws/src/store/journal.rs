@@ -1,0 +1,253 @@
+//! Reads the journal of a stack from S3, and writes it under a lease.
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use cdkd_core::lifecycle::Pending;
+use cdkd_core::name::RecordKey;
+use cdkd_core::protocol::fence::{Append, Lease};
+use cdkd_core::protocol::journal::{self, Entry, Journal};
+use cdkd_core::{Error, Result};
+use tokio::sync::{Mutex, MutexGuard};
+
+use crate::edge::{Invocation, settings};
+use crate::store::Listed;
+use crate::store::protocol::{LockAndJournal, drive};
+use crate::tasks::{UNLIMITED, try_concurrently};
+
+/// If an object of the journal had more entries than this, the next one waits for `BATCH_DELAY`, so that it has many too.
+const LARGE_BATCH: usize = 4;
+const BATCH_DELAY: Duration = Duration::from_millis(10);
+
+/// Reads the journal of a stack, back to its last checkpoint.
+pub async fn read_journal(invocation: &Invocation, key: &RecordKey) -> Result<Journal> {
+    read_journal_with_hint(invocation, key, None).await
+}
+
+/// Does the same as [`read_journal`]. `next` is the number that the next object probably has ([`StackRef::journal`]). The object
+/// before it is read together with the listing, and counts if the listing ends with it.
+///
+/// [`StackRef::journal`]: cdkd_core::run::StackRef::journal
+pub async fn read_journal_with_hint(
+    invocation: &Invocation,
+    key: &RecordKey,
+    next: Option<u64>,
+) -> Result<Journal> {
+    let (store, settings) = (&invocation.aws.store, &invocation.settings);
+    let folder = key.journal(&settings.prefix);
+    let guess = async {
+        let number = next?.checked_sub(1)?;
+        let object = store.get_version(&settings.state_bucket, &journal::key(&folder, number), None).await;
+        Some((number, object.ok()??))
+    };
+    let (listed, guessed) = futures::join!(store.list(&settings.state_bucket, &folder), Box::pin(guess));
+    let numbered = |object: Listed| Some((journal::number(&folder, &object.key)?, object.etag));
+    let mut listed: Vec<(u64, String)> = listed?.into_iter().filter_map(numbered).collect();
+    let mut bodies: Vec<(u64, Vec<u8>)> = Vec::new();
+    if let Some((number, object)) = guessed
+        && listed.pop_if(|last| *last == (number, object.etag)).is_some()
+    {
+        bodies.push((number, object.body));
+    }
+    // The journal is read backwards until there is a checkpoint, in larger and larger groups. Mostly the
+    // checkpoint is in the last object, where the invocation before has ended.
+    let mut rest = listed.as_slice();
+    let mut many = 1;
+    while !rest.is_empty() && !bodies.iter().any(|(_, body)| journal::has_checkpoint(body)) {
+        let (before, last) = rest.split_at(rest.len().saturating_sub(many));
+        let reads = last.iter().map(|(number, _)| {
+            let folder = &folder;
+            async move {
+                let place = journal::key(folder, *number);
+                let object = store.get(&settings.state_bucket, &place).await?;
+                Ok::<_, Error>(object.map(|object| (*number, object.body)))
+            }
+        });
+        let read = try_concurrently(UNLIMITED, reads).await?;
+        bodies = read.into_iter().flatten().chain(bodies).collect();
+        rest = before;
+        many = 64.min(many * 8);
+    }
+    journal::read(&bodies)
+}
+
+/// Writes the journal. Entries that arrive while an object is being written go into the next object together.
+pub struct Writer {
+    invocation: Invocation,
+    lease: Lease,
+    next: Cell<u64>,
+    /// When the fence ends unless it is renewed, in milliseconds since 1970.
+    until: Cell<i64>,
+    queue: RefCell<Vec<Entry>>,
+    /// The content of the journal, with all entries that were stored.
+    state: RefCell<Journal>,
+    queued: Cell<u64>,
+    written: Cell<u64>,
+    /// Whether the last object had entries of several calls.
+    last_batch_was_large: Cell<bool>,
+    broken: RefCell<Option<Error>>,
+    gate: Mutex<()>,
+}
+
+impl Writer {
+    /// `state` is the journal with the fence of the invocation, which ends at `until`.
+    pub(super) fn new(invocation: &Invocation, lease: Lease, state: Journal, next: u64, until: i64) -> Self {
+        Self {
+            invocation: invocation.clone(),
+            lease,
+            next: Cell::new(next),
+            until: Cell::new(until),
+            queue: RefCell::default(),
+            state: RefCell::new(state),
+            queued: Cell::new(0),
+            written: Cell::new(0),
+            last_batch_was_large: Cell::new(false),
+            broken: RefCell::new(None),
+            gate: Mutex::new(()),
+        }
+    }
+
+    /// Returns the number of the next object.
+    pub(super) fn next(&self) -> u64 {
+        self.next.get()
+    }
+
+    /// Returns the entry that stands for all entries so far.
+    pub(super) fn checkpoint(&self) -> Entry {
+        self.state.borrow().checkpoint()
+    }
+
+    pub(super) fn has_open_calls(&self) -> bool {
+        !self.state.borrow().open.is_empty()
+    }
+
+    /// Waits until no object is being written. None is written while the guard exists.
+    pub(super) async fn idle(&self) -> MutexGuard<'_, ()> {
+        self.gate.lock().await
+    }
+
+    /// Stores entries, and returns once they are stored.
+    ///
+    /// Fails if another invocation has written to the journal: with `EarlierInvocationAlive` if this run
+    /// still holds the lock, and otherwise with `LockLostError`. Then no further call may be made. After any
+    /// error, the writer refuses all entries.
+    pub async fn append(&self, entries: Vec<Entry>) -> Result<()> {
+        if entries.is_empty() {
+            return Ok(());
+        }
+        self.store(entries).await
+    }
+
+    /// Stores entries together with the next ones. They are lost if the invocation dies before that.
+    pub fn append_later(&self, entries: Vec<Entry>) {
+        // A checkpoint that is made before then knows them too.
+        entries.iter().cloned().for_each(|entry| self.state.borrow_mut().take(entry));
+        self.queue.borrow_mut().extend(entries);
+    }
+
+    /// Stores entries, and the renewal of the fence if it is due.
+    fn store(&self, entries: Vec<Entry>) -> Pending<'_, Result<()>> {
+        Box::pin(async move {
+            self.queued.set(self.queued.get() + entries.len() as u64);
+            self.queue.borrow_mut().extend(entries);
+            let ticket = self.queued.get();
+            let _turn = self.gate.lock().await;
+            if let Some(error) = self.broken.borrow().clone() {
+                return Err(error);
+            }
+            let now = settings::now();
+            let mut until = self.until.get();
+            let renewal_due = now >= self.lease.renewal_due(until);
+            if self.written.get() >= ticket && !renewal_due {
+                return Ok(());
+            }
+            if self.last_batch_was_large.get() {
+                // More entries are on their way. Together they need one request.
+                tokio::time::sleep(BATCH_DELAY).await;
+            }
+            let mut batch = std::mem::take(&mut *self.queue.borrow_mut());
+            let up_to = self.queued.get();
+            if renewal_due {
+                let (renewal, renewed) = self.lease.renew(now);
+                batch.insert(0, renewal);
+                until = renewed;
+            }
+            self.last_batch_was_large.set(batch.len() > LARGE_BATCH);
+            let append = Append::new(&self.lease, self.next.get(), batch.clone());
+            let ground = LockAndJournal { invocation: &self.invocation, key: &self.lease.key };
+            let Err(error) = drive(&ground, append).await else {
+                self.next.set(self.next.get() + 1);
+                self.written.set(up_to);
+                self.until.set(until);
+                let mut state = self.state.borrow_mut();
+                for entry in batch {
+                    state.take(entry);
+                }
+                return Ok(());
+            };
+            *self.broken.borrow_mut() = Some(error.clone());
+            Err(error)
+        })
+    }
+
+    /// Renews the fence if that is due.
+    pub(super) async fn renew_if_due(&self) -> Result<()> {
+        if settings::now() < self.lease.renewal_due(self.until.get()) {
+            return Ok(());
+        }
+        self.store(Vec::new()).await
+    }
+
+    /// Renews a lease under which nothing was done yet. If it has ended before that, the lock is checked again, because another
+    /// run may have come and gone, and has then left no journal that would refuse the renewal.
+    pub(super) async fn resume(&self) -> Result<()> {
+        let until = self.until.get();
+        self.renew_if_due().await?;
+        if settings::now() < until {
+            return Ok(());
+        }
+        let ground = LockAndJournal { invocation: &self.invocation, key: &self.lease.key };
+        drive(&ground, self.lease.hold()).await.map(drop)
+    }
+
+    /// Renews the fence again and again. Returns the error with which the lease ends.
+    pub(super) async fn keep_lease(&self) -> Error {
+        loop {
+            let (now, until) = (settings::now(), self.until.get());
+            let pause = millis(self.lease.renewal_due(until) - now);
+            if now >= until {
+                return self.lapsed();
+            }
+            if pause > Duration::ZERO {
+                tokio::time::sleep(pause).await;
+                continue;
+            }
+            match tokio::time::timeout(millis(until - now), self.renew_if_due()).await {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => return error,
+                Err(_) => return self.lapsed(),
+            }
+        }
+    }
+
+    /// Removes the journal. This is given up when the lease ends, because the journal may then be that of others.
+    pub(super) async fn before_lease_ends(&self, removal: impl Future<Output = Result<()>>) -> Result<()> {
+        before(self.until.get(), removal).await.unwrap_or_else(|| Err(self.lapsed()))
+    }
+
+    fn lapsed(&self) -> Error {
+        let lapsed = self.lease.lapsed();
+        *self.broken.borrow_mut() = Some(lapsed.clone());
+        lapsed
+    }
+}
+
+/// Returns what the work yields, or `None` if it is not done at that time and was given up.
+pub(super) async fn before<T>(time: i64, work: impl Future<Output = T>) -> Option<T> {
+    tokio::time::timeout(millis(time - settings::now()), work).await.ok()
+}
+
+/// Converts milliseconds. A negative number gives no time at all.
+fn millis(count: i64) -> Duration {
+    Duration::from_millis(u64::try_from(count).unwrap_or(0))
+}
