@@ -7,6 +7,7 @@ the usual way, which also writes every refusal.
 
 from __future__ import annotations
 
+import asyncio
 import functools
 import json
 import uuid
@@ -18,7 +19,7 @@ from ministack import app
 from ministack.core import iam_actions, iam_evaluator, responses, sigv4
 from ministack.services import iam, s3, sts
 
-from . import admin
+from . import admin, durations
 from .iam import visible_role
 
 Message = dict[str, Any]
@@ -148,7 +149,7 @@ def before(usual_way: Application) -> Application:
     """Returns an ASGI application that passes to `usual_way` what it does not answer itself."""
 
     async def serve(scope: Message, receive: Receive, send: Send) -> None:
-        if scope["type"] != "http" or scope["path"] == "/" or admin.settings.time_factor or not app.AUTH:
+        if scope["type"] != "http" or scope["path"] == "/" or not app.AUTH:
             return await usual_way(scope, receive, send)
         headers = {name.decode("latin-1"): sigv4.decode_header_value(value) for name, value in scope["headers"]}
         if "/s3/aws4_request" not in headers.get("authorization", "") or app._get_reset_lock().locked():
@@ -162,6 +163,8 @@ def before(usual_way: Application) -> Application:
         caller = request and _permitted_caller(scope, headers, query, body)
         if not request or not caller:
             return await usual_way(scope, _repeating(messages, receive), send)
+        if admin.settings.time_factor:
+            await asyncio.sleep(durations.ANSWERS["s3"] * admin.settings.time_factor)
         iam_evaluator._request_caller_arn.set(caller.principal_arn)
         status, sent, content = await s3.handle_request(scope["method"], scope["path"], *request, query)
         app.fix_error_content_type("s3", status, sent)
