@@ -4,6 +4,7 @@ mod app;
 mod build;
 mod change;
 mod cost;
+mod critical_path;
 mod deploy;
 mod drift;
 mod garbage;

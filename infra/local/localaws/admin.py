@@ -2,6 +2,7 @@
 
 ``/_local/faults``    GET lists the rules, POST adds one rule or a list of rules, DELETE removes all.
 ``/_local/settings``  GET returns the settings, POST changes some, DELETE restores the defaults.
+``/_local/durations`` GET returns how long AWS takes.
 
 Requests to these paths need no signature.
 """
@@ -147,6 +148,10 @@ def _answer(status: int, body: Any) -> tuple[int, dict[str, str], bytes]:
 
 def handle(path: str, method: str, body: bytes) -> tuple[int, dict[str, str], bytes] | None:
     """Answers a request to one of the paths of this module. Returns None for all other paths."""
+    if path == "/_local/durations":
+        from . import durations
+
+        return _answer(200, durations.document())
     if path not in ("/_local/faults", "/_local/settings"):
         return None
     try:

@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
-from . import admin
+from . import admin, code_updates
 
 #: Seconds for an operation on a type that the table lacks.
 USUAL = 3.0
@@ -45,6 +45,16 @@ def _load() -> None:
         type_name, *seconds = line.split("\t")
         _seconds.update({(type_name, operation): float(text)
                          for operation, text in zip(operations, seconds, strict=False) if text})
+
+
+def document() -> dict[str, Any]:
+    """Returns the seconds that AWS takes, and the rate at which Cloud Control accepts changes."""
+    types: dict[str, dict[str, float]] = {}
+    for (type_name, operation), seconds in _seconds.items():
+        types.setdefault(type_name, {})[operation.lower()] = seconds
+    rate, burst = RATES["cloudcontrol"]
+    return {"types": types, "usualOperation": USUAL, "responses": ANSWERS, "usualResponse": ANSWER,
+            "codeUpdate": code_updates.DURATION, "rate": rate, "burst": burst}
 
 
 def of_operation(type_name: str, operation: str, fails: bool) -> float:

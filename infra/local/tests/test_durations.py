@@ -25,6 +25,19 @@ class Durations(unittest.TestCase):
         self.addCleanup(server.admin, "settings", method="DELETE")
         self.api = server.client("cloudcontrol")
 
+    def test_the_durations_can_be_read(self) -> None:
+        found = server.admin("durations", method="GET")
+        self.assertEqual(found["types"]["AWS::SSM::Parameter"], {"create": 1, "delete": 2})
+        self.assertEqual((found["responses"]["cloudcontrol"], found["codeUpdate"]), (0.3, 3.1))
+
+    def test_requests_to_s3_take_their_time(self) -> None:
+        s3 = server.client("s3")
+        s3.create_bucket(Bucket="slow")
+        server.admin("settings", {"time_factor": 10.0})
+        began = time.monotonic()
+        s3.put_object(Bucket="slow", Key="key", Body=b"")
+        self.assertGreater(time.monotonic() - began, 0.19)
+
     def test_operations_take_their_time(self) -> None:
         """A queue takes 31.6 seconds and a parameter one."""
         for type_name, state, seconds in (("AWS::SQS::Queue", {"QueueName": "slow"}, 31.6),

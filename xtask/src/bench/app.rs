@@ -16,6 +16,8 @@ const ASSET_BUCKET: &str = "cdk-hnb659fds-assets-${AWS::AccountId}-${AWS::Region
 pub(super) struct App {
     artifacts: Map<String, Value>,
     archive: Archive,
+    /// The templates, in the order in which their stacks were added.
+    templates: Vec<Value>,
 }
 
 impl App {
@@ -40,7 +42,12 @@ impl App {
             }),
         );
         self.archive = self.archive.file(&file, template.to_string().into_bytes());
+        self.templates.push(template);
         self
+    }
+
+    pub(super) fn templates(&self) -> &[Value] {
+        &self.templates
     }
 
     /// Adds a stack that has an export of its own name, and whose first resource is a parameter that imports those of `producers`.

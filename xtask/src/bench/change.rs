@@ -8,11 +8,11 @@ use cdkd_test_support::{LocalAws, Options, workspace};
 use serde_json::json;
 
 use super::app::{App, deploy_command, deploy_seconds, parameters, time};
+use super::critical_path::Durations;
 use super::{Row, local_aws, median, model_durations};
 
 const RUNS: u32 = 3;
-/// The seconds until new code is live in Lambda, and those that cdkd may need beside them, in a small app and in a large one.
-const UPDATE: f64 = 3.1;
+/// The seconds that cdkd may need beside those until new code is live, in a small app and in a large one.
 const AROUND: [f64; 2] = [1.5, 2.5];
 const CDK: &str = "aws-cdk@2.1149.0";
 
@@ -32,7 +32,7 @@ pub fn measure() -> Result<Vec<Row>, String> {
         }
     };
     time(cdk_command(&aws)?.args(["bootstrap", &format!("aws://{}/{}", aws.account(), aws.region())]))?;
-    let mut rows = Vec::new();
+    let (mut rows, update) = (Vec::new(), Durations::of(&aws)?.code_update());
     for (stacks, around) in [1, 10].into_iter().zip(AROUND) {
         // The first deploys create the stacks and start the functions.
         for (name, deploy) in [
@@ -49,7 +49,7 @@ pub fn measure() -> Result<Vec<Row>, String> {
         } else {
             "the same in the last of 10 stacks with 300 resources"
         };
-        rows.push(Row::new(name, direct, "s").below(UPDATE + around));
+        rows.push(Row::new(name, direct, "s").below(update + around));
         rows.push(Row::new(
             "  with a plan first, as on a terminal",
             changes.time("Api", stacks, cdkd(&["--refuse-data-loss"]))?,

@@ -3,7 +3,7 @@
 //!
 //! Others have measured these applications in us-east-1, with the cdkd command line tool, Terraform and
 //! CloudFormation. The bound of each is its critical path: the shortest time in which AWS can create the
-//! resources, computed from public timings.
+//! resources, computed from the template and public timings.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -12,19 +12,18 @@ use cdkd_test_support::{Json, LocalAws, Options};
 use serde_json::{Value, json};
 
 use super::app::{App, parameters};
+use super::critical_path::{Durations, IAM_DELAY, Operation};
 use super::stacks;
 use super::{Row, local_aws, start};
 
 /// How long AWS takes: 1 is as long as the real one. The work of this machine would count several times with
 /// less.
 const TIME_FACTOR: f64 = 1.0;
-/// The seconds until other services know a new role.
-const ROLES_KNOWN_AFTER: f64 = 10.0;
 
 /// An application, and the seconds of its critical path, at whose end all resources do their work.
 struct Application {
     name: &'static str,
-    bound: f64,
+    critical_path: f64,
     resources: Value,
 }
 
@@ -36,10 +35,6 @@ const BESIDE_BARE: f64 = 3.0;
 const BARE_AT_ONCE: usize = 50;
 /// The megabytes that `provision` may need for it.
 const MEMORY: f64 = 64.0;
-/// How many changes a second Cloud Control accepts, and how many at once after a pause, as the emulator has
-/// it.
-const RATE: f64 = 10.0;
-const BURST: f64 = 40.0;
 /// Applications with a shorter critical path, in seconds, are deployed alone.
 const SHORT: f64 = 20.0;
 /// How many requests to S3 ten resources may cost.
@@ -47,9 +42,7 @@ const REQUESTS: f64 = 4.0;
 /// The seconds until the next run works after one that was stopped.
 const AFTER_A_STOP: f64 = 10.0;
 
-/// The seconds that AWS needs for a parameter: one to create it, and 0.3 for each answer to the first and the
-/// last request.
-const PARAMETER: f64 = 1.6;
+/// The seconds that cdkd may need for a new stack beside the work of AWS, and for an unchanged one.
 const AROUND_NEW: f64 = 2.0;
 const UNCHANGED: f64 = 1.5;
 
@@ -172,9 +165,14 @@ fn around_the_work(rows: &mut Vec<Row>) -> Result<(), String> {
     let assembly = app("Small", 0)?;
     let created = stacks::deploy(&aws, &assembly)?.seconds;
     let unchanged = stacks::deploy(&aws, &assembly)?.seconds;
-    rows.push(Row::new("a new stack, beside the work of AWS", created - PARAMETER, "s").below(AROUND_NEW));
+    let work = seconds_to_create(&Durations::of(&aws)?, &parameters(1));
+    rows.push(Row::new("a new stack, beside the work of AWS", created - work, "s").below(AROUND_NEW));
     rows.push(Row::new("a stack that has not changed", unchanged, "s").below(UNCHANGED));
     Ok(())
+}
+
+fn seconds_to_create(durations: &Durations, resources: &Value) -> f64 {
+    durations.critical_path(&App::default().stack("Any", resources, &[]), Operation::Create).seconds
 }
 
 /// Deploys a small stack, because functions that have just started are slower.
@@ -187,7 +185,8 @@ fn warm_up(aws: &LocalAws) -> Result<(), String> {
 fn at_the_limit(rows: &mut Vec<Row>) -> Result<(), String> {
     let aws = local_aws(&Options::default())?;
     aws.change_settings(&json!({ "time_factor": TIME_FACTOR, "s3_settling": 0 }))?;
-    let bound = (f64::from(MANY) - BURST) / RATE + PARAMETER;
+    let durations = Durations::of(&aws)?;
+    let bound = durations.until_accepted(MANY) + seconds_to_create(&durations, &parameters(1));
     for count in [1, 10] {
         let mut app = App::default();
         for stack in 0..count {
@@ -196,25 +195,31 @@ fn at_the_limit(rows: &mut Vec<Row>) -> Result<(), String> {
         let seconds = seconds_of(&aws, &app.upload(&aws)?)?;
         let name = format!("{count} × {} parameters, as many calls as AWS accepts", MANY / count);
         rows.push(Row::new(name, seconds, "s").below(bound * 1.1 + 2.0));
-        thread::sleep(Duration::from_secs_f64(BURST / RATE));
+        thread::sleep(Duration::from_secs_f64(durations.until_rested()));
     }
     Ok(())
 }
 
 fn applications(rows: &mut Vec<Row>) -> Result<(), String> {
-    let applications = [
-        Application { name: "Wide", bound: 14.0, resources: wide() },
-        // With the answers of Cloud Control to three creates, one after the other.
-        Application { name: "Website", bound: 16.9, resources: website() },
-        Application { name: "Serverless", bound: 24.0, resources: serverless() },
-        Application { name: "Ec2", bound: 25.0, resources: ec2() },
-        Application { name: "Webapp", bound: 103.0, resources: webapp() },
-        Application { name: "Ecs", bound: 162.0, resources: ecs() },
-    ];
     let aws = local_aws(&Options::default())?;
+    let durations = Durations::of(&aws)?;
+    let mut applications = [
+        ("Wide", wide()),
+        ("Website", website()),
+        ("Serverless", serverless()),
+        ("Ec2", ec2()),
+        ("Webapp", webapp()),
+        ("Ecs", ecs()),
+    ]
+    .map(|(name, resources)| Application {
+        name,
+        critical_path: seconds_to_create(&durations, &resources),
+        resources,
+    });
+    applications.sort_by(|one, other| one.critical_path.total_cmp(&other.critical_path));
     warm_up(&aws)?;
     aws.change_settings(
-        &json!({ "time_factor": TIME_FACTOR, "iam_delay": ROLES_KNOWN_AFTER * TIME_FACTOR, "s3_settling": 0 }),
+        &json!({ "time_factor": TIME_FACTOR, "iam_delay": IAM_DELAY * TIME_FACTOR, "s3_settling": 0 }),
     )?;
     let direct = all(&aws, &applications, "")?;
     aws.api().set_service_calls(false)?;
@@ -222,7 +227,8 @@ fn applications(rows: &mut Vec<Row>) -> Result<(), String> {
     for ((application, direct), controlled) in applications.iter().zip(direct).zip(controlled) {
         let count = application.resources.as_object().map_or(0, serde_json::Map::len);
         let name = format!("{}, {count} resources: first deploy", application.name.to_lowercase());
-        rows.push(Row::new(name, direct, "s").below(application.bound * 1.1 + 2.0));
+        rows.push(Row::new(name, direct, "s").below(application.critical_path * 1.1 + 2.0));
+        rows.push(Row::new("  the critical path", application.critical_path, "s"));
         rows.push(Row::new("  through Cloud Control alone", controlled, "s"));
     }
     Ok(())
@@ -231,7 +237,7 @@ fn applications(rows: &mut Vec<Row>) -> Result<(), String> {
 /// Deploys all applications, and returns the seconds of each. Most of the time they wait, so they are deployed at the same time,
 /// except for those in which the work of cdkd and of this machine counts more.
 fn all(aws: &LocalAws, applications: &[Application], suffix: &str) -> Result<Vec<f64>, String> {
-    let (short, long) = applications.split_at(applications.partition_point(|it| it.bound < SHORT));
+    let (short, long) = applications.split_at(applications.partition_point(|it| it.critical_path < SHORT));
     let mut seconds = short.iter().map(|it| deploy(aws, it, suffix)).collect::<Result<Vec<_>, _>>()?;
     let together: Result<Vec<_>, _> = thread::scope(|scope| {
         let start = |application| scope.spawn(move || deploy(aws, application, suffix));

@@ -1,12 +1,12 @@
 //! Measures how the time of `cdkdctl` follows the shape and the size of an app.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use cdkd_test_support::{FUNCTIONS, LocalAws, Options};
 use serde_json::json;
 
 use super::app::{App, deploy_seconds, parameters, time};
+use super::critical_path::{CriticalPath, Durations, Operation};
 use super::{Row, local_aws, median, model_durations, start};
 
 /// The stacks, producers first: name, length and producers. A stack is a chain of so many resources.
@@ -24,25 +24,21 @@ const GRAPH: [(&str, u32, &[&str]); 12] = [
     ("K", 2, &["I"]),
     ("L", 1, &["H", "K"]),
 ];
-/// The seconds that AWS needs to create a resource and to delete it (`durations.tsv`), with 0.3 for each answer to the first and
-/// the last request.
-const PARAMETER: [f64; 2] = [1.6, 2.6];
-const TABLE: [f64; 2] = [14.9, 12.0];
-
 /// Measures the graph twice: with a table as the second resource of each stack that has one, and with parameters alone.
 pub fn branching() -> Result<Vec<Row>, String> {
     let aws = local_aws(&Options::default())?;
     // Functions that have just started are slower.
     deploy_seconds(&aws, &graph("Warm", false).write(&aws, "warm")?)?;
     model_durations(&aws, true)?;
-    let mut rows = Vec::new();
+    let (mut rows, durations) = (Vec::new(), Durations::of(&aws)?);
     for (prefix, has_tables) in [("Tables", true), ("Parameters", false)] {
         let deployed = deploy_seconds(&aws, &graph(prefix, has_tables).write(&aws, prefix)?)?;
         let names = GRAPH.map(|(name, ..)| format!("{prefix}{name}"));
         let destroyed = time(aws.api().cdkdctl()?.args(["destroy", "--yes", "--quiet"]).args(names))?.seconds;
-        for (at, (what, seconds)) in [("deploy", deployed), ("destroy", destroyed)].into_iter().enumerate() {
-            let (path, stacks) =
-                longest_path(PARAMETER[at], if has_tables { TABLE[at] } else { PARAMETER[at] });
+        let runs = [("deploy", Operation::Create, deployed), ("destroy", Operation::Delete, destroyed)];
+        for (what, operation, seconds) in runs {
+            let CriticalPath { seconds: path, stacks } =
+                durations.critical_path(&graph(prefix, has_tables), operation);
             let name = format!("12 stacks with {}: {what}", prefix.to_lowercase());
             rows.push(Row::new(name, seconds, "s").below(1.1 * path + f64::from(stacks)));
             rows.push(Row::new(format!("  the longest path, of {stacks} stacks"), path, "s"));
@@ -67,19 +63,6 @@ fn graph(prefix: &str, has_tables: bool) -> App {
         let producers: Vec<String> = producers.iter().map(|producer| format!("{prefix}{producer}")).collect();
         app.consumer(&format!("{prefix}{name}"), &producers, chain)
     })
-}
-
-/// Returns the seconds of the longest path, and the number of its stacks. The arguments are the seconds of each resource, and
-/// those of the second one of a stack.
-fn longest_path(each: f64, second: f64) -> (f64, u32) {
-    let longer = |one: (f64, u32), other: (f64, u32)| if other > one { other } else { one };
-    let mut paths = BTreeMap::new();
-    for (name, length, producers) in GRAPH {
-        let (before, stacks) = producers.iter().map(|producer| paths[producer]).fold((0.0, 0), longer);
-        let own = f64::from(length) * each + if length > 1 { second - each } else { 0.0 };
-        paths.insert(name, (before + own, stacks + 1));
-    }
-    paths.into_values().fold((0.0, 0), longer)
 }
 
 pub fn unchanged() -> Result<Vec<Row>, String> {

@@ -15,7 +15,7 @@ pub fn is_usable_early(type_name: &str) -> bool {
 }
 
 /// Whether a resource of the type `dependent` can use one of the type `needed` on which AWS still works.
-fn can_use_early(dependent: &str, needed: &str) -> bool {
+pub fn can_use_early(dependent: &str, needed: &str) -> bool {
     let others = facts(needed).usable_early_by;
     others.is_some_and(|others| others.contains(&dependent) || facts(dependent).only_stores_names)
 }

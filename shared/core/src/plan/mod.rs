@@ -37,7 +37,7 @@ pub use diff::{
     RequiredChange, changes_shared_list, comparable, compare_property, complete_patch, fixed_identity,
     keep_items_of_others, kept_by_aws, patch, shared_lists, updatable,
 };
-pub use early::{early_needs, is_usable_early, settle_later};
+pub use early::{can_use_early, early_needs, is_usable_early, settle_later};
 pub use echoes::{drop_refused_echoes, has_refused_echoes};
 pub use foresight::{PlannedResources, has_to_be_read};
 use indexmap::IndexMap;

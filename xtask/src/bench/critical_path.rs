@@ -1,0 +1,212 @@
+//! Computes the shortest time in which AWS can create or delete an app, from its templates and the durations of the emulator.
+//!
+//! A resource begins when those that it names are done, and a stack when those are through from which it imports. cdkd's own work
+//! takes no time here.
+
+use std::collections::BTreeMap;
+
+use cdkd_core::resource_types::facts;
+use cdkd_core::{plan, services};
+use cdkd_test_support::LocalAws;
+use serde_json::Value;
+
+use super::app::App;
+
+/// The seconds until other services know a new role or instance profile.
+pub(super) const IAM_DELAY: f64 = 10.0;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Operation {
+    Create,
+    Delete,
+}
+
+/// The longest path through the stacks of an app.
+#[derive(Clone, Copy, Debug, Default, PartialEq, PartialOrd)]
+pub(super) struct CriticalPath {
+    pub(super) seconds: f64,
+    pub(super) stacks: u32,
+}
+
+/// What the emulator answers at `/_local/durations`.
+pub(super) struct Durations(Value);
+
+/// When others can use a resource, and when AWS is done with it.
+#[derive(Clone, Copy, Default)]
+struct Ends {
+    usable: f64,
+    done: f64,
+}
+
+impl Durations {
+    pub(super) fn of(aws: &LocalAws) -> Result<Self, String> {
+        let response = aws.api().plain(http::Method::GET, "/_local/durations", &[])?;
+        serde_json::from_slice(&response.body).map(Self).map_err(|error| format!("the durations: {error}"))
+    }
+
+    /// Returns the seconds until new code of a function is live.
+    pub(super) fn code_update(&self) -> f64 {
+        self.number("codeUpdate")
+    }
+
+    /// Returns the seconds until Cloud Control has accepted so many changes.
+    pub(super) fn until_accepted(&self, changes: u32) -> f64 {
+        (f64::from(changes) - self.number("burst")).max(0.0) / self.number("rate")
+    }
+
+    /// Returns the seconds of a pause after which Cloud Control accepts as many changes at once as it ever does.
+    pub(super) fn until_rested(&self) -> f64 {
+        self.number("burst") / self.number("rate")
+    }
+
+    pub(super) fn critical_path(&self, app: &App, operation: Operation) -> CriticalPath {
+        let longer = |one: CriticalPath, other: CriticalPath| if other > one { other } else { one };
+        let (mut by_export, mut longest) = (BTreeMap::new(), CriticalPath::default());
+        for template in app.templates() {
+            let imports = texts_at(template, "Fn::ImportValue");
+            let before = imports.iter().filter_map(|name| by_export.get(name).copied());
+            let before = before.fold(CriticalPath::default(), longer);
+            let seconds = before.seconds + self.of_stack(&template["Resources"], operation);
+            let path = CriticalPath { seconds, stacks: before.stacks + 1 };
+            by_export.extend(texts_at(&template["Outputs"], "Name").into_iter().map(|name| (name, path)));
+            longest = longer(longest, path);
+        }
+        longest
+    }
+
+    /// Deletes go through the same paths backwards, so their order need not be turned around.
+    fn of_stack(&self, resources: &Value, operation: Operation) -> f64 {
+        let mut known = BTreeMap::new();
+        let ids = resources.as_object().into_iter().flat_map(|all| all.keys());
+        let end = |id: &String| {
+            let ends = self.ends(resources, id, operation, &mut known);
+            if facts(type_of(&resources[id])).settles_later { ends.usable } else { ends.done }
+        };
+        ids.map(end).fold(0.0, f64::max)
+    }
+
+    fn ends(
+        &self,
+        resources: &Value,
+        id: &str,
+        operation: Operation,
+        known: &mut BTreeMap<String, Ends>,
+    ) -> Ends {
+        if let Some(ends) = known.get(id) {
+            return *ends;
+        }
+        let (resource, is_create) = (&resources[id], operation == Operation::Create);
+        let (type_name, properties) = (type_of(resource), &resource["Properties"]);
+        let awaited = &resource["DependsOn"];
+        let awaited = awaited.as_array().map_or(std::slice::from_ref(awaited), Vec::as_slice);
+        let awaited: Vec<&str> = awaited.iter().filter_map(Value::as_str).collect();
+        let needs =
+            [texts_at(properties, "Ref"), texts_at(properties, "Fn::GetAtt"), awaited.clone()].concat();
+        let mut start: f64 = 0.0;
+        for need in needs.into_iter().filter(|need| resources.get(need).is_some()) {
+            let (needed, ends) = (type_of(&resources[need]), self.ends(resources, need, operation, known));
+            let is_identity = ["AWS::IAM::Role", "AWS::IAM::InstanceProfile"].contains(&needed);
+            start = start.max(if is_create && is_identity && service_of(type_name) != "iam" {
+                ends.done + IAM_DELAY
+            } else if plan::can_use_early(type_name, needed) && !awaited.contains(&need) {
+                ends.usable
+            } else {
+                ends.done
+            });
+        }
+        let own = self.of_resource(type_name, properties, operation);
+        let ends = Ends { usable: start + own.usable, done: start + own.done };
+        known.insert(id.to_owned(), ends);
+        ends
+    }
+
+    /// A direct call needs one response of its service. Cloud Control needs one to the first request and one to the last.
+    fn of_resource(&self, type_name: &str, properties: &Value, operation: Operation) -> Ends {
+        if services::creates(type_name, properties) {
+            let done = self.response(&service_of(type_name));
+            return Ends { usable: done, done };
+        }
+        let seconds = |column: &str| self.0["types"][type_name][column].as_f64();
+        let (done, usable) = match operation {
+            Operation::Create => (seconds("create"), seconds("identifier")),
+            Operation::Delete => (seconds("delete"), None),
+        };
+        let (done, around) =
+            (done.unwrap_or(self.number("usualOperation")), 2.0 * self.response("cloudcontrol"));
+        Ends { usable: usable.unwrap_or(done) + around, done: done + around }
+    }
+
+    fn response(&self, service: &str) -> f64 {
+        self.0["responses"][service].as_f64().unwrap_or(self.number("usualResponse"))
+    }
+
+    /// A number that the emulator does not tell makes every bound fail.
+    fn number(&self, name: &str) -> f64 {
+        self.0[name].as_f64().unwrap_or(f64::NAN)
+    }
+}
+
+fn type_of(resource: &Value) -> &str {
+    resource["Type"].as_str().unwrap_or_default()
+}
+
+fn service_of(type_name: &str) -> String {
+    type_name.split("::").nth(1).unwrap_or_default().to_lowercase()
+}
+
+/// Returns the texts under a key at any depth. Of a list, only the first element counts.
+fn texts_at<'v>(value: &'v Value, key: &str) -> Vec<&'v str> {
+    let own = value[key].as_str().or(value[key][0].as_str());
+    let inner = value
+        .as_object()
+        .into_iter()
+        .flat_map(|all| all.values())
+        .chain(value.as_array().into_iter().flatten());
+    own.into_iter().chain(inner.flat_map(|inner| texts_at(inner, key))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn durations() -> Durations {
+        Durations(json!({
+            "types": {
+                "AWS::SSM::Parameter": { "create": 1, "delete": 2 },
+                "AWS::DynamoDB::Table": { "create": 14, "identifier": 1 },
+                "AWS::Lambda::Function": { "create": 8 },
+            },
+            "usualOperation": 3, "responses": { "cloudcontrol": 0.5, "iam": 0.25 }, "usualResponse": 0.125,
+        }))
+    }
+
+    #[test]
+    fn a_stack_waits_only_for_its_own_producers() {
+        let two = json!({ "Second": { "Type": "AWS::SSM::Parameter", "DependsOn": "Held" } });
+        let app = App::default().consumer("A", &[], json!({})).consumer("Apart", &[], two.clone());
+        let app = app.consumer("B", &["A".to_owned()], two);
+        let path = |operation| durations().critical_path(&app, operation);
+        assert_eq!(path(Operation::Create), CriticalPath { seconds: 6.0, stacks: 2 });
+        assert_eq!(path(Operation::Delete), CriticalPath { seconds: 9.0, stacks: 2 });
+    }
+
+    #[test]
+    fn a_function_waits_for_its_role_and_for_the_name_of_its_table() {
+        let role = json!({ "Type": "AWS::IAM::Role", "Properties": { "AssumeRolePolicyDocument": {} } });
+        let table = [
+            (json!({ "Properties": { "Description": { "Ref": "Table" } } }), 15.0),
+            (json!({ "Properties": { "Description": { "Ref": "Table" } }, "DependsOn": ["Table"] }), 24.0),
+            (json!({ "Properties": { "Role": { "Fn::GetAtt": ["Role", "Arn"] } } }), 19.25),
+        ];
+        for (mut function, seconds) in table {
+            function["Type"] = json!("AWS::Lambda::Function");
+            let resources =
+                json!({ "Function": function, "Role": role, "Table": { "Type": "AWS::DynamoDB::Table" } });
+            let path =
+                durations().critical_path(&App::default().stack("One", &resources, &[]), Operation::Create);
+            assert_eq!(path, CriticalPath { seconds, stacks: 1 }, "{function}");
+        }
+    }
+}
