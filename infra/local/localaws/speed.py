@@ -8,8 +8,13 @@ import gc
 import os
 import random
 import resource
+import socket
 import uuid
 from typing import Any
+
+#: The event loop accepts one connection for each listener in a round. With a single one, new connections wait for
+#: seconds while the server answers hundreds of requests in each round.
+_LISTENERS = 32
 
 
 def _parse_policies_once() -> None:
@@ -144,6 +149,10 @@ def serve(host: str, port: int) -> None:
     # Most objects live as long as the server, so frequent searches for cycles find little.
     gc.freeze()
     gc.set_threshold(50_000)
-    uvicorn.run(direct_s3.before(app), host=host, port=port, http=Protocol, loop="uvloop", ws="none", log_config=None,
-                access_log=False, server_header=False, date_header=False, proxy_headers=False,
-                timeout_keep_alive=75, timeout_graceful_shutdown=1, reset_contextvars=True)
+    config = uvicorn.Config(direct_s3.before(app), host=host, port=port, http=Protocol, loop="uvloop", ws="none",
+                            log_config=None, access_log=False, server_header=False, date_header=False,
+                            proxy_headers=False, timeout_keep_alive=75, timeout_graceful_shutdown=1,
+                            reset_contextvars=True)
+    listener = config.bind_socket()
+    listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    uvicorn.Server(config).run([listener.dup() for _ in range(_LISTENERS)])
