@@ -3,7 +3,7 @@
 //!
 //! If the assets stay where the assembly says, the templates keep every byte.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::edge::{Invocation, answer};
 use cdkd_aws::tasks::{UNLIMITED, concurrently, try_concurrently};
@@ -13,7 +13,7 @@ use cdkd_core::run::assembly::AssemblyDocument;
 use cdkd_core::run::assets::{Assets, StackAssets, UnpublishedAssets};
 use cdkd_core::run::config::{StackConfig, Task};
 use cdkd_core::run::finish::first_items;
-use cdkd_core::run::rewrite::{AssetStorages, OwnStorage, regions_to_check, rewrite};
+use cdkd_core::run::rewrite::{AssetStorages, OwnStorage, rewrite, stacks_to_redirect};
 use cdkd_core::run::stack::placeholder_stack_id;
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::state::Record;
@@ -48,7 +48,13 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let documents = &invocation.documents(&run);
     let assembly = documents.read::<AssemblyDocument>().await?;
     let settings = &invocation.settings;
-    let markers = read_markers(&invocation, &assembly).await?;
+    let stacks = stacks_to_redirect(&assembly, &settings.account);
+    // Most regions have a marker, so the first templates do not wait for it.
+    let templates =
+        stacks.iter().take(IN_FLIGHT).map(|key| documents.read_templates_ahead(&assembly.config, key));
+    let (markers, _) =
+        futures::join!(read_markers(&invocation, &assembly, &stacks), concurrently(IN_FLIGHT, templates));
+    let markers = markers?;
     let has_images =
         assembly.assets.values().flat_map(|assets| &assets.manifests).any(|it| !it.images.is_empty());
     let check = try_concurrently(
@@ -114,6 +120,7 @@ async fn write(
 async fn read_markers(
     invocation: &Invocation,
     assembly: &AssemblyDocument,
+    stacks: &[RecordKey],
 ) -> Result<BTreeMap<Region, Option<Storage>>> {
     let read = |region: Region| async move {
         let marker = match invocation.read_marker(&region).await {
@@ -123,7 +130,7 @@ async fn read_markers(
         };
         Ok::<_, Error>((region, marker.map(|marker| marker.storage)))
     };
-    let regions = regions_to_check(assembly, &invocation.settings.account);
+    let regions: BTreeSet<Region> = stacks.iter().map(|key| key.region.clone()).collect();
     Ok(try_concurrently(UNLIMITED, regions.into_iter().map(read)).await?.into_iter().collect())
 }
 

@@ -169,28 +169,36 @@ impl RunDocuments<'_> {
     }
 
     async fn read_ahead(&self, stack: &StackRef, wanted: fn(&str) -> bool) {
-        let read_ahead = &self.invocation.read_ahead;
-        let read = async |key: String| {
-            if let Ok(Some(body)) = self.find(&key).await {
-                read_ahead.borrow_mut().insert(key, body);
-            }
-        };
         let templates = async {
             let place = self.run.document(RunConfig::NAME);
             let Ok(body) = self.body(&place).await else { return };
             let config: Result<RunConfig> = run::read(&place, &body, self.run.documents.get(RunConfig::NAME));
-            read_ahead.borrow_mut().insert(place, body);
-            let stack = config.and_then(|config| config.deploy()?.stack(&stack.key()).cloned());
-            let Ok(StackConfig { templates, stack, region, .. }) = stack else { return };
-            let root = RecordKey::new(stack, region);
-            let reads =
-                templates.digests.keys().map(|path| read(templates.key_of(self.run, &key_of(&root, path))));
-            concurrently(IN_FLIGHT, reads).await;
+            self.invocation.read_ahead.borrow_mut().insert(place, body);
+            if let Ok(config) = config {
+                self.read_templates_ahead(&config, &stack.key()).await;
+            }
         };
         let names = stack.documents.keys().filter(|name| wanted(name));
         let documents =
-            concurrently(UNLIMITED, names.map(|name| read(self.run.stack_document(&stack.key(), name))));
+            concurrently(UNLIMITED, names.map(|name| self.keep(self.run.stack_document(&stack.key(), name))));
         futures::join!(documents, templates);
+    }
+
+    /// Reads the templates of a stack before they are needed. A failure shows when they are used.
+    pub async fn read_templates_ahead(&self, config: &RunConfig, key: &RecordKey) {
+        let Ok(StackConfig { templates, .. }) = config.deploy().and_then(|task| task.stack(key)) else {
+            return;
+        };
+        let reads =
+            templates.digests.keys().map(|path| self.keep(templates.key_of(self.run, &key_of(key, path))));
+        concurrently(IN_FLIGHT, reads).await;
+    }
+
+    /// Reads an object, and keeps it for its first use.
+    async fn keep(&self, key: String) {
+        if let Ok(Some(body)) = self.find(&key).await {
+            self.invocation.read_ahead.borrow_mut().insert(key, body);
+        }
     }
 
     async fn body(&self, key: &str) -> Result<Vec<u8>> {

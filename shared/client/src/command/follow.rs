@@ -106,10 +106,11 @@ pub async fn follow(client: &Client, execution: &str, terminal: &Terminal) -> Re
     let wait = async {
         let mut seen = Instant::now();
         loop {
+            let next = tokio::time::sleep(pause());
             if let Some(outcome) = client.look_patiently(execution, &mut seen).await? {
                 break Ok::<_, Error>(outcome);
             }
-            tokio::time::sleep(pause()).await;
+            next.await;
         }
     };
     // The progress of many stacks takes long to read, and must not delay the end.

@@ -51,21 +51,20 @@ impl OwnStorage<'_> {
     }
 }
 
-/// Lists the regions whose markers decide where assets go. These are the regions in which a stack has assets in the
-/// storage of `cdk bootstrap`. There are none if the app stays with that storage.
-pub fn regions_to_check(assembly: &AssemblyDocument, account: &Account) -> BTreeSet<Region> {
-    if assembly.use_cdk_bootstrap_assets {
-        return BTreeSet::new();
-    }
-    let stacks = assembly.config.stacks().into_iter().filter(|key| {
+/// Lists the stacks that have assets in the storage of `cdk bootstrap`. The markers of their regions decide where these assets go.
+/// There are none if the app stays with that storage.
+pub fn stacks_to_redirect(assembly: &AssemblyDocument, account: &Account) -> Vec<RecordKey> {
+    let mut stacks = assembly.config.stacks();
+    stacks.retain(|key| {
         let target = DeployTarget { account, region: &key.region };
-        assembly.assets_of(key).is_ok_and(|it| AssetRedirections::is_needed(&it.manifests, target))
+        !assembly.use_cdk_bootstrap_assets
+            && assembly.assets_of(key).is_ok_and(|it| AssetRedirections::is_needed(&it.manifests, target))
     });
-    stacks.map(|key| key.region).collect()
+    stacks
 }
 
 impl<'a> AssetStorages<'a> {
-    /// Creates the table of storages. `storages` has what the markers of [`regions_to_check`] say, and
+    /// Creates the table of storages. `storages` has what the markers for [`stacks_to_redirect`] say, and
     /// `None` for a region without a marker.
     pub fn new(
         assembly: &'a AssemblyDocument,
@@ -274,7 +273,8 @@ mod tests {
     #[test]
     fn a22_a23_each_region_has_the_storage_that_its_marker_names() {
         let (mut assembly, account) = (assembly(), account());
-        let regions = regions_to_check(&assembly, &account);
+        let regions: BTreeSet<_> =
+            stacks_to_redirect(&assembly, &account).into_iter().map(|key| key.region).collect();
         assert_eq!(regions.iter().map(Region::as_str).collect::<Vec<_>>(), ["eu-west-1", "us-east-1"]);
         let markers = regions.into_iter().zip([Some(storage()), None]).collect();
         let storages = AssetStorages::new(&assembly, &account, markers, OwnStorage::default());
@@ -297,7 +297,7 @@ mod tests {
         // An app that stays with the storage of `cdk bootstrap` needs no marker. It gets no notice, because
         // its users know the danger.
         assembly.use_cdk_bootstrap_assets = true;
-        assert!(regions_to_check(&assembly, &account).is_empty());
+        assert!(stacks_to_redirect(&assembly, &account).is_empty());
         let storages = AssetStorages::new(&assembly, &account, BTreeMap::new(), OwnStorage::default());
         assert_eq!(storages.notices(&stacks), [""; 0]);
     }
