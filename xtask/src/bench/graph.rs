@@ -104,7 +104,8 @@ pub fn large() -> Result<Vec<Row>, String> {
         app.write(&aws, name)
     };
     deploy_seconds(&aws, &app("Warm", 10, 1)?)?;
-    let one = deploy_seconds(&aws, &app("One", 1, 500)?)?;
+    let ones = ["One", "Two", "Three"].into_iter().map(|name| deploy_seconds(&aws, &app(name, 1, 500)?));
+    let one = median(ones.collect::<Result<_, _>>()?);
     let ten = app("Ten", 10, 500)?;
     let (created, unchanged) = (deploy_seconds(&aws, &ten)?, deploy_seconds(&aws, &ten)?);
     let peaks = FUNCTIONS.iter().flat_map(|name| {
