@@ -112,7 +112,7 @@ async fn abort_one(
             ..steps_to_tell(documents, &key).await?
         };
         let row = StackSummary::new(&key, left.outcome());
-        let ended = Ended { execution: run.execution.clone(), row, report };
+        let ended = Ended { execution: run.execution.clone(), row, report, without_handlers: false };
         let stack = documents.write_of(&stack, &ended).await?;
         (ended, stack)
     };

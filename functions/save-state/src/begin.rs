@@ -232,12 +232,12 @@ async fn load(
     };
     let (locked, journal) =
         Session::take_over(invocation, run, (key, taken), &new_id, async |session, records| {
-            let begun = Begun::new(&run.execution, &records, &session.stack_id);
+            let recover = !session.found.open.is_empty() || needs_recovery(&records.record);
+            let begun =
+                Begun { recovers: recover, ..Begun::new(&run.execution, &records, &session.stack_id) };
             let stack = StackRef { nonce: Some(session.nonce.clone()), ..StackRef::from(key) };
             let stack = invocation.documents(run).write_of(&stack, &begun).await?;
-            let record = records.into_record();
-            let recover = !session.found.open.is_empty() || needs_recovery(&record);
-            Ok(LockedStack { stack, recover, record })
+            Ok(LockedStack { stack, recover, record: records.into_record() })
         })
         .await?;
     Ok(LockedStack { stack: locked.stack.with_journal(journal), ..locked })

@@ -93,18 +93,19 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
     let (saved, is_saved) = oneshot::channel();
     let documents = invocation.documents(&run);
     let work = Session::work_and_close(invocation, &run, &stack, async |session| {
-        let (earlier, records) =
-            futures::join!(documents.read_earlier_try::<Ended>(&stack), session.record());
-        if let Some(earlier) = earlier? {
+        // An earlier try would have written to the journal.
+        if stack.journal != Some(session.found.next)
+            && let Some(earlier) = documents.read_earlier_try::<Ended>(&stack).await?
+        {
             return Ok(earlier);
         }
-        let (row, report) = if run.operation == RunOperation::Destroy {
-            destroyed(session, documents, &stack, records?).await?
+        let records = session.record().await?;
+        let ended = if run.operation == RunOperation::Destroy {
+            destroyed(session, documents, &stack, records).await?
         } else {
-            Box::pin(deployed(session, documents, &stack, (records?, cleaned))).await?
+            Box::pin(deployed(session, documents, &stack, (records, cleaned))).await?
         };
         let _told = saved.send(());
-        let ended = Ended { execution: run.execution.clone(), row, report };
         let stack = documents.write_of(&stack, &ended).await?;
         Ok((ended, stack))
     });
@@ -134,7 +135,7 @@ async fn deployed(
     documents: RunDocuments<'_>,
     stack: &StackRef,
     (mut records, cleaned): (StackRecordStore, bool),
-) -> Result<(StackSummary, StackReport)> {
+) -> Result<Ended> {
     let (invocation, key) = (&session.invocation, &session.key);
     let (config, begun, steps) = futures::try_join!(
         documents.read::<RunConfig>(),
@@ -162,7 +163,9 @@ async fn deployed(
     let row = Committed { plan, steps: &steps, cleaned, left_over, changed, migrated }.row(&records.record);
     let outputs = Some(records.record.outputs_of_template());
     let settling = settling_resources(&records.record);
-    Ok((row, StackReport { warnings, outputs, settling, steps, ..StackReport::default() }))
+    let report = StackReport { warnings, outputs, settling, steps, ..StackReport::default() };
+    let without_handlers = !begun.may_call_handlers(plan);
+    Ok(Ended { execution: session.run.execution.clone(), row, report, without_handlers })
 }
 
 /// Saves the records, and updates what is derived from them. Returns whether they have changed.
@@ -193,7 +196,7 @@ async fn destroyed(
     documents: RunDocuments<'_>,
     stack: &StackRef,
     mut records: StackRecordStore,
-) -> Result<(StackSummary, StackReport)> {
+) -> Result<Ended> {
     let (invocation, key) = (&session.invocation, &session.key);
     let (plan, begun, steps) = futures::try_join!(
         documents.read_of::<PlanDocument>(stack),
@@ -216,5 +219,7 @@ async fn destroyed(
     warnings.extend(steps.iter().filter_map(|step| step.warning.clone()));
     warnings.extend(records.index().await);
     let row = StackSummary { counts, ..StackSummary::new(key, Outcome::Destroyed) };
-    Ok((row, StackReport { warnings, steps, ..StackReport::default() }))
+    let report = StackReport { warnings, steps, ..StackReport::default() };
+    let without_handlers = !begun.may_call_handlers(&plan);
+    Ok(Ended { execution: session.run.execution.clone(), row, report, without_handlers })
 }

@@ -33,41 +33,48 @@ pub(crate) enum FinishAnswer {
     Failed(AbortAnswer),
 }
 
+/// How the run's part in a stack has ended.
+struct StackEnd {
+    /// A stack that was not started has none.
+    report: Option<StackReport>,
+    may_have_called_handlers: bool,
+}
+
 pub(crate) async fn finish(payload: Payload, invocation: &Invocation) -> Result<FinishAnswer> {
     let Payload { run, stacks, rows, error } = payload;
-    // If no stack has changed, no handler was called, so there are no answers to delete. The sweep deletes
-    // secrets that a recovery has kept.
-    let called = rows.iter().any(|row| row.outcome != Outcome::Unchanged);
+    let documents = invocation.documents(&run);
+    let ends = async {
+        let unchanged = &documents.read_if_written::<UnchangedStacks>().await?.unwrap_or_default();
+        let ends = each(&rows, |row| end_of(invocation, &run, (&stacks, unchanged), row)).await;
+        ends.into_iter().collect::<Result<Vec<_>>>()
+    };
+    let read = futures::try_join!(documents.read::<RunConfig>(), Box::pin(ends));
+    let called = read.as_ref().map_or(true, |(_, ends)| ends.iter().any(|end| end.may_have_called_handlers));
     let keys: Vec<_> = rows.iter().map(StackSummary::key).collect();
     let tidied = async { if called { tidy(invocation, &run, &keys).await } else { Ok(()) } };
-    let (answer, tidied) =
-        futures::join!(Box::pin(conclude(invocation, &run, (&stacks, &rows), error)), tidied);
+    let concluded = async {
+        let (config, ends) = read?;
+        conclude(invocation, &run, &config, (&rows, ends), error).await
+    };
+    let (answer, tidied) = futures::join!(Box::pin(concluded), tidied);
     tidied.and(answer)
 }
 
 async fn conclude(
     invocation: &Invocation,
     run: &Run,
-    (stacks, rows): (&[StackRef], &[StackSummary]),
+    config: &RunConfig,
+    (rows, ends): (&[StackSummary], Vec<StackEnd>),
     error: Option<CaughtError>,
 ) -> Result<FinishAnswer> {
-    let documents = invocation.documents(run);
-    let reports = async {
-        let unchanged = &documents.read_if_written::<UnchangedStacks>().await?.unwrap_or_default();
-        each(rows, |row| report(invocation, run, (stacks, unchanged), row))
-            .await
-            .into_iter()
-            .collect::<Result<Vec<_>>>()
-    };
-    let (config, reports) = futures::try_join!(documents.read::<RunConfig>(), reports)?;
-    let parts = rows.iter().cloned().zip(reports).collect();
-    let ending = Ending { run, config: Some(&config), stacks: parts };
+    let parts = rows.iter().cloned().zip(ends.into_iter().map(|end| end.report)).collect();
+    let ending = Ending { run, config: Some(config), stacks: parts };
     if let Some(error) = error.as_ref().map(CaughtError::explain) {
-        write_result(invocation, run, Some(&config), &ending.failed(Cause::from(&error))).await?;
+        write_result(invocation, run, Some(config), &ending.failed(Cause::from(&error))).await?;
         return Ok(FinishAnswer::Failed(AbortAnswer::new(&error, rows)));
     }
     let (answer, result) = ending.succeeded();
-    write_result(invocation, run, Some(&config), &result).await?;
+    write_result(invocation, run, Some(config), &result).await?;
     Ok(FinishAnswer::Succeeded { answer: Box::new(answer) })
 }
 
@@ -93,25 +100,28 @@ pub(crate) async fn write_result(
 
 /// Returns how the run's part in a stack ended. If the stack could not be aborted, this is only what was done
 /// there.
-async fn report(
+async fn end_of(
     invocation: &Invocation,
     run: &Run,
     (stacks, unchanged): (&[StackRef], &UnchangedStacks),
     row: &StackSummary,
-) -> Result<Option<StackReport>> {
+) -> Result<StackEnd> {
     let (documents, key) = (invocation.documents(run), row.key());
     if let Some((_, report)) = unchanged.of(&key) {
-        return Ok(Some(report.clone()));
+        // The sweep deletes secrets that a recovery has kept.
+        return Ok(StackEnd { report: Some(report.clone()), may_have_called_handlers: false });
     }
     let stack = stacks.iter().find(|stack| stack.key() == key);
     if let Some(stack) = stack.filter(|stack| stack.documents.contains_key(Ended::NAME)) {
-        return Ok(Some(documents.read_of::<Ended>(stack).await?.report));
+        let Ended { report, without_handlers, .. } = documents.read_of(stack).await?;
+        return Ok(StackEnd { report: Some(report), may_have_called_handlers: !without_handlers });
     }
-    if row.outcome == Outcome::NotStarted {
-        return Ok(None);
-    }
-    Ok(Some(match documents.own_of::<Ended>(&key).await? {
-        Some(ended) => ended.report,
-        None => steps_to_tell(documents, &key).await?,
-    }))
+    let report = if row.outcome == Outcome::NotStarted {
+        None
+    } else if let Some(ended) = documents.own_of::<Ended>(&key).await? {
+        Some(ended.report)
+    } else {
+        Some(steps_to_tell(documents, &key).await?)
+    };
+    Ok(StackEnd { report, may_have_called_handlers: true })
 }

@@ -268,6 +268,23 @@ fn what_custom_resources_say_in_confidence_is_used_within_one_execution() {
 }
 
 #[test]
+fn only_a_run_that_calls_handlers_looks_for_what_they_have_left() {
+    let world = world_with_time_limit(TIME_LIMIT);
+    let handler = Handler::new(&world, "custom-tidy", |event| Some(success(event, "tidy", &json!({}))));
+    let looks = |round: u32, value: &str| {
+        let thing =
+            json!({"Type": "Custom::Thing", "Properties": {"ServiceToken": handler.token, "Round": round}});
+        let mark = world.mark();
+        let run =
+            world.deploy(Stack::with("Tidy", &json!({"Thing": thing, "P": shown("/tidy", &json!(value))})));
+        let folder = format!("/answers/{}/", run.execution.rsplit(':').next().unwrap());
+        world.since(mark).iter().any(|it| it.operation == "ListObjectsV2" && it.resource.contains(&folder))
+    };
+    assert_eq!([looks(1, "a"), looks(1, "b"), looks(2, "b")], [true, false, true]);
+    world.destroy("Tidy");
+}
+
+#[test]
 fn what_is_kept_of_executions_that_ended_is_swept() {
     let world = world_with_time_limit(TIME_LIMIT);
     let api = world.aws.api();

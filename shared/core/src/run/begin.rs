@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::document;
+use crate::plan::Plan;
+use crate::schema;
 use crate::state::stack_records::StackRecords;
 use crate::state::{CURRENT_VERSION, Deploy, Record};
 
@@ -21,6 +23,9 @@ pub struct Begun {
     /// The resources that they name may already be deleted, so a failure of this run does not restore these
     /// exports (rule E26).
     pub withdrawing: BTreeMap<String, Vec<String>>,
+    /// Whether an earlier run has left work that this one finishes first.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub recovers: bool,
 }
 
 document!(Begun, "begun.json", execution);
@@ -34,6 +39,7 @@ impl Begun {
             stack_id: stack_id_of(&records.record, stack_id),
             version: records.stored("").map(Record::version),
             withdrawing: records.own().map(|(path, record)| (path.to_owned(), withdrawing(record))).collect(),
+            recovers: false,
         }
     }
 
@@ -45,6 +51,14 @@ impl Begun {
     /// Returns the paths of the nested stacks that were on record.
     pub fn nested(&self) -> impl Iterator<Item = &str> {
         self.withdrawing.keys().map(String::as_str).filter(|path| !path.is_empty())
+    }
+
+    /// Whether the run may call the handler of a custom resource in this stack. The plan says so, because the reports of steps
+    /// can be lost.
+    pub fn may_call_handlers(&self, plan: &Plan) -> bool {
+        let earlier = plan.steps().filter_map(|step| Some(step.before.as_ref()?.resource_type()));
+        self.recovers
+            || plan.steps().map(|step| step.type_name.as_str()).chain(earlier).any(schema::is_custom)
     }
 
     /// Returns a text such as `8→9` if this run raises the record to the current version.

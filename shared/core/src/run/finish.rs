@@ -73,10 +73,14 @@ impl StackSummary {
 
 /// The document `ended.json` of a stack: how its part of the run ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Ended {
     pub execution: String,
     pub row: StackSummary,
     pub report: StackReport,
+    /// Whether it is certain that no handler of a custom resource was called, so that none has left a response or a secret.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub without_handlers: bool,
 }
 
 document!(Ended, "ended.json", execution);
