@@ -138,7 +138,7 @@ Parameters:
     MinValue: 0
     MaxValue: 60
     Description: >-
-      Seconds that a custom resource waits after the permissions of its handler were changed, until all of AWS knows them
+      Seconds that a custom resource or an instance waits after the permissions of its role were changed, until all of AWS knows them
   LogRetentionDays:
     Type: Number
     Default: 30

@@ -201,7 +201,8 @@ fn at_the_limit(rows: &mut Vec<Row>) -> Result<(), String> {
 }
 
 fn applications(rows: &mut Vec<Row>) -> Result<(), String> {
-    let aws = local_aws(&Options::default())?;
+    // With the short delay of the tests, instances would start without their roles.
+    let aws = local_aws(&Options::default().parameter("PermissionDelay", &IAM_DELAY.to_string()))?;
     let durations = Durations::of(&aws)?;
     let mut applications = [
         ("Wide", wide()),
