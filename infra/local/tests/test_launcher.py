@@ -89,8 +89,9 @@ class Running(unittest.TestCase):
             "QueryLanguage": "JSONata", "StartAt": "M", "States": {"M": {
                 "Type": "Map", "Items": [1, 2], "End": True,
                 "ItemProcessor": {"StartAt": "W", "States": inner}}}}))["stateMachineArn"]
-        states.start_execution(stateMachineArn=arn)
-        time.sleep(0.5)
+        execution = states.start_execution(stateMachineArn=arn)["executionArn"]
+        support.wait_for(lambda: {"TaskStarted", "WaitStateEntered"} <= {
+            event["type"] for event in states.get_execution_history(executionArn=execution)["events"]})
         start = time.monotonic()
         server.stop()
         self.assertLess(time.monotonic() - start, 14)

@@ -466,7 +466,7 @@ class Ends(Case):
                 "Type": "Map", "Items": [1, 2], "End": True, "ItemProcessor": inner}}}.items():
             with self.subTest(name):
                 arn = self.start(machine(states))
-                time.sleep(0.3)
+                support.wait_for(lambda: "WaitStateEntered" in [event["type"] for event in self.events(arn)])
                 self.api.stop_execution(executionArn=arn, error="Why", cause="test")
                 found = self.api.describe_execution(executionArn=arn)
                 self.assertEqual((found["status"], found["error"], found["cause"]), ("ABORTED", "Why", "test"))
@@ -478,7 +478,7 @@ class Ends(Case):
 
     def test_stop_during_a_function(self) -> None:
         arn = self.start(machine({"A": self.invoke(Next="B"), "B": {"Type": "Pass", "End": True}}), {"sleep": 1})
-        time.sleep(0.3)
+        support.wait_for(lambda: "TaskStarted" in [event["type"] for event in self.events(arn)])
         self.api.stop_execution(executionArn=arn)
         time.sleep(1.2)
         self.assertEqual(self.api.describe_execution(executionArn=arn)["status"], "ABORTED")
