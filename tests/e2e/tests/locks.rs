@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use cdkd_e2e::{App, Gate, PATIENCE, Stack, World, WorldLease, says, world_with_time_limit};
+use cdkd_e2e::{App, Gate, PATIENCE, Stack, World, WorldLease, producer, says, world_with_time_limit};
 use cdkd_fault_proxy::{LogEntry, Rule, RuleBuilder, When};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
@@ -393,6 +393,20 @@ fn l11_a_fence_in_a_journal_that_is_over_lets_nothing_through() {
     world.check_not_on_record(stack);
 }
 
+/// Waits until a function has logged a text, and repeats a check until then.
+fn wait_for_log(world: &World, function: &str, text: &str, check: impl Fn()) {
+    let (began, group) = (Instant::now(), format!("/aws/lambda/{function}"));
+    loop {
+        let is_logged = world.aws.api().log_lines(&group).unwrap().iter().any(|line| line.contains(text));
+        check();
+        if is_logged {
+            return;
+        }
+        assert!(began.elapsed() < PATIENCE, "{function} has not logged `{text}`");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
 /// A function has stored its fence, and the response that confirms its lock is slow. Meanwhile another run keeps the resource that
 /// the function is about to delete, and leaves no journal that would refuse a write.
 #[test]
@@ -410,16 +424,34 @@ fn l16_a_function_whose_lease_ended_while_it_entered_deletes_nothing() {
     second_look.wait();
     api.stop_execution(&first).unwrap();
     world.deploy(both());
-    let (mark, began) = (world.mark(), Instant::now());
+    let mark = world.mark();
     drop(second_look);
-    let has_given_up = |line: &String| line.contains(&format!("still works on {stack}"));
-    while !api.log_lines("/aws/lambda/cdkd-provision").unwrap().iter().any(has_given_up) {
+    wait_for_log(&world, "cdkd-provision", &format!("still works on {stack}"), || {
         assert_eq!(world.mutations(mark), [""; 0]);
-        assert!(began.elapsed() < PATIENCE, "{:#?}", world.since(mark));
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    });
     assert_eq!(held_in(&world, stack).as_deref(), Some("kept"));
     world.check_put_down(stack);
+    world.destroy(stack);
+}
+
+/// A destroy enters all of its stacks before it works, so it renews a lease that has ended. It then has to look at the lock again.
+#[test]
+fn l16_a_destroy_whose_lease_ended_while_it_entered_withdraws_nothing() {
+    let world = cdkd_e2e::world();
+    let _quiet = world.quiet();
+    let (api, stack) = (world.aws.api(), "Spared");
+    world.deploy(producer(stack, &["spared"]));
+    let look = Rule::on("s3", "GetObject").resource(&lock_key(stack)).function("cdkd-resolve");
+    let second_look = Gate::at(&world, look, 2, When::After);
+    let destroy = api.start_execution("cdkd-destroy", &json!({ "stacks": [stack] })).unwrap();
+    second_look.wait();
+    api.stop_execution(&destroy).unwrap();
+    world.deploy(producer(stack, &["spared"]));
+    let before = world.record(stack);
+    drop(second_look);
+    wait_for_log(&world, "cdkd-resolve", &format!("no longer holds the lock of {stack}"), || {
+        assert_eq!(world.record(stack), before);
+    });
     world.destroy(stack);
 }
 
