@@ -41,7 +41,7 @@ pub fn branching() -> Result<Vec<Row>, String> {
                 durations.critical_path(&graph(prefix, has_tables), operation);
             let name = format!("12 stacks with {}: {what}", prefix.to_lowercase());
             rows.push(Row::new(name, seconds, "s").below(1.1 * path + f64::from(stacks)));
-            rows.push(Row::new(format!("  the longest path, of {stacks} stacks"), path, "s"));
+            rows.push(Row::new(format!("  the critical path, of {stacks} stacks"), path, "s"));
         }
     }
     Ok(rows)
