@@ -93,7 +93,7 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
     let (saved, is_saved) = oneshot::channel();
     let documents = invocation.documents(&run);
     let work = Session::work_and_close(invocation, &run, &stack, async |session| {
-        // An earlier try would have written to the journal.
+        // If the journal still ends where the step before left it, no earlier try of this commit has entered the stack.
         if stack.journal != Some(session.found.next)
             && let Some(earlier) = documents.read_earlier_try::<Ended>(&stack).await?
         {

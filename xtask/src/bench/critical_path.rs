@@ -74,7 +74,7 @@ impl Durations {
         longest
     }
 
-    /// Deletes go through the same paths backwards, so their order need not be turned around.
+    /// Deletes run in the opposite order, but a path is as long in both directions.
     fn of_stack(&self, resources: &Value, operation: Operation) -> f64 {
         let mut known = BTreeMap::new();
         let ids = resources.as_object().into_iter().flat_map(|all| all.keys());
@@ -140,7 +140,7 @@ impl Durations {
         self.0["responses"][service].as_f64().unwrap_or(self.number("usualResponse"))
     }
 
-    /// A number that the emulator does not tell makes every bound fail.
+    /// Returns NaN for a missing number, so that the bounds that need it fail.
     fn number(&self, name: &str) -> f64 {
         self.0[name].as_f64().unwrap_or(f64::NAN)
     }

@@ -20,7 +20,7 @@ pub(super) type Inside = (Entered, Option<StackRecordStore>);
 
 /// Enters a stack as [`Enter`] does. `hint` is the number that the next object of the journal probably has.
 pub(super) async fn enter(invocation: &Invocation, lease: &Lease, hint: Option<u64>) -> Result<Inside> {
-    // The records can also be read later, while the fence is being renewed. So they must not use up its time.
+    // Nothing renews the fence here. So a slow read of the records is given up early, and repeated later under the lease.
     let effects = Effects::new(invocation, lease, hint, |lease, until| lease.renewal_due(until).min(until));
     let entered = drive(&effects, Enter::new(lease.clone())).await?;
     Ok((entered, effects.into_records()))
@@ -39,7 +39,7 @@ struct Effects<'a> {
     hint: Cell<Option<u64>>,
     /// When the fence ends, once there is one. It is renewed only after the stack is entered.
     until: Cell<i64>,
-    /// Returns when the work on the records is given up, for a fence that ends at a time.
+    /// Takes the end of the fence, and returns the time at which a read or write of the records is given up.
     limit: fn(&Lease, i64) -> i64,
     /// The records, once they have been read, and the id of the stack.
     records: Mutex<Option<(StackRecordStore, String)>>,

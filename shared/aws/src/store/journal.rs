@@ -25,7 +25,7 @@ pub async fn read_journal(invocation: &Invocation, key: &RecordKey) -> Result<Jo
 }
 
 /// Does the same as [`read_journal`]. `next` is the number that the next object probably has ([`StackRef::journal`]). The object
-/// before it is read together with the listing, and counts if the listing ends with it.
+/// before it is read together with the listing, and is used only if the listing shows it last, with the same `ETag`.
 ///
 /// [`StackRef::journal`]: cdkd_core::run::StackRef::journal
 pub async fn read_journal_with_hint(
