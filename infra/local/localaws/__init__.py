@@ -10,7 +10,8 @@ REQUIRED_MINISTACK = "1.5.33"
 def install() -> None:
     """Applies all corrections. Call it once, after the environment is set and before the server starts."""
     from . import (admin, cloudcontrol, cloudformation, code_updates, codebuild, durations, ec2, ecr, events,
-                   exports, expressions, function_logs, functions, guardrails, handler_roles, iam, kms, provisioners, quotas, rds, recent,
+                   exports, expressions, function_logs, functions, guardrails, handler_roles, iam, kms, lambda_versions,
+                   provisioners, quotas, rds, recent, rest_apis,
                    rollback_triggers, rotation, runtimes, s3, sns, speed, sqs, ssm, stack_policy, stepfunctions,
                    sts, waits)
 
@@ -19,6 +20,8 @@ def install() -> None:
     function_logs.install()
     functions.install()
     runtimes.install()
+    lambda_versions.install()
+    rest_apis.install()
     rds.install()
     rotation.install()
     s3.install()

@@ -1,0 +1,77 @@
+"""A version of a function is a snapshot, of which there cannot be two in a row. An alias needs its version.
+
+Sources: AWS Lambda API Reference, "PublishVersion", "CreateAlias" and "DeleteFunction".
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from .provisioners import Properties, Refused
+
+#: What the description of a function has besides its code and its settings.
+_NOT_PUBLISHED = frozenset({
+    "FunctionArn", "LastModified", "LastUpdateStatus", "LastUpdateStatusReason", "LastUpdateStatusReasonCode",
+    "RevisionId", "State", "StateReason", "StateReasonCode", "Version"})
+
+
+def _function(properties: Properties) -> dict[str, Any]:
+    from ministack.services.cloudformation import provisioners
+
+    function: dict[str, Any] | None = provisioners._lambda_function_for_cfn_ref(properties.get("FunctionName", ""))[0]
+    if function is None:
+        raise Refused("NotFound", f"Function not found: {properties.get('FunctionName')} (Service: Lambda)")
+    return function
+
+
+def _content(function: dict[str, Any]) -> dict[str, Any]:
+    """Returns what a version keeps of a function. An update writes empty values for settings that were absent."""
+    return {name: value for name, value in function["config"].items()
+            if name not in _NOT_PUBLISHED and value and value != {"Variables": {}}}
+
+
+def _check_alias(properties: Properties) -> None:
+    function, version = _function(properties), str(properties.get("FunctionVersion"))
+    if version != "$LATEST" and version not in function["versions"]:
+        raise Refused("NotFound", f"Function not found: {function['config']['FunctionArn']}:{version} "
+                      "(Service: Lambda, Status Code: 404)")
+
+
+def install() -> None:
+    from ministack.services import lambda_svc
+    from ministack.services.cloudformation import provisioners
+
+    versions, aliases = (provisioners._RESOURCE_HANDLERS[f"AWS::Lambda::{kind}"] for kind in ("Version", "Alias"))
+    publish, delete = versions["create"], versions["delete"]
+    create_alias, update_alias = aliases["create"], aliases["update"]
+
+    def publish_if_changed(logical_id: str, properties: Properties, stack: str) -> Any:
+        function = _function(properties)
+        latest = max(function["versions"], key=int, default=None)
+        if latest and function["versions"][latest].get("content") == _content(function):
+            raise Refused("AlreadyExists", f"A version for this Lambda function exists ( {latest} ). "
+                          "Modify the function to create a new version.")
+        arn, attributes = publish(logical_id, properties, stack)
+        function["versions"][attributes["Version"]]["content"] = _content(function)
+        return arn, attributes
+
+    def delete_unless_used(arn: str, properties: Properties) -> None:
+        name, _, version = arn.split(":function:")[-1].partition(":")
+        function = lambda_svc._functions.get(name) or {"aliases": {}}
+        users = [alias for alias, found in function["aliases"].items() if found["FunctionVersion"] == version]
+        if users:
+            raise Refused("ResourceConflict", "Unable to delete version because the following aliases reference it: "
+                          f"[{', '.join(users)}] (Service: Lambda, Status Code: 409)")
+        delete(arn, properties)
+        lambda_svc.invalidate_worker(name, qualifier=version)
+
+    def create_checked_alias(logical_id: str, properties: Properties, stack: str) -> Any:
+        _check_alias(properties)
+        return create_alias(logical_id, properties, stack)
+
+    def update_checked_alias(arn: str, old: Properties, new: Properties, *rest: Any) -> Any:
+        _check_alias(new)
+        return update_alias(arn, old, new, *rest)
+
+    versions.update(create=publish_if_changed, delete=delete_unless_used)
+    aliases.update(create=create_checked_alias, update=update_checked_alias)
