@@ -435,3 +435,51 @@ fn no_manifest_hides_a_test() {
         }
     }
 }
+
+/// The functions are required to be built on these packages, so none may be replaced to save build time.
+#[test]
+fn the_functions_use_the_ordered_packages() {
+    const ORDERED: [&str; 9] = [
+        "lambda_runtime",
+        "aws_lambda_events",
+        "tokio",
+        "aws-sdk-s3",
+        "aws-sdk-sts",
+        "aws-sdk-cloudformation",
+        "aws-sdk-ecr",
+        "serde_json",
+        "tracing",
+    ];
+    let sources = sources();
+    // Every function is built from its own crate and from `shared/aws`.
+    let crates = sources.iter().filter_map(|(path, manifest)| {
+        let folder = path.strip_suffix("Cargo.toml")?;
+        let (_, dependencies) = manifest.split_once("\n[dependencies]\n")?;
+        (folder.starts_with("functions/") || folder == "shared/aws/")
+            .then(|| (format!("{folder}src/"), dependencies.split("\n[").next().unwrap()))
+    });
+    let crates: Vec<_> = crates.collect();
+    let is_used = |package: &str, item: &str| {
+        let declares = |line: &str| line.split(['.', ' ']).next() == Some(package);
+        let folders = crates.iter().filter(|(_, dependencies)| dependencies.lines().any(declares));
+        folders
+            .flat_map(|(folder, _)| sources.iter().filter(move |(path, _)| path.starts_with(folder)))
+            .flat_map(|(_, code)| code.split("#[cfg(test)]").next().unwrap().lines())
+            .any(|line| !line.trim_start().starts_with("//") && line.contains(item))
+    };
+    for package in ORDERED {
+        assert!(
+            is_used(package, &format!("{}::", package.replace('-', "_"))),
+            "no function uses `{package}`"
+        );
+    }
+    for events in ["eventbridge", "s3", "sqs"] {
+        assert!(is_used("aws_lambda_events", &format!("aws_lambda_events::{events}::")), "{events}");
+    }
+    let workspace = fs::read_to_string(workspace::root().join("Cargo.toml")).unwrap();
+    let line = workspace.lines().find(|line| line.starts_with("aws_lambda_events ")).unwrap();
+    assert!(
+        line.ends_with(r#"default-features = false, features = ["eventbridge", "s3", "sqs"] }"#),
+        "{line}"
+    );
+}

@@ -2,8 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use aws_lambda_events::eventbridge::EventBridgeEvent;
+use aws_lambda_events::s3::{S3Entity, S3Event};
+use aws_lambda_events::sqs::SqsMessage;
 use cdkd_core::name::RecordKey;
 use percent_encoding::percent_decode_str;
+use serde::Deserialize as _;
 use serde_json::Value;
 
 /// Returns the records that a batch names, each with the ids of the messages that name it. Events about other
@@ -17,14 +21,15 @@ pub(crate) fn records(event: &Value, prefix: &str) -> BTreeMap<RecordKey, Vec<St
             }
         }
     };
-    let messages = event["Records"].as_array().map(Vec::as_slice).unwrap_or_default();
-    if messages.iter().all(|message| message["body"].is_null()) {
+    // Each message is parsed by itself, so that a malformed one does not hide the others.
+    let messages: Vec<SqsMessage> = items(event).filter_map(|it| SqsMessage::deserialize(it).ok()).collect();
+    if messages.iter().all(|message| message.body.is_none()) {
         note("", event);
     }
     for message in messages {
         // A body that is not JSON names no record.
-        if let Ok(body) = serde_json::from_str(message["body"].as_str().unwrap_or_default()) {
-            note(message["messageId"].as_str().unwrap_or_default(), &body);
+        if let Ok(body) = serde_json::from_str(&message.body.unwrap_or_default()) {
+            note(&message.message_id.unwrap_or_default(), &body);
         }
     }
     found
@@ -33,11 +38,25 @@ pub(crate) fn records(event: &Value, prefix: &str) -> BTreeMap<RecordKey, Vec<St
 /// Returns the object keys that an event names. They are plain in events of EventBridge, and URL-encoded in
 /// notifications of S3.
 fn keys(event: &Value) -> Vec<String> {
-    if let Some(key) = event["detail"]["object"]["key"].as_str() {
-        return vec![key.to_owned()];
+    if let Ok(event) = EventBridgeEvent::<S3Entity>::deserialize(event) {
+        return event.detail.object.key.into_iter().collect();
     }
-    let records = event["Records"].as_array().map(Vec::as_slice).unwrap_or_default();
-    records.iter().filter_map(|record| record["s3"]["object"]["key"].as_str()).map(decoded).collect()
+    if let Ok(event) = S3Event::deserialize(event) {
+        return event.records.iter().filter_map(|it| it.s3.object.key.as_deref()).map(decoded).collect();
+    }
+    keys_of_partial_event(event)
+}
+
+/// Returns the object keys of an event that lacks fields which AWS always sends, such as one that a person has written.
+fn keys_of_partial_event(event: &Value) -> Vec<String> {
+    match event["detail"]["object"]["key"].as_str() {
+        Some(key) => vec![key.to_owned()],
+        None => items(event).filter_map(|it| it["s3"]["object"]["key"].as_str()).map(decoded).collect(),
+    }
+}
+
+fn items(event: &Value) -> impl Iterator<Item = &Value> {
+    event["Records"].as_array().into_iter().flatten()
 }
 
 /// Parses `{prefix}/{stack}/{region}/state.json`.
@@ -81,6 +100,34 @@ mod tests {
             {"messageId": "4", "body": "no JSON"},
         ]});
         assert_eq!(names(&batch), ["A (us-east-1) 2", "My~Child (us-east-1) 1,3"]);
+    }
+
+    /// The fields are those of the Amazon S3 User Guide, "Event message structure" and "EventBridge event message structure".
+    #[test]
+    fn whole_events_of_aws_have_the_types_of_the_library() {
+        let bridge = json!({
+            "version": "0", "id": "1", "detail-type": "Object Deleted", "source": "aws.s3", "account": "123456789012",
+            "time": "2026-01-02T03:04:05Z", "region": "us-east-1", "resources": ["arn:aws:s3:::state"],
+            "detail": {
+                "version": "0", "bucket": {"name": "state"}, "reason": "DeleteObject",
+                "object": {"key": "cdkd/A/us-east-1/state.json", "sequencer": "0A"},
+            },
+        });
+        let notification = json!({"Records": [{
+            "eventVersion": "2.1", "eventSource": "aws:s3", "eventTime": "2026-01-02T03:04:05.000Z",
+            "eventName": "ObjectCreated:Put", "userIdentity": {"principalId": "A"},
+            "requestParameters": {"sourceIPAddress": "192.0.2.1"},
+            "s3": {"bucket": {"name": "state"}, "object": {"key": "cdkd/B%7EC/us-east-1/state.json", "size": 7}},
+        }]});
+        EventBridgeEvent::<S3Entity>::deserialize(&bridge).unwrap();
+        S3Event::deserialize(&notification).unwrap();
+        assert_eq!(names(&notification), ["B~C (us-east-1) "]);
+        let batch = json!({"Records": [
+            {"messageId": "1", "body": bridge.to_string(), "attributes": {"ApproximateReceiveCount": "1"}},
+            {"messageId": "2", "body": 5},
+            {"messageId": "3", "body": notification.to_string(), "messageAttributes": {}},
+        ]});
+        assert_eq!(names(&batch), ["A (us-east-1) 1", "B~C (us-east-1) 3"]);
     }
 
     #[test]

@@ -10,6 +10,7 @@ mod events;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aws_lambda_events::sqs::SqsBatchResponse;
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::store::estate::{DeletedRecords, Read};
 use cdkd_core::input::{check_fields, forms, with_warnings};
@@ -80,13 +81,12 @@ async fn follow(event: &Value, invocation: &Invocation) -> Result<Value> {
         failed.extend(again.into_iter().filter_map(|key| named.get(key)).flatten().cloned());
         first = first.or(unread.into_values().next()).or(changed.err());
     }
-    // Source: AWS Lambda Developer Guide, "Implementing partial batch responses".
-    let failures: Vec<Value> =
-        failed.iter().filter(|id| !id.is_empty()).map(|id| json!({ "itemIdentifier": id })).collect();
+    let mut answer = SqsBatchResponse::default();
+    answer.set_failures(failed.into_iter().filter(|id| !id.is_empty()));
     match first {
         // An event that came without the queue has no message to report, so the invocation fails.
-        Some(error) if failures.is_empty() => Err(error),
-        _ => Ok(json!({ "batchItemFailures": failures })),
+        Some(error) if answer.batch_item_failures.is_empty() => Err(error),
+        _ => Ok(json!(answer)),
     }
 }
 
