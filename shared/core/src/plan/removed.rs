@@ -1,5 +1,7 @@
 //! Tells which resources the steps of a plan remove, so that the exports which name them are withdrawn.
 
+use std::collections::BTreeSet;
+
 use super::{Operation, Step};
 use crate::references::exports::{References, RemovedResources};
 use crate::state::Record;
@@ -8,7 +10,7 @@ impl RemovedResources {
     /// Collects the resources from the steps of a plan for this record. Retained ones are left out, because
     /// values that name them stay valid.
     pub fn of<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
-        let mut doomed = Self::default();
+        let (mut ids, mut removed) = (BTreeSet::new(), Vec::new());
         let gone = steps.into_iter().filter(|step| {
             step.operation == Operation::Delete || step.operation == Operation::Replace && !step.retains()
         });
@@ -16,11 +18,11 @@ impl RemovedResources {
             let Some(row) = &step.before else { continue };
             // If an earlier resource still has to be deleted, its row may belong to a newer one by now.
             if record.row(&step.logical_id).is_some_and(|current| current.is_same_resource(row)) {
-                doomed.ids.insert(step.logical_id.clone());
+                ids.insert(step.logical_id.clone());
             }
-            doomed.things.push((step.logical_id.clone(), row.clone()));
+            removed.push((step.logical_id.clone(), row.clone()));
         }
-        doomed
+        Self::new(record, ids, removed)
     }
 
     /// Returns the exports on record that would be lost if the step of a resource replaced it.
@@ -29,7 +31,7 @@ impl RemovedResources {
             return Vec::new();
         };
         let id = step.logical_id.clone();
-        let doomed = Self { ids: [id.clone()].into(), things: vec![(id, row.clone())] };
+        let doomed = Self::new(before, [id.clone()].into(), vec![(id, row.clone())]);
         let named = before
             .importable()
             .into_iter()

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use indexmap::{IndexMap, IndexSet};
 use serde_json::{Map, Value};
 
+use super::identities::{Remaining, contains_name};
 use crate::error::{Code, Error, Result};
 use crate::secrets::placeholders;
 use crate::state::{Record, Row, tree};
@@ -168,12 +169,22 @@ impl References {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RemovedResources {
     /// The logical ids of rows whose resource is replaced or deleted.
-    pub(crate) ids: BTreeSet<String>,
-    /// The resources of those rows, and earlier ones that still have to be deleted, with their logical ids.
-    pub(crate) things: Vec<(String, Row)>,
+    ids: BTreeSet<String>,
+    /// The resources of those rows, and earlier ones that still have to be deleted: their logical ids, and the texts that
+    /// identify them.
+    things: Vec<(String, Vec<String>)>,
 }
 
 impl RemovedResources {
+    /// `ids` are the rows of the record whose resources go, and `removed` all resources that go.
+    pub(crate) fn new(record: &Record, ids: BTreeSet<String>, removed: Vec<(String, Row)>) -> Self {
+        if removed.is_empty() {
+            return Self::default();
+        }
+        let remaining = Remaining::new(record, |id| ids.contains(id));
+        Self { things: removed.into_iter().map(|(id, row)| (id, remaining.identities(&row))).collect(), ids }
+    }
+
     /// Returns the logical id of any one of the resources.
     fn any(&self) -> Option<&str> {
         self.things.first().map(|(id, _)| id.as_str())
@@ -184,7 +195,7 @@ impl RemovedResources {
         let rows: Vec<_> = record.rows().map(|(id, row)| (id.to_owned(), row)).collect();
         let ids = rows.iter().map(|(id, _)| id.clone()).collect();
         let pending = record.pending_deletes().into_iter().map(|pending| (pending.logical_id, pending.row));
-        Self { ids, things: rows.into_iter().chain(pending).collect() }
+        Self::new(record, ids, rows.into_iter().chain(pending).collect())
     }
 
     /// Returns the logical id of one of these resources that a stored value names. First the references of the
@@ -204,35 +215,9 @@ impl RemovedResources {
     /// Returns the logical ids of those resources whose physical ids or attributes a text contains.
     pub(crate) fn found_in<'d>(&'d self, text: &str) -> impl Iterator<Item = &'d str> {
         let things = self.things.iter();
-        let found = things.filter(move |(_, row)| identities(row).iter().any(|it| contains_name(text, it)));
+        let found = things.filter(move |(_, identities)| identities.iter().any(|it| contains_name(text, it)));
         found.map(|(id, _)| id.as_str())
     }
-}
-
-/// Returns the texts that identify a resource: its physical id, the ids of its parts, and those attributes
-/// that are neither plain numbers nor words that many resources share (`ACTIVE`, `PAY_PER_REQUEST`).
-fn identities(row: &Row) -> Vec<String> {
-    let mut found = vec![row.physical_id().to_owned()];
-    found.extend(row.cloud_control_resources().into_iter().map(|(_, identifier)| identifier));
-    let telling = |text: &&str| {
-        text.len() >= 8
-            && text.chars().any(|c| c.is_ascii_alphabetic())
-            && text.chars().any(|c| !c.is_ascii_alphabetic() && c != '_')
-    };
-    let attributes = row.attributes();
-    found.extend(attributes.values().filter_map(Value::as_str).filter(telling).map(str::to_owned));
-    found
-}
-
-/// Whether `text` contains `name`, but not as a part of a longer name: `jobs` is not in `jobs-dead`.
-fn contains_name(text: &str, name: &str) -> bool {
-    let inside = |c: char| c.is_alphanumeric() || c == '-' || c == '_';
-    !name.is_empty()
-        && text.match_indices(name).any(|(start, _)| {
-            let before = text.get(..start).and_then(|head| head.chars().next_back());
-            let after = text.get(start + name.len()..).and_then(|tail| tail.chars().next());
-            !before.is_some_and(inside) && !after.is_some_and(inside)
-        })
 }
 
 /// How a deploy changes the exports on record.

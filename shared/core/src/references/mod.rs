@@ -15,6 +15,7 @@ pub mod export_state;
 pub mod exports;
 pub mod extract;
 pub mod forecast;
+mod identities;
 pub mod imported;
 pub mod imports;
 pub mod index;
