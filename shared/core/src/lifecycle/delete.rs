@@ -168,6 +168,9 @@ impl Engine<'_> {
             }
             return Ok(self.change(request.then).await?.did(Work::Retain));
         }
+        if Box::pin(self.would_empty_what_stays(row)).await? {
+            return Ok(self.change(request.then).await?.did(Work::Note));
+        }
         Box::pin(self.check_former_stack(holder)).await?;
         match self.ownership(holder, holding).await? {
             Ownership::Own => {

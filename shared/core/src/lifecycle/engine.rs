@@ -99,6 +99,8 @@ pub struct Engine<'h> {
     pub(super) usable: RefCell<Option<UnboundedSender<String>>>,
     /// The logical ids whose remnants this invocation has failed to delete.
     pub(super) undeletable: RefCell<BTreeSet<String>>,
+    /// The resources that the clean-up, destroy or rollback of this invocation deletes.
+    pub(super) to_delete: RefCell<Vec<Holder>>,
     /// The logical ids whose rows stand or stood for each thing. It is made when it is first needed.
     index: RefCell<Option<HashMap<Thing, BTreeSet<String>>>>,
     locks: RefCell<HashMap<Thing, Arc<Mutex<()>>>>,
@@ -187,6 +189,7 @@ impl<'h> Engine<'h> {
             permissions_changed: Cell::new(if found.intents > 0 { host.now() } else { 0 }),
             usable: RefCell::default(),
             undeletable: RefCell::default(),
+            to_delete: RefCell::default(),
             index: RefCell::default(),
             locks: RefCell::default(),
             elsewhere: Mutex::default(),

@@ -7,6 +7,7 @@ mod adopt;
 mod apply;
 mod attachments;
 mod calls;
+mod companions;
 mod create;
 mod delete;
 mod engine;

@@ -143,6 +143,7 @@ impl Engine<'_> {
     pub async fn delete_all(&self, deletes: Vec<Step>) -> Result<Worked> {
         let plan = Plan { deletes, ..Plan::new(self.key()) };
         self.allow_late_release(&plan.deletes).await?;
+        self.expect_deletes(&plan.deletes);
         self.log.plan(plan.deletes.iter().map(|step| (step.id.clone(), step)));
         let steps = plan.deletes.iter().map(|step| (step.id.clone(), step.needs.clone(), step.weight));
         let end = self.run(OtherSteps::GoOn, steps, async |id| self.delete(plan.step(id)?).await).await?;

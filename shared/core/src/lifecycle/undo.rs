@@ -42,6 +42,7 @@ impl Engine<'_> {
             Ok(StepEnd::Unchanged)
         });
         finish!(settled.await?);
+        self.expect_rollback(plan);
         let undone = self.undo_steps(plan, &failed).await;
         if undone.as_ref().map_or_else(is_raised, |end| *end == End::Later) {
             return undone;

@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use super::foresight::{Fate, PlannedResources};
 use super::recorded::can_be_read;
 use super::{
-    Operation, Phase, Plan, Provisioner, RequiredChange, Step, comparable, compare_property,
+    Operation, Phase, Plan, Provisioner, RequiredChange, Step, companions, comparable, compare_property,
     dependencies_first, fixed_identity, nested, patch, single_resource_stack, typical_seconds, weights,
     with_stack_tags,
 };
@@ -778,6 +778,7 @@ pub(super) fn deletes_but(
             policy: Some(policy),
         });
     }
+    companions::spare_what_stays(&mut steps, record);
     Ok(steps)
 }
 

@@ -138,6 +138,18 @@ pub fn things(logical_id: &str, row: &Row) -> BTreeSet<Thing> {
     holdings(logical_id, row).into_iter().map(|it| it.thing).chain(lists.map(|it| it.thing)).collect()
 }
 
+/// Whether a text in some properties is a physical id, or an ARN that ends with it.
+pub fn names(properties: &Value, physical_id: &str) -> bool {
+    match properties {
+        Value::Object(members) => members.values().any(|member| names(member, physical_id)),
+        Value::Array(items) => items.iter().any(|item| names(item, physical_id)),
+        Value::String(text) => text
+            .strip_suffix(physical_id)
+            .is_some_and(|before| before.is_empty() || before.ends_with([':', '/'])),
+        _ => false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

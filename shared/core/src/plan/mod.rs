@@ -3,6 +3,7 @@
 
 mod adopt;
 mod build;
+pub mod companions;
 pub mod custom;
 pub mod diagnostics;
 mod diff;

@@ -15,6 +15,7 @@ mod api_gateway;
 mod appsync;
 mod cloudformation;
 mod cognito;
+mod companions;
 mod compute;
 mod containers;
 mod data;
@@ -39,6 +40,7 @@ mod values;
 
 pub use appsync::UNLOCATED_APPSYNC;
 pub use cloudformation::{APPLICATION, WAIT_CONDITION};
+pub use companions::{Companion, OnDelete, companion};
 pub use data::holds_data;
 pub use databases::is_table_stream;
 pub use iam::is_of_iam;

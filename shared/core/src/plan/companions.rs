@@ -1,0 +1,90 @@
+//! Decides whether the handler of a [companion](crate::resource_types::Companion) is asked to delete (rule P35).
+
+use super::{Operation, Step};
+use crate::resource_types::{OnDelete, companion};
+use crate::state::tree::is_inside;
+use crate::state::{Record, Row};
+
+/// Returns what the delete of a row does to the data of another resource.
+pub fn on_delete(row: &Row) -> OnDelete {
+    let known = companion(row.resource_type()).zip(row.view().properties());
+    known.map_or(OnDelete::KeepsData, |(it, properties)| (it.on_delete)(properties))
+}
+
+/// Whether `row` is a companion whose handler works on the resource of `target`.
+pub fn works_on(row: &Row, target: &Row) -> bool {
+    companion(row.resource_type()).zip(row.view().properties()).is_some_and(|(it, properties)| {
+        it.target_type == target.resource_type() && properties[it.target] == target.physical_id()
+    })
+}
+
+/// Takes companions off the record without a call, if their handlers would remove the data of a resource that stays.
+pub(super) fn spare_what_stays(deletes: &mut [Step], record: &Record) {
+    let is_spared = |row: &Row| {
+        let of_target = |step: &&Step| step.before.as_ref().is_some_and(|target| works_on(row, target));
+        let is_deleted = || deletes.iter().filter(of_target).any(|step| step.operation == Operation::Delete);
+        // The resources of a retained nested stack have no steps.
+        let is_retained = |id: &str| {
+            deletes.iter().any(|step| step.operation == Operation::Retain && is_inside(id, &step.logical_id))
+        };
+        let leaves_stack = || {
+            deletes.iter().any(|step| of_target(&step))
+                || record.rows().any(|(id, target)| works_on(row, &target) && is_retained(id))
+        };
+        match on_delete(row) {
+            OnDelete::KeepsData => false,
+            OnDelete::EmptiesForDelete => !is_deleted(),
+            OnDelete::DeletesData => leaves_stack() && !is_deleted(),
+        }
+    };
+    let spared: Vec<bool> = deletes
+        .iter()
+        .map(|it| it.operation == Operation::Delete && it.before.as_ref().is_some_and(is_spared))
+        .collect();
+    for (step, _) in deletes.iter_mut().zip(spared).filter(|(_, is_spared)| *is_spared) {
+        step.operation = Operation::Note;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use crate::name::LogicalId;
+    use crate::plan::build::deletes_but;
+    use crate::plan::losses::loses_data;
+    use crate::plan::{Retained, Step};
+    use crate::references::testing::{key, record};
+
+    /// Returns the operation of each delete, with `!` if it loses data.
+    fn planned(policy: &str, wanted: &[&str], retained: &[&str]) -> String {
+        let row = |type_name: &str, properties: Value| json!({ "resourceType": type_name, "physicalId": "id", "properties": properties, "dependencies": ["Files"] });
+        let rows = json!({
+            "Files": { "resourceType": "AWS::S3::Bucket", "physicalId": "files", "deletionPolicy": policy },
+            "Emptier": row("Custom::S3AutoDeleteObjects", json!({ "BucketName": "files" })),
+            "Site": row("Custom::CDKBucketDeployment", json!({ "DestinationBucketName": "files", "RetainOnDelete": false })),
+            "Upload": row("Custom::CDKBucketDeployment", json!({ "DestinationBucketName": "files" })),
+        });
+        let listed: Vec<LogicalId> = retained.iter().map(|id| id.parse().unwrap()).collect();
+        let (record, retained) =
+            (record("P", json!({ "resources": rows })), Retained { listed: &listed, all: false });
+        let told =
+            |it: &Step| format!("{} {}{}", it.id, it.operation.name(), if loses_data(it) { "!" } else { "" });
+        let steps = deletes_but(&key("P"), &record, |id| wanted.contains(&id), &retained).unwrap();
+        let mut steps: Vec<String> = steps.iter().map(told).collect();
+        steps.sort();
+        steps.join(", ")
+    }
+
+    #[test]
+    fn p35_what_stays_keeps_its_data() {
+        assert_eq!(
+            planned("Delete", &[], &[]),
+            "Emptier delete!, Files delete!, Site delete!, Upload delete"
+        );
+        let retained = "Emptier note, Files retain, Site note, Upload delete";
+        assert_eq!(planned("Retain", &[], &[]), retained);
+        assert_eq!(planned("Delete", &[], &["Files"]), retained);
+        assert_eq!(planned("Delete", &["Files"], &[]), "Emptier note, Site delete!, Upload delete");
+    }
+}

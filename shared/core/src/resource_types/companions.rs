@@ -1,0 +1,101 @@
+//! The custom resources that CDK adds to a resource with data, and whose handlers remove something of it when they are deleted.
+//!
+//! Source: the handlers in `custom-resource-handlers` of `aws-cdk-lib`.
+
+use serde_json::Value;
+
+#[derive(Debug)]
+pub struct Companion {
+    pub type_name: &'static str,
+    /// The type of the resource on which the handler works.
+    pub target_type: &'static str,
+    /// The property with the physical id of that resource.
+    pub target: &'static str,
+    /// Other properties that say on which part of it the handler works.
+    pub part: &'static [&'static str],
+    /// Says what a delete does if the companion has these properties.
+    pub on_delete: fn(&Value) -> OnDelete,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnDelete {
+    KeepsData,
+    /// The handler empties the target, and exists only so that the target can be deleted.
+    EmptiesForDelete,
+    /// The handler deletes data because the app asks for that, also if the target stays in the app.
+    DeletesData,
+}
+
+const BUCKET: &str = "AWS::S3::Bucket";
+
+pub(super) const COMPANIONS: &[Companion] = &[
+    Companion {
+        type_name: "Custom::CDKBucketDeployment",
+        target_type: BUCKET,
+        target: "DestinationBucketName",
+        part: &["DestinationBucketKeyPrefix"],
+        on_delete: |properties| deletes_if(is(&properties["RetainOnDelete"], false)),
+    },
+    Companion {
+        type_name: "Custom::DynamoDBReplica",
+        target_type: "AWS::DynamoDB::Table",
+        target: "TableName",
+        part: &["Region"],
+        on_delete: |properties| deletes_if(!is(&properties["SkipReplicaDeletion"], true)),
+    },
+    Companion {
+        type_name: "Custom::ECRAutoDeleteImages",
+        target_type: "AWS::ECR::Repository",
+        target: "RepositoryName",
+        part: &[],
+        on_delete: |_| OnDelete::EmptiesForDelete,
+    },
+    Companion {
+        type_name: "Custom::LogRetention",
+        target_type: "AWS::Logs::LogGroup",
+        target: "LogGroupName",
+        part: &["LogGroupRegion"],
+        on_delete: |properties| deletes_if(properties["RemovalPolicy"] == "destroy"),
+    },
+    Companion {
+        type_name: "Custom::S3AutoDeleteObjects",
+        target_type: BUCKET,
+        target: "BucketName",
+        part: &[],
+        on_delete: |_| OnDelete::EmptiesForDelete,
+    },
+    Companion {
+        type_name: "Custom::S3BucketNotifications",
+        target_type: BUCKET,
+        target: "BucketName",
+        part: &[],
+        on_delete: |_| OnDelete::KeepsData,
+    },
+    Companion {
+        type_name: "Custom::SyntheticsAutoDeleteUnderlyingResources",
+        target_type: "AWS::Synthetics::Canary",
+        target: "CanaryName",
+        part: &[],
+        on_delete: |_| OnDelete::EmptiesForDelete,
+    },
+];
+
+pub fn companion(type_name: &str) -> Option<&'static Companion> {
+    COMPANIONS.iter().find(|it| it.type_name == type_name)
+}
+
+impl Companion {
+    /// Whether two sets of properties make the handler work on the same part of the same resource.
+    pub fn has_same_target(&self, one: &Value, other: &Value) -> bool {
+        self.part.iter().chain([&self.target]).all(|name| one[name] == other[name])
+    }
+}
+
+/// Handlers get booleans as texts, so templates may have either.
+fn is(value: &Value, expected: bool) -> bool {
+    *value == expected || value.as_str().and_then(|text| text.parse().ok()) == Some(expected)
+}
+
+const fn deletes_if(is_so: bool) -> OnDelete {
+    if is_so { OnDelete::DeletesData } else { OnDelete::KeepsData }
+}
