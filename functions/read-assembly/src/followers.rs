@@ -1,19 +1,17 @@
 //! Adds the stacks that may have to [follow](cdkd_core::run::followers) the exports of a run.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::references::View;
 use cdkd_aws::tasks::concurrently;
-use cdkd_core::assembly::description::assembly;
-use cdkd_core::assembly::input::StackValues;
-use cdkd_core::assembly::{AssemblyReader, Request, SelectedStack, Selection};
+use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::followers::Producers;
 use cdkd_core::{Code, Result};
 
 use crate::IN_FLIGHT;
-use crate::redeploy::{Repeated, read_stack};
+use crate::redeploy::{Repeated, as_selected, read_stack};
 
 /// Adds the stacks that import from the selected ones, directly or through others, and returns them. Those whose templates are
 /// not kept stay outside of the run.
@@ -39,17 +37,7 @@ pub(crate) async fn add(invocation: &Invocation, selection: &mut Selection) -> R
                 }
                 kept => kept?,
             };
-            let account = invocation.settings.account.clone();
-            let files = assembly(&account, &BTreeMap::from([(key.clone(), kept.stack)]));
-            let request = Request {
-                stacks: Vec::new(),
-                exclusively: true,
-                region: key.region.clone(),
-                account,
-                parameters: StackValues::default(),
-                publish_only: false,
-            };
-            followers.extend(AssemblyReader::read(request, |path| files.get(path).cloned())?.stacks);
+            followers.extend(as_selected(invocation, &key, kept.stack)?);
             repeated.insert(key.clone(), kept.digests);
             last.insert(key);
         }

@@ -5,6 +5,7 @@
 
 mod adopt;
 mod followers;
+mod former;
 mod owners;
 mod redeploy;
 mod saved_plan;
@@ -22,7 +23,7 @@ use cdkd_core::assets::images::collect_images;
 use cdkd_core::assets::table::{AssetRedirections, DeployTarget, Keys};
 use cdkd_core::error::Cause;
 use cdkd_core::input::options::OnExportChange;
-use cdkd_core::name::Region;
+use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::plan;
 use cdkd_core::run::assembly::AssemblyDocument;
 use cdkd_core::run::assets::Assets;
@@ -114,6 +115,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     } else if dry_run && matches!(input.source, AssemblySource::Upload(_)) {
         review.to_save = Some(SavedPlan::new(&given, upload.version.clone())?);
     }
+    let former = former::add(&invocation, &mut selection, &input).await?;
     let has_followers = input.options.on_export_change == OnExportChange::Follow
         && !input.options.publish_only
         && input.source != AssemblySource::CloudFormation;
@@ -123,7 +125,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let ignored = selection.stacks.iter().filter_map(|stack| stack.role_warning(roles));
     selection.warnings.extend(ignored.filter(|_| !input.options.publish_only));
     let (stacks, templates) =
-        stack_configs((&run, roles), &input, (&selection, &adoption), (&repeated, &followers));
+        stack_configs((&run, roles), &input, (&selection, &adoption), (&repeated, &followers, &former));
     let document = AssemblyDocument {
         publish_only: input.options.publish_only,
         use_cdk_bootstrap_assets: source.stays_with_cdk_bootstrap(&input, &selection).await?,
@@ -275,11 +277,12 @@ fn stack_configs(
     (run, allowed_roles): (&Run, &[String]),
     input: &DeployInput,
     (selection, adoption): (&Selection, &Adoption),
-    (repeated, followers): (&Repeated, &Repeated),
+    (repeated, followers, former): (&Repeated, &Repeated, &BTreeSet<RecordKey>),
 ) -> (Vec<StackConfig>, Vec<(String, Vec<u8>)>) {
     let mut to_write = Vec::new();
     let configs = selection.stacks.iter().map(|stack| {
         let (key, follows) = (stack.key(), followers.contains_key(&stack.key()));
+        let is_former = former.contains(&key);
         let given = GivenParameters {
             run: input.parameters.of(stack.names()),
             manifest: stack.parameters.clone(),
@@ -288,7 +291,7 @@ fn stack_configs(
         let mut config = StackConfig {
             stack: stack.name.clone(),
             region: stack.region.clone(),
-            parameters: if input.options.publish_only || follows {
+            parameters: if input.options.publish_only || follows || is_former {
                 GivenParameters::default()
             } else {
                 given
@@ -299,9 +302,17 @@ fn stack_configs(
             role: stack.role(allowed_roles),
             templates: Templates::default(),
             adopted: adoption.stacks.get(&key).cloned(),
-            existing: input.existing.of(stack.names()).into_iter().filter(|_| !follows).collect(),
+            existing: input
+                .existing
+                .of(stack.names())
+                .into_iter()
+                .filter(|_| !follows && !is_former)
+                .collect(),
             repeats: repeated.get(&key).or_else(|| followers.get(&key)).cloned().unwrap_or_default(),
             follows,
+            is_former,
+            stage: stack.stage.clone(),
+            do_not_refactor: stack.do_not_refactor.clone(),
         };
         if !input.options.publish_only {
             let nested = stack.nested.iter().map(|(path, nested)| (path.clone(), nested.template.clone()));

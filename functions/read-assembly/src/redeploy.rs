@@ -7,7 +7,8 @@ use cdkd_aws::edge::Invocation;
 use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_core::assembly::description::{StackDescription, assembly};
 use cdkd_core::assembly::forget::Forgotten;
-use cdkd_core::assembly::input::{DeployInput, Location};
+use cdkd_core::assembly::input::{DeployInput, Location, StackValues};
+use cdkd_core::assembly::{AssemblyReader, Request, SelectedStack};
 use cdkd_core::digest::Digest;
 use cdkd_core::error::nearest;
 use cdkd_core::name::{LogicalId, RecordKey, Region};
@@ -51,6 +52,25 @@ pub(crate) async fn read_stacks(
     check_found(&input.forget, &forgotten, &stacks)?;
     let files = assembly(&invocation.settings.account, &stacks);
     Ok((write_assembly(invocation, run, "deployed/", files).await?, repeated))
+}
+
+/// Returns a stack that the app does not have in the form of those that it has.
+pub(crate) fn as_selected(
+    invocation: &Invocation,
+    key: &RecordKey,
+    stack: StackDescription,
+) -> Result<Vec<SelectedStack>> {
+    let account = invocation.settings.account.clone();
+    let files = assembly(&account, &BTreeMap::from([(key.clone(), stack)]));
+    let request = Request {
+        stacks: Vec::new(),
+        exclusively: true,
+        region: key.region.clone(),
+        account,
+        parameters: StackValues::default(),
+        publish_only: false,
+    };
+    Ok(AssemblyReader::read(request, |path| files.get(path).cloned())?.stacks)
 }
 
 /// Refuses to forget what no template has. Otherwise a mistyped name would have no effect.

@@ -4,13 +4,15 @@ use cdkd_aws::edge::Invocation;
 use cdkd_aws::references::View;
 use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::input::moves::MoveResources;
+use cdkd_core::plan::Plan;
 use cdkd_core::resource_types::facts;
 use cdkd_core::run::begin::note_deploy;
-use cdkd_core::run::moves::{Ambiguity, Move, Mover, changes};
+use cdkd_core::run::moves::{Ambiguity, Move, Mover, Newcomer, UnmadeEntries, changes};
 use cdkd_core::run::prepare::Prepared;
 use cdkd_core::run::resolve::UnplannedStack;
 use cdkd_core::run::review::Review;
 use cdkd_core::run::{Run, StackRef};
+use cdkd_core::state::tree::key_of;
 use cdkd_core::{Error, Kind, Result};
 
 use crate::plans::forecast;
@@ -24,6 +26,7 @@ pub(crate) struct Moves {
     pub offered: Vec<Move>,
     pub ambiguities: Vec<Ambiguity>,
     pub refusals: Vec<Error>,
+    pub unmade: UnmadeEntries,
 }
 
 /// Decides the moves, and gives the stacks the records that they will have afterwards.
@@ -37,19 +40,20 @@ pub(crate) async fn decide(
     if !run.dry_run && !is_unfinished && *wanted == MoveResources::default() {
         return Ok(Moves::default());
     }
-    let mut mover = Mover::new(stacks)?;
+    let (mut mover, account) = (Mover::new(stacks)?, &invocation.settings.account);
+    mover.take_input(wanted, account)?;
     for key in mover.partners() {
         if let Some(record) = read::records(invocation, run, &key, None).await?.root {
             mover.know(key, record);
         }
     }
-    mover.request(wanted, &invocation.settings.account)?;
-    let (mut offered, mut ambiguities) = (Vec::new(), Vec::new());
-    if wanted.auto {
-        move_equal(invocation, view, stacks, &mut mover).await?;
-        ambiguities.clone_from(&mover.ambiguities);
-    } else if run.dry_run {
+    mover.move_listed()?;
+    move_equal(invocation, view, stacks, &mut mover).await?;
+    let unmade = mover.account_for_entries(account)?;
+    let (mut offered, mut ambiguities) = (Vec::new(), mover.ambiguities.clone());
+    if run.dry_run && !wanted.auto {
         let mut trial = mover.clone();
+        trial.is_auto = true;
         // The plan reports what is wrong with a stack.
         if let Err(error) = move_equal(invocation, view, stacks, &mut trial).await
             && error.kind() == Kind::Retryable
@@ -63,42 +67,85 @@ pub(crate) async fn decide(
             offered.clear();
         }
     }
-    for (stack, record) in stacks.iter_mut().zip(mover.records()) {
-        stack.record.clone_from(record);
-    }
+    take_records(stacks, &mover);
     Ok(Moves {
         refusals: mover.refusals(&review.allow_data_loss),
         decided: mover.moves,
         offered,
         ambiguities,
+        unmade,
     })
+}
+
+fn take_records(stacks: &mut [UnplannedStack], mover: &Mover) {
+    for (stack, record) in stacks.iter_mut().zip(mover.records()) {
+        stack.record.clone_from(record);
+    }
 }
 
 /// Moves equal resources in rounds, because a resource can be compared only when those to which it refers have moved.
 async fn move_equal(
     invocation: &Invocation,
     view: &View<'_>,
-    stacks: &[UnplannedStack],
+    stacks: &mut [UnplannedStack],
     mover: &mut Mover,
 ) -> Result<()> {
     while mover.has_candidates() {
-        let mut forecast = forecast(stacks)?;
-        let (released, mut newcomers) = (forecast.released(), Vec::new());
-        for stack in stacks {
-            let imported = view.import(stack.key(), &stack.reads(), &forecast, &released).await?;
-            let evaluate = || mover.evaluate(stack, &imported);
-            let (new, listings) =
-                invocation.evaluate(&stack.key().region, &stack.stack.lookups, evaluate).await?;
-            newcomers.extend(new);
-            for (key, listing) in &listings {
-                forecast.plan(key, listing);
-            }
+        let newcomers = newcomers(invocation, view, stacks, mover).await?;
+        if mover.move_equal(&newcomers) {
+            continue;
         }
-        if !mover.move_equal(&newcomers) {
+        if !mover.has_snapshot_candidates() {
+            break;
+        }
+        take_records(stacks, mover);
+        if !mover.move_snapshots(&newcomers, &Box::pin(plans(invocation, view, stacks)).await?) {
             break;
         }
     }
     Ok(())
+}
+
+/// Returns what the stacks would create after the moves so far.
+async fn newcomers(
+    invocation: &Invocation,
+    view: &View<'_>,
+    stacks: &[UnplannedStack],
+    mover: &Mover,
+) -> Result<Vec<Newcomer>> {
+    let mut forecast = forecast(stacks)?;
+    let (released, mut newcomers) = (forecast.released(), Vec::new());
+    for stack in stacks {
+        let imported = view.import(stack.key(), &stack.reads(), &forecast, &released).await?;
+        let evaluate = || mover.evaluate(stack, &imported);
+        let (new, listings) =
+            invocation.evaluate(&stack.key().region, &stack.stack.lookups, evaluate).await?;
+        newcomers.extend(new);
+        for (key, listing) in &listings {
+            forecast.plan(key, listing);
+        }
+    }
+    Ok(newcomers)
+}
+
+/// Returns the plans of the stacks that can be planned. The final plans report what is wrong with the others.
+async fn plans(invocation: &Invocation, view: &View<'_>, stacks: &[UnplannedStack]) -> Result<Vec<Plan>> {
+    let mut forecast = forecast(stacks)?;
+    let (released, mut plans) = (forecast.released(), Vec::new());
+    for stack in stacks {
+        let imported = view.import(stack.key(), &stack.reads(), &forecast, &released).await?;
+        match read::plan(invocation, stack, &imported).await {
+            Ok(planned) => {
+                for (path, part) in &planned.parts {
+                    forecast.plan(&key_of(stack.key(), path), &part.listing);
+                }
+                plans.push(planned.plan);
+            }
+            Err(error) if error.kind() == Kind::Retryable => return Err(error),
+            Err(_) => forecast.fail(stack.key()),
+        }
+    }
+    Ok(plans)
 }
 
 /// Makes the moves that `prepare` has decided. Another try goes on where this one has stopped.

@@ -144,7 +144,14 @@ impl<'a> RunPlans<'a> {
         let moves = stacks
             .iter()
             .flat_map(|(_, plan, _)| self.moves.decided.iter().filter_map(|it| it.check(plan).err()));
-        moves.chain(self.moves.refusals.iter().cloned()).chain(self.review.refused_losses(&stacks)).collect()
+        let doubtful = stacks.iter().flat_map(|(_, plan, _)| self.moves.unmade.check(plan));
+        let losses = self.review.refused_losses(&stacks, &self.moves.offered);
+        moves.chain(doubtful).chain(self.moves.refusals.iter().cloned()).chain(losses).collect()
+    }
+
+    /// Returns what is said with a stack about the entries of mapping files that the run does not make.
+    pub fn notes(&self, key: &RecordKey) -> impl Iterator<Item = String> {
+        self.moves.unmade.notes.get(key).into_iter().flatten().cloned()
     }
 
     /// Returns the documents that show the plans to people.
@@ -180,6 +187,7 @@ impl<'a> RunPlans<'a> {
         let (mut prepared, mut errors) = self.look(planned).await;
         errors.extend(stack.check_follower(planned).err());
         prepared.bound = self.review.bound(&planned.plan);
+        prepared.warnings.extend(self.notes(stack.key()));
         prepared.retire.clone_from(&stack.retire);
         if !stack.recreate.is_empty() {
             prepared.recreate.clone_from(&stack.recreate);

@@ -126,6 +126,9 @@ pub(crate) async fn find_unchanged(
             unchanged.stacks.extend(idle);
         }
     }
+    for (row, report) in &mut unchanged.stacks {
+        report.warnings.extend(plans.notes(&row.key()));
+    }
     unchanged
 }
 

@@ -146,6 +146,14 @@ async fn deployed(
     let plan = &planned.plan;
     let mut warnings = commit::warnings((plan, &planned.stack), &evaluation, &records.record, &steps);
     let left_over = commit::commit(&mut records, plan, &evaluation, cleaned);
+    let without_handlers = !begun.may_call_handlers(plan);
+    if planned.stack.inputs.config.is_former && cleaned && !left_over {
+        warnings.extend(remove(session, &begun, &mut records).await?);
+        let counts = Some(plan.counts_after(&records.record, &steps));
+        let row = StackSummary { counts, ..StackSummary::new(key, Outcome::Destroyed) };
+        let report = StackReport { warnings, steps, ..StackReport::default() };
+        return Ok(Ended { execution: session.run.execution.clone(), row, report, without_handlers });
+    }
     // The templates are written before the record. Once the record says that everything is deployed, the next
     // run finds nothing to do, and would not write them.
     let inputs = &planned.stack.inputs;
@@ -164,7 +172,6 @@ async fn deployed(
     let outputs = Some(records.record.outputs_of_template());
     let settling = settling_resources(&records.record);
     let report = StackReport { warnings, outputs, settling, steps, ..StackReport::default() };
-    let without_handlers = !begun.may_call_handlers(plan);
     Ok(Ended { execution: session.run.execution.clone(), row, report, without_handlers })
 }
 
@@ -197,7 +204,7 @@ async fn destroyed(
     stack: &StackRef,
     mut records: StackRecordStore,
 ) -> Result<Ended> {
-    let (invocation, key) = (&session.invocation, &session.key);
+    let key = &session.key;
     let (plan, begun, steps) = futures::try_join!(
         documents.read_of::<PlanDocument>(stack),
         documents.read_of::<Begun>(stack),
@@ -208,18 +215,24 @@ async fn destroyed(
         records.save().await?;
         return Err(error);
     }
-    // The templates are deleted before the record, because a next run finds them through it.
-    for path in std::iter::once("").chain(begun.nested()) {
-        templates::forget(invocation, &key_of(key, path)).await?;
-    }
-    records.delete().await?;
+    let of_index = remove(session, &begun, &mut records).await?;
     let counts = Some(plan.counts_after(&records.record, &steps));
     let mut warnings = plan.warnings.clone();
     warnings.extend(plan.retained_unreported(&records.record, &steps));
     warnings.extend(steps.iter().filter_map(|step| step.warning.clone()));
-    warnings.extend(records.index().await);
+    warnings.extend(of_index);
     let row = StackSummary { counts, ..StackSummary::new(key, Outcome::Destroyed) };
     let report = StackReport { warnings, steps, ..StackReport::default() };
     let without_handlers = !begun.may_call_handlers(&plan);
     Ok(Ended { execution: session.run.execution.clone(), row, report, without_handlers })
+}
+
+/// Deletes the templates and records of an empty stack. Returns a warning if the index still has its exports.
+async fn remove(session: &Session, begun: &Begun, records: &mut StackRecordStore) -> Result<Option<String>> {
+    // The templates are deleted before the record, because a next run finds them through it.
+    for path in std::iter::once("").chain(begun.nested()) {
+        templates::forget(&session.invocation, &key_of(&session.key, path)).await?;
+    }
+    records.delete().await?;
+    Ok(records.index().await)
 }

@@ -11,6 +11,7 @@ mod adopt;
 mod approval;
 mod assets;
 mod bootstrap;
+mod cdk_edits;
 mod cdk_users;
 mod code_updates;
 mod command;

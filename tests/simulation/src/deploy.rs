@@ -283,6 +283,9 @@ impl World {
             adopted: None,
             repeats: std::collections::BTreeMap::new(),
             follows: false,
+            is_former: false,
+            stage: String::new(),
+            do_not_refactor: Vec::new(),
             existing: IndexMap::new(),
         };
         let inputs =

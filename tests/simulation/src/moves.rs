@@ -222,6 +222,7 @@ fn review(world: &World, played: &mut [Played<'_>]) -> Result<Option<Vec<Move>>>
     let mut stacks: Vec<UnplannedStack> =
         played.iter().map(|it| world.unplanned(it)).collect::<Result<_>>()?;
     let (mut mover, imports) = (Mover::new(&stacks)?, Imported::default());
+    mover.is_auto = true;
     for other in world.stacks.iter().filter(|it| stacks.iter().all(|own| *own.key() != it.key)) {
         mover.know(other.key.clone(), other.record.borrow().clone());
     }
@@ -238,7 +239,7 @@ fn review(world: &World, played: &mut [Played<'_>]) -> Result<Option<Vec<Move>>>
         stack.record = record.clone();
         let plan = stack.plan(&imports)?.plan;
         let names = Names { key: stack.key(), paths: &std::collections::BTreeMap::new() };
-        cdkd_core::Error::all(Review::default().refused_losses(&[(names, &plan, record)]))?;
+        cdkd_core::Error::all(Review::default().refused_losses(&[(names, &plan, record)], &[]))?;
         if is_alone
             && plan.steps().any(|step: &Step| {
                 loses_data(step) || step.type_name == TABLE && step.operation == Operation::Create

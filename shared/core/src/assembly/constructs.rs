@@ -65,6 +65,15 @@ pub(super) fn of_stack<'t>(
     constructs
 }
 
+/// Returns the ids of the resources in constructs that the metadata excludes from moves.
+pub(super) fn do_not_refactor(constructs: &BTreeMap<String, Construct>, metadata: &Metadata) -> Vec<String> {
+    let is_marked = |Construct { path, .. }: &Construct| {
+        let is_below = |marked: &str| path.strip_prefix(marked).is_some_and(|rest| rest.starts_with('/'));
+        metadata.do_not_refactor.iter().any(|marked| shortened(marked) == path || is_below(marked))
+    };
+    constructs.iter().filter(|(_, construct)| is_marked(construct)).map(|(id, _)| id.clone()).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

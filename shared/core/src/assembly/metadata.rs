@@ -24,6 +24,9 @@ pub enum Level {
     Error,
 }
 
+/// The metadata of a construct or a resource that excludes it from moves.
+pub const DO_NOT_REFACTOR: &str = "aws:cdk:do-not-refactor";
+
 /// The part of a stack's metadata that a deploy needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Metadata {
@@ -37,6 +40,8 @@ pub struct Metadata {
     pub paths: BTreeMap<String, BTreeSet<String>>,
     /// Where the app creates the constructs, by their paths.
     pub sources: BTreeMap<String, String>,
+    /// The paths of the constructs that are marked with [`DO_NOT_REFACTOR`].
+    pub do_not_refactor: Vec<String>,
 }
 
 impl Metadata {
@@ -73,6 +78,9 @@ impl Metadata {
                         metadata.add_source(construct, entry.get("trace"));
                     }
                     "aws:cdk:asset" => metadata.legacy_assets.push(construct.to_owned()),
+                    DO_NOT_REFACTOR if data.is_some_and(|data| *data == true) => {
+                        metadata.do_not_refactor.push(construct.trim_start_matches('/').to_owned());
+                    }
                     _ => {}
                 }
             }
@@ -92,6 +100,7 @@ impl Metadata {
         self.legacy_assets.extend(other.legacy_assets);
         self.paths.extend(other.paths);
         self.sources.extend(other.sources);
+        self.do_not_refactor.extend(other.do_not_refactor);
     }
 
     fn add_source(&mut self, construct: &str, trace: Option<&Value>) {

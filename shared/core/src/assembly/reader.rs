@@ -164,6 +164,8 @@ impl AssemblyReader {
             return Err(Error::new(Code::InternalError, "the assembly has not been read to its end"));
         };
         let mut selection = Selection { notices: selector.notices.clone(), ..Selection::default() };
+        selection.app =
+            (0..selector.assembly.stacks.len()).filter_map(|n| selector.key_in_own_account(n)).collect();
         let mut errors = Vec::new();
         for to_deploy in selector.finish()? {
             let Some(stack) = selector.assembly.stacks.get(to_deploy.index) else { continue };
@@ -422,6 +424,7 @@ impl AssemblyReader {
             .collect::<Result<_>>()?;
         let of_nested = nested.iter().map(|(path, nested)| (path.as_str(), nested.template.as_slice()));
         let constructs = constructs::of_stack(of_nested.chain([("", template.as_slice())]), &metadata);
+        let do_not_refactor = constructs::do_not_refactor(&constructs, &metadata);
         let mut tags = artifact.tags;
         for (key, value) in metadata.stack_tags {
             tags.entry(key).or_insert(value);
@@ -448,6 +451,8 @@ impl AssemblyReader {
             asset_manifests,
             legacy_assets: metadata.legacy_assets,
             constructs,
+            do_not_refactor,
+            stage: stack.folder.clone(),
             unnamed_stage: self
                 .selector
                 .as_ref()

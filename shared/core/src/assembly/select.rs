@@ -302,7 +302,7 @@ impl StackSelector {
     }
 
     /// The key of the stack's record. Returns `None` if the stack belongs to another account.
-    fn key_in_own_account(&self, index: usize) -> Option<RecordKey> {
+    pub(super) fn key_in_own_account(&self, index: usize) -> Option<RecordKey> {
         let is_own = foreign_account(&self.assembly, &self.request, index).is_none();
         self.key(index).filter(|_| is_own)
     }

@@ -28,6 +28,8 @@ pub struct Selection {
     pub notices: Vec<String>,
     /// The warnings that constructs left during synthesis.
     pub warnings: Vec<String>,
+    /// All stacks that the app has in the account, also those that are not selected.
+    pub app: BTreeSet<RecordKey>,
 }
 
 /// A stack that the run deploys, with its documents. All paths are canonical.
@@ -68,6 +70,10 @@ pub struct SelectedStack {
     pub legacy_assets: Vec<String>,
     /// The constructs by the ids of their resources, as far as the assembly says.
     pub constructs: BTreeMap<String, Construct>,
+    /// The ids of the resources that the metadata excludes from moves.
+    pub do_not_refactor: Vec<String>,
+    /// The folder of the stage in the assembly. It is empty outside of stages.
+    pub stage: String,
     /// The stage of the stack, if the input names no stack in it.
     pub unnamed_stage: Option<String>,
 }

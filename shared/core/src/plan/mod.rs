@@ -24,6 +24,7 @@ mod removed;
 mod rights;
 pub mod show;
 pub mod single_resource_stack;
+pub mod snapshots;
 mod tags;
 #[cfg(test)]
 mod tests;

@@ -33,6 +33,7 @@ mod monitoring;
 mod networking;
 mod rds;
 mod security;
+mod snapshots;
 mod storage;
 #[cfg(test)]
 mod tests;
@@ -45,6 +46,7 @@ pub use data::holds_data;
 pub use databases::is_table_stream;
 pub use iam::is_of_iam;
 pub use load_balancing::is_list_of_settings;
+pub use snapshots::{Snapshot, snapshot};
 pub use values::{
     Conditional, DeleteAction, DeleteOptions, Embedded, Expansion, Grant, IdentifierPart, Identifiers,
     ListedResources, Naming, Properties, Service, ServiceDelete, Stay, Suffix, ToolId, UnrecordedArn,

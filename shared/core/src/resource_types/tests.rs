@@ -89,7 +89,14 @@ fn named(facts: &TypeFacts) -> Vec<(&'static str, Vec<&'static str>)> {
 #[test]
 fn types_and_properties_are_in_the_schemas() {
     let mut unknown = BTreeSet::new();
-    for (type_name, properties) in all().flat_map(named) {
+    let targets = companions::COMPANIONS.iter().map(|it| (it.target_type, Vec::new()));
+    let snapshots = snapshots::SNAPSHOTS.iter().flat_map(|it| {
+        it.source_type
+            .map(|source| (source, it.ignored.to_vec()))
+            .into_iter()
+            .chain([(it.type_name, Vec::new())])
+    });
+    for (type_name, properties) in all().flat_map(named).chain(targets).chain(snapshots) {
         if !is_listed(type_name) && !is_custom(type_name) && type_name != "AWS::CDK::Metadata" {
             unknown.insert(type_name.to_owned());
         }

@@ -125,6 +125,15 @@ pub struct StackConfig {
     /// Whether the stack is in the run only as a [follower](super::followers).
     #[serde(default, skip_serializing_if = "is_default")]
     pub follows: bool,
+    /// Whether the app no longer has the stack, and a mapping file moves its resources. Its template is empty.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_former: bool,
+    /// The folder of the stage in the assembly. It is empty outside of stages.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stage: String,
+    /// The ids of the resources that the metadata of the assembly excludes from moves.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub do_not_refactor: Vec<String>,
 }
 
 /// The ARNs of a stack of CloudFormation and of its nested stacks, parents first.

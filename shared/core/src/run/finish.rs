@@ -276,7 +276,9 @@ pub fn outcome(operation: RunOperation, rows: &[StackSummary], failed: bool) -> 
     }
     match operation {
         RunOperation::Destroy => Outcome::Destroyed,
-        _ if any(Outcome::Deployed) || any(Outcome::DeletesPending) => Outcome::Deployed,
+        _ if [Outcome::Deployed, Outcome::DeletesPending, Outcome::Destroyed].into_iter().any(any) => {
+            Outcome::Deployed
+        }
         RunOperation::Deploy | RunOperation::Scrub | RunOperation::Drift => Outcome::Unchanged,
     }
 }

@@ -71,6 +71,7 @@ impl Evaluation {
                 tags: tree.tags(path, known)?,
                 termination_protection: root && bound.inputs.config.termination_protection,
                 role: bound.inputs.config.role.clone().filter(|_| root),
+                is_dissolving: root && bound.inputs.config.is_former,
                 ..Deploy::default()
             };
             let reads = tree.reads(path, ValueSources::nothing())?;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::moves::Move;
 use super::resolve::UnplannedStack;
 use super::saved_plan::{Basis, SavedPlan, outdated};
 use crate::assembly::input::DeployInput;
@@ -12,11 +13,12 @@ use crate::error::{Cause, Code, Error, Result, TemplateLocation, nearest};
 use crate::input::moves::MoveResources;
 use crate::input::options::{Approval, OnDataLoss, OnExportRemoval};
 use crate::name::RecordKey;
+use crate::plan::companions::works_on;
 use crate::plan::losses::{loses_data, undoes_move};
 use crate::plan::show::approval;
-use crate::plan::{self, Plan, Provisioner, Step, is_wanted_in};
+use crate::plan::{self, Operation, Plan, Provisioner, Step, is_wanted_in};
 use crate::references::export_state::lock_of;
-use crate::resource_types::facts;
+use crate::resource_types::{companion, facts};
 use crate::state::{Import, OutputRead, Record};
 
 /// What has to be decided about all stacks together, before the first one changes.
@@ -132,13 +134,20 @@ impl Review {
         })
     }
 
-    /// Returns an error for each resource whose data the plans may lose without being allowed to (rule P34).
-    pub fn refused_losses(&self, stacks: &[(Names<'_>, &Plan, &Record)]) -> Vec<Error> {
+    /// Returns an error for each resource whose data the plans may lose without being allowed to (rule P34). `offered` are the
+    /// moves that `auto` would add.
+    pub fn refused_losses(&self, stacks: &[(Names<'_>, &Plan, &Record)], offered: &[Move]) -> Vec<Error> {
         let mut losses = Vec::new();
         for (names, plan, record) in stacks {
             let is_guarded =
                 |step: &&Step| self.refuses_data_loss && loses_data(step) || undoes_move(step, record);
-            losses.extend(plan.steps().filter(is_guarded).map(|step| (names, step)));
+            let guarded: Vec<&Step> = plan.steps().filter(is_guarded).collect();
+            // What is decided about a resource also holds for the companion that empties it.
+            let is_covered = |step: &Step| {
+                let mut targets = guarded.iter().filter_map(|other| other.before.as_ref());
+                step.before.as_ref().is_some_and(|row| targets.any(|target| works_on(row, target)))
+            };
+            losses.extend(guarded.iter().filter(|step| !is_covered(step)).map(|step| (names, *step)));
         }
         // A logical id that several stacks have, as those of two stages do, allows nothing by itself.
         let is_unique = |id: &str, key: &RecordKey| {
@@ -150,7 +159,7 @@ impl Review {
                 .any(|name| names.is_called(id, name) && (name != id || is_unique(id, names.key)))
         };
         let refused = losses.iter().filter(|(names, step)| !is_allowed(names, &step.logical_id));
-        refused.map(|(names, step)| data_loss(names, step)).collect()
+        refused.map(|(names, step)| data_loss(names, step, offered)).collect()
     }
 
     /// Returns the ids of the resources to replace, for each of the stacks.
@@ -210,21 +219,22 @@ impl Review {
     }
 }
 
-fn data_loss(names: &Names<'_>, step: &Step) -> Error {
+fn data_loss(names: &Names<'_>, step: &Step, offered: &[Move]) -> Error {
     let (id, name) = (&step.logical_id, names.qualified(&step.logical_id));
-    let (message, first) = if loses_data(step) {
-        (
-            format!("the deploy may delete `{name}` ({}) with its data", step.type_name),
-            "keep a renamed resource with `--moves auto`",
-        )
+    let message = match (loses_data(step), companion(&step.type_name)) {
+        (true, None) => format!("the deploy may delete `{name}` ({}) with its data", step.type_name),
+        (true, Some(it)) => format!("the handler of `{name}` may delete data of its {}", it.target_type),
+        (false, _) => format!("the handler of `{name}` may empty a resource that has moved"),
+    };
+    let keep = if offered.iter().any(|it| it.leaves(names.key) && it.from.logical_id == *id) {
+        "keep the resource with `--moves auto`, or "
+    } else if step.operation == Operation::Delete {
+        "if it has a new logical id, list that in a mapping file (`--moves FILE`); otherwise "
     } else {
-        (
-            format!("the handler of `{name}` may empty a resource that has moved"),
-            "move it along with `--moves auto`",
-        )
+        ""
     };
     Error::new(Code::DataLossRefused, message)
-        .hint(format!("{first}, or allow the loss with `--allow-data-loss {name}`"))
+        .hint(format!("{keep}allow the loss with `--allow-data-loss {name}`"))
         .detail("stack", names.key.stack.as_str())
         .detail("region", names.key.region.as_str())
         .detail("logicalId", id.as_str())

@@ -126,7 +126,8 @@ pub fn idle_commit(stack: &UnplannedStack, planned: &Planned) -> Result<Option<(
     let is_kept = stack.stack.inputs.documents().all(|(path, _)| plan.kept.iter().any(|kept| kept == path));
     let is_current = stack.records().all(|(_, record)| record.version() == CURRENT_VERSION);
     let is_settled = settling_resources(&stack.record).is_empty();
-    let has_work = plan.has_steps() || plan.publishes || plan.proxy.is_some();
+    let has_work =
+        plan.has_steps() || plan.publishes || plan.proxy.is_some() || stack.stack.inputs.config.is_former;
     if has_work || !(is_kept && is_current && is_settled && stack.is_idle(planned)) {
         return Ok(None);
     }

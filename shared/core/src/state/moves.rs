@@ -20,13 +20,14 @@ const FORMER_STACK: &str = "formerStack";
 #[serde(rename_all = "camelCase")]
 pub struct Place {
     pub stack: StackName,
-    /// In a nested stack, the path of that stack comes first.
+    /// In a nested stack, the path of that stack comes first. It is empty where a mapping file names a whole stack.
     pub logical_id: String,
 }
 
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.stack, self.logical_id)
+        let dot = if self.logical_id.is_empty() { "" } else { "." };
+        write!(f, "{}{dot}{}", self.stack, self.logical_id)
     }
 }
 

@@ -37,6 +37,7 @@ pub struct PendingDelete {
 
 /// What cdkd remembers of a stack between deploys (the field `deploy`).
 #[derive(Clone, Debug, Default, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub struct Deploy {
     /// The `AWS::StackId`, which the first `begin` creates (rule T11).
     pub stack_id: String,
@@ -56,6 +57,8 @@ pub struct Deploy {
     pub has_accepted_changes: bool,
     /// The generated names of resources that were deleted by hand, by logical id and type. The next deploy gives them again.
     pub former_names: Map<String, Value>,
+    /// Whether the resources have moved to other stacks, so that the record is deleted once it is empty.
+    pub is_dissolving: bool,
 }
 
 impl Record {
@@ -323,6 +326,7 @@ impl Record {
             built_on: object("builtOn"),
             former_names: object("formerNames"),
             has_accepted_changes: flag("acceptedChanges"),
+            is_dissolving: flag("dissolving"),
         })
     }
 
@@ -346,6 +350,7 @@ impl Record {
         for (name, is_set) in [
             ("terminationProtection", deploy.termination_protection),
             ("acceptedChanges", deploy.has_accepted_changes),
+            ("dissolving", deploy.is_dissolving),
         ] {
             if is_set {
                 fields.insert(name.into(), json!(true));

@@ -5,21 +5,27 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{Move, Mover, MovingStack, describe};
+use super::{Membership, Move, Mover, MovingStack, describe};
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
-use crate::plan::{self, Recorded, RequiredChange, identity};
+use crate::plan::{self, Plan, Recorded, RequiredChange, identity, snapshots};
 use crate::references::exports::{self, OutputRows};
 use crate::references::imported::Imported;
-use crate::resource_types::holds_data;
+use crate::resource_types::{companion, holds_data, snapshot};
 use crate::run::resolve::UnplannedStack;
-use crate::schema::{self, changed};
+use crate::schema::{self, PropertyPath, changed};
 use crate::state::tree::{key_of, parts};
 use crate::state::{Place, Row};
 use crate::template::ValueSources;
 
 /// What a stack and its nested stacks would publish.
 type Listings = Vec<(RecordKey, OutputRows)>;
+
+/// A row that the templates do not have any more, with its stack and its id.
+type Leaver<'m> = (&'m MovingStack, &'m str, &'m Row);
+
+/// An id that the templates have and the record does not, with its stack.
+type Vacancy<'m> = (&'m MovingStack, &'m str);
 
 /// A resource that a deploy would create.
 #[derive(Clone, Debug)]
@@ -58,28 +64,61 @@ impl Ambiguity {
 /// How alike two resources are. The stronger kinds come first, and decide first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Likeness {
+    /// The stack is renamed as a whole, and both have the same id, whatever else differs.
+    InRenamedStack,
     /// The template gives both the same name in AWS, whatever else differs.
     SameName,
     SameId,
     Equal,
     /// CDK writes construct paths into tags, and stacks have tags of their own.
     EqualButForTags,
+    /// Both are companions that work on the same resource.
+    SameTarget,
+}
+
+/// How far a resource would move. Of resources that are equally alike, the nearest decide first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Distance {
+    WithinTemplate,
+    WithinStack,
+    BetweenStacks,
 }
 
 struct Pair<'m> {
-    likeness: Likeness,
+    rank: (Likeness, Distance),
     found: Move,
     source: &'m MovingStack,
     obstacle: Option<String>,
 }
 
 impl Mover {
-    /// Whether a resource disappears while one of its type appears. Otherwise nothing has to be evaluated.
+    /// Whether a resource that may move disappears while one of its type appears. Otherwise nothing has to be evaluated.
     pub fn has_candidates(&self) -> bool {
-        let leaving = self.leaving_types();
-        self.stacks.iter().any(|stack| {
-            stack.wanted.keys().any(|id| stack.vacancy(id).is_some_and(|it| leaving.contains(it)))
+        self.has_vacancy_for(|type_name| {
+            snapshot(type_name).is_none_or(|it| it.source_type.is_some()) || self.renames_stacks()
         })
+    }
+
+    /// Whether [`Self::move_snapshots`] may find anything.
+    pub fn has_snapshot_candidates(&self) -> bool {
+        self.has_vacancy_for(|type_name| snapshot(type_name).is_some_and(|it| it.source_type.is_some()))
+    }
+
+    fn renames_stacks(&self) -> bool {
+        self.stacks.iter().any(|stack| stack.successor.is_some())
+    }
+
+    fn has_vacancy_for(&self, counts: impl Fn(&str) -> bool) -> bool {
+        let is_asked = self.is_auto
+            || self.renames_stacks()
+            || self.stacks.iter().any(|it| it.record.has_unfinished_moves());
+        let leaving = self.leaving_types();
+        let is_candidate = |type_name: &str| leaving.contains(type_name) && counts(type_name);
+        is_asked
+            && self
+                .stacks
+                .iter()
+                .any(|stack| stack.wanted.keys().any(|id| stack.vacancy(id).is_some_and(is_candidate)))
     }
 
     fn leaving_types(&self) -> BTreeSet<String> {
@@ -116,34 +155,67 @@ impl Mover {
     /// Moves each resource that is equal to exactly one of the `newcomers`, if that is equal to no other. Returns whether there
     /// were any. Then the stacks have to be evaluated again.
     pub fn move_equal(&mut self, newcomers: &[Newcomer]) -> bool {
-        let mut pairs = self.pairs(newcomers);
-        let (mut moves, mut ambiguities, mut blocked) = (Vec::new(), Vec::new(), Vec::new());
-        while let Some(strongest) = pairs.iter().map(|pair| pair.likeness).min() {
-            let (now, later): (Vec<_>, Vec<_>) =
-                pairs.into_iter().partition(|pair| pair.likeness == strongest);
-            let meet = |a: &Move, b: &Move| a.region == b.region && (a.from == b.from || a.to == b.to);
-            for pair in &now {
-                if now.iter().filter(|other| meet(&pair.found, &other.found)).count() == 1 {
-                    match &pair.obstacle {
-                        Some(why) => blocked.push((pair.found.clone(), why.clone())),
-                        None => moves.push(pair.found.clone()),
-                    }
-                } else {
-                    note(&mut ambiguities, pair);
-                }
-            }
-            pairs = later
-                .into_iter()
-                .filter(|pair| now.iter().all(|other| !meet(&pair.found, &other.found)))
-                .collect();
-        }
+        let (moves, ambiguities, blocked) =
+            choose(self.pairs(newcomers, |from, to, likeness| self.may_move(from, to, likeness)));
         (self.ambiguities, self.blocked) = (ambiguities, blocked);
         let has_moved = !moves.is_empty();
         self.make(moves);
         has_moved
     }
 
-    fn pairs(&self, newcomers: &[Newcomer]) -> Vec<Pair<'_>> {
+    /// Moves the snapshots that still show their sources after `plans`, because AWS would refuse a second one. Returns whether
+    /// there were any.
+    pub fn move_snapshots(&mut self, newcomers: &[Newcomer], plans: &[Plan]) -> bool {
+        let is_current = |(_, _, row): Leaver<'_>, (target, _): Vacancy<'_>, _| {
+            let plan = plans.iter().find(|plan| plan.key == target.key);
+            // If the row does not tell what it has captured, only a move of something else explains its new logical id.
+            (snapshots::knows_source(row) || !self.moves.is_empty())
+                && plan.is_some_and(|plan| snapshots::is_current(row, &target.record, plan))
+        };
+        let (moves, ..) = choose(self.pairs(newcomers, is_current));
+        let has_moved = !moves.is_empty();
+        self.make(moves);
+        has_moved
+    }
+
+    /// Whether a resource may move to an alike one although no mapping file lists it.
+    fn may_move(
+        &self,
+        (source, id, row): Leaver<'_>,
+        (target, new): Vacancy<'_>,
+        likeness: Likeness,
+    ) -> bool {
+        if likeness == Likeness::InRenamedStack {
+            return true;
+        }
+        if snapshot(row.resource_type()).is_some()
+            || source.pinned.contains(id)
+            || target.pinned.contains(new)
+        {
+            return false;
+        }
+        let is_in_stage =
+            matches!(source.membership, Membership::App(_)) && source.membership == target.membership;
+        if self.is_auto && is_in_stage || source.successor.as_ref() == Some(&target.key.stack) {
+            return true;
+        }
+        // A setting of a resource goes where that has gone, if it cannot exist twice or cannot stay.
+        let is_bound = likeness == Likeness::SameName
+            || companion(row.resource_type()).is_some()
+            || source.membership == Membership::Former;
+        let has_moved = |need: &str| {
+            let mut moves = self.moves.iter().filter(|it| it.leaves(&source.key) && it.enters(&target.key));
+            // A rename within a stack has changed the dependencies on record too.
+            moves.any(|it| it.from.logical_id == need || !it.crosses() && it.to.logical_id == need)
+        };
+        is_bound && !holds_data(row.resource_type()) && row.view().dependencies().any(has_moved)
+    }
+
+    fn pairs(
+        &self,
+        newcomers: &[Newcomer],
+        counts: impl Fn(Leaver<'_>, Vacancy<'_>, Likeness) -> bool,
+    ) -> Vec<Pair<'_>> {
         let mut pairs = Vec::new();
         for source in &self.stacks {
             for (id, row) in source.leavers() {
@@ -153,10 +225,16 @@ impl Mover {
                         .iter()
                         .find(|it| it.key == new.key && it.vacancy(&new.id) == Some(row.resource_type()));
                     if let Some(target) = target
-                        && let Some(likeness) = likeness((id, &row), new)
+                        && let Some(likeness) = likeness((source, id, &row), new)
+                        && counts((source, id, &row), (target, &new.id), likeness)
                     {
+                        let distance = match (source.key == target.key, parts(id).0 == parts(&new.id).0) {
+                            (true, true) => Distance::WithinTemplate,
+                            (true, false) => Distance::WithinStack,
+                            (false, _) => Distance::BetweenStacks,
+                        };
                         pairs.push(Pair {
-                            likeness,
+                            rank: (likeness, distance),
                             found: describe((source, id), (target, &new.id), &row),
                             source,
                             obstacle: self.obstacle((source, id), &row, target),
@@ -167,6 +245,30 @@ impl Mover {
         }
         pairs
     }
+}
+
+/// Returns the moves that have no rival of the same rank, what is ambiguous, and the moves that something prevents.
+fn choose(mut pairs: Vec<Pair<'_>>) -> (Vec<Move>, Vec<Ambiguity>, Vec<(Move, String)>) {
+    let (mut moves, mut ambiguities, mut blocked) = (Vec::new(), Vec::new(), Vec::new());
+    while let Some(strongest) = pairs.iter().map(|pair| pair.rank).min() {
+        let (now, later): (Vec<_>, Vec<_>) = pairs.into_iter().partition(|pair| pair.rank == strongest);
+        let meet = |a: &Move, b: &Move| a.region == b.region && (a.from == b.from || a.to == b.to);
+        for pair in &now {
+            if now.iter().filter(|other| meet(&pair.found, &other.found)).count() == 1 {
+                match &pair.obstacle {
+                    Some(why) => blocked.push((pair.found.clone(), why.clone())),
+                    None => moves.push(pair.found.clone()),
+                }
+            } else {
+                note(&mut ambiguities, pair);
+            }
+        }
+        pairs = later
+            .into_iter()
+            .filter(|pair| now.iter().all(|other| !meet(&pair.found, &other.found)))
+            .collect();
+    }
+    (moves, ambiguities, blocked)
 }
 
 fn note(ambiguities: &mut Vec<Ambiguity>, Pair { found, source, .. }: &Pair<'_>) {
@@ -185,7 +287,7 @@ fn note(ambiguities: &mut Vec<Ambiguity>, Pair { found, source, .. }: &Pair<'_>)
     }
 }
 
-fn likeness((id, row): (&str, &Row), new: &Newcomer) -> Option<Likeness> {
+fn likeness((source, id, row): Leaver<'_>, new: &Newcomer) -> Option<Likeness> {
     let (type_name, before) = (row.resource_type(), row.properties());
     let (provisioner, schema) = plan::provisioner(type_name).ok()?;
     if matches!(plan::verdict(provisioner, &schema, &before, &new.desired), RequiredChange::Replace { .. }) {
@@ -194,8 +296,15 @@ fn likeness((id, row): (&str, &Row), new: &Newcomer) -> Option<Likeness> {
     let things = |properties: &Value| {
         identity::described(type_name, properties).into_iter().map(|it| it.thing).collect::<BTreeSet<_>>()
     };
+    if id == new.id && source.successor.as_ref() == Some(&new.key.stack) {
+        return Some(Likeness::InRenamedStack);
+    }
     let named = things(&before);
-    if !named.is_empty() && named == things(&new.desired) {
+    // A name that no update can change is the same by now, and so is the parent in which it is unique.
+    let has_fixed_name = before["Name"].is_string()
+        && schema.create_only.contains(&PropertyPath::new(["Name"]))
+        || !plan::fixed_identity(&schema, &before, &new.desired).is_empty();
+    if has_fixed_name || !named.is_empty() && named == things(&new.desired) {
         return Some(Likeness::SameName);
     }
     // Each stack has its own copy of a handler, and another handler is no change of a custom resource.
@@ -204,6 +313,9 @@ fn likeness((id, row): (&str, &Row), new: &Newcomer) -> Option<Likeness> {
     match differing.as_slice() {
         [] if parts(id).1 == parts(&new.id).1 => Some(Likeness::SameId),
         [] => Some(Likeness::Equal),
+        _ if companion(type_name).is_some_and(|it| it.has_same_target(&before, &new.desired)) => {
+            Some(Likeness::SameTarget)
+        }
         [only] => schema
             .tagging
             .filter(|it| it.property.segments() == [only.as_str()])

@@ -5,21 +5,30 @@
 
 pub mod changes;
 mod equal;
+mod former;
+pub mod mapping;
 mod requested;
 #[cfg(test)]
 mod tests;
+mod unmade;
+
+use std::collections::BTreeSet;
 
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
 pub use self::equal::{Ambiguity, Newcomer};
+use self::mapping::Mapping;
+pub use self::unmade::UnmadeEntries;
 use super::resolve::UnplannedStack;
+use crate::assembly::metadata::DO_NOT_REFACTOR;
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, Region, StackName};
 use crate::plan::{Operation, Plan, identity, is_wanted_in, single_resource_stack};
 use crate::resource_types::holds_data;
-use crate::state::tree::{NESTED, ancestors};
+use crate::state::tree::{self, NESTED, ancestors};
 use crate::state::{Place, Record, Row};
+use crate::template::Template;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -75,9 +84,25 @@ fn refused(from: &Place, to: &Place, why: &str) -> Error {
     Error::new(Code::CannotMove, format!("`{from}` cannot move to `{to}`, because {why}"))
 }
 
+/// Why a stack is in the run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Membership {
+    /// The app has it, in this stage.
+    App(String),
+    /// It is deployed with the template of its last deploy.
+    Repeated,
+    /// The app [no longer has it](former).
+    Former,
+}
+
 #[derive(Clone, Debug)]
 struct MovingStack {
     key: RecordKey,
+    membership: Membership,
+    /// The new name of a stack that a mapping file renames as a whole.
+    successor: Option<StackName>,
+    /// The old and new ids of the resources that move only if a mapping file says so.
+    pinned: BTreeSet<String>,
     record: Record,
     /// The types of the resources that the templates have, by their ids.
     wanted: IndexMap<String, String>,
@@ -109,8 +134,11 @@ impl MovingStack {
 #[derive(Clone, Debug)]
 pub struct Mover {
     stacks: Vec<MovingStack>,
-    /// The records of stacks outside of the run that take part in unfinished moves.
+    /// The records of stacks outside of the run that take part in unfinished or listed moves.
     partners: Vec<(RecordKey, Record)>,
+    mappings: Vec<(Mapping, Region)>,
+    /// Whether equal resources move although no mapping file lists them.
+    pub is_auto: bool,
     pub moves: Vec<Move>,
     /// What the last round could not decide.
     pub ambiguities: Vec<Ambiguity>,
@@ -127,8 +155,20 @@ impl Mover {
             let wanted = ids
                 .filter_map(|id| tree.resource(&id).map(|(_, it)| it.type_name.clone()).map(|it| (id, it)));
             let nested = tree.stacks().map(|(path, it)| (path.to_owned(), it.pseudo.stack_id.clone()));
+            let templates = tree.stacks().map(|(path, it)| (path, &*it.template));
+            let templates =
+                templates.chain(stack.deployed.templates.iter().map(|(path, it)| (path.as_str(), it)));
+            let config = &stack.stack.inputs.config;
+            let membership = match (config.is_former, config.repeats.is_empty()) {
+                (true, _) => Membership::Former,
+                (false, true) => Membership::App(config.stage.clone()),
+                (false, false) => Membership::Repeated,
+            };
             Ok(MovingStack {
                 key: stack.key().clone(),
+                membership,
+                successor: None,
+                pinned: templates.flat_map(pinned).chain(config.do_not_refactor.iter().cloned()).collect(),
                 record: stack.record.clone(),
                 wanted: wanted.collect(),
                 nested: nested.collect(),
@@ -139,6 +179,8 @@ impl Mover {
         let mut mover = Self {
             stacks,
             partners: Vec::new(),
+            mappings: Vec::new(),
+            is_auto: false,
             moves: Vec::new(),
             ambiguities: Vec::new(),
             blocked: Vec::new(),
@@ -148,7 +190,8 @@ impl Mover {
         Ok(mover)
     }
 
-    /// Returns the stacks outside of the run for which a resource has left, or from which one has come that may move on.
+    /// Returns the stacks outside of the run for which a resource has left, from which one has come that may move on, or
+    /// that a mapping file names together with a stack of the run.
     pub fn partners(&self) -> Vec<RecordKey> {
         let of = |stack: &MovingStack| {
             let names: Vec<_> = stack.leavers().filter_map(|(_, row)| row.view().former_stack()).collect();
@@ -158,7 +201,15 @@ impl Mover {
                 .chain(stack.record.departures().into_iter().map(|(_, to)| to.stack))
                 .map(move |name| RecordKey::new(name, region.clone()))
         };
-        let keys: std::collections::BTreeSet<RecordKey> = self.stacks.iter().flat_map(of).collect();
+        let mut keys: BTreeSet<RecordKey> = self.stacks.iter().flat_map(of).collect();
+        for (mapping, region) in &self.mappings {
+            for entry in mapping.own.iter().chain(mapping.foreign.iter().map(|(entry, _)| entry)) {
+                let places = [&entry.from, &entry.to];
+                if places.iter().any(|place| self.stack(region, place).is_some()) {
+                    keys.extend(places.map(|place| RecordKey::new(place.stack.clone(), region.clone())));
+                }
+            }
+        }
         keys.into_iter().filter(|key| self.stacks.iter().all(|stack| stack.key != *key)).collect()
     }
 
@@ -208,9 +259,7 @@ impl Mover {
             errors.extend(strays.filter_map(|(id, row)| {
                 let (from, to) = (stack.place(id), row.view().destination()?);
                 let hint = format!(
-                    "finish the move with `cdkdctl deploy {} {} --moves auto`, {}",
-                    from.stack,
-                    to.stack,
+                    "deploy it together with its new stack, and list its move with `--moves FILE`, {}",
                     let_go(&from)
                 );
                 Some(
@@ -222,6 +271,7 @@ impl Mover {
                 )
             }));
         }
+        errors.extend(self.refusals_of_former_stacks(allowed));
         errors
     }
 
@@ -307,6 +357,12 @@ impl Mover {
         }
         self.find_strays();
     }
+}
+
+/// Returns the ids of the resources that the template at a path excludes from moves.
+fn pinned((path, template): (&str, &Template)) -> Vec<String> {
+    let marked = template.resources.iter().filter(|(_, resource)| resource.metadata[DO_NOT_REFACTOR] == true);
+    marked.map(|(logical_id, _)| tree::id(path, logical_id)).collect()
 }
 
 /// Whether a row is known to be true.

@@ -1,89 +1,118 @@
-//! Checks the moves that an input lists.
+//! Makes the moves that mapping files list.
 
-use super::{Move, Mover, describe, refused};
-use crate::error::{Code, Error, Result, nearest};
+use std::collections::BTreeSet;
+
+use super::mapping::{Entry, Mapping};
+use super::{Membership, Move, Mover, MovingStack, describe, refused};
+use crate::error::{Result, nearest};
 use crate::input::moves::MoveResources;
 use crate::name::{Account, Region};
-use crate::state::Place;
+use crate::resource_types::snapshot;
+use crate::state::tree::{NESTED, is_inside, parts};
+use crate::state::{Place, Row};
 
 impl Mover {
-    /// Makes the moves that an input lists. One that is made already, or that is about other stacks, does nothing, so that a
-    /// pipeline can keep its file.
+    /// Takes what an input asks for. The [partners](Self::partners) then include the stacks that its mapping files name.
+    ///
+    /// # Errors
+    /// Returns `InvalidInput` for an entry that names no place.
+    pub fn take_input(&mut self, wanted: &MoveResources, account: &Account) -> Result<()> {
+        self.is_auto = wanted.auto;
+        let regions: BTreeSet<Region> = self.stacks.iter().map(|it| it.key.region.clone()).collect();
+        for region in regions {
+            self.mappings.push((Mapping::new(wanted, account, &region)?, region));
+        }
+        Ok(())
+    }
+
+    /// Moves the listed resources that the templates no longer have. [`Self::account_for_entries`] looks after the other entries.
     ///
     /// # Errors
     /// Returns `CannotMove` for a move that cannot be made. The deploy would otherwise delete the resource.
-    pub fn request(&mut self, wanted: &MoveResources, account: &Account) -> Result<()> {
-        let regions: std::collections::BTreeSet<Region> =
-            self.stacks.iter().map(|it| it.key.region.clone()).collect();
-        let mut moves: Vec<Move> = Vec::new();
-        for environment in wanted
-            .environments
-            .iter()
-            .filter(|it| it.account.as_ref().is_none_or(|it| it == account.as_str()))
-        {
-            let is_meant =
-                |region: &&Region| environment.region.as_ref().is_none_or(|it| it == region.as_str());
-            for (from, to) in &environment.resources {
-                let (from, to) = (place(from)?, place(to)?);
-                for region in regions.iter().filter(is_meant) {
-                    let Some(new) = self.requested(region, &from, &to)?.filter(|new| !moves.contains(new))
-                    else {
-                        continue;
-                    };
-                    if moves
-                        .iter()
-                        .any(|it| it.region == new.region && (it.from == new.from || it.to == new.to))
-                    {
-                        return Err(refused(&from, &to, "another move has one of these places")
+    pub fn move_listed(&mut self) -> Result<()> {
+        let (mut moves, mut successors): (Vec<Move>, _) = Default::default();
+        for (mapping, region) in &self.mappings {
+            for entry in &mapping.own {
+                let to = self.destination(mapping, region, entry);
+                let Some(source) = self.stack(region, &entry.from) else { continue };
+                if entry.renames_stack() {
+                    let is_rename =
+                        source.membership == Membership::Former && self.stack(region, &to).is_some();
+                    Vec::extend(&mut successors, is_rename.then(|| (source.key.clone(), to.stack)));
+                    continue;
+                }
+                let is_listed = |id: &str| mapping.own.iter().any(|it| it.from == source.place(id));
+                for new in self.listed(source, &entry.from.logical_id, &to, is_listed)? {
+                    let meets =
+                        |it: &Move| it.region == new.region && (it.from == new.from || it.to == new.to);
+                    if moves.iter().any(|it| meets(it) && *it != new) {
+                        return Err(refused(&new.from, &new.to, "another move has one of these places")
                             .hint("name each place once"));
                     }
-                    moves.push(new);
+                    moves.extend((!moves.contains(&new)).then_some(new));
                 }
             }
+        }
+        for (key, name) in successors {
+            self.stacks
+                .iter_mut()
+                .filter(|it| it.key == key)
+                .for_each(|it| it.successor = Some(name.clone()));
         }
         self.make(moves);
         Ok(())
     }
 
-    fn requested(&self, region: &Region, from: &Place, to: &Place) -> Result<Option<Move>> {
-        let (source, target) = (self.stack(region, from), self.stack(region, to));
-        let refuse = |why: &str, hint: String| Err(refused(from, to, why).hint(hint));
-        let both = || format!("deploy `{}` and `{}` in one run", from.stack, to.stack);
-        let vacancy = target.and_then(|target| target.vacancy(&to.logical_id));
-        let Some((source, row)) =
-            source.and_then(|source| Some((source, source.record.row(&from.logical_id)?)))
-        else {
-            let Some(type_name) = vacancy else { return Ok(None) };
-            let Some(source) = source else {
-                return refuse(&format!("the run has no stack `{}`", from.stack), both());
-            };
-            // In a new environment nothing has to move. But the id may also be misspelt.
-            let alike: Vec<&str> = source
-                .leavers()
-                .filter(|(_, row)| row.resource_type() == type_name)
-                .map(|(id, _)| id)
-                .collect();
-            return match nearest(&from.logical_id, alike.iter().copied()).or(alike.first().copied()) {
-                Some(near) => refuse("no such resource is deployed", format!("did you mean `{near}`?")),
-                None => Ok(None),
-            };
+    pub(super) fn destination(&self, mapping: &Mapping, region: &Region, entry: &Entry) -> Place {
+        mapping.destination(entry, |place| {
+            self.stack(region, place).is_some_and(|it| {
+                it.wanted.contains_key(&place.logical_id)
+                    || place.logical_id.is_empty() && !it.wanted.is_empty()
+            })
+        })
+    }
+
+    /// Returns the moves for one entry. A nested stack stands for the resources in it that the new one has too, unless they
+    /// are listed themselves.
+    fn listed(
+        &self,
+        source: &MovingStack,
+        id: &str,
+        to: &Place,
+        is_listed: impl Fn(&str) -> bool,
+    ) -> Result<Vec<Move>> {
+        let Some((_, row)) = source.leavers().find(|(leaver, _)| *leaver == id) else {
+            return Ok(Vec::new());
         };
-        if source.wanted.contains_key(&from.logical_id) {
-            if vacancy.is_none() {
-                return Ok(None);
-            }
-            return refuse(
-                "the template still has the old id",
-                "move it first, and use that id again with the next deploy".to_owned(),
-            );
+        // Only the plan can tell whether a snapshot that gets another logical id is still up to date.
+        if snapshot(row.resource_type()).is_some() && parts(id).1 != parts(&to.logical_id).1 {
+            return Ok(Vec::new());
         }
-        let Some(target) = target else {
-            return refuse(&format!("the run has no stack `{}` in {region}", to.stack), both());
+        if row.resource_type() != NESTED {
+            return Ok(vec![self.checked(source, (id, &row), to)?]);
+        }
+        let Some(target) =
+            self.stack(&source.key.region, to).filter(|it| it.nested.contains_key(&to.logical_id))
+        else {
+            return Err(refused(&source.place(id), to, "no template of the run has such a nested stack")
+                .hint("write the new logical id, or move the resources in it"));
         };
-        let why = match vacancy {
-            Some(type_name) if type_name == row.resource_type() => {
-                self.obstacle((source, &from.logical_id), &row, target)
-            }
+        let inside =
+            source.leavers().filter(|(inner, row)| is_inside(inner, id) && row.resource_type() != NESTED);
+        let pairs = inside.filter(|(inner, _)| !is_listed(inner)).filter_map(|(inner, row)| {
+            let new = format!("{}{}", to.logical_id, inner.strip_prefix(id)?);
+            target.wanted.contains_key(&new).then(|| (inner, row, target.place(&new)))
+        });
+        pairs.map(|(inner, row, new)| self.checked(source, (inner, &row), &new)).collect()
+    }
+
+    fn checked(&self, source: &MovingStack, (id, row): (&str, &Row), to: &Place) -> Result<Move> {
+        let (from, region) = (source.place(id), &source.key.region);
+        let Some(target) = self.stack(region, to) else {
+            return Err(not_in_run(&from, to, (to, region)));
+        };
+        let why = match target.vacancy(&to.logical_id) {
+            Some(type_name) if type_name == row.resource_type() => self.obstacle((source, id), row, target),
             Some(type_name) => Some(format!("it is a {}, and not a {type_name}", row.resource_type())),
             None if target.wanted.contains_key(&to.logical_id) => {
                 Some("another resource is deployed there".to_owned())
@@ -94,22 +123,17 @@ impl Mover {
                     || "write the new logical id".to_owned(),
                     |near| format!("did you mean `{near}`?"),
                 );
-                return refuse("the template has no such resource", hint);
+                return Err(refused(&from, to, "the template has no such resource").hint(hint));
             }
         };
         match why {
-            Some(why) => refuse(&why, "correct the move, or leave it out".to_owned()),
-            None => Ok(Some(describe((source, &from.logical_id), (target, &to.logical_id), &row))),
+            Some(why) => Err(refused(&from, to, &why).hint("correct the move, or leave it out")),
+            None => Ok(describe((source, id), (target, &to.logical_id), row)),
         }
     }
 }
 
-fn place(text: &str) -> Result<Place> {
-    let parsed = text
-        .split_once('.')
-        .and_then(|(stack, id)| Some(Place { stack: stack.parse().ok()?, logical_id: id.to_owned() }));
-    parsed.ok_or_else(|| {
-        Error::new(Code::InvalidInput, format!("a move names `{text}`, which is not of the form `Stack.LogicalId`"))
-            .hint("write the name of the stack, a dot, and the logical id; in a nested stack, `Stack.Nested~LogicalId`")
-    })
+pub(super) fn not_in_run(from: &Place, to: &Place, (missing, region): (&Place, &Region)) -> crate::Error {
+    refused(from, to, &format!("the run has no stack `{}` in {region}", missing.stack))
+        .hint(format!("deploy `{}` and `{}` in one run", from.stack, to.stack))
 }

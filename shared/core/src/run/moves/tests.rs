@@ -40,16 +40,51 @@ fn stack(name: &str, deployed: &Value, wanted: &Value) -> UnplannedStack {
     UnplannedStack::new(bound, found, DeployedTemplates::default(), (&account(), "run"))
 }
 
-fn auto(stacks: &[UnplannedStack]) -> Mover {
-    let mut mover = Mover::new(stacks).unwrap();
+fn in_stage(mut stack: UnplannedStack, stage: &str) -> UnplannedStack {
+    stage.clone_into(&mut stack.stack.inputs.config.stage);
+    stack
+}
+
+/// Returns a stack that the app no longer has.
+fn former(name: &str, deployed: &Value) -> UnplannedStack {
+    let mut stack = stack(name, deployed, &json!({}));
+    stack.stack.inputs.config.is_former = true;
+    stack
+}
+
+/// Decides the moves as `resolve` does.
+fn decide(stacks: &mut [UnplannedStack], wanted: Value) -> Result<Mover> {
+    let mut mover = Mover::new(stacks)?;
+    mover.take_input(&serde_json::from_value(wanted).unwrap(), &account())?;
+    mover.move_listed()?;
+    let found: Vec<Record> = stacks.iter().map(|it| it.record.clone()).collect();
     while mover.has_candidates() {
         let newcomers: Vec<_> =
             stacks.iter().flat_map(|it| mover.evaluate(it, &Imported::default()).unwrap().0).collect();
-        if !mover.move_equal(&newcomers) {
+        if mover.move_equal(&newcomers) {
+            continue;
+        }
+        stacks.iter_mut().zip(mover.records()).for_each(|(stack, record)| stack.record = record.clone());
+        if !mover.move_snapshots(&newcomers, &stacks.iter().map(plan).collect::<Vec<_>>()) {
             break;
         }
     }
-    mover
+    stacks.iter_mut().zip(found).for_each(|(stack, record)| stack.record = record);
+    Ok(mover)
+}
+
+fn auto(stacks: &mut [UnplannedStack]) -> Mover {
+    decide(stacks, json!("auto")).unwrap()
+}
+
+/// Returns the moves that an input makes and what it says about its other entries, or else why it is refused.
+fn outcome(stacks: &mut [UnplannedStack], wanted: Value) -> String {
+    let decided = decide(stacks, wanted).and_then(|mover| {
+        let notes = mover.account_for_entries(&account())?.notes.into_values().flatten();
+        Error::all(mover.refusals(&[]))?;
+        Ok(told(&mover).into_iter().chain(notes).collect::<Vec<_>>().join("; "))
+    });
+    decided.unwrap_or_else(|error| format!("refused: {error}"))
 }
 
 fn told(mover: &Mover) -> Vec<String> {
@@ -68,7 +103,7 @@ fn p33_equal_resources_move_with_those_that_refer_to_them() {
     let wanted = json!({"New": queue(1), "Told": topic(json!({"Ref": "New"})), "Differs": queue(4)});
     let mut stacks =
         [stack("Api", &deployed, &wanted), stack("Data", &json!({}), &json!({"Comes": queue(2)}))];
-    let mover = auto(&stacks);
+    let mover = auto(&mut stacks);
     assert_eq!(told(&mover), ["Api.Old Api.New", "Api.Leaves Data.Comes", "Api.News Api.Told"]);
     stacks.iter_mut().zip(mover.records()).for_each(|(stack, record)| stack.record = record.clone());
     let harmful = |it: &&crate::plan::Step| {
@@ -83,9 +118,9 @@ fn p33_equal_resources_move_with_those_that_refer_to_them() {
 
 #[test]
 fn p33_ambiguity_is_never_guessed() {
-    let stacks =
+    let mut stacks =
         [stack("Api", &json!({"A": queue(1), "B": queue(1)}), &json!({"C": queue(1), "D": queue(1)}))];
-    let mover = auto(&stacks);
+    let mover = auto(&mut stacks);
     assert_eq!((told(&mover).len(), mover.ambiguities.len()), (0, 1));
     let refusal = mover.refusals(&["Api.A".to_owned()]).remove(0);
     assert_eq!(
@@ -96,32 +131,178 @@ fn p33_ambiguity_is_never_guessed() {
 }
 
 #[test]
-fn p33_a_listed_move_is_made_or_refused() {
+fn p33_a_listed_move_is_made_or_shown_or_refused() {
     let topic = json!({"Type": "AWS::SNS::Topic"});
-    let stacks = [stack(
-        "Api",
-        &json!({"Old": queue(1), "Stays": queue(2)}),
-        &json!({"New": queue(5), "Stays": queue(2), "Topic": topic}),
-    )];
-    let request = |from: &str, to: &str| {
-        let file = json!({"environments": [{"account": "123456789012", "region": "us-east-1", "resources": {from: to}}]});
-        let mut mover = Mover::new(&stacks).unwrap();
-        mover
-            .request(&serde_json::from_value(file).unwrap(), &account())
-            .map_or_else(|error| error.to_string(), |()| told(&mover).concat())
-    };
-    assert_eq!(request("Api.Old", "Api.New"), "Api.Old Api.New");
-    assert_eq!(request("Api.Earlier", "Api.Stays"), "", "a move that is made already does nothing");
-    for (from, to, why) in [
-        ("Api.Olt", "Api.New", "did you mean `Old`?"),
-        ("Api.Old", "Api.Neww", "did you mean `New`?"),
-        ("Api.Old", "Api.Topic", "not a AWS::SNS::Topic"),
-        ("Api.Old", "Api.Stays", "another resource is deployed there"),
-        ("Api.Stays", "Api.New", "still has the old id"),
-        ("Api.Old", "Data.New", "no stack `Data`"),
-        ("Old", "New", "`Stack.LogicalId`"),
+    let deployed = json!({"Old1A2B3C4D": queue(1), "Stays": queue(2), "Also": queue(3)});
+    let wanted = json!({"New": queue(5), "Stays": queue(2), "Also": queue(3), "Topic": topic});
+    let mut stacks = [stack("Api", &deployed, &wanted)];
+    for (resources, expected) in [
+        (json!({"Api.Old1A2B3C4D": "Api.New"}), "Api.Old1A2B3C4D Api.New"),
+        (
+            json!({"Api.Old1A2B3C4D": "Api.Between", "Api.Between": "Api.New"}),
+            "Api.Old1A2B3C4D Api.New; these listed moves are done",
+        ),
+        (
+            json!({"Api.Earlier": "Api.Stays"}),
+            "these listed moves are done already: `Api.Earlier` to `Api.Stays`",
+        ),
+        (json!({"Api.Stays": "Api.Away", "Api.Away": "Api.Stays"}), "these listed moves are done already"),
+        (json!({"Api.Earlier": "Api.Topic"}), "these listed moves have nothing to move"),
+        (json!({"Web.A": "Web.B"}), "these listed moves are for stacks outside of this run"),
     ] {
-        assert!(request(from, to).contains(why), "{}", request(from, to));
+        let found = outcome(&mut stacks, json!({"resources": resources}));
+        assert!(found.starts_with(expected), "{resources}: {found}");
+    }
+    for (resources, why) in [
+        (json!({"Api.Olt": "Api.New"}), "did you mean `Api.Old1A2B3C4D`?"),
+        (json!({"Api.Old": "Api.Newer"}), "did you mean `Api.Old1A2B3C4D`?"),
+        (json!({"Apo.Old1A2B3C4D": "Api.New"}), "did you mean `Api.Old1A2B3C4D`?"),
+        (json!({"Api.Old1A2B3C4D": "Api.Neww"}), "did you mean `New`?"),
+        (json!({"Api.Old1A2B3C4D": "Api.Topic"}), "not a AWS::SNS::Topic"),
+        (json!({"Api.Old1A2B3C4D": "Api.Stays"}), "another resource is deployed there"),
+        (json!({"Api.Stays": "Api.New"}), "still has the old id"),
+        (json!({"Api.Stays": "Api.Also", "Api.Also": "Api.Stays"}), "to swap two"),
+        (json!({"Api.New": "Api.Old1A2B3C4D"}), "write the old id first"),
+        (json!({"Api.Stays": "Api.Nowhere"}), "write the old id first"),
+        (json!({"Api.Old1A2B3C4D": "Data.New"}), "no stack `Data`"),
+        (json!({"Api.Stays": "Data.New"}), "no stack `Data`"),
+        (json!({"Api": "Data"}), "still has the old stack"),
+        (json!({"Old1A2B3C4D": "New"}), "`Stack.LogicalId`"),
+        (json!({"Api.Old1A2B3C4D": "New"}), "`Stack.LogicalId`"),
+    ] {
+        let found = outcome(&mut stacks, json!({"resources": resources}));
+        assert!(found.starts_with("refused") && found.contains(why), "{resources}: {found}");
+    }
+}
+
+#[test]
+fn p33_a_mapping_for_another_environment_is_reported_and_deletes_nothing() {
+    let mut stacks = [stack("Api", &json!({"Old": queue(1)}), &json!({"New": queue(1)}))];
+    let mut with = |environments: &[(&str, &str, &str)]| {
+        let of = |(account, region, from): &(&str, &str, &str)| json!({"account": account, "region": region, "resources": {*from: "Api.New"}});
+        outcome(&mut stacks, json!({"environments": environments.iter().map(of).collect::<Vec<_>>()}))
+    };
+    let (own, other) = (("123456789012", "US-EAST-1", "Api.Old"), ("210987654321", "us-east-1", "Api.Old"));
+    assert_eq!(with(&[other, own]), "Api.Old Api.New");
+    assert!(
+        with(&[other]).contains("lists that for 210987654321/us-east-1, and this is 123456789012/us-east-1")
+    );
+    assert!(with(&[("123456789012", "eu-west-1", "Api.Old")]).starts_with("refused"));
+    assert_eq!(
+        with(&[("210987654321", "us-east-1", "Api.Other")]),
+        "the mapping file has no move for account 123456789012 in us-east-1"
+    );
+}
+
+#[test]
+fn p33_an_entry_that_counts_as_done_lets_nothing_be_replaced() {
+    let named = |name: &str| json!({"Type": "AWS::SQS::Queue", "Properties": {"QueueName": name}});
+    let deployed = json!({"A": named("a"), "B": named("b")});
+    for (wanted, refusals) in [(deployed.clone(), 0), (json!({"A": named("b"), "B": named("a")}), 1)] {
+        let mut stacks = [stack("Api", &deployed, &wanted)];
+        let mover = decide(&mut stacks, json!({"resources": {"Api.A": "Api.B"}})).unwrap();
+        assert_eq!(mover.account_for_entries(&account()).unwrap().check(&plan(&stacks[0])).len(), refusals);
+    }
+}
+
+#[test]
+fn p33_resources_stay_in_their_stage_and_the_nearest_match_wins() {
+    let (none, old, new) = (json!({}), json!({"Old": queue(1)}), json!({"New": queue(1)}));
+    let apart = || [in_stage(stack("Dev", &none, &old), "dev"), in_stage(stack("Prod", &old, &none), "prod")];
+    assert_eq!(outcome(&mut apart(), json!("auto")), "");
+    assert_eq!(outcome(&mut apart(), json!({"resources": {"Prod.Old": "Dev.Old"}})), "Prod.Old Dev.Old");
+    let mut renamed = [stack("Api", &old, &new), stack("Web", &old, &new)];
+    assert_eq!(outcome(&mut renamed, json!("auto")), "Api.Old Api.New; Web.Old Web.New");
+    let mut moved = [("Dev", "dev"), ("Prod", "prod")].map(|(name, stage)| {
+        [stack(&format!("{name}Api"), &old, &none), stack(&format!("{name}Data"), &none, &new)]
+            .map(|it| in_stage(it, stage))
+    });
+    assert_eq!(
+        outcome(moved.as_flattened_mut(), json!("auto")),
+        "DevApi.Old DevData.New; ProdApi.Old ProdData.New"
+    );
+
+    let mut follower = stack("Other", &old, &none);
+    follower.stack.inputs.config.repeats.insert(String::new(), crate::digest::Digest::of(b""));
+    assert_eq!(outcome(&mut [follower, stack("Api", &none, &new)], json!("auto")), "");
+}
+
+#[test]
+fn p33_what_is_marked_do_not_refactor_moves_only_if_it_is_listed() {
+    let mut marked = queue(1);
+    marked["Metadata"] = json!({"aws:cdk:do-not-refactor": true});
+    let mut stacks = [stack("Api", &json!({"Old": queue(1)}), &json!({"New": marked}))];
+    assert_eq!(outcome(&mut stacks, json!("auto")), "");
+    assert_eq!(outcome(&mut stacks, json!({"resources": {"Api.Old": "Api.New"}})), "Api.Old Api.New");
+    let mut stacks = [stack("Api", &json!({"Old": queue(1)}), &json!({"New": queue(1)}))];
+    stacks[0].stack.inputs.config.do_not_refactor = vec!["New".to_owned()];
+    assert_eq!(outcome(&mut stacks, json!("auto")), "");
+}
+
+#[test]
+fn p33_a_snapshot_moves_only_while_it_shows_its_source() {
+    let function = |code: &str, team: &str| {
+        let properties =
+            json!({"Code": {"ZipFile": code}, "Role": "role", "Tags": [{"Key": "team", "Value": team}]});
+        json!({"Type": "AWS::Lambda::Function", "Properties": properties})
+    };
+    let version = |name: Value| json!({"Type": "AWS::Lambda::Version", "Properties": {"FunctionName": name}});
+    let deployment = json!({"Type": "AWS::ApiGateway::Deployment", "Properties": {"RestApiId": "api"}});
+    // The version has captured `captured`, if its row says that. The function has `deployed` by now.
+    let edit = |captured: Option<&str>, deployed: &str, (id, wanted): (&str, Value), moves: Value| {
+        let rows = json!({"Fn": function(deployed, "a"), "V1": version(json!("fn")), "D1": deployment});
+        let mut stack =
+            stack("Api", &rows, &json!({id: wanted, "V2": version(json!({"Ref": id})), "D2": deployment}));
+        if let Some(code) = captured {
+            let mut row = stack.record.row("V1").unwrap();
+            crate::plan::snapshots::note_source(
+                &mut row,
+                &self::stack("Api", &json!({"Fn": function(code, "a")}), &json!({})).record,
+            );
+            stack.record.put_row("V1", row);
+        }
+        outcome(&mut [stack], moves)
+    };
+    for captured in [Some("1"), None] {
+        assert_eq!(edit(captured, "1", ("Fn", function("2", "a")), json!("auto")), "");
+        // A run has changed the function, and has ended before it made the version.
+        assert_eq!(edit(captured, "2", ("Fn", function("2", "a")), json!("auto")), "");
+        for moves in [json!("auto"), json!({"resources": {"Api.Fn": "Api.Work"}})] {
+            assert_eq!(
+                edit(captured, "1", ("Work", function("1", "b")), moves),
+                "Api.Fn Api.Work; Api.V1 Api.V2"
+            );
+        }
+    }
+    assert_eq!(edit(Some("1"), "2", ("Work", function("2", "a")), json!("auto")), "Api.Fn Api.Work");
+    let listed = json!({"resources": {"Api.Fn": "Api.Work", "Api.V1": "Api.V2", "Api.D1": "Api.D2"}});
+    assert!(
+        edit(Some("1"), "1", ("Work", function("2", "a")), listed)
+            .starts_with("Api.Fn Api.Work; these listed moves are not made")
+    );
+}
+
+#[test]
+fn p33_a_former_stack_loses_only_what_the_mapping_gives_up() {
+    let topic = |name: &str| json!({"Type": "AWS::SNS::Topic", "Properties": {"DisplayName": name}});
+    let deployed = json!({"Jobs": queue(1), "News": topic("old")});
+    let rename = |wanted: Value, resources: Value| {
+        outcome(
+            &mut [stack("New", &json!({}), &wanted), former("Old", &deployed)],
+            json!({"auto": true, "resources": resources}),
+        )
+    };
+    let (both, whole) = ("Old.Jobs New.Jobs; Old.News New.News", || json!({"Old": "New"}));
+    assert_eq!(rename(deployed.clone(), json!({"Old.Jobs": "New.Jobs", "Old.News": "New.News"})), both);
+    assert_eq!(rename(json!({"Jobs": queue(2), "News": topic("new")}), whole()), both);
+    assert_eq!(rename(json!({"Work": queue(1)}), whole()), "Old.Jobs New.Work");
+    for (wanted, resources, why) in [
+        (deployed.clone(), json!({"Old.Jobs": "New.Jobs"}), "does not list `News`"),
+        (json!({"News": topic("old")}), whole(), "--allow-data-loss Old.Jobs"),
+        (json!({"Other": topic("other")}), whole(), "takes over none of"),
+    ] {
+        let found = rename(wanted, resources);
+        assert!(found.starts_with("refused") && found.contains(why), "{found}");
     }
 }
 
@@ -142,7 +323,7 @@ fn p34_only_named_resources_may_lose_their_data() {
     };
     let refused = |allowed: &str| {
         review(allowed)
-            .refused_losses(&[(Names { key: stack.key(), paths: &paths }, &planned, &stack.record)])
+            .refused_losses(&[(Names { key: stack.key(), paths: &paths }, &planned, &stack.record)], &[])
             .len()
     };
     assert_eq!(["Jobs", "Api.Jobs", "Dev/Api/Jobs", "Stays", "Web.Jobs"].map(refused), [0, 0, 0, 1, 1]);

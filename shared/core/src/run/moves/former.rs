@@ -1,0 +1,66 @@
+//! A stack that the app no longer has takes part in a run if a mapping file moves resources out of it. It is deployed with an
+//! empty template, so its exports and imports end as in every deploy, and its record is deleted once it is empty.
+
+use super::{Membership, Mover, MovingStack};
+use crate::error::{Code, Error};
+use crate::references::abridged;
+use crate::resource_types::{holds_data, snapshot};
+use crate::state::tree::NESTED;
+
+/// How many resources a refusal names.
+const NAMED: usize = 10;
+
+impl Mover {
+    /// Refuses to delete what stays behind in former stacks, unless the mapping renames the whole stack. Then that is an ordinary
+    /// edit, but a resource with data goes only if it is among the `allowed`.
+    pub(super) fn refusals_of_former_stacks(&self, allowed: &[String]) -> Vec<Error> {
+        let former = self.stacks.iter().filter(|stack| stack.membership == Membership::Former);
+        former.filter_map(|stack| self.refusal_of(stack, allowed)).collect()
+    }
+
+    fn refusal_of(&self, stack: &MovingStack, allowed: &[String]) -> Option<Error> {
+        let (name, deploy) = (&stack.key.stack, stack.record.deploy().unwrap_or_default());
+        let departures = stack.record.departures();
+        let mut left: Vec<_> = stack.record.rows().collect();
+        left.retain(|(_, row)| row.resource_type() != NESTED && snapshot(row.resource_type()).is_none());
+        let (why, hint) = match &stack.successor {
+            None => {
+                let moved = self.moves.iter().find(|it| it.leaves(&stack.key)).map(|it| &it.to);
+                let new =
+                    moved.or(departures.first().map(|(_, to)| to)).map_or("NEW", |to| to.stack.as_str());
+                let hint = format!(
+                    "list them too, or keep the stack in the app; to rename the stack and delete what `{new}` does not have, add \
+                     `\"{name}\": \"{new}\"` to the file"
+                );
+                ("the mapping file does not list".to_owned(), hint)
+            }
+            Some(new) if departures.is_empty() && !deploy.is_dissolving => (
+                format!("`{new}` takes over none of"),
+                format!("remove the entry from the mapping file; `cdkdctl destroy {name}` deletes the stack"),
+            ),
+            Some(new) if deploy.termination_protection => (
+                format!("its termination protection keeps what `{new}` does not take over:"),
+                "list their moves, or deploy the old stack with `terminationProtection: false` first"
+                    .to_owned(),
+            ),
+            Some(new) => {
+                left.retain(|(id, row)| {
+                    holds_data(row.resource_type()) && !allowed.contains(&stack.place(id).to_string())
+                });
+                let flags: Vec<_> =
+                    left.iter().map(|(id, _)| format!("--allow-data-loss {}", stack.place(id))).collect();
+                (
+                    format!("`{new}` cannot take over the data in"),
+                    format!(
+                        "list their moves, and keep the names that they have in AWS; or give them up with `{}`",
+                        flags.join(" ")
+                    ),
+                )
+            }
+        };
+        let ids: Vec<String> = left.iter().map(|(id, _)| format!("`{id}`")).collect();
+        let message =
+            format!("the app no longer has the stack `{name}`, and {why} {}", abridged(&ids, NAMED, ", "));
+        (!ids.is_empty()).then(|| Error::new(Code::CannotMove, message).hint(hint))
+    }
+}

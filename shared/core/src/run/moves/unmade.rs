@@ -1,0 +1,229 @@
+//! Accounts for the entries of mapping files that the run does not make. Each is reported, or refuses the deploy. So a file may stay
+//! in a pipeline, and a mistake in it deletes nothing.
+
+use std::collections::BTreeMap;
+
+use super::mapping::{Entry, Mapping, malformed};
+use super::requested::not_in_run;
+use super::{Membership, Mover, MovingStack, refused};
+use crate::error::{Error, Result, nearest};
+use crate::name::{Account, RecordKey, Region};
+use crate::plan::{Operation, Plan};
+use crate::references::abridged;
+use crate::resource_types::snapshot;
+use crate::state::Place;
+
+/// How many entries a note names.
+const NAMED: usize = 5;
+
+/// Why an entry needs no move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Reason {
+    Done,
+    NotDeployed,
+    OutdatedSnapshot,
+    OtherStacks,
+}
+
+impl Reason {
+    const fn in_words(self) -> &'static str {
+        match self {
+            Self::Done => "these listed moves are done already",
+            Self::NotDeployed => {
+                "these listed moves have nothing to move, because the old resource is not deployed"
+            }
+            Self::OutdatedSnapshot => {
+                "these listed moves are not made, because a version or deployment is made anew"
+            }
+            Self::OtherStacks => "these listed moves are for stacks outside of this run",
+        }
+    }
+}
+
+/// What has become of the entries that the run does not make.
+#[derive(Clone, Debug, Default)]
+pub struct UnmadeEntries {
+    /// The sentences for people, by the stack with which they are shown.
+    pub notes: BTreeMap<RecordKey, Vec<String>>,
+    /// The entries that count as done although a resource is deployed at the old place too.
+    doubtful: Vec<(Region, Entry)>,
+}
+
+impl UnmadeEntries {
+    /// Refuses a plan that replaces a resource of a doubtful entry. That entry was probably meant to prevent it.
+    pub fn check(&self, plan: &Plan) -> Vec<Error> {
+        let is_replaced = |place: &Place| {
+            let mut steps = plan.applies.iter().filter(|step| step.id == place.logical_id);
+            place.stack == plan.key.stack && steps.any(|step| step.operation == Operation::Replace)
+        };
+        let here =
+            self.doubtful.iter().filter(|(region, _)| *region == plan.key.region).map(|(_, entry)| entry);
+        here.filter(|it| is_replaced(&it.from) || is_replaced(&it.to)).map(both_in_use).collect()
+    }
+}
+
+fn both_in_use(Entry { from, to }: &Entry) -> Error {
+    refused(from, to, "both are deployed, and the templates still have both")
+        .hint("use an id again only in a later deploy: to swap two, move one to a third id first; remove a move that is done")
+}
+
+impl Mover {
+    /// Accounts for the remaining entries, once all moves are made.
+    ///
+    /// # Errors
+    /// Returns `CannotMove` for each entry that is neither done nor without an object, and for an entry of another environment
+    /// without which a resource of this one would not move.
+    pub fn account_for_entries(&self, account: &Account) -> Result<UnmadeEntries> {
+        let (mut unmade, mut errors) = (UnmadeEntries::default(), Vec::new());
+        let mut listed: BTreeMap<(&RecordKey, Reason), Vec<String>> = BTreeMap::new();
+        let (mut concerned, Some(first)) = (Vec::new(), self.stacks.first()) else { return Ok(unmade) };
+        for (mapping, region) in &self.mappings {
+            for given in &mapping.own {
+                let entry = Entry { from: given.from.clone(), to: self.destination(mapping, region, given) };
+                let Some(stack) = self.stack(region, &entry.to).or(self.stack(region, &entry.from)) else {
+                    let is_logical_id =
+                        |it: &MovingStack| it.record.view(entry.from.stack.as_str()).is_some();
+                    if entry.renames_stack() && self.stacks.iter().any(is_logical_id) {
+                        errors.push(malformed(entry.from.stack.as_str()));
+                    }
+                    continue;
+                };
+                concerned.push(given);
+                match self.reason(mapping, region, &entry) {
+                    Ok(Some(reason)) => {
+                        listed.entry((&stack.key, reason)).or_default().push(given.to_string());
+                        if reason == Reason::Done
+                            && entry.from != entry.to
+                            && self.is_deployed(region, &entry.from)
+                        {
+                            unmade.doubtful.push((region.clone(), entry));
+                        }
+                    }
+                    Ok(None) => {}
+                    Err(error) => errors.push(error),
+                }
+            }
+            let missed = mapping.foreign.iter().filter(|(entry, _)| self.would_move(region, entry));
+            errors.extend(missed.map(|(Entry { from, to }, environment)| {
+                refused(
+                    from,
+                    to,
+                    &format!("the mapping file lists that for {environment}, and this is {account}/{region}"),
+                )
+                .hint("correct `account` and `region` in the file, or deploy without it")
+            }));
+        }
+        Error::all(errors)?;
+        let others =
+            self.mappings.iter().flat_map(|(mapping, _)| &mapping.own).filter(|it| !concerned.contains(it));
+        for entry in others.map(ToString::to_string).collect::<indexmap::IndexSet<_>>() {
+            listed.entry((&first.key, Reason::OtherStacks)).or_default().push(entry);
+        }
+        for ((key, reason), entries) in listed {
+            let note = format!("{}: {}", reason.in_words(), abridged(&entries, NAMED, ", "));
+            unmade.notes.entry(key.clone()).or_default().push(note);
+        }
+        if self.mappings.iter().all(|(mapping, _)| mapping.own.is_empty() && !mapping.foreign.is_empty())
+            && !self.mappings.is_empty()
+        {
+            let regions: Vec<&str> = self.mappings.iter().map(|(_, region)| region.as_str()).collect();
+            let note =
+                format!("the mapping file has no move for account {account} in {}", regions.join(" or "));
+            unmade.notes.entry(first.key.clone()).or_default().push(note);
+        }
+        Ok(unmade)
+    }
+
+    /// Whether a resource is on record at a place, or any resource in a stack.
+    fn is_deployed(&self, region: &Region, place: &Place) -> bool {
+        self.record_of(&place.stack, region).is_some_and(|record| match place.logical_id.as_str() {
+            "" => !record.is_empty(),
+            id => record.view(id).is_some(),
+        })
+    }
+
+    /// Whether the templates have a place. It is not known for a stack outside of the run.
+    fn is_wanted(&self, region: &Region, place: &Place) -> Option<bool> {
+        let stack = self.stack(region, place)?;
+        Some(match place.logical_id.as_str() {
+            "" => stack.membership != Membership::Former,
+            id => stack.wanted.contains_key(id),
+        })
+    }
+
+    /// Whether the run creates what an entry would have moved there.
+    fn would_move(&self, region: &Region, Entry { from, to }: &Entry) -> bool {
+        let is_snapshot =
+            |it: &MovingStack| it.wanted.get(&to.logical_id).is_some_and(|name| snapshot(name).is_some());
+        self.is_deployed(region, from)
+            && self.is_wanted(region, from) != Some(true)
+            && !self.is_deployed(region, to)
+            && self.is_wanted(region, to) == Some(true)
+            && !self.stack(region, to).is_some_and(is_snapshot)
+    }
+
+    /// Returns why an entry needs no move, or `None` if the run makes it.
+    fn reason(&self, mapping: &Mapping, region: &Region, entry: &Entry) -> Result<Option<Reason>> {
+        let Entry { from, to } = entry;
+        let refuse = |why: &str, hint: &str| Err(refused(from, to, why).hint(hint));
+        let is_made = self.moves.iter().any(|it| it.region == *region && it.to == *to && it.from == *from)
+            || entry.renames_stack() && self.stack(region, from).is_some_and(|it| it.successor.is_some());
+        if is_made || from == to {
+            return Ok((!is_made).then_some(Reason::Done));
+        }
+        let (is_there, has_arrived) = (self.is_deployed(region, from), self.is_deployed(region, to));
+        let (stays, is_expected) = (self.is_wanted(region, from), self.is_wanted(region, to));
+        if entry.renames_stack() && (is_there || stays == Some(true)) {
+            return refuse(
+                "the app still has the old stack",
+                "write the old name first, and the new one second",
+            );
+        }
+        match (is_there, stays) {
+            // Of the resources that leave, only snapshots and the rows of nested stacks are left.
+            (true, Some(false)) => {
+                let row = self.stack(region, from).and_then(|it| it.record.view(&from.logical_id));
+                Ok(row.and_then(|row| snapshot(row.resource_type())).map(|_| Reason::OutdatedSnapshot))
+            }
+            (true, None) if !has_arrived => Err(not_in_run(from, to, (from, region))),
+            (true, Some(true)) if has_arrived && mapping.own.iter().any(|it| it.from == *to) => {
+                Err(both_in_use(entry))
+            }
+            (true, Some(true)) if !has_arrived && is_expected == Some(true) => refuse(
+                "the template still has the old id",
+                "move it first, and use that id again with the next deploy",
+            ),
+            (_, Some(true)) if is_expected == Some(false) && (is_there || has_arrived) => refuse(
+                "the template has the old id, and not the new one",
+                "write the old id first, and the new one second; remove a move that the app has taken back",
+            ),
+            (true, Some(true)) if !has_arrived => Err(not_in_run(from, to, (to, region))),
+            _ if has_arrived => Ok(Some(Reason::Done)),
+            _ => match self.probably_meant(region, entry) {
+                Some(near) => refuse("no such resource is deployed", &format!("did you mean `{near}`?")),
+                None => Ok(Some(Reason::NotDeployed)),
+            },
+        }
+    }
+
+    /// Returns a resource that the deploy would delete, and for which the old place of an entry may be a misspelling.
+    fn probably_meant(&self, region: &Region, Entry { from, to }: &Entry) -> Option<Place> {
+        let wanted_type = self.stack(region, to).and_then(|it| it.vacancy(&to.logical_id));
+        let is_known = self.record_of(&from.stack, region).is_some();
+        let stacks = self
+            .stacks
+            .iter()
+            .filter(|it| it.key.region == *region && (!is_known || it.key.stack == from.stack));
+        let leavers: Vec<(Place, bool)> = stacks
+            .flat_map(|stack| stack.leavers().map(move |(id, row)| (stack.place(id), row)))
+            .filter(|(_, row)| snapshot(row.resource_type()).is_none() && !from.logical_id.is_empty())
+            .map(|(place, row)| (place, wanted_type == Some(row.resource_type())))
+            .collect();
+        let near = nearest(&from.logical_id, leavers.iter().map(|(place, _)| place.logical_id.as_str()));
+        // People also write the name of the construct, to which CDK adds a hash.
+        let is_near =
+            |place: &Place| near == Some(&place.logical_id) || place.logical_id.starts_with(&from.logical_id);
+        let found = leavers.iter().find(|(place, _)| is_near(place));
+        found.or_else(|| leavers.iter().find(|(_, has_type)| *has_type)).map(|(place, _)| place.clone())
+    }
+}
