@@ -4,7 +4,7 @@
 
 use cdkd_e2e::{App, Stack, World, consumer, import, producer, setting, webapp, world};
 use cdkd_fault_proxy::{Rule, RuleBuilder};
-use cdkd_test_support::Query;
+use cdkd_test_support::{Json, Query};
 use serde_json::{Value, json};
 
 use crate::adopt::{adopt, deploy_with_cloudformation, status};
@@ -80,6 +80,32 @@ fn a_single_resource_is_forgotten_while_the_others_keep_its_values() {
     // As long as the app has the resource, a deploy makes another one, which cannot have the same name.
     world.try_deploy(app()).refused("ProvisioningFailed");
     assert!(is_there());
+}
+
+#[test]
+fn resources_are_forgotten_down_to_the_last_one_of_templates_without_other_sections() {
+    let world = world();
+    let queue = |name: &str| json!({ "Type": "AWS::SQS::Queue", "Properties": { "QueueName": name } });
+    let child = json!({ "Resources": { "Inner": queue("forget-bare-inner") } });
+    let resources = json!({ "Outer": queue("forget-bare-outer"), "Child": nested("bare.json", &json!({})) });
+    let last = Stack::with("ForgetLast", &json!({ "Last": queue("forget-bare-last") }));
+    world.deploy(
+        App::from([Stack::with("ForgetBare", &resources), last])
+            .file("bare.json", child.to_string().as_bytes()),
+    );
+    for (stack, resource) in [("ForgetBare", "Outer"), ("ForgetBare", "Inner"), ("ForgetLast", "Last")] {
+        let (succeeded, said) = release(&world, &[stack, "--resource", resource, "--yes"]);
+        assert!(succeeded && said.contains("1 left in AWS"), "{resource}: {said}");
+    }
+    world.destroy_all(&["ForgetBare", "ForgetLast"]);
+    assert_eq!(
+        world.aws.api().json(Json::Sqs, "ListQueues", &json!({ "QueueNamePrefix": "forget-bare-" })).unwrap()
+            ["QueueUrls"]
+            .as_array()
+            .unwrap()
+            .len(),
+        3
+    );
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::template::{Resources, Template};
 use crate::value::Node;
 
 /// The field in the section `Metadata` of a template that lists the resources to forget.
-const FORGOTTEN: &str = "cdkd:forgotten";
+pub(super) const FORGOTTEN: &str = "cdkd:forgotten";
 
 /// The resources to forget, and the values that stay on record for others.
 #[derive(Clone, Copy)]
@@ -55,7 +55,7 @@ impl Forgotten<'_> {
                 _ => {}
             }
         }
-        if let Some(outputs) = template["Outputs"].as_object_mut() {
+        if let Some(outputs) = template.get_mut("Outputs").and_then(Value::as_object_mut) {
             let mut kept = Map::new();
             for (name, output) in &*outputs {
                 let resolved = self.resolve(output)?;
@@ -218,6 +218,16 @@ mod tests {
         assert_eq!(template, expected);
         let parsed = Template::parse(template.to_string().as_bytes(), "Web").unwrap();
         assert_eq!(forgotten(&parsed).map(|id| id.to_string()).collect::<Vec<_>>(), ["Q"]);
+    }
+
+    #[test]
+    fn a_template_gets_no_section_that_it_lacks() {
+        let mut template =
+            json!({"Resources": {"Q": {"Type": "AWS::SQS::Queue"}, "T": {"Type": "AWS::SNS::Topic"}}});
+        without_queue(&mut template).unwrap();
+        let expected =
+            json!({"Resources": {"T": {"Type": "AWS::SNS::Topic"}}, "Metadata": {FORGOTTEN: ["Q"]}});
+        assert_eq!(template, expected);
     }
 
     #[test]

@@ -4,6 +4,7 @@ use indexmap::IndexMap;
 use serde_json::Value;
 
 use super::fields::{Fields, parse_json};
+use super::forget::FORGOTTEN;
 use super::metadata::Metadata;
 use super::path::resolve;
 use crate::error::{Code, Error, Result};
@@ -229,7 +230,7 @@ fn read_stack(id: &str, fields: &Fields<'_>, properties: &Fields<'_>, folder: &s
 /// Facts about a template that are needed before it is parsed completely.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TemplateFacts {
-    /// Whether the template has resources. A stack without any is not deployed (rule T16).
+    /// Whether the template has resources, or names some to forget. A stack without any is not deployed (rule T16).
     pub has_resources: bool,
     /// The parameters in which the legacy synthesizer passes assets (rule A12).
     pub legacy_asset_parameters: Vec<String>,
@@ -248,7 +249,7 @@ impl TemplateFacts {
             // wrong with it.
             has_resources: fields.get("Resources").is_some_and(|resources| {
                 !resources.is_null() && resources.as_object().is_none_or(|resources| !resources.is_empty())
-            }),
+            }) || section("Metadata").is_some_and(|metadata| metadata.contains_key(FORGOTTEN)),
             legacy_asset_parameters: section("Parameters")
                 .into_iter()
                 .flat_map(serde_json::Map::keys)

@@ -373,8 +373,8 @@ impl Deployed {
         fill(&mut template, exports);
         // The change set would create these resources, and CloudFormation refuses names that exist.
         for MovedResource { resource, .. } in &self.moved {
-            let properties = &mut template["Resources"][resource.logical_id.as_str()]["Properties"];
-            for (name, value) in properties.as_object_mut().into_iter().flatten() {
+            let properties = template["Resources"][resource.logical_id.as_str()].get_mut("Properties");
+            for (name, value) in properties.and_then(Value::as_object_mut).into_iter().flatten() {
                 if resource.identifier.contains_key(name) {
                     *value = json!("cdkd-preview");
                 }
