@@ -178,9 +178,7 @@ impl Answer {
 
 /// Returns what has to be decided about all stacks together. Refuses stacks and resources that have another owner.
 async fn review(invocation: &Invocation, selection: &Selection, input: &DeployInput) -> Result<Review> {
-    let may_ask = input.options.cfn_fallback
-        && !input.options.publish_only
-        && matches!(input.source, AssemblySource::Upload(_));
+    let may_ask = !input.options.publish_only && matches!(input.source, AssemblySource::Upload(_));
     let refusals =
         if may_ask { owners::stacks_of_cloudformation(invocation, selection).await? } else { Vec::new() };
     let mut review = Review::of(input);

@@ -131,13 +131,16 @@ fn e14_e33_what_cloudformation_is_not_asked_or_does_not_tell() {
     let importing = || stack("Importing", &[("A", import("refusing:one")), ("B", import("refusing:two"))]);
     let reading = |stack_name: &str, output: &str| stack("Reading", &[("A", read(stack_name, output, None))]);
 
-    // If `cfnFallback` is off, cdkd behaves as if there were no CloudFormation.
+    // If `cfnFallback` is off, no reference is looked up in CloudFormation. It is asked only whether it has each new stack.
     let mark = world.mark();
     let off = json!({"options": {"cfnFallback": false}});
     let cause = world.deploy_with(importing(), off.clone()).refused("ExportNotFound");
     assert_eq!(cause["details"]["errors"].as_array().unwrap().len(), 2, "{cause}");
-    world.deploy_with(reading("Refusing", "Out0"), off).refused("OutputNotFound");
-    assert_eq!((asked(&world, mark, "ListExports"), asked(&world, mark, "DescribeStacks")), (0, 0));
+    world.deploy_with(reading("Refusing", "Out0"), off.clone()).refused("OutputNotFound");
+    assert_eq!((asked(&world, mark, "ListExports"), asked(&world, mark, "DescribeStacks")), (0, 2));
+    let twin = || producer("Refusing", &["refusing:own"]);
+    world.deploy_with(twin(), off.clone()).refused("DeployedByCloudFormation");
+    assert_eq!(world.queues("Refusing"), 0);
 
     // Without permission, the error says what was not found, and why CloudFormation did not help.
     for (operation, app, code, asked) in [
@@ -160,9 +163,14 @@ fn e14_e33_what_cloudformation_is_not_asked_or_does_not_tell() {
     assert!(cause["hint"].as_str().unwrap().contains("`Out0`"), "{cause}");
     world.try_deploy(reading("NoSuchStack", "Out")).refused("OutputNotFound");
 
+    // Whoever may not ask CloudFormation can still deploy.
+    let denied =
+        world.rule(Rule::on("cloudformation", "DescribeStacks").answer(403, "AccessDenied", "no such right"));
+    assert_eq!(world.deploy_with(twin(), off).word(), "deployed");
+    drop(denied);
+
     // If there is a record without the output, the error names the outputs that it has. CloudFormation is asked only whether it
     // has deployed the new stack.
-    world.deploy_with(producer("Refusing", &["refusing:own"]), json!({"options": {"cfnFallback": false}}));
     let mark = world.mark();
     let cause = world.try_deploy(reading("Refusing", "Out0x")).refused("OutputNotFound");
     assert!(cause["message"].as_str().unwrap().contains("`Plain`"), "{cause}");
