@@ -106,7 +106,7 @@ pub(crate) async fn check_owners(
             if let Some(one) = wanted.iter().find(is_it) {
                 let hint = format!(
                     "let cdkd forget it first: `cdkdctl release {} --resource {logical_id}`",
-                    key.stack
+                    key.stack.root()
                 );
                 return Err(belongs(one, &format!("{key}, as `{logical_id}`"), &hint));
             }

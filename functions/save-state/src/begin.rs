@@ -388,7 +388,7 @@ async fn find(
 ) -> Result<RecordKey> {
     if let Some(parent) = name.parent() {
         return Err(Error::new(Code::InvalidInput, format!("`{name}` is a nested stack of `{parent}`"))
-            .hint(format!("destroy `{parent}`; its nested stacks go with it")));
+            .hint(format!("destroy `{}`; its nested stacks go with it", name.root())));
     }
     let mut regions: Vec<Region> = estate
         .records

@@ -155,6 +155,12 @@ impl StackName {
         self.0.rsplit_once('~').map(|(parent, _)| StackName(parent.to_owned()))
     }
 
+    /// Returns the name of the outermost stack, which is the one that is deployed and destroyed.
+    #[must_use]
+    pub fn root(&self) -> StackName {
+        StackName(self.0.split('~').next().unwrap_or_default().to_owned())
+    }
+
     /// Returns the name of the stack that is nested in this one under a logical id.
     #[must_use]
     pub fn nested(&self, logical_id: &str) -> StackName {

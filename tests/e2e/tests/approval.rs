@@ -123,7 +123,7 @@ fn words(screen: &[u8]) -> String {
 }
 
 /// Runs the command on a terminal on which somebody types these answers. Returns whether it has succeeded, and the screen.
-fn on_terminal(world: &World, arguments: &[&str], answers: &str) -> (bool, String) {
+pub(crate) fn on_terminal(world: &World, arguments: &[&str], answers: &str) -> (bool, String) {
     const TERMINAL: &str =
         "import os, pty, sys; sys.exit(os.waitstatus_to_exitcode(pty.spawn(sys.argv[1:])))";
     let mut command = in_python(world, &[TERMINAL]);

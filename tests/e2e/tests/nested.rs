@@ -5,11 +5,15 @@
 use std::time::{Duration, Instant};
 
 use cdkd_e2e::{
-    App, PATIENCE, QUEUE, Run, Stack, World, consumer, import, setting, world, world_of_cloud_control,
+    App, PATIENCE, QUEUE, Run, Stack, World, consumer, import, producer, setting, world,
+    world_of_cloud_control,
 };
 use cdkd_fault_proxy::Rule;
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
+
+use crate::approval::on_terminal;
+use crate::command::run;
 
 /// Returns a world with a short time limit, because a run that takes over waits that long.
 const CHILD: &str = "ChildNestedStackChildNestedStackResourceC40294CA";
@@ -276,4 +280,35 @@ fn e40_nested_stacks_of_one_parent_import_from_each_other() {
     assert_eq!(world.deploy(app("e40-renamed")).word(), "unchanged");
     world.destroy("Siblings");
     check_gone(&world, &["Siblings", "Siblings~Producer", "Siblings~Consumer"]);
+}
+
+#[test]
+fn the_command_destroys_a_consumer_whose_nested_stack_imports() {
+    let world = world();
+    let command = |line: &str| run(world.aws.api(), &line.split(' ').collect::<Vec<_>>());
+    let child = json!({ "Resources": { "P": setting(&import("inner-p")) } });
+    let middle = json!({
+        "Resources": { "Child": nested("inner.json", &json!({})), "Q": { "Type": QUEUE } },
+        "Outputs": { "O": { "Value": "v", "Export": { "Name": "inner-c" } } },
+    });
+    let stacks =
+        [producer("InnerP", &["inner-p"]), Stack::new("InnerC", &middle), consumer("InnerD", &["inner-c"])];
+    world.deploy(App::from(stacks).file("inner.json", child.to_string().as_bytes()));
+
+    // Each hint names roots only, and also the stacks that import from these.
+    let all = "`cdkdctl destroy InnerC InnerD InnerP`";
+    let (succeeded, screen) = on_terminal(&world, &["destroy", "InnerP"], "y\n");
+    assert!(!succeeded && screen.contains(all), "{screen}");
+    command("destroy InnerP --dry-run").refuses(all);
+    command("destroy InnerP --yes").refuses(all);
+    command("destroy InnerP --dry-run --retain-all").refuses("InnerP --retain-all`");
+    command("destroy InnerC~Child").refuses("destroy `InnerC`");
+    command("destroy InnerD --yes").shows("destroyed");
+    command("destroy InnerP --yes").refuses("`cdkdctl destroy InnerC --region us-east-1`");
+
+    // A stack that has gone before is no obstacle, as with `--yes`.
+    let (succeeded, screen) = on_terminal(&world, &["destroy", "InnerC", "InnerD", "InnerP"], "y\n");
+    assert!(succeeded, "{screen}");
+    check_gone(&world, &["InnerC", "InnerC~Child"]);
+    check_gone(&world, &["InnerP"]);
 }

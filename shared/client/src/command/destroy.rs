@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZero;
 
-use cdkd_client::{Client, Consumer, Machine, Result};
+use cdkd_client::{Client, Consumer, Error, Machine, Result};
 use cdkd_core::Code;
 use cdkd_core::error::Cause;
 use cdkd_core::input::execution::StartDestroy;
-use cdkd_core::name::RecordKey;
+use cdkd_core::name::{RecordKey, StackName};
 use clap::Args;
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::account::connect;
@@ -94,13 +95,10 @@ impl Destroy {
             && let Some(execution) = start_dry_run(&client, &input, terminal).await?
         {
             let ended = follow(&client, &execution, terminal).await?.succeeded()?;
-            return self.show_dry_run(&ended, output, terminal);
+            return self.show_dry_run(&client, &ended, output, terminal).await;
         }
         if self.dry_run || !self.yes {
-            let mut keys = Vec::new();
-            for stack in &self.stacks {
-                keys.push(client.find_stack(stack, self.region.as_deref()).await?);
-            }
+            let keys = self.deployed(&client, terminal).await?;
             let mut consumers = BTreeSet::new();
             for key in &keys {
                 let (lines, others) = self.describe(&client, key, &keys, terminal).await?;
@@ -108,8 +106,7 @@ impl Destroy {
                 consumers.extend(others);
             }
             if !consumers.is_empty() {
-                let consumers: Vec<String> = consumers.into_iter().collect();
-                return Err(self.refused(&consumers).into());
+                return Err(self.refused(&client, &consumers).await);
             }
         }
         let question = format!("Destroy {} in account {}?", self.stacks.join(", "), client.account);
@@ -117,13 +114,52 @@ impl Destroy {
             return Ok(());
         }
         let execution = client.start(Machine::Destroy, &input).await?;
-        let ended = follow(&client, &execution, terminal).await?.succeeded()?;
+        let ended = follow(&client, &execution, terminal).await?;
+        if let Some(error) = ended.error {
+            return Err(self.with_indirect_consumers(&client, error).await);
+        }
         terminal.print(&show::result(&ended.result, output.json, terminal));
         Ok(())
     }
 
+    /// Returns the named stacks that are on record. As in the run, others do not count unless all are missing.
+    async fn deployed(&self, client: &Client, terminal: &Terminal) -> Result<Vec<RecordKey>> {
+        let (mut keys, mut missing) = (Vec::new(), Vec::new());
+        for stack in &self.stacks {
+            let root = stack.parse::<StackName>()?.root();
+            if root.as_str() != stack {
+                let error = cdkd_core::Error::new(
+                    Code::InvalidInput,
+                    format!("`{stack}` is a nested stack of `{root}`"),
+                );
+                return Err(error.hint(format!("destroy `{root}`; its nested stacks go with it")).into());
+            }
+            let found = match client.find_stack(stack, self.region.as_deref()).await {
+                Ok(key) => client.record(&key).await.map(|_| key),
+                other => other,
+            };
+            match found {
+                Err(error) if error.code == Code::StackNotFound.name() => missing.push(error),
+                found => keys.push(found?),
+            }
+        }
+        for error in missing {
+            if keys.is_empty() {
+                return Err(error);
+            }
+            terminal.note(&error.message);
+        }
+        Ok(keys)
+    }
+
     /// Prints what a destroy would do, and fails as it would.
-    fn show_dry_run(&self, ended: &Ended, output: &Output, terminal: &Terminal) -> Result<()> {
+    async fn show_dry_run(
+        &self,
+        client: &Client,
+        ended: &Ended,
+        output: &Output,
+        terminal: &Terminal,
+    ) -> Result<()> {
         terminal.print(&match &ended.plan {
             Some(plan) if !output.json => show::colored_plan(plan, terminal),
             // Counts in words would read as if something had been deleted.
@@ -131,23 +167,60 @@ impl Destroy {
         });
         let first = &ended.result["destroy"]["refusals"][0];
         let Ok(refusal) = serde_json::from_value::<Cause>(first.clone()) else { return Ok(()) };
-        let consumers = show::items(&first["details"]["consumers"]).filter_map(|it| it["stack"].as_str());
-        let consumers: BTreeSet<String> = consumers.map(str::to_owned).collect();
-        if consumers.is_empty() {
-            return Err(refusal.into());
+        let consumers = consumers_in(&first["details"]["consumers"]);
+        Err(if consumers.is_empty() { refusal.into() } else { self.refused(client, &consumers).await })
+    }
+
+    /// Explains that the consumers have to go before or together with the stacks that were named.
+    async fn refused(&self, client: &Client, consumers: &BTreeSet<RecordKey>) -> Error {
+        let names: Vec<&str> = consumers.iter().map(|key| key.stack.as_str()).collect();
+        let message =
+            format!("{} cannot go while others import from it: {}", self.stacks.join(" "), names.join(" "));
+        let hint = match Blockers::find(client, consumers).await {
+            Ok(blockers) => self.way_out(client, &blockers).await,
+            Err(error) => {
+                format!("destroy those first; who imports from them is not known: {}", error.message)
+            }
+        };
+        cdkd_core::Error::new(Code::StackHasActiveImportsError, message).hint(hint).into()
+    }
+
+    /// The hint of a run names only those that import from its stacks. Replaces it if others import from these in turn.
+    async fn with_indirect_consumers(&self, client: &Client, error: Error) -> Error {
+        let consumers = error.details.get("consumers").map(consumers_in).unwrap_or_default();
+        match Blockers::find(client, &consumers).await {
+            Ok(blockers) if blockers.stacks.len() > consumers.len() => {
+                error.hint(self.way_out(client, &blockers).await)
+            }
+            _ => error,
         }
-        Err(self.refused(&consumers.into_iter().collect::<Vec<_>>()).into())
     }
 
-    /// Explains that these stacks have to go before or together with those that were named.
-    fn refused(&self, consumers: &[String]) -> cdkd_core::Error {
-        let (stacks, consumers) = (self.stacks.join(" "), consumers.join(" "));
-        let message = format!("{stacks} cannot go while others import from it: {consumers}");
-        let hint = format!("destroy them together: `cdkdctl destroy {consumers} {stacks}`");
-        cdkd_core::Error::new(Code::StackHasActiveImportsError, message).hint(hint)
+    /// Returns a hint with the command that destroys the named stacks together with all that are in their way.
+    async fn way_out(&self, client: &Client, blockers: &Blockers) -> String {
+        if let Some(foreign) = blockers.of_cloudformation.first() {
+            return format!(
+                "{foreign} is a stack of CloudFormation: remove its `Fn::ImportValue` and deploy it, or delete it there"
+            );
+        }
+        let others = blockers.stacks.iter().map(|key| key.stack.as_str());
+        let others = others.filter(|name| !self.stacks.iter().any(|named| named == name));
+        let mut words: Vec<&str> = others.chain(self.stacks.iter().map(String::as_str)).collect();
+        let mut region = self.region.as_deref();
+        for key in &blockers.stacks {
+            // The name may be deployed in other regions, too.
+            if region.is_none() && client.find_stack(key.stack.as_str(), None).await.is_err() {
+                region = Some(key.region.as_str());
+            }
+        }
+        words.extend(region.into_iter().flat_map(|region| ["--region", region]));
+        // Without these flags, the command would delete what was meant to stay.
+        words.extend(self.retain.iter().flat_map(|id| ["--retain", id]));
+        words.extend(self.retain_all.then_some("--retain-all"));
+        format!("destroy them together: `cdkdctl destroy {}`", words.join(" "))
     }
 
-    /// Lists what a destroy deletes and who uses the stack. `all` are the stacks that go together. Returns the names of the
+    /// Lists what a destroy deletes and who uses the stack. `all` are the stacks that go together. Returns the
     /// others that import from it, too.
     async fn describe(
         &self,
@@ -155,7 +228,7 @@ impl Destroy {
         key: &RecordKey,
         all: &[RecordKey],
         terminal: &Terminal,
-    ) -> Result<(String, BTreeSet<String>)> {
+    ) -> Result<(String, BTreeSet<RecordKey>)> {
         let record = client.record(key).await?;
         let (consumers, warnings) = client.consumers(key).await?;
         let rows: Vec<_> = record.rows().collect();
@@ -176,21 +249,56 @@ impl Destroy {
         if rows.len() > LISTED {
             lines.push(format!("  and {} more", rows.len() - LISTED));
         }
-        let is_outside = |consumer: &&Consumer| {
-            !all.iter()
-                .any(|key| key.stack.as_str() == consumer.stack && key.region.as_str() == consumer.region)
-        };
-        let mut imports: BTreeMap<(&str, &str), usize> = BTreeMap::new();
-        for consumer in consumers.iter().filter(is_outside) {
-            *imports.entry((&consumer.stack, &consumer.region)).or_default() += 1;
+        let mut imports: BTreeMap<RecordKey, BTreeSet<&str>> = BTreeMap::new();
+        for consumer in &consumers {
+            imports.entry(root_of(consumer)?).or_default().insert(&consumer.export);
         }
-        lines.extend(imports.iter().map(|((stack, region), count)| {
-            let exports = if *count == 1 { "an export".to_owned() } else { format!("{count} exports") };
-            terminal.paint_result(Color::Yellow, &format!("  ! {stack} ({region}) imports {exports}"))
+        imports.retain(|consumer, _| !all.contains(consumer));
+        lines.extend(imports.iter().map(|(consumer, exports)| {
+            let count = exports.len();
+            let exports = if count == 1 { "an export".to_owned() } else { format!("{count} exports") };
+            terminal.paint_result(Color::Yellow, &format!("  ! {consumer} imports {exports}"))
         }));
         lines.extend(warnings.iter().map(|warning| terminal.fit_result(&format!("  {warning}"))));
-        Ok((lines.join("\n"), imports.into_keys().map(|(stack, _)| stack.to_owned()).collect()))
+        Ok((lines.join("\n"), imports.into_keys().collect()))
     }
+}
+
+/// The consumers of some stacks, their consumers, and so on.
+#[derive(Default)]
+struct Blockers {
+    stacks: BTreeSet<RecordKey>,
+    /// Those of them that cdkd cannot destroy.
+    of_cloudformation: BTreeSet<RecordKey>,
+}
+
+impl Blockers {
+    async fn find(client: &Client, consumers: &BTreeSet<RecordKey>) -> Result<Self> {
+        let (mut found, mut to_visit) = (Self::default(), consumers.clone());
+        while let Some(key) = to_visit.pop_first() {
+            if !found.stacks.insert(key.clone()) {
+                continue;
+            }
+            if client.record(&key).await.is_err_and(|error| error.code == Code::StackNotFound.name()) {
+                found.of_cloudformation.insert(key);
+                continue;
+            }
+            for consumer in client.consumers(&key).await?.0 {
+                to_visit.insert(root_of(&consumer)?);
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// Returns the stack that has to go for a consumer to go. A nested stack goes only with its root.
+fn root_of(consumer: &Consumer) -> Result<RecordKey> {
+    Ok(RecordKey::new(consumer.stack.parse::<StackName>()?.root(), consumer.region.parse()?))
+}
+
+/// Reads the list of consumers in the details of a refusal.
+fn consumers_in(list: &Value) -> BTreeSet<RecordKey> {
+    show::items(list).filter_map(|it| root_of(&Consumer::deserialize(it).ok()?).ok()).collect()
 }
 
 /// Starts the dry run of a destroy. Returns `None` if the installation has none, or if the caller may not start it.

@@ -167,8 +167,14 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
     let regions: BTreeSet<&str> = consumers.keys().map(|key| key.region.as_str()).collect();
     let command = |region: &str| {
         let here = consumers.keys().filter(|key| key.region.as_str() == region);
-        let stacks: Vec<String> = here.map(|key| key.stack.to_string()).collect();
-        format!("`cdkdctl destroy {} --region {region}`", abridged(&stacks, 10, " "))
+        // A nested stack goes only with its root.
+        let stacks: BTreeSet<String> = here.map(|key| key.stack.root().to_string()).collect();
+        let named: Vec<&str> = stacks.iter().take(10).map(String::as_str).collect();
+        let command = format!("`cdkdctl destroy {} --region {region}`", named.join(" "));
+        match stacks.len() - named.len() {
+            0 => command,
+            more => format!("{command} and {more} more"),
+        }
     };
     let commands = regions.into_iter().map(command).collect::<Vec<_>>().join(" and ");
     let message = match intent {
