@@ -66,7 +66,7 @@ pub(crate) fn job<'a>(
     };
     let mut wanted = AssetToPublish::default();
     let (body, most) = match (source.tree.find(&file.path)?, file.packaging) {
-        (FileTreeEntry::Nothing, _) => return Err(fault("is not there, or is an empty folder")),
+        (FileTreeEntry::Nothing, _) => return Err(fault("is not there")),
         (FileTreeEntry::Folder(_), Packaging::File) => {
             return Err(fault("is a folder, but is to be published as a file"));
         }

@@ -7,6 +7,7 @@ use std::{fmt, fs};
 
 use flate2::Compression;
 use flate2::write::DeflateEncoder;
+use rawzip::path::EntryPath;
 use rawzip::time::UtcDateTime;
 use rawzip::{CompressionMethod, ZipArchiveWriter};
 
@@ -109,12 +110,15 @@ pub fn zip_at<'n, T>(
     let time = UtcDateTime::from_components(1980, 1, 1, 0, 0, 0, 0).ok_or_else(|| failed(&"no such time"))?;
     let mut zip = ZipArchiveWriter::builder().with_offset(offset).build(out);
     for (name, mode, content) in entries {
+        // The library would drop everything up to a colon as a drive letter, and make a backslash a slash.
+        let path =
+            if name.contains([':', '\\']) { EntryPath::verbatim(name.as_bytes()) } else { name.into() };
         if mode == FOLDER {
-            let folder = zip.new_dir(name).last_modified(time).unix_permissions(mode);
+            let folder = zip.new_dir(path).last_modified(time).unix_permissions(mode);
             folder.create().map_err(|error| failed(&error))?;
             continue;
         }
-        let file = zip.new_file(name).compression_method(CompressionMethod::DEFLATE);
+        let file = zip.new_file(path).compression_method(CompressionMethod::DEFLATE);
         let (mut entry, config) =
             file.last_modified(time).unix_permissions(mode).start().map_err(|error| failed(&error))?;
         let mut writer = config.wrap(DeflateEncoder::new(&mut entry, Compression::new(level)));
@@ -134,31 +138,20 @@ pub fn files_under(folder: &Path) -> Result<BTreeMap<String, Vec<u8>>> {
 
 /// Returns the paths of all files below a folder. The keys are their paths in it, with `/`.
 pub fn paths_under(folder: &Path) -> Result<BTreeMap<String, PathBuf>> {
-    entries_under(folder, &|_| false)
-}
-
-/// Does the same as [`paths_under`], but where `keeps` holds for its key, a link is not followed, and an empty folder is
-/// listed with a slash at its end.
-pub fn entries_under(folder: &Path, keeps: &dyn Fn(&str) -> bool) -> Result<BTreeMap<String, PathBuf>> {
-    let mut entries = BTreeMap::new();
+    let mut paths = BTreeMap::new();
     let mut folders = vec![(String::new(), folder.to_path_buf())];
     while let Some((prefix, next)) = folders.pop() {
-        let mut inside = fs::read_dir(&next).map_err(at(&next))?.peekable();
-        if inside.peek().is_none() && keeps(&prefix) {
-            entries.insert(prefix.clone(), next.clone());
-        }
-        for entry in inside {
+        for entry in fs::read_dir(&next).map_err(at(&next))? {
             let entry = entry.map_err(at(&next))?;
             let (name, path) = (format!("{prefix}{}", entry.file_name().to_string_lossy()), entry.path());
-            let kind = entry.file_type().map_err(at(&path))?;
-            if kind.is_dir() || kind.is_symlink() && path.is_dir() && !keeps(&name) {
+            if path.is_dir() {
                 folders.push((name + "/", path));
             } else {
-                entries.insert(name, path);
+                paths.insert(name, path);
             }
         }
     }
-    Ok(entries)
+    Ok(paths)
 }
 
 /// Returns the Unix mode that a file has in an archive: 0755 if anybody may run it, and 0644 otherwise.

@@ -4,6 +4,7 @@
 //! ([`parts`]). If the installation is not known to read those, a new archive begins with the content of the last one, which S3
 //! copies by itself.
 
+mod files;
 mod parts;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,10 +14,7 @@ use std::path::{Path, PathBuf};
 
 use aws_sdk_s3::primitives::{ByteStream, DateTime};
 use aws_sdk_s3::types::{CompletedMultipartUpload, CompletedPart};
-use cdkd_archive::{FOLDER, LINK, entries_under, mode_of, zip_at};
-use cdkd_core::Code;
-use cdkd_core::assembly::limits::MAX_ENTRIES;
-use cdkd_core::assembly::path::link_target;
+use cdkd_archive::{FOLDER, LINK, mode_of, zip_at};
 use cdkd_core::assembly::zip::{self, Method, ZipEntry, ZipIndex};
 use cdkd_core::digest::Digest;
 use cdkd_core::json::to_utf8;
@@ -170,26 +168,21 @@ impl Assembly {
     /// # Errors
     /// Fails as [`Assembly::open`].
     pub fn open_telling(folder: &Path, tell: Tell<'_>) -> Result<Self> {
-        let walk = |keeps: &dyn Fn(&str) -> bool| {
-            entries_under(folder, keeps).map_err(|error| unusable(folder, &error))
-        };
-        let manifests = asset_manifests(&walk(&|name| asset_in(name).is_some())?)?;
-        let contexts: Vec<String> =
-            manifests.iter().flat_map(|(name, text)| build_contexts(name, text)).collect();
-        let is_named = |asset: &str| manifests.values().any(|text| text.contains(asset));
-        let is_in_context = |name: &str| contexts.iter().any(|context| name.starts_with(context));
-        let mut paths = walk(&is_in_context)?;
-        let assets: BTreeSet<&str> = paths.keys().filter_map(|name| asset_in(name)).collect();
-        let used: BTreeSet<String> =
-            assets.into_iter().filter(|asset| is_named(asset)).map(str::to_owned).collect();
-        paths.retain(|name, _| asset_in(name).is_none_or(|asset| used.contains(asset)));
-        check_count(&paths)?;
-        let describe = |(name, path): (String, PathBuf)| {
-            let special = if name.ends_with('/') {
-                Some(FOLDER)
-            } else {
-                (is_in_context(&name) && path.is_symlink()).then_some(LINK)
-            };
+        Self::open_for(folder, None, tell)
+    }
+
+    /// Does the same as [`Assembly::open_telling`]. If there are `asset_manifests`, it reads only the assets that these name.
+    /// They are paths in the assembly.
+    ///
+    /// # Errors
+    /// Fails as [`Assembly::open`].
+    pub fn open_for(
+        folder: &Path,
+        asset_manifests: Option<&BTreeSet<String>>,
+        tell: Tell<'_>,
+    ) -> Result<Self> {
+        let paths = files::to_upload(folder, asset_manifests)?;
+        let describe = |(name, (path, special)): (String, (PathBuf, Option<u32>))| {
             Ok((name, File::new(path.clone(), special).map_err(|error| unusable(&path, &error))?))
         };
         let mut files = paths.into_iter().map(describe).collect::<Result<BTreeMap<_, _>>>()?;
@@ -291,52 +284,9 @@ impl Assembly {
     }
 }
 
-/// Refuses more files than the service takes, and names the asset that has most of them.
-fn check_count(paths: &BTreeMap<String, PathBuf>) -> Result<()> {
-    let files = || paths.keys().filter(|name| !name.ends_with('/'));
-    let count = files().count();
-    if count as u64 <= MAX_ENTRIES {
-        return Ok(());
-    }
-    let mut assets: BTreeMap<&str, usize> = BTreeMap::new();
-    for name in files() {
-        *assets.entry(asset_in(name).or_else(|| name.split('/').next()).unwrap_or_default()).or_default() +=
-            1;
-    }
-    let (largest, most) = assets.into_iter().max_by_key(|(_, count)| *count).unwrap_or_default();
-    let error = cdkd_core::Error::new(
-        Code::AssemblyTooLarge,
-        format!("the assembly has {count} files; it may have {MAX_ENTRIES}"),
-    );
-    Err(error
-        .hint(format!("`{largest}` has {most} of them: bundle it, or exclude what it does not need"))
-        .into())
-}
-
 /// Returns the name of the asset to which a file of an assembly belongs, such as `asset.4f6eb0fd.zip`.
 fn asset_in(name: &str) -> Option<&str> {
     name.split('/').find(|part| part.starts_with("asset."))
-}
-
-/// Returns the texts of the asset manifests by their paths.
-fn asset_manifests(paths: &BTreeMap<String, PathBuf>) -> Result<BTreeMap<String, String>> {
-    let manifests =
-        paths.iter().filter(|(name, _)| asset_in(name).is_none() && name.ends_with(".assets.json"));
-    let read = |(name, path): (&String, &PathBuf)| {
-        let text = to_utf8(fs::read(path).map_err(|error| unusable(path, &error))?);
-        Ok((name.clone(), String::from_utf8_lossy(&text).into_owned()))
-    };
-    manifests.map(read).collect()
-}
-
-/// Returns the folders from which an asset manifest builds images, each with a slash at its end. Docker keeps their links and
-/// empty folders.
-fn build_contexts(path: &str, manifest: &str) -> Vec<String> {
-    let manifest: Value = serde_json::from_str(manifest).unwrap_or_default();
-    let images = manifest["dockerImages"].as_object().into_iter().flat_map(|images| images.values());
-    let folders = images.filter_map(|image| image["source"]["directory"].as_str());
-    // A folder is relative to its manifest, like the target of a link.
-    folders.filter_map(|folder| Some(link_target(path, folder.as_bytes()).ok()? + "/")).collect()
 }
 
 /// Returns a record of the central directory (PKWARE's APPNOTE, section 4.3.12).
@@ -588,14 +538,5 @@ mod tests {
         for file in first.files.values().chain(second.files.values()) {
             let _removed = fs::remove_file(&file.path);
         }
-    }
-
-    #[test]
-    fn too_many_files_are_refused_with_the_asset_that_has_them() {
-        let paths = |count: u64| (0..count).map(|n| (format!("asset.ab/{n}"), PathBuf::new())).collect();
-        assert_eq!(check_count(&paths(MAX_ENTRIES)), Ok(()));
-        assert!(
-            check_count(&paths(MAX_ENTRIES + 1)).unwrap_err().to_string().contains("`asset.ab` has 100001")
-        );
     }
 }

@@ -116,7 +116,7 @@ fn a_build_has_the_links_of_its_context_and_a_base_image_of_another_account() {
     world.aws.api().json(Json::Ecr, "CreateRepository", &json!({ "repositoryName": repository })).unwrap();
     let dockerfile = format!(
         "ARG OWNER\nFROM ${{OWNER}}.dkr.ecr.{REGION}.amazonaws.com/base\nWORKDIR /app\nCOPY . .\n\
-         RUN test -d empty/inner && test -L bin/tool && test -f bin/tool && test $(readlink outside) = ../../nowhere && test ! -e .cdkd-restore\n"
+         RUN test -d empty/inner && test -L bin/tool && test -f bin/tool && test $(readlink outside) = ../../nowhere && test -f at12:30 && test ! -e .cdkd-restore\n"
     );
     let images = json!({ "linked": {
         "source": { "directory": "asset.linked", "dockerBuildArgs": { "OWNER": OTHER } },
@@ -124,6 +124,7 @@ fn a_build_has_the_links_of_its_context_and_a_base_image_of_another_account() {
     } });
     let app = App::from(Stack::with("Linked", &json!({ "P": setting(&json!("v")) })))
         .asset_manifest("Linked", &json!({ "version": "36.0.0", "dockerImages": images }))
+        .file("asset.linked/at12:30", b"")
         .file("asset.linked/Dockerfile", dockerfile.as_bytes());
     let app = folder(&world, "linked", &app);
     for inner in ["empty/inner", "bin"] {

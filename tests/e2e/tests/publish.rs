@@ -642,10 +642,6 @@ fn what_the_assembly_lacks_is_named_all_at_once() {
             .refused("InvalidAssembly", &["asset.none", "asset.f/none.txt", "is a folder", "is a file"]);
         assert_eq!(cause["details"]["errors"].as_array().unwrap().len(), 4, "{cause}");
     }
-    let dangling =
-        [file("manifest.json", "{}"), file("asset.l/a", "a"), link("asset.l/b", "../asset.none/b")];
-    let estate = Estate::new(&world, "Dangling").zipped(&dangling).publishes("asset.l", "zip", &hash("l"));
-    estate.refused("InvalidAssembly", &["asset.l/b"]);
     let escaping = [file("manifest.json", "{}"), link("asset.l/b", "../../../etc/passwd")];
     let estate = Estate::new(&world, "Escaping").zipped(&escaping).publishes("asset.l", "zip", &hash("l"));
     estate.refused("UnsafeAssemblyPath", &["asset.l/b"]);

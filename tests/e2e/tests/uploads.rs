@@ -116,3 +116,73 @@ fn an_installation_that_may_not_read_parts_gets_one_archive() {
     assert!(matches!(sent_by("second"), (1..20_000, true)));
     assert_eq!(sent_by("second"), (0, false));
 }
+
+/// The expected names are those in the zips that `cdk-assets` makes of these trees on Linux.
+#[test]
+#[cfg(target_os = "linux")]
+fn odd_file_trees_are_published_as_cdk_publishes_them() {
+    use std::fs;
+    use std::os::unix::fs::{PermissionsExt as _, symlink};
+
+    let world = world();
+    let (api, bucket) = (world.aws.api(), "cdk-hnb659fds-assets-123456789012-us-east-1");
+    let _exists = api.create_bucket(bucket);
+    let key = |number: usize| format!("{:064x}.zip", 0x0dd0_0000 + number);
+    let trees = ["asset.links", "asset.names", "asset.circle", "asset.empty"];
+    let assets = trees.iter().enumerate().map(|(number, path)| {
+        let destination = json!({ "bucketName": bucket, "objectKey": key(number) });
+        let asset = json!({ "source": { "path": path, "packaging": "zip" }, "destinations": { "here": destination } });
+        ((*path).to_owned(), asset)
+    });
+    let mut app = App::from(Stack::with("OddTrees", &json!({ "P": setting(&json!("v")) })))
+        .assets("OddTrees", &serde_json::Value::Object(assets.collect()))
+        .file("asset.links/lib/tool", b"tool")
+        .file("asset.circle/a", b"a");
+    for name in ["12:30 \u{fc}.txt", "d/C:x", "e\\f", "t\tb", "Icon\r"] {
+        app = app.file(&format!("asset.names/{name}"), b"x");
+    }
+    let (assembly, outside) = (folder(&world, "odd", &app), world.aws.folder().join("outside"));
+    fs::write(&outside, "outside").unwrap();
+    fs::set_permissions(assembly.join("asset.links/lib/tool"), fs::Permissions::from_mode(0o755)).unwrap();
+    for empty in ["asset.links/node_modules/.bin", "asset.empty/inner"] {
+        fs::create_dir_all(assembly.join(empty)).unwrap();
+    }
+    for (link, target) in [
+        ("links/node_modules/.bin/tool", "../tool/cli.js"),
+        ("links/itself", "itself"),
+        ("links/modules", "lib"),
+        ("links/outside", text(&outside)),
+        ("circle/l", "."),
+        ("empty/nowhere", "none"),
+    ] {
+        symlink(target, assembly.join(format!("asset.{link}"))).unwrap();
+    }
+    assert!(
+        std::process::Command::new("mkfifo")
+            .arg(assembly.join("asset.links/pipe"))
+            .status()
+            .unwrap()
+            .success()
+    );
+    let said = Said::of(api.cdkdctl().unwrap().args(["plan", text(&assembly)]));
+    assert!(!said.shows("OddTrees").contains("lacks"));
+    Said::of(api.cdkdctl().unwrap().args(["deploy", text(&assembly)])).shows("deployed");
+
+    let storages = [bucket, "cdkd-assets-123456789012-us-east-1"];
+    let [links, names, circle, empty] = [0, 1, 2, 3].map(|number| {
+        storages.iter().find_map(|it| api.get_object(it, &key(number)).ok().flatten()).unwrap()
+    });
+    let listed = |zip: &[u8]| -> Vec<String> {
+        let zip = ZipBytes::new(zip).unwrap();
+        zip.index().entries().map(|entry| format!("{} {:o} {}", entry.path, entry.mode, entry.size)).collect()
+    };
+    assert_eq!(listed(&links), ["lib/tool 100755 4", "modules/tool 100755 4", "outside 100644 7"]);
+    assert_eq!(listed(&circle).len(), 41);
+    assert_eq!(empty, [b"PK\x05\x06".as_slice(), &[0; 18]].concat());
+    // The reader of assemblies would refuse some of these names, so they are looked for in the bytes.
+    let has = |name: &str| names.windows(name.len()).any(|bytes| bytes == name.as_bytes());
+    assert_eq!(
+        ["12:30 \u{fc}.txt", "d/C:x", "e/f", "t\tb", "Icon"].map(has),
+        [true, true, true, true, false]
+    );
+}

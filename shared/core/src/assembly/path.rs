@@ -8,12 +8,16 @@ use crate::error::{Code, Error, Result};
 ///
 /// Refuses everything that could lead out of the assembly on some system (`UnsafeAssemblyPath`): segments
 /// `..`, absolute paths, drive letters, backslashes, control characters, text that is not UTF-8, and the
-/// empty path.
+/// empty path. The files inside an asset are never unpacked here, so they may have the names that Linux allows.
 pub fn canonical(raw: &[u8]) -> Result<String> {
     let text =
         std::str::from_utf8(raw).map_err(|_| unsafe_path(&String::from_utf8_lossy(raw), "is not UTF-8"))?;
-    let path = resolve("", text)?;
-    if text.split('/').any(|segment| segment == "..") {
+    let (outer, inner) = split_at_asset(text);
+    if inner.contains('\0') {
+        return Err(unsafe_path(text, "has a control character"));
+    }
+    let path = join(&resolve("", outer)?, inner).unwrap_or_default();
+    if text.split(['/', '\\']).any(|segment| segment == "..") {
         return Err(unsafe_path(text, "has a segment `..`"));
     }
     if path.is_empty() {
@@ -31,17 +35,33 @@ pub fn resolve(folder: &str, relative: &str) -> Result<String> {
     if let Some(why) = reason_unsafe(relative) {
         return Err(unsafe_path(relative, why));
     }
+    join(folder, relative).ok_or_else(|| unsafe_path(relative, "leaves the assembly"))
+}
+
+fn join(folder: &str, relative: &str) -> Option<String> {
     let mut segments: Vec<&str> = folder.split('/').filter(|segment| !segment.is_empty()).collect();
     for segment in relative.split('/') {
         match segment {
             "" | "." => {}
             ".." => {
-                segments.pop().ok_or_else(|| unsafe_path(relative, "leaves the assembly"))?;
+                segments.pop()?;
             }
             name => segments.push(name),
         }
     }
-    Ok(segments.join("/"))
+    Some(segments.join("/"))
+}
+
+/// Splits a path after the folder into which CDK has copied an asset, such as `asset.4f6eb0fd/`.
+fn split_at_asset(path: &str) -> (&str, &str) {
+    let mut end = 0;
+    for segment in path.split_inclusive('/') {
+        end += segment.len();
+        if segment.starts_with("asset.") {
+            break;
+        }
+    }
+    path.split_at(end)
 }
 
 /// Returns the path to which the symbolic link at `link` (canonical) leads. `content` is the target as the
@@ -109,6 +129,12 @@ mod tests {
             ("a\nb", None),
             ("", None),
             ("./", None),
+            ("dev/asset.1/./a\\b/Icon\r", Some("dev/asset.1/a\\b/Icon\r")),
+            ("asset.1/C:a", Some("asset.1/C:a")),
+            ("asset.1/..\\a", None),
+            ("asset.1/../../a", None),
+            ("asset.1/a\0b", None),
+            ("asset.1\\a", None),
         ];
         for (raw, expected) in table {
             let got = canonical(raw.as_bytes());

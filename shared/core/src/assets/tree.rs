@@ -1,17 +1,20 @@
 //! This module finds the files of an asset in an assembly and follows links.
 //!
 //! As in `cdk-assets`, the archive of an asset contains only files. A link is replaced by the file to which
-//! it leads, or by all files of the folder to which it leads. A link may lead to any place in the assembly,
-//! but not out of it. The context of an image build keeps its links and empty folders, as Docker does.
+//! it leads, or by all files of the folder to which it leads. A link that leads nowhere is left out, and a circle
+//! is followed as far as Linux follows it. A link may lead to any place in the assembly, but not out of it. The
+//! context of an image build keeps its links and empty folders, as Docker does.
 
 use std::collections::BTreeMap;
 
 use crate::assembly::limits::MAX_ENTRIES;
-use crate::assembly::path::{folder, link_target};
+use crate::assembly::path::link_target;
 use crate::error::{Code, Error, Result};
 
 /// How many links may be followed to reach one file. Linux follows 40 too.
 const MAX_LINKS: usize = 40;
+/// `cdk-assets` lists files with a pattern that does not match these characters.
+const LINE_ENDS: [char; 4] = ['\n', '\r', '\u{2028}', '\u{2029}'];
 
 /// The object at a path.
 #[derive(Clone, Debug)]
@@ -71,16 +74,20 @@ impl<T> FileTree<T> {
 
     /// Finds the object at a canonical path. It follows links in the path and at its end.
     ///
-    /// Fails with `UnsafeAssemblyPath` if a link leads out of the assembly, and with `InvalidAssembly` if
-    /// links lead in a circle.
+    /// Fails with `UnsafeAssemblyPath` if a link leads out of the assembly.
     pub fn find(&self, path: &str) -> Result<FileTreeEntry<'_, T>> {
-        let mut links = 0;
+        self.follow(path, &mut 0)
+    }
+
+    /// Does the same as [`Self::find`], and adds the links that it follows to `links`.
+    fn follow(&self, path: &str, links: &mut usize) -> Result<FileTreeEntry<'_, T>> {
         // The part of the path that has been resolved, and the part that has not.
         let (mut resolved, mut remaining) = (String::new(), path.to_owned());
         loop {
             let (segment, rest) = remaining.split_once('/').unwrap_or((remaining.as_str(), ""));
             if segment.is_empty() {
-                return Ok(if resolved.is_empty() || self.is_folder(&resolved) {
+                let is_listed = self.entries.contains_key(&format!("{resolved}/"));
+                return Ok(if resolved.is_empty() || is_listed || self.is_folder(&resolved) {
                     FileTreeEntry::Folder(resolved)
                 } else {
                     FileTreeEntry::Nothing
@@ -91,9 +98,9 @@ impl<T> FileTree<T> {
                 Some(Node::File(file)) if rest.is_empty() => return Ok(FileTreeEntry::File(file)),
                 Some(Node::File(_)) => return Ok(FileTreeEntry::Nothing),
                 Some(Node::Link(content)) => {
-                    links += 1;
-                    if links > MAX_LINKS {
-                        return Err(leads_in_circle(path));
+                    *links += 1;
+                    if *links > MAX_LINKS {
+                        return Ok(FileTreeEntry::Nothing);
                     }
                     let target = link_target(&here, content)?;
                     remaining = [target.as_str(), rest]
@@ -111,12 +118,35 @@ impl<T> FileTree<T> {
     /// Returns all files below a folder, with their paths relative to it and sorted by bytes. Links are
     /// followed. `folder` is a path that [`FileTreeEntry::Folder`] contains.
     ///
-    /// Fails with `InvalidAssembly` if a link leads to nothing or into a folder that contains the link, with
-    /// `UnsafeAssemblyPath` if a link leads out of the assembly, and with `AssemblyTooLarge` if there are
-    /// more files than an assembly may have. A file counts once for every path that leads to it.
+    /// Fails with `UnsafeAssemblyPath` if a link leads out of the assembly, and with `AssemblyTooLarge` if there are
+    /// more files and links than an assembly may have. Each counts once for every path that leads to it.
     pub fn files_below(&self, folder: &str) -> Result<Vec<(String, &T)>> {
-        let mut found = BTreeMap::new();
-        self.collect_files(folder, "", &mut vec![folder.to_owned()], &mut found)?;
+        let (mut found, mut visited) = (BTreeMap::new(), 0);
+        // Each folder has its name in the archive, and the number of links that lead to it.
+        let mut folders = vec![(folder.to_owned(), String::new(), 0)];
+        while let Some((folder, name, links)) = folders.pop() {
+            let below = if folder.is_empty() { folder } else { format!("{folder}/") };
+            for (path, node) in self.nodes.range(below.clone()..) {
+                let Some(inside) = path.strip_prefix(&below) else { break };
+                visited += 1;
+                if visited > MAX_ENTRIES {
+                    return Err(too_many_files());
+                }
+                if inside.contains(LINE_ENDS) {
+                    continue;
+                }
+                let (name, mut links) = (format!("{name}/{inside}"), links);
+                let entry = match node {
+                    Node::File(file) => FileTreeEntry::File(file),
+                    Node::Link(_) => self.follow(path, &mut links)?,
+                };
+                match entry {
+                    FileTreeEntry::File(file) => found.extend([(name_in_archive(&name), file)]),
+                    FileTreeEntry::Folder(target) => folders.push((target, name, links)),
+                    FileTreeEntry::Nothing => {}
+                }
+            }
+        }
         Ok(found.into_iter().collect())
     }
 
@@ -145,78 +175,29 @@ impl<T> FileTree<T> {
         files.chain(others).collect()
     }
 
-    fn collect_files<'a>(
-        &'a self,
-        folder: &str,
-        name: &str,
-        outer_folders: &mut Vec<String>,
-        found: &mut BTreeMap<String, &'a T>,
-    ) -> Result<()> {
-        let below = if folder.is_empty() { String::new() } else { format!("{folder}/") };
-        for (path, node) in self.nodes.range(below.clone()..).take_while(|(path, _)| path.starts_with(&below))
-        {
-            let name = format!("{name}{}", path.get(below.len()..).unwrap_or_default());
-            match node {
-                Node::File(file) => insert(found, name, file)?,
-                Node::Link(_) => match self.find(path)? {
-                    FileTreeEntry::File(file) => insert(found, name, file)?,
-                    FileTreeEntry::Nothing => {
-                        return Err(Error::new(
-                            Code::InvalidAssembly,
-                            format!("the link `{path}` in the assembly leads to nothing"),
-                        )
-                        .hint("remove the link, or synthesize the app so that the target is in `cdk.out`")
-                        .detail("path", path.as_str()));
-                    }
-                    FileTreeEntry::Folder(target) => {
-                        // The link leads back to a folder that contains it, so the walk would never end.
-                        let is_circle =
-                            outer_folders.iter().any(|it| within(it, &target)) || within(path, &target);
-                        if is_circle || outer_folders.len() > MAX_LINKS {
-                            return Err(leads_in_circle(path));
-                        }
-                        outer_folders.push(target.clone());
-                        self.collect_files(&target, &format!("{name}/"), outer_folders, found)?;
-                        outer_folders.pop();
-                    }
-                },
-            }
-        }
-        Ok(())
-    }
-
     fn is_folder(&self, path: &str) -> bool {
         let below = format!("{path}/");
         self.nodes.range(below.clone()..).next().is_some_and(|(path, _)| path.starts_with(&below))
     }
 }
 
-fn insert<'a, T>(found: &mut BTreeMap<String, &'a T>, name: String, file: &'a T) -> Result<()> {
-    found.insert(name, file);
-    if found.len() as u64 > MAX_ENTRIES {
-        return Err(Error::new(
-            Code::AssemblyTooLarge,
-            format!("an asset has more than {MAX_ENTRIES} files, including those to which links lead"),
-        )
-        .hint("exclude files from the asset that it does not need, such as links to whole packages"));
-    }
-    Ok(())
+/// A zip has no backslashes in its names (PKWARE's APPNOTE, section 4.4.17), so `cdk-assets` makes them slashes.
+fn name_in_archive(path: &str) -> String {
+    path.split(['/', '\\']).filter(|segment| !segment.is_empty()).collect::<Vec<_>>().join("/")
+}
+
+fn too_many_files() -> Error {
+    Error::new(
+        Code::AssemblyTooLarge,
+        format!("an asset has more than {MAX_ENTRIES} files, including those to which links lead"),
+    )
+    .hint("exclude files from the asset that it does not need, such as links to whole packages")
 }
 
 /// Whether a path is the folder itself or is below it.
 fn within(path: &str, folder: &str) -> bool {
     folder.is_empty()
         || path.strip_prefix(folder).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-}
-
-fn leads_in_circle(path: &str) -> Error {
-    Error::new(
-        Code::InvalidAssembly,
-        format!("the link `{path}` in the assembly leads back to itself or to a folder that contains it"),
-    )
-    .hint("remove the link from the asset")
-    .detail("path", path)
-    .detail("folder", folder(path))
 }
 
 #[cfg(test)]
@@ -266,25 +247,32 @@ mod tests {
     }
 
     #[test]
-    fn links_that_lead_nowhere_out_of_the_assembly_or_in_a_circle_are_refused() {
-        let table: &[(&[&str], Code)] = &[
-            (&["x/l -> none"], Code::InvalidAssembly),
-            (&["x/a", "x/l -> a/b"], Code::InvalidAssembly),
-            (&["x/l -> ../../etc/passwd"], Code::UnsafeAssemblyPath),
-            (&["x/l -> /etc/passwd"], Code::UnsafeAssemblyPath),
-            (&["x/l -> l"], Code::InvalidAssembly),
-            (&["x/l -> m", "x/m -> l"], Code::InvalidAssembly),
-            (&["x/a", "x/l -> ."], Code::InvalidAssembly),
-            (&["x/d/a", "x/d/l -> .."], Code::InvalidAssembly),
-            (&["x/a", "x/l -> ../y", "y/b", "y/m -> ../x"], Code::InvalidAssembly),
-            (&["x/l -> ..", "y/b"], Code::InvalidAssembly),
-        ];
-        for (lines, code) in table {
-            let error = files(lines, "x").unwrap_err();
-            assert_eq!(error.code(), *code, "{lines:?}");
-            assert!(error.message().contains("/l`") || error.message().contains("/m`"), "{error}");
-            assert!(error.hint_text().is_some());
+    fn a_link_that_leads_out_of_the_assembly_is_refused() {
+        for link in ["x/l -> ../../etc/passwd", "x/l -> /etc/passwd"] {
+            let error = files(&[link], "x").unwrap_err();
+            assert_eq!(error.code(), Code::UnsafeAssemblyPath);
+            assert!(error.message().contains("x/l`") && error.hint_text().is_some(), "{error}");
         }
+    }
+
+    /// The expected names are those in the zips that `cdk-assets` makes of these trees on Linux.
+    #[test]
+    fn odd_trees_have_the_files_that_cdk_publishes() {
+        let table: &[(&[&str], &str)] = &[
+            (&["x/a", "x/l -> none", "x/s -> s", "x/t -> a/b"], "a"),
+            (&["x/Icon\r", "x/d\ne/f", "x/u\u{2028}v", "x/t\tb", "x/12:30"], "12:30 t\tb"),
+            (&["x/d/e\\f/g"], "d/e/f/g=x/d/e\\f/g"),
+        ];
+        for (lines, expected) in table {
+            assert_eq!(files(lines, "x").as_deref(), Ok(*expected), "{lines:?}");
+        }
+        let count = |lines: &[&'static str]| tree(lines).files_below("x").unwrap().len();
+        assert_eq!((count(&["x/a", "x/l -> ."]), count(&["x/a", "x/l -> .", "x/m -> a"])), (41, 81));
+    }
+
+    #[test]
+    fn circles_without_files_come_to_an_end() {
+        assert_eq!(files(&["x/l -> .", "x/m -> ."], "x").unwrap_err().code(), Code::AssemblyTooLarge);
     }
 
     #[test]
