@@ -41,7 +41,8 @@ impl<'a> Source<'a> {
     /// Returns the current version of the upload with the assets at the given paths, and a warning for each that it lacks.
     pub async fn upload(&self, assets: &BTreeSet<String>) -> Result<(Upload, Vec<String>)> {
         let (found, missing) = if let Some(zip) = &self.zip {
-            let files = zip.directory.entries().map(|entry| entry.path.as_str());
+            let files =
+                zip.directory.entries().chain(zip.directory.folders()).map(|entry| entry.path.as_str());
             let missing = assets.iter().filter(|path| self.parts.of(path).is_none()).cloned().collect();
             (FoundUpload::Zip(zip.object.etag.clone()), missing_assets(&missing, files))
         } else if assets.is_empty() {
@@ -80,15 +81,15 @@ impl<'a> Source<'a> {
             if needed.is_empty() {
                 return opening.finish();
             }
-            let reads = needed.iter().map(|path| self.document(path));
+            let reads = needed.iter().map(|path| async { Ok::<_, Error>(self.document(path).await) });
             let documents = try_concurrently(IN_FLIGHT, reads).await?;
             for (path, document) in needed.iter().zip(documents) {
                 // If there is nothing at all below the prefix, the error is about the address, not about a
                 // missing manifest.
-                if first && document.is_none() && self.is_nothing().await? {
+                if first && matches!(document, Ok(None)) && self.is_nothing().await? {
                     return Err(assembly_not_found(&self.location.to_string()));
                 }
-                opening.supply(path, document)?;
+                opening.supply_fetched(path, document)?;
             }
             first = false;
         }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::command::{Said, folder, run, text};
 
-/// Stands for the command line tool of CDK, which needs Node.js. It copies an assembly to the folder that it is told.
+/// Stands for the command line tool of CDK, which is slow. It copies an assembly to the folder that it is told.
 const CDK: &str = "#!/bin/sh\necho \"cdk $*\"\nwhile [ \"$1\" != --output ]; do shift; done\nmkdir -p \"$2\"\ncp -r synthesized/. \"$2\"\n";
 
 pub(crate) fn install_cdk(app: &Path) {

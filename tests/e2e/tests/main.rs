@@ -57,6 +57,7 @@ mod sign_in;
 mod single_resource_stacks;
 mod stack_roles;
 mod stops;
+mod synthesis;
 mod timeline;
 mod tool;
 mod trust;

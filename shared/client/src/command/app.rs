@@ -2,7 +2,7 @@
 
 use std::env;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use cdkd_client::Result;
 use cdkd_core::assembly::Request;
@@ -107,26 +107,39 @@ impl App {
         Ok(opted_out(None, std::fs::read(self.settings.folder.join(CDK_JSON)).ok().as_deref())?)
     }
 
-    /// Synthesizes the app if necessary. `region` is that of the stacks which name none.
-    pub fn synthesize(&self, region: Option<&str>, output: &Output, terminal: &Terminal) -> Result<()> {
+    /// Runs the app if necessary, so that its stacks can be listed. Like `cdk ls`, it bundles and validates nothing. `region` is that
+    /// of the stacks which name none.
+    pub fn list(&self, region: Option<&str>, output: &Output, terminal: &Terminal) -> Result<()> {
         let Some(source) = &self.source else { return Ok(()) };
         terminal.note(&format!("synthesizing {}", source.display()));
-        let mut synth = self.synth_command(source, &["--quiet"], output)?;
+        self.list_with(region, output, Stdio::inherit)
+    }
+
+    /// Does the same as [`Self::list`], with another place for the messages of CDK.
+    pub fn list_with(&self, region: Option<&str>, output: &Output, messages: fn() -> Stdio) -> Result<()> {
+        let mut list = self.cdk(&["ls"], region, output)?;
+        // With `CI` set, CDK prints its messages to the standard output, where otherwise only the list is.
+        run(list.arg("--ci=false").stdout(Stdio::null()).stderr(messages()))
+    }
+
+    /// Runs `cdk synth` with these further arguments.
+    pub fn synthesize(&self, arguments: &[String], region: Option<&str>, output: &Output) -> Result<()> {
         // The standard output is for the result of this command.
-        run(synth.envs(region.map(|region| ("AWS_REGION", region))).stdout(std::io::stderr()))
+        run(self.cdk(&["synth", "--quiet"], region, output)?.args(arguments).stdout(std::io::stderr()))
     }
 
     /// Runs `cdk synth` for the stacks, which prints their templates.
     pub fn print_templates(&self, output: &Output) -> Result<()> {
-        let mut arguments: Vec<&str> = self.stacks.iter().map(String::as_str).collect();
+        let mut arguments: Vec<&str> =
+            ["synth"].into_iter().chain(self.stacks.iter().map(String::as_str)).collect();
         arguments
             .extend(output.quiet.then_some("--quiet").into_iter().chain(output.json.then_some("--json")));
-        let Some(source) = &self.source else { return Err(conflict("`synth`", &self.assembly)) };
-        run(&mut self.synth_command(source, &arguments, output)?)
+        run(&mut self.cdk(&arguments, None, output)?)
     }
 
-    /// Returns `cdk synth` with the CDK command line tool of the app, or with that on the path.
-    fn synth_command(&self, source: &Path, arguments: &[&str], output: &Output) -> Result<Command> {
+    /// Returns a command of the CDK command line tool of the app, or of that on the path.
+    fn cdk(&self, arguments: &[&str], region: Option<&str>, output: &Output) -> Result<Command> {
+        let Some(source) = &self.source else { return Err(conflict("`synth`", &self.assembly)) };
         let name = if cfg!(windows) { "cdk.cmd" } else { "cdk" };
         let own = source.join("node_modules/.bin").join(name);
         let own = own.canonicalize().ok().filter(|own| own.is_file());
@@ -135,7 +148,7 @@ impl App {
                 .hint("run `npm install --save-dev aws-cdk` in the folder of the app")
         })?;
         let mut synth = Command::new(program);
-        synth.current_dir(source).arg("synth").args(arguments);
+        synth.current_dir(source).args(arguments).envs(region.map(|region| ("AWS_REGION", region)));
         // The tool would take the profile of the settings, unless it is told another one, or an empty one for none.
         if self.settings.text("profile")? != output.profile {
             synth.args(["--profile", output.profile.as_deref().unwrap_or_default()]);
@@ -146,7 +159,7 @@ impl App {
         synth.arg("--output").arg(folder).env_remove("CDK_OUTPUT");
         synth.args(self.options.app.iter().flat_map(|app| ["--app", app]));
         synth.args(self.options.context.iter().flat_map(|value| ["--context", value]));
-        synth.args(output.verbose.then_some("--verbose"));
+        synth.args(output.verbose.then_some("--verbose")).args(&output.for_cdk);
         Ok(synth)
     }
 
@@ -175,10 +188,15 @@ impl App {
         })
     }
 
+    /// Reads a document of an assembly that is a folder.
+    pub fn file(&self, path: &str) -> Option<Vec<u8>> {
+        std::fs::read(self.assembly.join(path)).ok()
+    }
+
     fn document(&self, zip: Option<&ZipBytes<'_>>, path: &str) -> Result<Option<Vec<u8>>> {
         Ok(match zip {
             Some(zip) => zip.document(path)?,
-            None => std::fs::read(self.assembly.join(path)).ok(),
+            None => self.file(path),
         })
     }
 

@@ -1,97 +1,140 @@
-//! Says what to use instead of the flags and settings of the CDK command line tool that `cdkdctl` does not have.
+//! Says what becomes of the flags and settings of aws-cdk 2.1149 that `cdkdctl` does not have.
 
 use crate::settings::Settings;
 
-/// The flags of `deploy`, `diff` and `destroy` in aws-cdk 2.1149, the keys of `cdk.json` that go with them, and what to do instead.
-/// Keys that only matter for `cdk synth` are not listed, because that reads them itself.
-pub const INSTEAD: &[(&str, &str, &str)] = &[
+/// What becomes of a flag.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Use {
+    /// It cannot change the result.
+    Ignored,
+    /// The CDK command line tool gets it when it runs the app.
+    PassedOn,
+    /// It would change the result, unless it has one of some values.
+    Refused { unless: &'static str, instead: &'static str },
+}
+
+const IGNORED: &str = "--progress --ec2creds -i --asset-parallelism --asset-prebuild --asset-build-concurrency --change-set \
+    --changeset --change-set-name --toolkit-stack-name --context-lines --processed --include-moves \
+    --hotswap-ecs-minimum-healthy-percent --hotswap-ecs-maximum-healthy-percent --hotswap-ecs-stabilization-timeout-seconds";
+
+const PASSED_ON: &str = "--notices --telemetry --telemetry-file --version-reporting --path-metadata --asset-metadata --lookups \
+    --validation --build --unstable --trace --debug --debug-app --debug-cli";
+
+/// Flags that other commands of `cdkdctl` have, and the commands that take them only for the sake of CDK.
+const OF_SOME_COMMANDS: &[(&str, &str, Use)] = &[
+    ("--yes -y", "list synth publish-assets drift bootstrap", Use::Ignored),
+    ("--concurrency", "publish-assets", Use::Ignored),
+    ("--exclusively -e", "synth", Use::PassedOn),
+    ("--region", "list synth", Use::PassedOn),
+];
+
+const WITH_VALUE: &str = "--progress --asset-build-concurrency --change-set-name --toolkit-stack-name --context-lines \
+    --hotswap-ecs-minimum-healthy-percent --hotswap-ecs-maximum-healthy-percent --hotswap-ecs-stabilization-timeout-seconds \
+    --telemetry-file --build --unstable --concurrency --region --plugin -p --proxy --ca-bundle-path -r --method -m \
+    --rollback-trigger-alarm-arns --monitoring-time-minutes --build-exclude -E --template";
+
+const NO_CHANGE_SETS: &str =
+    "there are no change sets: `cdkdctl plan` prints an id, and `cdkdctl deploy --plan ID` carries it out";
+const IN_SYNTH: &str = "run `cdk synth` with it and then name its folder: `cdkdctl deploy cdk.out`";
+
+/// The flags that would change the result, the values with which they do not, the keys of `cdk.json` that go with them, and what to
+/// do instead. Keys that only matter for `cdk synth` are not listed, because that reads them itself.
+const REFUSED: &[(&str, &str, &str, &str)] = &[
     (
-        "--build --plugin -p --trace --strict --lookups --ignore-errors --debug --debug-app --version-reporting --path-metadata --asset-metadata --unstable",
+        "--plugin -p",
+        "",
         "",
         "set it in `cdk.json`, or run `cdk synth` with it and then name its folder: `cdkdctl deploy cdk.out`",
     ),
+    ("--strict --ignore-errors", "false", "", IN_SYNTH),
     (
         "--staging",
+        "true",
         "",
         "leave it out: the assets have to be in the assembly, because the service publishes them",
     ),
-    ("--proxy", "proxy", "set `HTTPS_PROXY`"),
-    ("--ca-bundle-path", "caBundlePath", "set `AWS_CA_BUNDLE`"),
-    ("--ec2creds -i", "", "leave it out: the credentials of an instance are used if there are no others"),
+    ("--proxy", "", "proxy", "set `HTTPS_PROXY`"),
+    ("--ca-bundle-path", "", "caBundlePath", "set `AWS_CA_BUNDLE`"),
     (
         "-r",
+        "",
         "roleArn",
         "cdkd creates resources with its own role; `--role-arn` assumes a role to start the run",
     ),
-    ("--debug-cli", "", "use `--verbose`"),
-    ("--color", "", "set `CLICOLOR_FORCE=1`"),
-    (
-        "--notices --telemetry --telemetry-file",
-        "",
-        "leave it out: `cdkdctl` shows no notices and sends no telemetry",
-    ),
-    (
-        "--progress",
-        "progress",
-        "use `--quiet` for less, `--ci` for plain lines, and `cdkdctl logs` afterwards",
-    ),
-    (
-        "--execute --method -m --change-set --changeset --change-set-name",
-        "",
-        "there are no change sets: `cdkdctl plan` prints an id, and `cdkdctl deploy --plan ID` carries it out",
-    ),
+    ("--execute", "true", "", NO_CHANGE_SETS),
+    ("--method -m", "direct change-set auto template", "", NO_CHANGE_SETS),
     (
         "--import-existing-resources",
+        "false",
         "",
         "name the resources: `cdkdctl import`, or `--adopt STACK:LOGICAL_ID=ID`",
     ),
-    ("--include-moves", "", "a plan always offers moves, and `--moves auto` makes them"),
-    ("--revert-drift", "", "run `cdkdctl drift --revert`"),
-    ("--previous-parameters", "", "leave it out: that is the default"),
+    ("--revert-drift", "false", "", "run `cdkdctl drift --revert`"),
     (
-        "--toolkit-stack-name",
-        "toolkitStackName toolkitBucket",
+        "",
+        "",
+        "toolkitBucket",
         "cdkd needs no stack of `cdk bootstrap`; `cdkdctl bootstrap` creates its storage",
     ),
     (
-        "--hotswap-ecs-minimum-healthy-percent --hotswap-ecs-maximum-healthy-percent --hotswap-ecs-stabilization-timeout-seconds --express",
+        "--express",
+        "false",
         "hotswap",
         "deploy without it: cdkd has one way to deploy, which keeps its records true",
     ),
-    ("--logs", "", "leave it out: `cdkdctl watch` shows the logs unless it has `--no-logs`"),
     (
         "--rollback-trigger-alarm-arns --monitoring-time-minutes",
+        "",
         "",
         "cdkd watches no alarms: check them after the deploy, and deploy the earlier app if one is on",
     ),
     (
-        "--asset-parallelism --asset-build-concurrency --asset-prebuild --build-exclude -E",
-        "assetParallelism assetBuildConcurrency assetPrebuild",
-        "leave it out: the service builds and publishes all missing assets in parallel, before it deploys",
-    ),
-    ("--ignore-no-stacks", "ignoreNoStacks", "look whether `cdkdctl list` prints anything before you deploy"),
-    (
-        "--context-lines --processed",
+        "--build-exclude -E",
         "",
-        "a plan compares properties and not text; `--json` and `--html` have all of them",
+        "",
+        "leave it out: the service builds and publishes only the assets that are missing",
     ),
-    ("--template", "", "a plan compares with what is deployed; use `cdk diff --template` for two files"),
-    ("", "deploy diff destroy", "give the flags on the command line"),
+    (
+        "--ignore-no-stacks",
+        "false",
+        "ignoreNoStacks",
+        "look whether `cdkdctl list` prints anything before you deploy",
+    ),
+    (
+        "--show-dependencies -d",
+        "false",
+        "",
+        "`cdkdctl list STACK` adds the stacks on which it depends, and `cdkdctl graph` draws the deployed ones",
+    ),
+    ("--template", "", "", "a plan compares with what is deployed; use `cdk diff --template` for two files"),
+    ("", "", "deploy diff destroy", "give the flags on the command line"),
 ];
 
-/// Returns what to do instead of a flag, or of its negation.
-pub fn instead_of(argument: &str) -> Option<&'static str> {
-    let flag = argument.split('=').next().unwrap_or_default().replacen("--no-", "--", 1);
-    INSTEAD
-        .iter()
-        .find(|(flags, ..)| flags.split(' ').any(|known| known == flag))
-        .map(|(_, _, instead)| *instead)
+fn has(list: &str, word: &str) -> bool {
+    list.split_whitespace().any(|it| it == word)
 }
 
-/// Returns a sentence for each setting that has no effect.
+/// Returns what a command does with a flag, or `None` if CDK has no such flag either.
+pub fn use_of(flag: &str, command: &str) -> Option<Use> {
+    let of_command = OF_SOME_COMMANDS.iter().filter(|(_, commands, _)| has(commands, command));
+    let refused =
+        REFUSED.iter().map(|&(flags, unless, _, instead)| (flags, Use::Refused { unless, instead }));
+    let mut all = of_command
+        .map(|&(flags, _, usage)| (flags, usage))
+        .chain([(IGNORED, Use::Ignored), (PASSED_ON, Use::PassedOn)])
+        .chain(refused);
+    all.find(|(flags, _)| has(flags, flag)).map(|(_, usage)| usage)
+}
+
+pub fn takes_value(flag: &str) -> bool {
+    has(WITH_VALUE, flag)
+}
+
+/// Returns a sentence for each setting that would change the result in CDK, and has no effect.
 pub fn unused_settings(settings: &Settings) -> Vec<String> {
-    let keys =
-        INSTEAD.iter().flat_map(|(_, keys, instead)| keys.split_whitespace().map(move |key| (key, instead)));
+    let keys = REFUSED
+        .iter()
+        .flat_map(|(_, _, keys, instead)| keys.split_whitespace().map(move |key| (key, instead)));
     keys.filter(|(key, _)| settings.has(key))
         .map(|(key, instead)| format!("the setting `{key}` of CDK has no effect: {instead}"))
         .collect()
@@ -106,24 +149,23 @@ mod tests {
     #[test]
     fn the_generated_page_for_users_of_cdk_is_current() {
         let page = std::fs::read_to_string(workspace::root().join("docs/coming-from-cdk.md")).unwrap();
-        let head = "| flags | keys of `cdk.json` | instead |\n|---|---|---|\n";
+        let head = "| accepted | flags |\n|---|---|\n";
         let code = |names: &str| {
             names.split_whitespace().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ")
         };
-        let rows: Vec<_> = INSTEAD
-            .iter()
-            .map(|(flags, keys, instead)| format!("| {} | {} | {instead} |\n", code(flags), code(keys)))
-            .collect();
+        let accepted = format!(
+            "| without effect | {} |\n| and passed on to CDK when it runs the app | {} |\n\n",
+            code(IGNORED),
+            code(PASSED_ON)
+        );
+        let refused = "`cdkdctl` refuses these flags, and says for these keys that they have no effect:\n\n\
+            | flags | unless they are | keys of `cdk.json` | instead |\n|---|---|---|---|\n";
+        let row = |(flags, unless, keys, instead): &(&str, &str, &str, &str)| {
+            format!("| {} | {} | {} | {instead} |\n", code(flags), code(unless), code(keys))
+        };
+        let rows: Vec<String> = REFUSED.iter().map(row).collect();
         let (prose, _) = page.split_once(head).unwrap();
-        workspace::check_generated("docs/coming-from-cdk.md", &[prose, head, &rows.concat()].concat())
-            .unwrap();
-    }
-
-    #[test]
-    fn a_flag_is_found_in_all_its_forms() {
-        for flag in ["--lookups", "--no-lookups", "--lookups=false"] {
-            assert!(instead_of(flag).is_some_and(|instead| instead.contains("cdk synth")), "{flag}");
-        }
-        assert_eq!(instead_of("--look"), None);
+        let page = [prose, head, &accepted, refused, &rows.concat()].concat();
+        workspace::check_generated("docs/coming-from-cdk.md", &page).unwrap();
     }
 }

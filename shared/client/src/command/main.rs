@@ -9,6 +9,7 @@ mod accounts;
 mod adopt;
 mod app;
 mod approve;
+mod cdk_arguments;
 mod cdk_flags;
 mod deploy;
 mod destroy;
@@ -28,16 +29,18 @@ mod settings;
 mod show;
 mod stacks;
 mod storage;
+mod synthesis;
 mod terminal;
 mod upkeep;
 mod watch;
 mod watched_files;
 
+use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
 use cdkd_client::Result;
-use clap::error::{ContextKind, ErrorKind};
+use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
 
@@ -82,6 +85,9 @@ struct Output {
     /// Prints no colors
     #[arg(long, global = true)]
     no_color: bool,
+    /// The flags that are passed on to the CDK command line tool.
+    #[arg(skip)]
+    for_cdk: Vec<String>,
 }
 
 #[derive(Subcommand)]
@@ -150,7 +156,7 @@ enum Command {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    let arguments = Arguments::try_parse().unwrap_or_else(|error| explained(error).exit());
+    let arguments = parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
     let terminal = Terminal::new(&arguments.output);
     match Box::pin(run(arguments.command, arguments.output, &terminal)).await {
         Ok(()) => ExitCode::SUCCESS,
@@ -161,15 +167,13 @@ async fn main() -> ExitCode {
     }
 }
 
-/// Says what to use instead of a flag of the CDK command line tool.
-fn explained(error: clap::Error) -> clap::Error {
-    let flag = error
-        .get(ContextKind::InvalidArg)
-        .filter(|_| error.kind() == ErrorKind::UnknownArgument)
-        .map(ToString::to_string);
-    let told =
-        flag.and_then(|flag| Some(format!("cdkdctl has no `{flag}`: {}\n", cdk_flags::instead_of(&flag)?)));
-    told.map_or(error, |told| clap::Error::raw(ErrorKind::UnknownArgument, told))
+/// Parses a command line, which may be one for the CDK command line tool.
+fn parse(line: impl IntoIterator<Item = OsString>) -> std::result::Result<Arguments, clap::Error> {
+    let translated = cdk_arguments::translate(&Arguments::command(), line)
+        .map_err(|refusal| clap::Error::raw(ErrorKind::UnknownArgument, format!("{refusal}\n")))?;
+    let mut arguments = Arguments::try_parse_from(translated.own)?;
+    arguments.output.for_cdk = translated.for_cdk;
+    Ok(arguments)
 }
 
 /// Returns the profile of a command: the one that was given, or else that in the settings of the app or the user.
@@ -297,7 +301,7 @@ mod tests {
             if line.contains('`') {
                 continue;
             }
-            let parsed = Arguments::try_parse_from(["cdkdctl"].into_iter().chain(command.split_whitespace()));
+            let parsed = parse(["cdkdctl"].into_iter().chain(command.split_whitespace()).map(OsString::from));
             assert!(parsed.is_ok(), "{line}: {}", parsed.err().unwrap());
             count += 1;
         }

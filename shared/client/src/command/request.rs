@@ -19,6 +19,7 @@ use crate::app::App;
 use crate::follow::{Ended, follow};
 use crate::select::{OfApp, top_level};
 use crate::settings::{Settings, read_json, unusable};
+use crate::synthesis::Synthesis;
 use crate::terminal::Terminal;
 use crate::{Output, assignment, cdk_flags, print, show};
 
@@ -163,15 +164,24 @@ impl Which {
         for note in cdk_flags::unused_settings(&app.settings) {
             terminal.note(&note);
         }
-        app.synthesize(self.region.as_deref(), output, terminal)?;
-        let upload = match app.zip()? {
-            Some(zip) => Upload::Zip(zip),
-            None => Upload::Folder(Assembly::open_telling(&app.assembly, &terminal.meter())?),
-        };
-        let client = connect_in(self.region.as_deref(), output, terminal).await?;
+        let region = self.region.as_deref();
+        let synthesis =
+            Synthesis { app: &app, all: self.all, exclusively: self.exclusively, region, output, terminal };
+        let bundled = synthesis.begin()?;
+        let zip = app.zip()?;
+        let client = connect_in(region, output, terminal).await?;
         input.stacks = if self.all { top_level(&app, &client)? } else { app.stacks.clone() };
         input.region.clone_from(&self.region);
         input.options.exclusively = self.exclusively;
+        let asset_manifests = synthesis.complete(bundled, &selection(&input, &client)?)?;
+        let upload = match zip {
+            Some(zip) => Upload::Zip(zip),
+            None => Upload::Folder(Assembly::open_for(
+                &app.assembly,
+                asset_manifests.as_ref(),
+                &terminal.meter(),
+            )?),
+        };
         input.options.use_cdk_bootstrap_assets =
             (self.use_cdk_bootstrap_assets || app.uses_cdk_bootstrap_assets()?).then_some(true);
         show::person(&client.caller).clone_into(&mut input.started_by);
@@ -279,6 +289,18 @@ impl What {
     }
 }
 
+/// Returns what an input says about the stacks that it selects.
+fn selection(input: &StartDeploy, client: &Client) -> Result<assembly::Request> {
+    Ok(assembly::Request {
+        stacks: input.stacks.clone(),
+        exclusively: input.options.exclusively,
+        region: input.region.as_deref().map_or_else(|| Ok(client.region.clone()), str::parse)?,
+        account: client.account.parse()?,
+        parameters: StackValues::read("parameters", &input.parameters)?,
+        publish_only: input.options.publish_only,
+    })
+}
+
 /// Combines the values of `--moves`.
 fn moves(given: &[String]) -> Result<Option<MoveResources>> {
     let mut all =
@@ -295,15 +317,8 @@ fn moves(given: &[String]) -> Result<Option<MoveResources>> {
 
 impl Request {
     fn accounts(&self) -> Result<Option<Accounts>> {
-        let (Some(app), input) = (&self.app, &self.input) else { return Ok(None) };
-        let request = assembly::Request {
-            stacks: input.stacks.clone(),
-            exclusively: input.options.exclusively,
-            region: input.region.as_deref().map_or_else(|| Ok(self.client.region.clone()), str::parse)?,
-            account: self.client.account.parse()?,
-            parameters: StackValues::read("parameters", &input.parameters)?,
-            publish_only: false,
-        };
+        let Some(app) = &self.app else { return Ok(None) };
+        let request = selection(&self.input, &self.client)?;
         let zip = match &self.upload {
             Some(Upload::Zip(zip)) => Some(zip.as_slice()),
             _ => None,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use cdkd_client::{Client, Result};
+use cdkd_core::assembly::choice::with_dependencies;
 use cdkd_core::assembly::glob::glob_matches;
 use cdkd_core::assembly::select::{find_stacks, stack_not_found};
 use cdkd_core::assembly::tree::{Assembly, AssemblyStack};
@@ -44,7 +45,7 @@ pub struct List {
 impl List {
     pub fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let app = self.of.app()?;
-        app.synthesize(None, output, terminal)?;
+        app.list(None, output, terminal)?;
         let assembly = app.all_stacks()?;
         let listed = if app.stacks.is_empty() {
             (0..assembly.stacks.len()).collect()
@@ -104,21 +105,6 @@ fn find_by_path(assembly: &Assembly, pattern: &str) -> Vec<usize> {
         .collect()
 }
 
-fn with_dependencies(assembly: &Assembly, stacks: BTreeSet<usize>) -> BTreeSet<usize> {
-    let (mut to_visit, mut found) = (Vec::from_iter(stacks), BTreeSet::new());
-    while let Some(index) = to_visit.pop() {
-        to_visit.extend(
-            assembly
-                .stacks
-                .get(index)
-                .filter(|_| found.insert(index))
-                .into_iter()
-                .flat_map(|stack| &stack.dependencies),
-        );
-    }
-    found
-}
-
 fn is_own(stack: &AssemblyStack, client: &Client) -> bool {
     stack.artifact.environment.account.as_ref().is_none_or(|account| *account == client.account)
 }
@@ -164,7 +150,7 @@ impl Deployed<'_> {
             return Ok((self.names.to_vec(), self.region.map(str::to_owned)));
         }
         let app = App::find(self.names, self.options)?;
-        app.synthesize(self.region, output, terminal)?;
+        app.list(self.region, output, terminal)?;
         let assembly = app.all_stacks()?;
         if app.stacks.is_empty() && !self.all {
             return Err(Error::new(Code::InvalidInput, "no stack of the app is named")

@@ -253,7 +253,7 @@ fn read_access(to: &Fields<'_>) -> Result<Access> {
 
 /// Resolves the path of an asset. Without staging, CDK leaves the asset outside of the assembly.
 fn staged(folder: &str, path: &str) -> Result<String> {
-    let hint = "synthesize without `--no-staging` and without `\"staging\": false`, so that the assets are copied into the assembly";
+    let hint = "run `cdk synth` without `--no-staging`, `\"staging\": false` and `--exclusively`, so that the assets are bundled and copied into the assembly";
     resolve(folder, path).map_err(|error| error.hint(hint))
 }
 

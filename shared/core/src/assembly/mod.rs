@@ -9,6 +9,7 @@
 
 pub mod accounts;
 pub mod asset_manifest;
+pub mod choice;
 pub mod constructs;
 pub mod description;
 mod fields;

@@ -22,7 +22,7 @@ use super::select::{Request, StackSelector, StackToDeploy, unnamed_stage};
 use super::selection::{MAX_LISTED, SelectedStack, Selection, pluralize, pseudo, sources};
 use super::tree::{Assembly, AssemblyStack};
 use super::{constructs, validation};
-use crate::error::{Code, Error, Result, TemplateLocation};
+use crate::error::{Code, Error, Kind, Result, TemplateLocation};
 use crate::json::to_utf8;
 use crate::name::Account;
 use crate::state::tree::{id, key_of};
@@ -92,11 +92,39 @@ impl AssemblyReader {
         request: Request,
         document: impl Fn(&str) -> Option<Vec<u8>>,
     ) -> Result<Selection> {
+        Self::supplied(home, request, document)?.finish()
+    }
+
+    /// Returns the stacks that [`Self::read_from`] would select, without checking their assets and annotations.
+    pub(super) fn select_from(
+        home: &Account,
+        request: Request,
+        document: impl Fn(&str) -> Option<Vec<u8>>,
+    ) -> Result<Vec<StackToDeploy>> {
+        Self::supplied(Some(home), request, document)?.selector.map_or(Ok(Vec::new()), |it| it.finish())
+    }
+
+    fn supplied(
+        home: Option<&Account>,
+        request: Request,
+        document: impl Fn(&str) -> Option<Vec<u8>>,
+    ) -> Result<Self> {
         let mut reader = Self { home: home.cloned(), ..Self::new(request) };
         while let Some(path) = reader.needed.keys().next().cloned() {
             reader.supply(&path, document(&path))?;
         }
-        reader.finish()
+        Ok(reader)
+    }
+
+    /// Takes the outcome of fetching a document. The template of a stack that is not selected may be unreadable.
+    ///
+    /// Fails as [`Self::supply`], and with the error of a document that is needed.
+    pub fn supply_fetched(&mut self, path: &str, fetched: Result<Option<Vec<u8>>>) -> Result<()> {
+        let is_candidate = matches!(self.needed.get(path), Some(Purpose::Candidate));
+        match fetched {
+            Err(error) if is_candidate && error.kind() == Kind::Input => self.supply(path, None),
+            fetched => self.supply(path, fetched?),
+        }
     }
 
     /// Returns the canonical paths of the documents that have to be supplied next. The list is empty when the
@@ -534,6 +562,23 @@ mod tests {
             }
         }
         (rounds, reader)
+    }
+
+    #[test]
+    fn an_unreadable_template_matters_only_if_its_stack_is_selected() {
+        struct TooLarge(Documents);
+        impl super::super::source::Source for TooLarge {
+            fn document(&self, path: &str) -> Result<Option<Vec<u8>>> {
+                if path == "Huge.json" {
+                    Err(Error::new(Code::AssemblyTooLarge, path))
+                } else {
+                    self.0.document(path)
+                }
+            }
+        }
+        let app = TooLarge(linked_app(&["Web imports:api", "Api exports:api", "Huge"]));
+        assert_eq!(open(&app, request(&["Web"])).unwrap().stacks.len(), 2);
+        assert_eq!(open(&app, request(&["Huge"])).unwrap_err().code(), Code::AssemblyTooLarge);
     }
 
     #[test]

@@ -21,8 +21,7 @@ pub fn open(source: &impl Source, request: Request) -> Result<Selection> {
             return reader.finish();
         }
         for path in needed {
-            let document = source.document(&path)?;
-            reader.supply(&path, document)?;
+            reader.supply_fetched(&path, source.document(&path))?;
         }
     }
 }

@@ -1,0 +1,271 @@
+//! Translates a command line that was written for the CDK command line tool.
+//!
+//! That tool takes flags before the command, too, and each in several spellings: `--asset-prebuild`, `--assetPrebuild`,
+//! `--no-asset-prebuild`, `--asset-prebuild=false` and `--asset-prebuild false`.
+
+use std::ffi::OsString;
+use std::iter::Peekable;
+
+use clap::{Arg, Command};
+
+use crate::cdk_flags::{self, Use};
+
+/// A command line, split by who gets its arguments.
+#[derive(Debug, Default)]
+pub struct Translated {
+    pub own: Vec<OsString>,
+    pub for_cdk: Vec<String>,
+}
+
+/// Translates a command line, which begins with the name of the program. Fails with a sentence that says what to use instead of a
+/// flag. What neither tool knows stays as it is.
+pub fn translate(root: &Command, line: impl IntoIterator<Item = OsString>) -> Result<Translated, String> {
+    let mut words: Vec<OsString> = line.into_iter().collect();
+    let Some((position, command)) = find_command(root, &words) else {
+        // `--no-notices --version` has no command.
+        return Translator { root, command: root, translated: Translated::default() }.run(words);
+    };
+    let name = words.remove(position);
+    words.insert(1, name);
+    Translator { root, command, translated: Translated::default() }.run(words)
+}
+
+/// Returns the command with its position. It is the first word that is neither a flag nor the value of one.
+fn find_command<'c>(root: &'c Command, words: &[OsString]) -> Option<(usize, &'c Command)> {
+    let takes_value = |word: &str| {
+        let flag = Flag::parse(word).filter(|flag| flag.value.is_none());
+        flag.is_some_and(|Flag { name, .. }| {
+            let commands = [root].into_iter().chain(root.find_subcommand("deploy"));
+            match own_flag(commands, &name) {
+                Some(own) => own.get_action().takes_values(),
+                None => cdk_flags::takes_value(&name),
+            }
+        })
+    };
+    let mut words = words.iter().map(|word| word.to_str().unwrap_or_default()).enumerate().skip(1);
+    while let Some((position, word)) = words.next() {
+        if takes_value(word) {
+            words.next();
+        } else if !word.starts_with('-') && as_switch(word).is_none() {
+            return Some((position, root.find_subcommand(word)?));
+        }
+    }
+    None
+}
+
+fn own_flag<'c>(commands: impl IntoIterator<Item = &'c Command>, name: &str) -> Option<&'c Arg> {
+    commands.into_iter().flat_map(Command::get_arguments).find(|flag| {
+        let longs = flag.get_long().into_iter().chain(flag.get_all_aliases().unwrap_or_default());
+        let shorts = flag.get_short().into_iter().chain(flag.get_all_short_aliases().unwrap_or_default());
+        longs
+            .map(|long| format!("--{long}"))
+            .chain(shorts.map(|short| format!("-{short}")))
+            .any(|it| it == name)
+    })
+}
+
+fn as_switch(value: &str) -> Option<bool> {
+    value.parse().ok()
+}
+
+struct Flag {
+    /// The name with its dashes, in kebab case and without `no-`.
+    name: String,
+    is_negated: bool,
+    /// What follows an equals sign.
+    value: Option<String>,
+}
+
+impl Flag {
+    fn parse(word: &str) -> Option<Self> {
+        let (name, value) =
+            word.split_once('=').map_or((word, None), |(name, it)| (name, Some(it.to_owned())));
+        let Some(long) = name.strip_prefix("--") else {
+            let is_short = name.starts_with('-') && name.len() == 2;
+            return is_short.then(|| Self { name: name.to_owned(), is_negated: false, value });
+        };
+        let kebab =
+            |it: char| it.is_ascii_uppercase().then_some('-').into_iter().chain([it.to_ascii_lowercase()]);
+        let long: String = long.chars().flat_map(kebab).collect();
+        let positive = long.strip_prefix("no-");
+        Some(Self { name: format!("--{}", positive.unwrap_or(&long)), is_negated: positive.is_some(), value })
+    }
+
+    /// Returns whether a switch is on, and takes its value from the words that follow. Returns `None` for another value.
+    fn is_on(&self, rest: &mut Words) -> Option<bool> {
+        let value = match &self.value {
+            Some(value) => as_switch(value)?,
+            None => rest.next_if(|word| word == "true" || word == "false").is_none_or(|word| word == "true"),
+        };
+        Some(value != self.is_negated)
+    }
+}
+
+type Words = Peekable<std::vec::IntoIter<OsString>>;
+
+struct Translator<'c> {
+    root: &'c Command,
+    command: &'c Command,
+    translated: Translated,
+}
+
+impl<'c> Translator<'c> {
+    fn run(mut self, words: Vec<OsString>) -> Result<Translated, String> {
+        let mut words = words.into_iter().peekable();
+        while let Some(word) = words.next() {
+            if word == "--" {
+                self.translated.own.extend([word].into_iter().chain(words.by_ref()));
+            } else if let Some(flag) = word.to_str().and_then(Flag::parse) {
+                let is_known = self.take_own(&flag, &mut words)
+                    || self.take_of_cdk(&flag, &word.to_string_lossy(), &mut words)?;
+                self.translated.own.extend((!is_known).then_some(word));
+            } else {
+                self.translated.own.push(word);
+            }
+        }
+        Ok(self.translated)
+    }
+
+    fn own(&self, name: &str) -> Option<&'c Arg> {
+        own_flag([self.command, self.root], name)
+    }
+
+    /// Takes a flag that `cdkdctl` has, if this is one.
+    fn take_own(&mut self, flag: &Flag, rest: &mut Words) -> bool {
+        let (on, off) = (
+            self.own(&flag.name),
+            self.own(&flag.name.replacen("--", "--no-", 1)).filter(|_| flag.name.starts_with("--")),
+        );
+        if on.is_some_and(|on| on.get_action().takes_values()) {
+            if !flag.is_negated {
+                let value = flag.value.as_ref().map(|value| format!("={value}")).unwrap_or_default();
+                self.translated.own.push(format!("{}{value}", flag.name).into());
+            }
+            return !flag.is_negated;
+        }
+        let Some(is_on) = on.or(off).and_then(|_| flag.is_on(rest)) else { return false };
+        let [on, off] = [on, off].map(|own| Some(OsString::from(format!("--{}", own?.get_long()?))));
+        // The last spelling counts.
+        self.translated.own.retain(|word| ![&on, &off].into_iter().flatten().any(|it| it == word));
+        self.translated.own.extend(if is_on { on } else { off });
+        true
+    }
+
+    /// Takes a flag that only the CDK command line tool has, if this is one. `word` is its spelling.
+    fn take_of_cdk(&mut self, flag: &Flag, word: &str, rest: &mut Words) -> Result<bool, String> {
+        let name = &flag.name;
+        if name == "-j" {
+            return Ok(self.take_own(
+                &Flag { name: "--json".to_owned(), is_negated: false, value: flag.value.clone() },
+                rest,
+            ));
+        }
+        let Some(usage) = cdk_flags::use_of(name, self.command.get_name()) else { return Ok(false) };
+        let (value, spelling) = if cdk_flags::takes_value(name) && !flag.is_negated {
+            let next = || rest.next_if(|it| !it.to_string_lossy().starts_with('-'))?.into_string().ok();
+            let value = flag.value.clone().or_else(next).ok_or_else(|| format!("`{name}` needs a value"))?;
+            (value.clone(), format!("{name}={value}"))
+        } else {
+            let is_on = flag.is_on(rest).ok_or_else(|| format!("`{name}` is either true or false"))?;
+            (is_on.to_string(), format!("{name}={is_on}"))
+        };
+        match usage {
+            Use::Ignored => {}
+            Use::PassedOn => self.translated.for_cdk.push(spelling),
+            Use::Refused { unless, .. } if unless.split(' ').any(|it| it == value && !it.is_empty()) => {}
+            Use::Refused { unless, instead } => {
+                let shown =
+                    if unless.is_empty() || !word.contains('=') && value == (!flag.is_negated).to_string() {
+                        word.split('=').next().unwrap_or_default()
+                    } else {
+                        &spelling
+                    };
+                return Err(format!("cdkdctl has no `{shown}`: {instead}"));
+            }
+        }
+        Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    use super::*;
+    use crate::{Arguments, parse};
+
+    fn words(line: &str) -> Vec<OsString> {
+        ["cdkdctl"].into_iter().chain(line.split(' ')).map(OsString::from).collect()
+    }
+
+    #[test]
+    fn flags_that_cannot_change_the_result_are_accepted_in_all_spellings() {
+        let table = [
+            ("deploy --no-notices --progress events Web", "deploy Web", "--notices=false"),
+            ("--notices false --progress=bar deploy Web", "deploy Web", "--notices=false"),
+            ("--app deploy -c a=b --ci false ls", "ls --app deploy -c a=b", ""),
+            (
+                "deploy --assetPrebuild=false --no-assetParallelism --asset-build-concurrency 4 Web",
+                "deploy Web",
+                "",
+            ),
+            ("deploy -m direct --execute --change-set-name ls --no-strict --staging -i", "deploy", ""),
+            (
+                "deploy --requireApproval=never --outputsFile o.json -e true",
+                "deploy --require-approval=never --outputs-file o.json --exclusively",
+                "",
+            ),
+            (
+                "deploy --rollback=false --previous-parameters false --logs",
+                "deploy --no-rollback --no-previous-parameters",
+                "",
+            ),
+            ("deploy -R --rollback --force --no-force --no-color --color", "deploy --rollback", ""),
+            (
+                "deploy --no-version-reporting --lookups=false",
+                "deploy",
+                "--version-reporting=false --lookups=false",
+            ),
+            (
+                "diff --no-change-set --context-lines 9 --method=template --fail=true -vv",
+                "diff --fail -vv",
+                "",
+            ),
+            ("synth Web -e --no-validation -j -y", "synth Web --json", "-e=true --validation=false"),
+            ("import -m mapping.json --no-notices", "import -m mapping.json", "--notices=false"),
+            (
+                "destroy Web --force true --no-notices -- --notices",
+                "destroy Web --yes -- --notices",
+                "--notices=false",
+            ),
+        ];
+        for (line, own, for_cdk) in table {
+            let translated = translate(&Arguments::command(), words(line)).unwrap();
+            assert_eq!(
+                (translated.own, translated.for_cdk.join(" ").as_str()),
+                (words(own), for_cdk),
+                "{line}"
+            );
+            assert!(parse(words(line)).is_ok(), "{line}");
+        }
+    }
+
+    #[test]
+    fn flags_that_would_change_the_result_are_refused_with_a_way_out() {
+        let table = [
+            ("deploy --no-execute", "no `--no-execute`: there are no change sets"),
+            ("deploy --execute false", "no `--execute=false`"),
+            ("deploy -m prepare-change-set", "no `-m=prepare-change-set`"),
+            ("deploy --revertDrift", "cdkdctl drift --revert"),
+            ("deploy --no-staging", "have to be in the assembly"),
+            ("deploy --progress", "needs a value"),
+            ("deploy --dry-run=maybe", "unexpected value"),
+            ("status --region eu-west-1", "unexpected argument"),
+            ("deploy --look", "unexpected argument"),
+        ];
+        for (line, expected) in table {
+            let error = parse(words(line)).err().unwrap().to_string();
+            assert!(error.contains(expected), "{line}: {error}");
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! Synthesizes an app so that only the stacks of a command are bundled and validated.
+//!
+//! CDK has to be told what to bundle before it runs the app, but only the assembly says what the names stand for and which stacks
+//! depend on which. So the first run goes by a guess, and the app runs again if a stack that is needed was not bundled.
+
+use std::collections::BTreeSet;
+use std::process::Stdio;
+
+use cdkd_client::Result;
+use cdkd_core::assembly::choice::{chosen, with_dependencies, wrongly_skipped};
+use cdkd_core::assembly::select::find_stacks;
+use cdkd_core::assembly::tree::Assembly;
+use cdkd_core::assembly::{AssemblyReader, Request};
+use cdkd_core::{Code, Error};
+
+use crate::Output;
+use crate::app::App;
+use crate::terminal::Terminal;
+
+/// After so many runs for some of its stacks, an app is bundled as a whole.
+const MOST_RUNS: usize = 4;
+
+/// The construct paths of stacks.
+type Paths = BTreeSet<String>;
+
+pub struct Synthesis<'a> {
+    pub app: &'a App,
+    /// Whether the stacks outside of stages are meant, instead of those that `app` names.
+    pub all: bool,
+    pub exclusively: bool,
+    /// The region of the stacks that name none.
+    pub region: Option<&'a str>,
+    pub output: &'a Output,
+    pub terminal: &'a Terminal,
+}
+
+/// The stacks that CDK has bundled.
+pub enum Bundled {
+    /// CDK has validated them, too.
+    All,
+    Only(Paths),
+}
+
+impl Synthesis<'_> {
+    /// Runs the app if necessary. This needs no credentials.
+    pub fn begin(&self) -> Result<Bundled> {
+        let Self { app, region, output, .. } = *self;
+        let Some(source) = &app.source else { return Ok(Bundled::All) };
+        self.terminal.note(&format!("synthesizing {}", source.display()));
+        if app.stacks.is_empty() && !self.all {
+            return app.synthesize(&[], region, output).map(|()| Bundled::All);
+        }
+        // The last assembly is a good guess. Without one, a name is most likely a construct path.
+        let guess = self.declared().unwrap_or_else(|_| {
+            let has_patterns = app.stacks.iter().any(|name| name.contains(['*', '?']));
+            app.stacks.iter().filter(|_| !has_patterns).cloned().collect()
+        });
+        if guess.is_empty() {
+            return app.list_with(region, output, Stdio::inherit).map(|()| Bundled::Only(guess));
+        }
+        let Err(error) = self.bundle(&guess) else { return Ok(Bundled::Only(guess)) };
+        // The failure counts unless the guess had a stack that is not meant, or does not exist.
+        match app.list_with(region, output, Stdio::null).and_then(|()| self.declared()) {
+            Ok(declared) if !guess.is_subset(&declared) => Ok(Bundled::Only(Paths::new())),
+            _ => Err(error),
+        }
+    }
+
+    /// Runs the app again until all stacks of the request are bundled, and validates them. Returns the paths of their asset
+    /// manifests, unless the assembly is a zip or cannot be read, which the run reports.
+    pub fn complete(&self, bundled: Bundled, request: &Request) -> Result<Option<BTreeSet<String>>> {
+        let file = |path: &str| self.app.file(path);
+        if let Bundled::Only(paths) = bundled {
+            self.bundle_the_rest(paths, request)?;
+            if let Err(error) = AssemblyReader::read(request.clone(), file)
+                && [Code::AssemblyHasErrors, Code::PolicyValidationFailed].contains(&error.code())
+            {
+                let failed = Error::new(Code::SynthesisFailed, error.message());
+                return Err(failed.hint(error.hint_text().unwrap_or_default()).into());
+            }
+        }
+        let assembly = self.app.assembly.is_dir().then(|| self.app.all_stacks().ok()).flatten();
+        Ok(assembly.map(|assembly| {
+            let stacks = chosen(&assembly, request, &file).into_iter().filter_map(|n| assembly.stacks.get(n));
+            stacks.flat_map(|stack| stack.asset_manifests.clone()).collect()
+        }))
+    }
+
+    fn bundle_the_rest(&self, mut bundled: Paths, request: &Request) -> Result<()> {
+        let file = |path: &str| self.app.file(path);
+        for _ in 0..MOST_RUNS {
+            let assembly = self.app.all_stacks()?;
+            let chosen = chosen(&assembly, request, &file);
+            let skipped = wrongly_skipped(&assembly, &chosen, &file);
+            let needed = paths(&assembly, chosen.union(&skipped));
+            if needed.is_subset(&bundled) {
+                if skipped.is_empty() {
+                    return Ok(());
+                }
+                // Older versions of CDK do not bundle a nested stack for the name of its parent.
+                break;
+            }
+            bundled.extend(needed);
+            let names: Vec<&str> = bundled.iter().map(String::as_str).collect();
+            self.terminal.note(&format!("bundling {}", names.join(", ")));
+            self.bundle(&bundled)?;
+        }
+        self.app.synthesize(&[IGNORE_ERRORS.to_owned()], self.region, self.output)
+    }
+
+    fn bundle(&self, paths: &Paths) -> Result<()> {
+        let flags = ["--exclusively", IGNORE_ERRORS].map(str::to_owned);
+        let arguments: Vec<String> =
+            flags.into_iter().chain(paths.iter().map(|path| as_pattern(path))).collect();
+        self.app.synthesize(&arguments, self.region, self.output)
+    }
+
+    /// Returns the stacks that are meant according to the manifests which are in the folder of the assembly now.
+    fn declared(&self) -> Result<Paths> {
+        let assembly = self.app.all_stacks()?;
+        let top_level = assembly.stacks.iter().enumerate().filter(|(_, it)| self.all && it.folder.is_empty());
+        let named = self.app.stacks.iter().flat_map(|name| find_stacks(&assembly, name));
+        let named = named.chain(top_level.map(|(index, _)| index)).collect();
+        let meant = if self.exclusively { named } else { with_dependencies(&assembly, named) };
+        Ok(paths(&assembly, &meant))
+    }
+}
+
+/// Without this flag, `cdk synth` also fails for errors in the stages of a pipeline. `--no-validation` would prevent that as well,
+/// but it turns off checks of the chosen stacks, too.
+const IGNORE_ERRORS: &str = "--ignore-errors";
+
+fn paths<'i>(assembly: &Assembly, stacks: impl IntoIterator<Item = &'i usize>) -> Paths {
+    stacks
+        .into_iter()
+        .filter_map(|n| assembly.stacks.get(*n))
+        .map(|it| it.artifact.display_name.clone())
+        .collect()
+}
+
+/// Returns the pattern of CDK that matches only this construct path.
+fn as_pattern(path: &str) -> String {
+    let escape = |character: char| {
+        r"\*?[]{}()!+@|#".contains(character).then_some('\\').into_iter().chain([character])
+    };
+    path.chars().flat_map(escape).collect()
+}

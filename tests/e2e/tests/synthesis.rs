@@ -1,0 +1,107 @@
+//! `cdkdctl` runs the real command line tool of CDK, and lets it bundle and validate only the stacks that were chosen.
+
+#![cfg(unix)]
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
+
+use cdkd_core::assembly::source::{Source as _, ZipBytes};
+use cdkd_e2e::{World, world};
+use cdkd_test_support::workspace;
+use serde_json::json;
+
+use crate::command::Said;
+
+const BUCKET: &str = "cdk-hnb659fds-assets-123456789012-us-east-1";
+
+/// A copy of the app in `tests/e2e/cdk`.
+struct Project<'w> {
+    world: &'w World,
+    folder: PathBuf,
+}
+
+impl<'w> Project<'w> {
+    fn new(world: &'w World, name: &str) -> Self {
+        let _exists = world.aws.api().create_bucket(BUCKET);
+        let folder = world.aws.folder().join(name);
+        fs::create_dir_all(folder.join("node_modules/.bin")).unwrap();
+        let tool = workspace::npm_packages_of("tests/e2e/cdk").unwrap().join("aws-cdk/bin/cdk");
+        symlink(tool, folder.join("node_modules/.bin/cdk")).unwrap();
+        fs::copy(workspace::root().join("tests/e2e/cdk/app.js"), folder.join("app.js")).unwrap();
+        let settings =
+            json!({ "app": "node app.js", "notices": false, "progress": "events", "assetPrebuild": false });
+        fs::write(folder.join("cdk.json"), settings.to_string()).unwrap();
+        Self { world, folder }
+    }
+
+    /// Runs a command. Returns what it has said, and the runs of the app with what each has bundled.
+    fn run(&self, line: &str) -> (Said, String) {
+        let log = self.folder.join("log");
+        fs::write(&log, "").unwrap();
+        let path = std::env::var("PATH").unwrap();
+        let mut command = self.world.aws.api().cdkdctl().unwrap();
+        command
+            .current_dir(&self.folder)
+            .env("PATH", format!("{}:{path}", workspace::node_folder().unwrap().display()))
+            .env("NODE_PATH", workspace::npm_packages().unwrap())
+            .env("CDK_HOME", self.folder.join("home"))
+            .envs(
+                ["AWS_EC2_METADATA_DISABLED", "CDK_DISABLE_CLI_TELEMETRY", "CDK_DISABLE_VERSION_CHECK"]
+                    .map(|it| (it, "true")),
+            );
+        let said = Said::of(command.args(line.split(' ')));
+        (said, fs::read_to_string(log).unwrap().split_whitespace().collect::<Vec<_>>().join(" "))
+    }
+
+    /// Returns what was bundled into the asset whose key a stack has deployed.
+    fn built(&self, stack: &str) -> String {
+        let (api, key) = (self.world.aws.api(), self.world.held(stack));
+        let storages = [BUCKET, "cdkd-assets-123456789012-us-east-1"];
+        let zip = storages.iter().find_map(|it| api.get_object(it, &key).ok().flatten()).unwrap();
+        String::from_utf8(ZipBytes::new(&zip).unwrap().document("built").unwrap().unwrap()).unwrap()
+    }
+}
+
+#[test]
+fn faults_of_other_stacks_do_not_stop_the_chosen_ones() {
+    let world = world();
+    let project = Project::new(&world, "chosen");
+    let succeeds = |line: &str, result: &str| {
+        let (said, log) = project.run(line);
+        assert!(!said.progress.contains("has no effect"), "{}", said.progress);
+        said.shows(result);
+        log
+    };
+    // Without an earlier assembly, the dependency is known only after the first run.
+    assert_eq!(
+        succeeds("deploy ChosenGood --no-notices --progress events", "deployed"),
+        "run good run base good"
+    );
+    assert_eq!([project.built("ChosenGood"), project.built("ChosenBase")], ["good", "base"]);
+    assert_eq!(succeeds("diff ChosenGood -e", "ChosenGood"), "run good");
+
+    assert_eq!(succeeds("ls", "ChosenBroken"), "run");
+    project.run("deploy cdk.out Chosen-Api").0.refuses("`--exclusively`, so that the assets are bundled");
+    assert_eq!(succeeds("deploy Chosen-Api", "deployed"), "run api");
+    assert_eq!(project.built("Chosen-Api"), "api");
+    assert_eq!(succeeds("destroy Chosen/* -f", "destroyed"), "run");
+
+    // The key of an asset that was not bundled would be a placeholder.
+    assert_eq!(succeeds("deploy ChosenBorrower -e", "deployed"), "run run base");
+    assert_eq!(project.built("ChosenBorrower"), "base");
+}
+
+#[test]
+fn faults_of_the_chosen_stacks_refuse_them() {
+    let world = world();
+    let project = Project::new(&world, "faulty");
+    // CDK does not know this name, so the app is listed before its stack is bundled.
+    let said = project.run("deploy Prod-Bad").0.refuses("SynthesisFailed");
+    assert!(said.contains("the app reported errors"), "{said}");
+    project.run("deploy ChosenBroken").0.refuses("this cannot be bundled here");
+    for stack in ["Prod-Bad", "ChosenBroken"] {
+        world.check_not_on_record(stack);
+    }
+}
