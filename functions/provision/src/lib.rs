@@ -33,7 +33,7 @@ use cdkd_core::run::begin::{note_deploy, stack_id_of};
 use cdkd_core::run::config::RunConfig;
 use cdkd_core::run::resolve::PlanDocument;
 use cdkd_core::run::stack::PlannedStack;
-use cdkd_core::run::{Run, RunOperation, StackRef, clean_up, retirement};
+use cdkd_core::run::{Run, RunOperation, StackRef, clean_up};
 use cdkd_core::state::Deploy;
 use cdkd_core::{Code, Error, Result, plan};
 use serde::{Deserialize, Serialize};
@@ -233,16 +233,9 @@ async fn apply(
     config: &RunConfig,
     stack: &StackRef,
 ) -> Result<Worked> {
-    let (exports, Session { run, key, found, .. }) = (&host.exports, host.exports.session);
+    let (exports, Session { key, found, .. }) = (&host.exports, host.exports.session);
     let (planned, deploy) = (planned(host, config, stack).await?, config.deploy()?);
-    let options = DeployOptions {
-        execution: &run.execution,
-        rollback: deploy.rollback,
-        wait: deploy.wait,
-        reads_from_run: config.reads_from_run(key),
-        existing: &deploy.stack(key)?.existing,
-        undo: found.undo.as_ref(),
-    };
+    let options = options_of(exports.session, config)?;
     let (tree, plan) = (planned.tree()?, &planned.plan);
     let applied = Box::pin(engine.apply(&tree, plan, &options));
     let Some(proxy) = &plan.proxy else { return applied.await };
@@ -268,6 +261,18 @@ async fn apply(
     })
 }
 
+fn options_of<'a>(session: &'a Session, config: &'a RunConfig) -> Result<DeployOptions<'a>> {
+    let (Session { run, key, found, .. }, deploy) = (session, config.deploy()?);
+    Ok(DeployOptions {
+        execution: &run.execution,
+        rollback: deploy.rollback,
+        wait: deploy.wait,
+        reads_from_run: config.reads_from_run(key),
+        existing: &deploy.stack(key)?.existing,
+        undo: found.undo.as_ref(),
+    })
+}
+
 /// Carries out the clean-up of a deploy.
 async fn delete_left_over(
     (engine, host): (&Engine<'_>, &AwsHost<'_>),
@@ -281,9 +286,8 @@ async fn delete_left_over(
     if let Some(proxy) = proxy {
         Box::pin(exports.publish_proxy(proxy, None)).await?;
     }
-    let mut deletes = plan::deletes_in(&planned.tree()?, &host.record().borrow())?;
-    retirement::keep(&mut deletes, &plan.retired);
-    let worked = engine.delete_all(deletes).await?;
+    let options = options_of(exports.session, config)?;
+    let worked = Box::pin(engine.clean_up(&planned.tree()?, plan, &options)).await?;
     if let (Some(proxy), Worked::Done { .. }) = (proxy, &worked) {
         Box::pin(exports.close_proxy(plan, proxy)).await?;
     }

@@ -26,7 +26,7 @@ function table(scope, id) {
 }
 
 function alias(scope, id, answer, environment) {
-  const code = lambda.Code.fromInline(`def handler(event, context): return ${answer}`);
+  const code = lambda.Code.fromInline(`import os\ndef handler(event, context): return os.environ["TABLE"] if event else ${answer}`);
   const made = new lambda.Function(scope, id, { runtime: lambda.Runtime.PYTHON_3_12, handler: "index.handler", code, environment });
   const live = made.addAlias("live");
   output(scope, "Live", live.functionArn);
@@ -50,12 +50,16 @@ function api(scope, routes) {
 
 // Each case has its number of steps, and builds the app of one step.
 const cases = {
-  alias: [5, (app, step) => {
+  alias: [6, (app, step) => {
     const scope = stack(app, "Alias");
     const data = table(scope, step < 5 ? "Orders" : "Sales");
+    if (step === 6) data.node.defaultChild.tableName = "alias-sales";
     alias(scope, step < 4 ? "Old" : "New", Math.min(step, 3), { TABLE: data.tableName });
   }],
-  route: [3, (app, step) => parameter(stack(app, "RouteSite"), api(stack(app, "Route"), ["a", "b", "c"].slice(0, step)).url)],
+  route: [4, (app, step) => {
+    const routes = step < 4 ? ["a", "b", "c"].slice(0, step) : ["a", "c"];
+    parameter(stack(app, "RouteSite"), api(stack(app, "Route"), routes).url);
+  }],
   policy: [2, (app, step) => {
     const files = new s3.Bucket(stack(app, "Policy"), "Files", { enforceSSL: step === 1, removalPolicy });
     parameter(stack(app, "PolicyReader"), files.bucketName);

@@ -115,6 +115,9 @@ impl Deploy<'_> {
         }
         let row = engine.confirm(&Holder::live(target.logical_id, &row)).await?;
         let Some(row) = row else { return Ok(self.create(step, target, None).await?.did(making)) };
+        if let Some(end) = Box::pin(self.renew_snapshot(step, target, &row)).await? {
+            return Ok(end);
+        }
         if step.is_forced() && step.before.as_ref().is_some_and(|old| old.is_same_resource(&row)) {
             return self.replace(step, target, &row).await;
         }
@@ -186,7 +189,7 @@ impl Deploy<'_> {
 
     /// Replaces a resource. The clean-up deletes the old one, unless the two cannot exist side by side. Then the old one is
     /// deleted first, if its policy allows that. If not, AWS may refuse the new one.
-    async fn replace(&self, step: &Step, target: &Target<'_>, old: &Row) -> Result<StepEnd> {
+    pub(super) async fn replace(&self, step: &Step, target: &Target<'_>, old: &Row) -> Result<StepEnd> {
         self.allow_replacement(step).await?;
         let is_deleted_first = plan::is_deleted_first(target.update_replace_policy, old, target.type_name());
         if is_deleted_first {
@@ -214,8 +217,10 @@ impl Deploy<'_> {
         }
         let mut row = target.noted(row);
         row.note_failed_undo(&engine.settings.slice.nonce);
-        let message =
-            format!("what an earlier deploy may have changed could not be undone: {}", error.message());
+        let message = format!(
+            "what an earlier deploy may have changed could not be undone: {}; each deploy tries again, until the resource gets another logical id",
+            error.message()
+        );
         engine.log.warn(target.logical_id, message);
         Ok(engine.change(vec![put(target.logical_id, row)]).await?.did(Work::Note))
     }

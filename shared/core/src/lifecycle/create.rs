@@ -81,7 +81,7 @@ impl Deploy<'_> {
             .map(|(_, new)| former.map_or(Name::New(new), Name::Former));
         let mut row = target.after(&Row::new(target.type_name(), ""));
         row.set_own("generation", generation.into());
-        plan::snapshots::note_source(&mut row, &engine.record());
+        self.note_sources(target, &mut row);
         if let Some(physical_id) = schema::expanded_reference(target.type_name(), &seed, &target.desired) {
             row.set_physical_id(&physical_id);
         }

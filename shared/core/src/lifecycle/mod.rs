@@ -16,6 +16,7 @@ mod moves;
 mod phases;
 pub mod provider;
 mod recover;
+mod snapshots;
 mod step_log;
 mod steps;
 mod target;

@@ -62,7 +62,10 @@ impl Engine<'_> {
     }
 
     fn unfinished(&self, logical_id: &str, partner: &StackName, message: String) -> Error {
-        let hint = format!("finish the move, or undo it: `cdkdctl deploy {} {partner}`", self.key().stack);
+        let hint = format!(
+            "finish the move, or undo it: deploy `{}` and `{partner}` in one run, or the one that the app still has",
+            self.key().stack
+        );
         Error::new(Code::CannotMove, message).hint(hint).detail("logicalId", logical_id)
     }
 }

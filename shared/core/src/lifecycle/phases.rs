@@ -100,7 +100,7 @@ impl Engine<'_> {
         }
     }
 
-    async fn apply_steps(
+    pub(super) async fn apply_steps(
         &self,
         tree: &StackTree<'_>,
         plan: &Plan,

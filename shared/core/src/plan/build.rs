@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 
 use super::foresight::{Fate, PlannedResources};
 use super::recorded::can_be_read;
+use super::snapshots::{Capture, Freshness, tracks_sources};
 use super::{
     Operation, Phase, Plan, Provisioner, RequiredChange, Step, companions, comparable, compare_property,
     dependencies_first, fixed_identity, nested, patch, single_resource_stack, typical_seconds, weights,
@@ -111,7 +112,7 @@ pub fn build_recreating(
         let step = if tree.stack(id).is_ok() {
             planner.nested(id, resource, own, applies.iter().any(|step| is_inside(&step.id, id)))
         } else {
-            planner.step(id, resource, own)
+            planner.step(id, resource, own, &applies)
         };
         match step {
             Ok(Some(mut step)) => {
@@ -239,8 +240,9 @@ impl Planner<'_> {
         Ok(carried)
     }
 
-    /// Plans the step of a resource, if it needs one. `own` are its dependencies, all in its own stack.
-    fn step(&self, id: &str, resource: &Resource, own: &[String]) -> Result<Option<Step>> {
+    /// Plans the step of a resource, if it needs one. `own` are its dependencies, all in its own stack, and `earlier` are the steps
+    /// that are planned so far.
+    fn step(&self, id: &str, resource: &Resource, own: &[String], earlier: &[Step]) -> Result<Option<Step>> {
         let carried = self.provisioner(&resource.type_name)?;
         let schema = &carried.1;
         let of_resource = (resource.type_name.as_str(), &resource.properties);
@@ -268,6 +270,11 @@ impl Planner<'_> {
             let moved = self.tree.assets().repointed(&before);
             moved.is_some_and(|moved| verdict(provisioner, schema, &moved, &desired) == RequiredChange::Same)
         });
+        let freshness = same_type
+            .filter(|_| tracks_sources(id, &resource.type_name))
+            .and_then(|_| self.record.row(id))
+            .and_then(|row| Capture::of(&row, own)?.freshness(&row, self.record, earlier));
+        let is_doubtful = matches!(freshness, Some(Freshness::Doubtful(_)));
         let (operation, why) = match row {
             None => (Operation::Create, Vec::new()),
             Some(row) if row.resource_type() != resource.type_name => {
@@ -279,6 +286,9 @@ impl Planner<'_> {
                 self.record.row(id).map_or(Ok(()), |row| check_identity(schema, &row, &desired, &why))?;
                 (Operation::Replace, why)
             }
+            Some(_) if let Some(Freshness::Outdated(source)) = freshness => {
+                (Operation::Replace, vec![source])
+            }
             Some(row) => match change_of_row(verdict(provisioner, schema, &before, &desired), row) {
                 RequiredChange::Update { changed } => (Operation::Update, changed),
                 RequiredChange::Replace { because } => {
@@ -287,7 +297,7 @@ impl Planner<'_> {
                         .map_or(Ok(()), |row| check_identity(schema, &row, &desired, &because))?;
                     (Operation::Replace, because)
                 }
-                RequiredChange::Same if met_change => (Operation::Check, Vec::new()),
+                RequiredChange::Same if met_change || is_doubtful => (Operation::Check, Vec::new()),
                 RequiredChange::Same if differs_on_record(row, resource, own) => {
                     (Operation::Note, Vec::new())
                 }
@@ -306,7 +316,7 @@ impl Planner<'_> {
                 schema::coerce(schema, &mut worst);
                 needs_new(&worst)
             };
-            needs_new(&desired) || met_change && at_worst()
+            is_doubtful || needs_new(&desired) || met_change && at_worst()
         });
         let mut step =
             self.step_of(id, resource, (provisioner, operation, why), desired, self.record.row(id))?;

@@ -13,10 +13,10 @@ use crate::state::{Record, Row};
 pub fn loses_data(step: &Step) -> bool {
     if let Some((companion, row)) = companion(&step.type_name).zip(step.before.as_ref()) {
         let effect = on_delete(row);
-        // A companion that gets another target gives up the old one.
+        // A companion that gets another target gives up the old one, also if that was only attempted.
         let is_redirected = step.operation == Operation::Update
             && effect == OnDelete::DeletesData
-            && !companion.has_same_target(&row.properties(), &step.desired);
+            && !companion.has_same_target(&row.last_sent().preview(), &step.desired);
         return is_redirected || step.operation == Operation::Delete && effect != OnDelete::KeepsData;
     }
     let is_remnant = |row: &Row| step.id != step.logical_id && Remnant::of(row).is_some();

@@ -1,59 +1,158 @@
-//! Tells whether a [snapshot](crate::resource_types::Snapshot), such as a version of a function, still shows its source.
+//! Tells whether a [snapshot](crate::resource_types::Snapshot), such as a version of a function, still shows its sources (rule P36).
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::identity::names;
-use super::{Operation, Plan};
+use super::{Operation, Step};
 use crate::digest::Digest;
-use crate::resource_types::snapshot;
-use crate::schema::changed;
+use crate::resource_types::{Snapshot, snapshot};
+use crate::schema::same;
 use crate::state::{Record, Row};
 
-/// The field of a snapshot's row with the digest of what it has captured. Without it, nothing would tell that a run has changed the
+/// The field of a snapshot's row with the digest of what it has captured. Without it, nothing would tell that a run has changed a
 /// source and has ended before it made the next snapshot.
 const SOURCE_DIGEST: &str = "sourceDigest";
+/// Stands in the place of the digest if the snapshot has also captured something that the clean-up deletes.
+const WITH_LEFTOVERS: &str = "withLeftovers";
+/// The length of the hash that CDK appends to the logical id of a snapshot.
+const HASH: usize = 32;
 
-/// Returns the row of the resource that a snapshot captures, with its logical id.
-fn source<'r>(row: &Row, record: &'r Record) -> Option<(&'r str, Row)> {
-    let (source_type, properties) = (snapshot(row.resource_type())?.source_type?, row.properties());
-    record.rows().find(|(_, it)| it.resource_type() == source_type && names(&properties, it.physical_id()))
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Freshness {
+    Current,
+    /// This source may change, but only the deploy will tell.
+    Doubtful(String),
+    /// This source changes, or has changed.
+    Outdated(String),
 }
 
-fn digest(row: &Row, source: &Row) -> Option<Digest> {
-    let (ignored, mut captured) = (snapshot(row.resource_type())?.ignored, source.properties());
-    captured.as_object_mut()?.retain(|name, _| !ignored.contains(&name.as_str()));
-    captured.sort_all_objects();
-    Some(Digest::of(captured.to_string().as_bytes()))
-}
-
-/// Notes in the row of a new snapshot what it captures. Other rows stay as they are.
-pub fn note_source(row: &mut Row, record: &Record) {
-    if let Some(digest) = source(row, record).and_then(|(_, source)| digest(row, &source)) {
-        row.set_own(SOURCE_DIGEST, json!(digest));
-    }
+/// Whether a resource is a snapshot that is meant to show the current state of its sources. CDK says so with a hash in the logical
+/// id, which misses changes that come through references. Any other snapshot keeps an earlier state on purpose.
+pub fn tracks_sources(logical_id: &str, type_name: &str) -> bool {
+    let digits = logical_id.bytes().rev().take_while(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'));
+    snapshot(type_name).is_some_and(|it| !it.sources.is_empty()) && digits.count() >= HASH
 }
 
 /// Whether a snapshot says what it has captured. One that cdkd has adopted, or that an earlier release has made, does not.
-pub fn knows_source(row: &Row) -> bool {
+pub fn knows_sources(row: &Row) -> bool {
     row.own(SOURCE_DIGEST).is_some()
 }
 
-/// Whether a snapshot shows its source as it is after a plan. `record` is the one from which the plan was made.
-pub fn is_current(row: &Row, record: &Record, plan: &Plan) -> bool {
-    let Some(((id, source), facts)) = source(row, record).zip(snapshot(row.resource_type())) else {
-        return false;
-    };
-    let stays = plan.applies.iter().find(|step| step.id == id).is_none_or(|step| match step.operation {
-        Operation::Note => true,
-        // A move explains why the snapshot has another logical id. Without one, the value that may change is the likelier reason.
-        Operation::Check => source.view().arrival().is_some(),
-        Operation::Update => {
-            !source.view().may_deviate()
-                && changed(&source.properties(), &step.desired)
-                    .iter()
-                    .all(|name| facts.ignored.contains(&name.as_str()))
+pub fn has_leftovers(row: &Row) -> bool {
+    row.own(SOURCE_DIGEST).is_some_and(|it| it == WITH_LEFTOVERS)
+}
+
+/// A snapshot, with the resources on which its template makes it depend.
+pub struct Capture<'c> {
+    facts: &'static Snapshot,
+    properties: Value,
+    needs: &'c [String],
+}
+
+impl<'c> Capture<'c> {
+    /// Returns `None` for a row whose sources are not known.
+    pub fn of(row: &Row, needs: &'c [String]) -> Option<Self> {
+        let facts = snapshot(row.resource_type()).filter(|it| !it.sources.is_empty())?;
+        Some(Self { facts, properties: row.properties(), needs })
+    }
+
+    /// Whether a row is a part of what is captured, as a method is of its API.
+    fn is_part(&self, row: &Row) -> bool {
+        let has_parent =
+            |name: &str| row.view().properties().is_some_and(|it| it[name] == self.properties[name]);
+        self.facts.sources.contains(&row.resource_type()) && self.facts.parent.is_some_and(has_parent)
+    }
+
+    fn sources<'r>(&self, record: &'r Record) -> Vec<(&'r str, Row)> {
+        let candidates = record
+            .ids()
+            .filter(|id| record.view(id).is_some_and(|it| self.facts.sources.contains(&it.resource_type())));
+        let is_source = |(id, row): &(&str, Row)| {
+            names(&self.properties, row.physical_id())
+                || self.needs.iter().any(|need| need == id) && self.is_part(row)
+        };
+        candidates.filter_map(|id| Some((id, record.row(id)?))).filter(is_source).collect()
+    }
+
+    /// Returns those of the properties of a source that are captured.
+    fn captured(&self, mut properties: Value) -> Value {
+        for (parent, name) in self.facts.ignored.iter().map(|path| path.split_once('.').unwrap_or(("", path)))
+        {
+            let holder = if parent.is_empty() { Some(&mut properties) } else { properties.get_mut(parent) };
+            holder.and_then(Value::as_object_mut).map(|members| members.shift_remove(name));
         }
-        _ => false,
-    });
-    stays && row.own(SOURCE_DIGEST).is_none_or(|known| *known == json!(digest(row, &source)))
+        properties.sort_all_objects();
+        properties
+    }
+
+    fn digest(&self, record: &Record) -> Option<Value> {
+        let mut texts: Vec<String> =
+            self.sources(record).iter().map(|(_, row)| self.captured(row.properties()).to_string()).collect();
+        texts.sort();
+        (!texts.is_empty()).then(|| json!(Digest::of(texts.concat().as_bytes())))
+    }
+
+    /// Returns what the row of a snapshot says that is made now. `is_wanted` says whether the templates have a resource.
+    fn state(&self, record: &Record, is_wanted: &dyn Fn(&str) -> bool) -> Option<Value> {
+        let has_leftovers = self.facts.parent.is_some()
+            && (record.rows().any(|(id, row)| self.is_part(&row) && !is_wanted(id))
+                || record
+                    .pending_deletes()
+                    .iter()
+                    .any(|it| self.is_part(&it.row) && it.row.view().destination().is_none()));
+        if has_leftovers { Some(json!(WITH_LEFTOVERS)) } else { self.digest(record) }
+    }
+
+    /// Notes in a row that its snapshot shows the sources as they are now.
+    pub fn note(&self, row: &mut Row, record: &Record, is_wanted: &dyn Fn(&str) -> bool) {
+        row.set_or_unset(SOURCE_DIGEST, self.state(record, is_wanted));
+    }
+
+    /// Whether a new snapshot would differ from that of a row, after the steps that have changed the sources.
+    pub fn differs(
+        &self,
+        row: &Row,
+        (record, steps): (&Record, &[Step]),
+        is_wanted: &dyn Fn(&str) -> bool,
+    ) -> bool {
+        let before_steps = || {
+            let mut before = record.clone();
+            steps
+                .iter()
+                .filter_map(|it| Some((&it.id, it.before.clone()?)))
+                .for_each(|(id, row)| before.put_row(id, row));
+            self.digest(&before)
+        };
+        row.own(SOURCE_DIGEST).cloned().or_else(before_steps) != self.state(record, is_wanted)
+    }
+
+    /// Says whether the snapshot of a row shows its sources after some steps. `record` is the one from which these were planned.
+    /// Returns `None` if it has no source.
+    pub fn freshness(&self, row: &Row, record: &Record, steps: &[Step]) -> Option<Freshness> {
+        let sources = self.sources(record);
+        let (first, _) = sources.first()?;
+        let is_source = |step: &&Step| {
+            let is_new_part =
+                step.before.is_none() && self.facts.parent.is_some() && self.needs.contains(&step.id);
+            is_new_part && self.facts.sources.contains(&step.type_name.as_str())
+                || sources.iter().any(|(id, _)| *id == step.id)
+        };
+        let mut freshness = Freshness::Current;
+        for step in steps.iter().filter(is_source) {
+            let is_same =
+                |old: &Row| same(&self.captured(old.properties()), &self.captured(step.desired.clone()));
+            match step.operation {
+                Operation::Note => {}
+                Operation::Check | Operation::Update if step.before.as_ref().is_some_and(is_same) => {
+                    if step.operation == Operation::Check || step.may_replace {
+                        freshness = Freshness::Doubtful(step.id.clone());
+                    }
+                }
+                _ => return Some(Freshness::Outdated(step.id.clone())),
+            }
+        }
+        let has_changed =
+            row.own(SOURCE_DIGEST).is_some_and(|known| Some(known) != self.digest(record).as_ref());
+        Some(if has_changed { Freshness::Outdated((*first).to_owned()) } else { freshness })
+    }
 }

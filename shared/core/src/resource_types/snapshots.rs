@@ -7,29 +7,50 @@
 #[derive(Debug)]
 pub struct Snapshot {
     pub type_name: &'static str,
-    /// The type of the one resource that is captured, if its service makes no second snapshot while that is unchanged.
-    pub source_type: Option<&'static str>,
-    /// The properties of that resource which are not captured.
+    /// The types of the resources that are captured. It is empty if cdkd cannot tell when they change.
+    pub sources: &'static [&'static str],
+    /// The properties of these that are not captured. A dot leads into an object.
     pub ignored: &'static [&'static str],
+    /// If a snapshot captures a resource with all of its parts, the property in which it and the parts name that resource.
+    pub parent: Option<&'static str>,
 }
 
 const fn always_new(type_name: &'static str) -> Snapshot {
-    Snapshot { type_name, source_type: None, ignored: &[] }
+    Snapshot { type_name, sources: &[], ignored: &[], parent: None }
 }
 
 pub(super) const SNAPSHOTS: &[Snapshot] = &[
     Snapshot {
+        type_name: "AWS::ApiGateway::Deployment",
+        sources: &[
+            "AWS::ApiGateway::RestApi",
+            "AWS::ApiGateway::Authorizer",
+            "AWS::ApiGateway::GatewayResponse",
+            "AWS::ApiGateway::Method",
+            "AWS::ApiGateway::Resource",
+        ],
+        ignored: &["BodyS3Location.Bucket", "Description", "Tags"],
+        parent: Some("RestApiId"),
+    },
+    Snapshot {
         type_name: "AWS::Lambda::Version",
-        source_type: Some("AWS::Lambda::Function"),
-        // CDK leaves these out of the hash in the logical id too (`VERSION_LOCKED` in `aws-lambda`).
-        ignored: &["CodeSigningConfigArn", "ReservedConcurrentExecutions", "Tags"],
+        sources: &["AWS::Lambda::Function"],
+        // The same code in another bucket is no change, and the others are settings of the function as a whole.
+        ignored: &[
+            "Code.S3Bucket",
+            "CodeSigningConfigArn",
+            "RecursiveLoop",
+            "ReservedConcurrentExecutions",
+            "Tags",
+        ],
+        parent: None,
     },
     Snapshot {
         type_name: "AWS::StepFunctions::StateMachineVersion",
-        source_type: Some("AWS::StepFunctions::StateMachine"),
-        ignored: &["Tags"],
+        sources: &["AWS::StepFunctions::StateMachine"],
+        ignored: &["DefinitionS3Location.Bucket", "Tags"],
+        parent: None,
     },
-    always_new("AWS::ApiGateway::Deployment"),
     always_new("AWS::ApiGatewayV2::Deployment"),
     always_new("AWS::Bedrock::AutomatedReasoningPolicyVersion"),
     always_new("AWS::Bedrock::FlowVersion"),

@@ -91,10 +91,11 @@ fn types_and_properties_are_in_the_schemas() {
     let mut unknown = BTreeSet::new();
     let targets = companions::COMPANIONS.iter().map(|it| (it.target_type, Vec::new()));
     let snapshots = snapshots::SNAPSHOTS.iter().flat_map(|it| {
-        it.source_type
-            .map(|source| (source, it.ignored.to_vec()))
-            .into_iter()
-            .chain([(it.type_name, Vec::new())])
+        let ignored = it.ignored.iter().filter_map(|path| path.split('.').next()).collect();
+        let parts = it.sources.iter().skip(1).map(|part| (*part, Vec::from_iter(it.parent)));
+        parts
+            .chain(it.sources.first().map(|main| (*main, ignored)))
+            .chain([(it.type_name, Vec::from_iter(it.parent))])
     });
     for (type_name, properties) in all().flat_map(named).chain(targets).chain(snapshots) {
         if !is_listed(type_name) && !is_custom(type_name) && type_name != "AWS::CDK::Metadata" {

@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::{Membership, Move, Mover, MovingStack, describe};
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
+use crate::plan::snapshots::{Capture, Freshness, tracks_sources};
 use crate::plan::{self, Plan, Recorded, RequiredChange, identity, snapshots};
 use crate::references::exports::{self, OutputRows};
 use crate::references::imported::Imported;
@@ -24,8 +25,8 @@ type Listings = Vec<(RecordKey, OutputRows)>;
 /// A row that the templates do not have any more, with its stack and its id.
 type Leaver<'m> = (&'m MovingStack, &'m str, &'m Row);
 
-/// An id that the templates have and the record does not, with its stack.
-type Vacancy<'m> = (&'m MovingStack, &'m str);
+/// A resource that the templates have and the record does not, with its stack.
+type Vacancy<'m> = (&'m MovingStack, &'m Newcomer);
 
 /// A resource that a deploy would create.
 #[derive(Clone, Debug)]
@@ -34,6 +35,8 @@ pub struct Newcomer {
     id: String,
     /// The properties in stored form. Unknown parts are replaced by their reason.
     desired: Value,
+    /// The resources on which it depends.
+    needs: Vec<String>,
 }
 
 /// Resources that are equal to each other, so that nothing tells which one becomes which.
@@ -94,24 +97,17 @@ struct Pair<'m> {
 impl Mover {
     /// Whether a resource that may move disappears while one of its type appears. Otherwise nothing has to be evaluated.
     pub fn has_candidates(&self) -> bool {
-        self.has_vacancy_for(|type_name| {
-            snapshot(type_name).is_none_or(|it| it.source_type.is_some()) || self.renames_stacks()
-        })
+        self.has_vacancy_for(|_| true)
     }
 
     /// Whether [`Self::move_snapshots`] may find anything.
     pub fn has_snapshot_candidates(&self) -> bool {
-        self.has_vacancy_for(|type_name| snapshot(type_name).is_some_and(|it| it.source_type.is_some()))
-    }
-
-    fn renames_stacks(&self) -> bool {
-        self.stacks.iter().any(|stack| stack.successor.is_some())
+        self.has_vacancy_for(|type_name| snapshot(type_name).is_some_and(|it| !it.sources.is_empty()))
     }
 
     fn has_vacancy_for(&self, counts: impl Fn(&str) -> bool) -> bool {
         let is_asked = self.is_auto
-            || self.renames_stacks()
-            || self.stacks.iter().any(|it| it.record.has_unfinished_moves());
+            || self.stacks.iter().any(|it| it.successor.is_some() || it.record.has_unfinished_moves());
         let leaving = self.leaving_types();
         let is_candidate = |type_name: &str| leaving.contains(type_name) && counts(type_name);
         is_asked
@@ -135,7 +131,8 @@ impl Mover {
             return Ok(Default::default());
         };
         let (tree, leaving) = (stack.tree()?, self.leaving_types());
-        let known = ValueSources { resources: &Recorded(&own.record), imports };
+        let (known, needs) =
+            (ValueSources { resources: &Recorded(&own.record), imports }, tree.dependencies()?);
         let newcomer = |id: &String| {
             let type_name =
                 own.vacancy(id).filter(|it| leaving.contains(*it) && !stack.existing.contains_key(id))?;
@@ -144,7 +141,12 @@ impl Mover {
             let (properties, tags) = (tree.properties(id, known).ok()?, tree.tags(parts(id).0, known).ok()?);
             let mut desired = plan::with_stack_tags(&schema, properties.into_preview(), &tags);
             schema::coerce(&schema, &mut desired);
-            Some(Newcomer { key: own.key.clone(), id: id.clone(), desired })
+            Some(Newcomer {
+                key: own.key.clone(),
+                id: id.clone(),
+                desired,
+                needs: needs.get(id).cloned().unwrap_or_default(),
+            })
         };
         let listings = tree
             .stacks()
@@ -163,14 +165,27 @@ impl Mover {
         has_moved
     }
 
-    /// Moves the snapshots that still show their sources after `plans`, because AWS would refuse a second one. Returns whether
-    /// there were any.
+    /// Moves the snapshots that still show their sources after `plans`. Lambda would refuse a second version of an unchanged
+    /// function. A deployment of an API moves only if it keeps its logical id. Returns whether there were any.
     pub fn move_snapshots(&mut self, newcomers: &[Newcomer], plans: &[Plan]) -> bool {
-        let is_current = |(_, _, row): Leaver<'_>, (target, _): Vacancy<'_>, _| {
-            let plan = plans.iter().find(|plan| plan.key == target.key);
+        let is_current = |(_, id, row): Leaver<'_>, (target, new): Vacancy<'_>, _| {
+            let keeps_id = parts(id).1 == parts(&new.id).1;
+            let is_of_api = snapshot(row.resource_type()).is_some_and(|it| it.parent.is_some());
             // If the row does not tell what it has captured, only a move of something else explains its new logical id.
-            (snapshots::knows_source(row) || !self.moves.is_empty())
-                && plan.is_some_and(|plan| snapshots::is_current(row, &target.record, plan))
+            let is_comparable = snapshots::knows_sources(row) || !self.moves.is_empty();
+            let plan = plans
+                .iter()
+                .find(|plan| plan.key == target.key)
+                .filter(|_| is_comparable && (keeps_id || !is_of_api));
+            let capture = plan.zip(Capture::of(row, &new.needs));
+            match capture.and_then(|(plan, capture)| capture.freshness(row, &target.record, &plan.applies)) {
+                Some(Freshness::Current) => true,
+                // The deploy replaces such a snapshot if its source does change, which the stack that it leaves would not expect.
+                Some(Freshness::Doubtful(_)) => {
+                    tracks_sources(&new.id, row.resource_type()) && target.record.view(id).is_some()
+                }
+                Some(Freshness::Outdated(_)) | None => false,
+            }
         };
         let (moves, ..) = choose(self.pairs(newcomers, is_current));
         let has_moved = !moves.is_empty();
@@ -186,11 +201,11 @@ impl Mover {
         likeness: Likeness,
     ) -> bool {
         if likeness == Likeness::InRenamedStack {
-            return true;
+            return !tracks_sources(id, row.resource_type());
         }
         if snapshot(row.resource_type()).is_some()
             || source.pinned.contains(id)
-            || target.pinned.contains(new)
+            || target.pinned.contains(&new.id)
         {
             return false;
         }
@@ -226,7 +241,7 @@ impl Mover {
                         .find(|it| it.key == new.key && it.vacancy(&new.id) == Some(row.resource_type()));
                     if let Some(target) = target
                         && let Some(likeness) = likeness((source, id, &row), new)
-                        && counts((source, id, &row), (target, &new.id), likeness)
+                        && counts((source, id, &row), (target, new), likeness)
                     {
                         let distance = match (source.key == target.key, parts(id).0 == parts(&new.id).0) {
                             (true, true) => Distance::WithinTemplate,

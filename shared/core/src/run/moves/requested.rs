@@ -7,6 +7,7 @@ use super::{Membership, Move, Mover, MovingStack, describe, refused};
 use crate::error::{Result, nearest};
 use crate::input::moves::MoveResources;
 use crate::name::{Account, Region};
+use crate::plan::snapshots::tracks_sources;
 use crate::resource_types::snapshot;
 use crate::state::tree::{NESTED, is_inside, parts};
 use crate::state::{Place, Row};
@@ -84,8 +85,7 @@ impl Mover {
         let Some((_, row)) = source.leavers().find(|(leaver, _)| *leaver == id) else {
             return Ok(Vec::new());
         };
-        // Only the plan can tell whether a snapshot that gets another logical id is still up to date.
-        if snapshot(row.resource_type()).is_some() && parts(id).1 != parts(&to.logical_id).1 {
+        if needs_plan(id, &row, to) {
             return Ok(Vec::new());
         }
         if row.resource_type() != NESTED {
@@ -103,7 +103,10 @@ impl Mover {
             let new = format!("{}{}", to.logical_id, inner.strip_prefix(id)?);
             target.wanted.contains_key(&new).then(|| (inner, row, target.place(&new)))
         });
-        pairs.map(|(inner, row, new)| self.checked(source, (inner, &row), &new)).collect()
+        pairs
+            .filter(|(inner, row, new)| !needs_plan(inner, row, new))
+            .map(|(inner, row, new)| self.checked(source, (inner, &row), &new))
+            .collect()
     }
 
     fn checked(&self, source: &MovingStack, (id, row): (&str, &Row), to: &Place) -> Result<Move> {
@@ -131,6 +134,12 @@ impl Mover {
             None => Ok(describe((source, id), (target, &to.logical_id), row)),
         }
     }
+}
+
+/// Whether a listed resource is a snapshot that may move only if the plan shows it to be up to date.
+fn needs_plan(id: &str, row: &Row, to: &Place) -> bool {
+    let type_name = row.resource_type();
+    tracks_sources(id, type_name) || snapshot(type_name).is_some() && parts(id).1 != parts(&to.logical_id).1
 }
 
 pub(super) fn not_in_run(from: &Place, to: &Place, (missing, region): (&Place, &Region)) -> crate::Error {

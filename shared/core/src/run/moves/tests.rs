@@ -3,6 +3,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::name::Account;
 use crate::plan::losses::loses_data;
+use crate::plan::snapshots::Capture;
 use crate::references::imported::Imported;
 use crate::run::config::StackConfig;
 use crate::run::resolve::{DeployedTemplates, FoundRecords};
@@ -255,10 +256,8 @@ fn p33_a_snapshot_moves_only_while_it_shows_its_source() {
             stack("Api", &rows, &json!({id: wanted, "V2": version(json!({"Ref": id})), "D2": deployment}));
         if let Some(code) = captured {
             let mut row = stack.record.row("V1").unwrap();
-            crate::plan::snapshots::note_source(
-                &mut row,
-                &self::stack("Api", &json!({"Fn": function(code, "a")}), &json!({})).record,
-            );
+            let earlier = self::stack("Api", &json!({"Fn": function(code, "a")}), &json!({})).record;
+            Capture::of(&row, &[]).unwrap().note(&mut row, &earlier, &|_| true);
             stack.record.put_row("V1", row);
         }
         outcome(&mut [stack], moves)

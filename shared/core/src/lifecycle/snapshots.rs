@@ -1,0 +1,119 @@
+//! Keeps the versions and API deployments of CDK up to date with what they capture (rule P36).
+
+use super::apply::Deploy;
+use super::engine::{Engine, put};
+use super::phases::{DeployOptions, Worked};
+use super::steps::StepEnd;
+use super::target::Target;
+use crate::error::Result;
+use crate::plan::snapshots::{Capture, has_leftovers, tracks_sources};
+use crate::plan::{self, Operation, Plan, Step};
+use crate::protocol::call::End;
+use crate::protocol::step::Fault;
+use crate::resource_types::snapshot;
+use crate::run::apply::Work;
+use crate::run::retirement;
+use crate::state::Row;
+use crate::state::tree::parts;
+use crate::template::{StackTree, exported_resources};
+
+impl Deploy<'_> {
+    /// Notes in the row of a snapshot what it captures now. Other rows stay as they are.
+    pub(super) fn note_sources(&self, target: &Target<'_>, row: &mut Row) {
+        if let Some(capture) = Capture::of(row, &target.dependencies) {
+            capture.note(row, &self.engine.record(), &|id| plan::is_wanted_in(self.tree, id));
+        }
+    }
+
+    /// Replaces a snapshot whose sources have changed, if the plan allows that. Returns `None` if there is no need.
+    pub(super) async fn renew_snapshot(
+        &self,
+        step: &Step,
+        target: &Target<'_>,
+        row: &Row,
+    ) -> Result<Option<StepEnd>> {
+        let is_planned = (step.operation == Operation::Replace || step.may_replace)
+            && tracks_sources(&step.id, &step.type_name)
+            && step.before.as_ref().is_some_and(|old| old.is_same_resource(row));
+        let differs = |capture: Capture<'_>| {
+            capture.differs(row, (&self.engine.record(), &self.plan.applies), &|id| {
+                plan::is_wanted_in(self.tree, id)
+            })
+        };
+        if !is_planned || !step.is_forced() && !Capture::of(row, &target.dependencies).is_some_and(differs) {
+            return Ok(None);
+        }
+        match self.replace(step, target, row).await {
+            // Lambda sees no difference from the last version.
+            Err(error)
+                if Fault::of(&error) == Fault::AlreadyExists
+                    && target.verdict(row) == plan::RequiredChange::Same =>
+            {
+                let mut row = target.noted(row);
+                self.note_sources(target, &mut row);
+                Ok(Some(self.engine.change(vec![put(target.logical_id, row)]).await?.did(Work::Note)))
+            }
+            end => end.map(Some),
+        }
+    }
+}
+
+impl Engine<'_> {
+    /// Carries out the clean-up of a deploy. A deployment of an API that was made before still has the methods which this deletes,
+    /// so it is made once more.
+    pub async fn clean_up(
+        &self,
+        tree: &StackTree<'_>,
+        plan: &Plan,
+        options: &DeployOptions<'_>,
+    ) -> Result<Worked> {
+        let deletes = || {
+            let mut deletes = plan::deletes_in(tree, &self.record())?;
+            retirement::keep(&mut deletes, &plan.retired);
+            Ok::<_, crate::Error>(deletes)
+        };
+        // An earlier slice may have made the deployment, and not yet given it to the stage.
+        let is_of_api = |row: &Row| snapshot(row.resource_type()).is_some_and(|it| it.parent.is_some());
+        if self.waiting().iter().any(|it| is_of_api(&it.row))
+            && self.renew_snapshots(tree, plan, options).await? == End::Later
+        {
+            return Ok(Worked::More { deletes: 0 });
+        }
+        let worked = self.delete_all(deletes()?).await?;
+        let is_outdated =
+            |(id, row): (&str, Row)| has_leftovers(&row) && tracks_sources(id, row.resource_type());
+        if !matches!(worked, Worked::Done { .. }) || !self.record().rows().any(is_outdated) {
+            return Ok(worked);
+        }
+        match self.renew_snapshots(tree, plan, options).await? {
+            End::Done => self.delete_all(deletes()?).await,
+            End::Later => Ok(Worked::More { deletes: 0 }),
+        }
+    }
+
+    /// Plans the stack again, and carries out the steps of snapshots and the updates of what refers to them. An exported snapshot
+    /// waits for the next deploy, which looks for its consumers.
+    async fn renew_snapshots(
+        &self,
+        tree: &StackTree<'_>,
+        plan: &Plan,
+        options: &DeployOptions<'_>,
+    ) -> Result<End> {
+        let needs = tree.dependencies()?;
+        let is_renewed = |id: &str| {
+            tree.resource(id).is_some_and(|(stack, resource)| {
+                tracks_sources(id, &resource.type_name)
+                    && !exported_resources(&stack.template, &stack.conditions).contains(parts(id).1)
+            })
+        };
+        let mut again = plan::build_tree(tree, &self.record(), &plan.imports)?;
+        again.applies.retain(|step| {
+            let follows = || needs.get(&step.id).into_iter().flatten().any(|need| is_renewed(need));
+            is_renewed(&step.id) || step.operation == Operation::Update && !step.may_replace && follows()
+        });
+        let ids: Vec<String> = again.applies.iter().map(|step| step.id.clone()).collect();
+        again.applies.iter_mut().for_each(|step| step.needs.retain(|need| ids.contains(need)));
+        again.imports = plan.imports.clone();
+        Box::pin(self.apply_steps(tree, &again, options)).await
+    }
+}
