@@ -1,4 +1,4 @@
-//! Adds the stacks that the app no longer has, and out of which a mapping file moves resources. See `docs/moves.md`.
+//! Adds the stacks that the app no longer has, and out of which resources move. See `docs/moves.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,42 +6,50 @@ use cdkd_aws::edge::Invocation;
 use cdkd_core::Result;
 use cdkd_core::assembly::Selection;
 use cdkd_core::assembly::description::StackDescription;
-use cdkd_core::assembly::input::{AssemblySource, DeployInput};
-use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::input::moves::MoveResources;
+use cdkd_core::name::RecordKey;
+use cdkd_core::run::moves::former::{is_unfinished_with, partners};
 use cdkd_core::run::moves::mapping::Mapping;
+use cdkd_core::state::Record;
 use serde_json::json;
 
+use crate::owners::Records;
 use crate::redeploy::as_selected;
 
-/// Adds these stacks with empty templates, and returns them. Each comes after the stacks that get its resources, so that nothing
-/// of it is deleted unless those are deployed.
+/// Adds these stacks with empty templates, and returns them. A mapping file names them, or a move is not finished. Each comes after
+/// the stacks that get its resources, so that nothing of it is deleted unless those are deployed.
 pub(crate) async fn add(
     invocation: &Invocation,
     selection: &mut Selection,
-    input: &DeployInput,
+    records: &Records,
+    moves: &MoveResources,
 ) -> Result<BTreeSet<RecordKey>> {
-    let mut successors: BTreeMap<RecordKey, BTreeSet<RecordKey>> = BTreeMap::new();
-    if input.options.publish_only || !matches!(input.source, AssemblySource::Upload(_)) {
-        return Ok(BTreeSet::new());
-    }
-    let mut added = Vec::new();
-    for region in selection.stacks.iter().map(|stack| &stack.region).collect::<BTreeSet<&Region>>() {
-        let mapping = Mapping::new(&input.moves, &invocation.settings.account, region)?;
-        let selected =
-            selection.stacks.iter().filter(|stack| stack.region == *region).map(|stack| &stack.name);
-        for (from, to) in mapping.sources(&selected.collect()) {
-            let [from, to] = [from, to].map(|name| RecordKey::new(name, region.clone()));
-            if let Some(known) = successors.get_mut(&from) {
-                known.insert(to);
-            } else if !selection.app.contains(&from)
-                && let Some(stack) = emptied(invocation, &from, &mapping).await?
-            {
-                added.extend(as_selected(invocation, &from, stack)?);
+    let (mut added, mut successors) = (Vec::new(), BTreeMap::new());
+    for region in records.iter().map(|(key, _)| &key.region).collect::<BTreeSet<_>>() {
+        let mapping = Mapping::new(moves, &invocation.settings.account, region)?;
+        let here = || records.iter().filter(|(key, _)| key.region == *region);
+        let mut pairs = mapping.sources(&here().map(|(key, _)| &key.stack).collect());
+        for (key, record) in here() {
+            pairs.extend(record.iter().flat_map(partners).map(|partner| (partner, key.stack.clone())));
+        }
+        let mut candidates: BTreeMap<RecordKey, BTreeSet<RecordKey>> = BTreeMap::new();
+        for [from, to] in pairs
+            .into_iter()
+            .map(|pair| <[_; 2]>::from(pair).map(|name| RecordKey::new(name, region.clone())))
+        {
+            candidates.entry(from).or_default().insert(to);
+        }
+        candidates.retain(|key, _| !selection.app.contains(key));
+        for (key, targets) in candidates {
+            let Some(record) = invocation.records().tree(&key, &[]).await?.merged() else { continue };
+            let is_unfinished = || here().any(|(own, _)| is_unfinished_with(&record, &own.stack));
+            if mapping.concerns(&key.stack, &record) || is_unfinished() {
+                added.extend(as_selected(invocation, &key, emptied(&record))?);
                 selection.notices.push(format!(
                     "stack `{}` is included: the app no longer has it, and it is removed once its resources have moved",
-                    from.stack
+                    key.stack
                 ));
-                successors.insert(from, [to].into());
+                successors.insert(key, targets);
             }
         }
     }
@@ -51,21 +59,14 @@ pub(crate) async fn add(
     Ok(successors.into_keys().collect())
 }
 
-/// Returns a stack without its resources, if it is on record and the mapping concerns it.
-async fn emptied(
-    invocation: &Invocation,
-    key: &RecordKey,
-    mapping: &Mapping,
-) -> Result<Option<StackDescription>> {
-    let record = invocation.records().tree(key, &[]).await?.merged();
-    Ok(record.filter(|record| mapping.concerns(&key.stack, record)).map(|record| {
-        let deploy = record.deploy().unwrap_or_default();
-        StackDescription {
-            template: json!({ "Resources": {} }),
-            tags: deploy.tags,
-            termination_protection: deploy.termination_protection,
-            role: deploy.role.map(|role| role.to_string()),
-            ..StackDescription::default()
-        }
-    }))
+/// Returns a stack with its settings, and without its resources.
+fn emptied(record: &Record) -> StackDescription {
+    let deploy = record.deploy().unwrap_or_default();
+    StackDescription {
+        template: json!({ "Resources": {} }),
+        tags: deploy.tags,
+        termination_protection: deploy.termination_protection,
+        role: deploy.role.map(|role| role.to_string()),
+        ..StackDescription::default()
+    }
 }

@@ -104,7 +104,9 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let constructs = Constructs::new(&run.execution, &selection);
     let published =
         check(&invocation, &mut selection, &input).await.map_err(|error| constructs.locate(error))?;
-    let mut review = review(&invocation, &selection, &input).await?;
+    let deploys_app = !input.options.publish_only && matches!(input.source, AssemblySource::Upload(_));
+    let records = if deploys_app { owners::records(&invocation, &selection).await? } else { Vec::new() };
+    let mut review = review(&invocation, (&selection, &records), &input).await?;
     let (upload, missing) = source.upload(&published).await?;
     if dry_run {
         selection.warnings.extend(missing);
@@ -115,7 +117,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     } else if dry_run && matches!(input.source, AssemblySource::Upload(_)) {
         review.to_save = Some(SavedPlan::new(&given, upload.version.clone())?);
     }
-    let former = former::add(&invocation, &mut selection, &input).await?;
+    let former = former::add(&invocation, &mut selection, &records, &input.moves).await?;
     let has_followers = input.options.on_export_change == OnExportChange::Follow
         && !input.options.publish_only
         && input.source != AssemblySource::CloudFormation;
@@ -177,10 +179,12 @@ impl Answer {
 }
 
 /// Returns what has to be decided about all stacks together. Refuses stacks and resources that have another owner.
-async fn review(invocation: &Invocation, selection: &Selection, input: &DeployInput) -> Result<Review> {
-    let may_ask = !input.options.publish_only && matches!(input.source, AssemblySource::Upload(_));
-    let refusals =
-        if may_ask { owners::stacks_of_cloudformation(invocation, selection).await? } else { Vec::new() };
+async fn review(
+    invocation: &Invocation,
+    (selection, records): (&Selection, &owners::Records),
+    input: &DeployInput,
+) -> Result<Review> {
+    let refusals = owners::stacks_of_cloudformation(invocation, records).await?;
     let mut review = Review::of(input);
     if input.options.dry_run {
         // A plan may be the first thing that somebody tries, so it is shown all the same.

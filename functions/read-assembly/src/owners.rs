@@ -8,6 +8,7 @@ use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::error::Kind;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Recorded;
+use cdkd_core::state::Record;
 use cdkd_core::template::Resources as _;
 use cdkd_core::{Code, Error, Result};
 use futures::stream::{self, StreamExt, TryStreamExt};
@@ -23,18 +24,26 @@ struct Wanted {
     physical_id: String,
 }
 
+/// The records of the selected stacks, as far as they have any.
+pub(crate) type Records = Vec<(RecordKey, Option<Record>)>;
+
+pub(crate) async fn records(invocation: &Invocation, selection: &Selection) -> Result<Records> {
+    let reads = selection.stacks.iter().map(SelectedStack::key).map(|key| async {
+        let loaded = invocation.records().read(&key).await?;
+        Ok((key, loaded.map(|loaded| loaded.record)))
+    });
+    try_concurrently(IN_FLIGHT, reads).await
+}
+
 /// Returns an error for each stack that CloudFormation has deployed and cdkd has not. Its resources would be created a second time,
 /// next to those in use.
 pub(crate) async fn stacks_of_cloudformation(
     invocation: &Invocation,
-    selection: &Selection,
+    records: &Records,
 ) -> Result<Vec<Error>> {
-    let looks = selection.stacks.iter().map(SelectedStack::key).map(|key| async {
-        // CloudFormation may still have a stack that cdkd has taken over, because an adoption deletes it there last.
-        let loaded = invocation.records().read(&key).await?;
-        if loaded.is_some_and(|loaded| loaded.record.was_deployed()) {
-            return Ok(None);
-        }
+    // CloudFormation may still have a stack that cdkd has taken over, because an adoption deletes it there last.
+    let new = records.iter().filter(|(_, record)| !record.as_ref().is_some_and(Record::was_deployed));
+    let looks = new.map(|(key, _)| async move {
         match invocation.is_in_cloudformation(&key.region, key.stack.as_str()).await {
             Ok(has_other) => Ok(has_other.then_some(key)),
             Err(error) if error.kind() == Kind::Retryable => Err(error),

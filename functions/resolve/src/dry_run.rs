@@ -17,7 +17,7 @@ use cdkd_core::{Code, Error, Result};
 use serde_json::Value;
 
 use crate::plans::RunPlans;
-use crate::{each, names, read};
+use crate::{each, moves, names, read};
 
 /// How many stacks a refusal names.
 const NAMED: usize = 20;
@@ -95,6 +95,10 @@ pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stacks: &[StackR
     let (mut outlook, mut findings) = (DestroyOutlook::new(task), Findings::default());
     for (record, key, open) in Error::collect(found.await)? {
         let plan = outlook.plan(task, &key, &record, &open)?;
+        if !task.retain_all {
+            let refusals = moves::refusals_of_destroy(invocation, &key, &record, &config.stacks()).await?;
+            outlook.refusals.extend(refusals.iter().map(Cause::from));
+        }
         let mut shown = show::document(&plan, &show::Around::default());
         // Even a stack without resources loses its record.
         shown["changes"] = true.into();

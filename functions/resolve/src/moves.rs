@@ -4,14 +4,17 @@ use cdkd_aws::edge::Invocation;
 use cdkd_aws::references::View;
 use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::input::moves::MoveResources;
+use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Plan;
 use cdkd_core::resource_types::facts;
 use cdkd_core::run::begin::note_deploy;
+use cdkd_core::run::destroy::{former_stacks, unfinished_move};
 use cdkd_core::run::moves::{Ambiguity, Move, Mover, Newcomer, UnmadeEntries, changes};
 use cdkd_core::run::prepare::Prepared;
 use cdkd_core::run::resolve::UnplannedStack;
 use cdkd_core::run::review::Review;
 use cdkd_core::run::{Run, StackRef};
+use cdkd_core::state::Record;
 use cdkd_core::state::tree::key_of;
 use cdkd_core::{Error, Kind, Result};
 
@@ -184,4 +187,21 @@ async fn save(session: &Session, records: &mut StackRecordStore) -> Result<()> {
         note_deploy(&mut records.record, false, &session.stack_id);
     }
     records.save().await.map(drop)
+}
+
+/// Returns the reasons for which moves that are not finished forbid the destroy of a stack. `all` are the stacks of the run.
+pub(crate) async fn refusals_of_destroy(
+    invocation: &Invocation,
+    key: &RecordKey,
+    record: &Record,
+    all: &[RecordKey],
+) -> Result<Vec<Error>> {
+    let mut errors = Vec::new();
+    for former in former_stacks(key, record) {
+        let there = read::records_with(invocation, &former, Vec::new()).await?.root;
+        errors.extend(
+            there.and_then(|there| unfinished_move((key, record), (&former, &there), all.contains(&former))),
+        );
+    }
+    Ok(errors)
 }

@@ -24,7 +24,7 @@ use serde::Serialize;
 
 use crate::intent::{HandshakeEffects, Participant};
 use crate::plans::RunPlans;
-use crate::{each, read};
+use crate::{each, moves, read};
 
 /// What later steps have to know.
 #[derive(Serialize)]
@@ -145,9 +145,14 @@ pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stacks: &[StackR
     }
     // Forgetting a stack deletes none of its resources, so they need no protection.
     if !task.retain_all {
-        let protected =
-            keys.iter().zip(&records).filter_map(|(key, record)| protection(key, record.root.as_ref()?));
-        Error::all(protected.collect())?;
+        let mut errors = Vec::new();
+        for (key, record) in
+            keys.iter().zip(&records).filter_map(|(key, found)| Some((key, found.root.as_ref()?)))
+        {
+            errors.extend(protection(key, record));
+            errors.extend(moves::refusals_of_destroy(invocation, key, record, &keys).await?);
+        }
+        Error::all(errors)?;
     }
 
     let looked = Session::work_on_all(invocation, run, stacks, async |sessions| {

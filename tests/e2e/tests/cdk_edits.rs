@@ -79,6 +79,20 @@ fn p33_new_code_goes_live_and_the_version_of_an_unchanged_function_moves() {
             (json!(3), version.clone())
         );
     }
+
+    // The table is replaced. The function changes through a reference, so CDK gives the version no other logical id (rule P36).
+    cdkdctl(&world, "deploy alias/6").shows("deployed");
+    let table = world.aws.api().invoke(&output(&world, "Alias", "Live"), &json!({ "ask": "table" })).unwrap();
+    assert_eq!(table, "alias-sales");
+    let id = world.record("Alias")["resources"]
+        .as_object()
+        .unwrap()
+        .keys()
+        .find(|id| id.contains("CurrentVersion"))
+        .unwrap()
+        .clone();
+    cdkdctl(&world, &format!("deploy alias/6 --recreate {id}")).shows("Alias");
+    cdkdctl(&world, "plan alias/6 --fail").shows("Nothing to change");
 }
 
 #[test]
@@ -90,6 +104,23 @@ fn e24_a_new_route_goes_live_while_the_address_is_imported() {
     assert!(serves(&world, "Route", "b"));
     cdkdctl(&world, "deploy route/3 Route").shows("deployed");
     assert!(serves(&world, "Route", "c"));
+}
+
+#[test]
+fn p36_a_removed_route_is_no_longer_served() {
+    let world = world_of_cloud_control();
+    let served = || ["a", "b", "c"].map(|route| serves(&world, "Route", route));
+    for is_interrupted in [false, true] {
+        cdkdctl(&world, "deploy route/3").shows("deployed");
+        assert_eq!(served(), [true, true, true]);
+        if is_interrupted {
+            world.fail("AWS::ApiGateway::Method", "DELETE", "");
+            cdkdctl(&world, "deploy route/4").refuses("not today");
+        }
+        cdkdctl(&world, "deploy route/4").shows("deployed");
+        assert_eq!(served(), [true, false, true]);
+        cdkdctl(&world, "plan route/4 --fail").shows("Nothing to change");
+    }
 }
 
 #[test]
@@ -150,13 +181,15 @@ fn p33_a_stack_is_renamed_in_one_deploy() {
     let file = mapping(&world, &resources);
     cdkdctl(&world, &format!("deploy renamed-stack/2 Second --moves {file}"))
         .refuses("StackHasActiveImportsError");
+    cdkdctl(&world, &format!("deploy renamed-stack/2 Second --moves {file} --retire-exports"))
+        .refuses("nothing would protect it");
     cdkdctl(&world, &format!("deploy renamed-stack/2 --moves {file} --refuse-data-loss")).shows("deployed");
     check(2, ("First", "Second"), &file);
 
     // One entry renames the whole stack. The run is stopped when the resources have arrived.
     resources["Second"] = json!("Third");
     let file = mapping(&world, &resources);
-    {
+    let stopped_rename = || {
         let writes = Rule::on("s3", "PutObject").resource("cdkd/Third/us-east-1/state.json");
         let gate = Gate::new(&world, writes, When::After);
         let assembly = world.aws.upload_assembly_zip(CASES.join("renamed-stack/3")).unwrap();
@@ -164,7 +197,13 @@ fn p33_a_stack_is_renamed_in_one_deploy() {
         let execution = world.aws.api().start_execution("cdkd-deploy", &input).unwrap();
         gate.wait();
         world.aws.api().stop_execution(&execution).unwrap();
-    }
+    };
+    stopped_rename();
+    run(world.aws.api(), &["destroy", "Third", "--dry-run"]).refuses("is not finished");
+    // Going back needs no file.
+    cdkdctl(&world, "deploy renamed-stack/2 --wait-in-line 120").shows("deployed");
+    assert!(live("Second") == before && world.aws.record("Third").unwrap().is_none());
+    stopped_rename();
     cdkdctl(&world, &format!("deploy renamed-stack/3 --moves {file} --wait-in-line 120")).shows("deployed");
     check(3, ("Second", "Third"), &file);
     world.destroy_all(&["Third", "RenamedReader"]);

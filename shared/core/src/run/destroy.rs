@@ -1,11 +1,13 @@
 //! The dry run of a destroy says what a real one would delete and retain, and why it would be refused (rule F9).
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::config::DestroyTask;
 use super::finish::first_items;
 use super::prepare::protection;
-use crate::error::{Cause, Result};
+use crate::error::{Cause, Code, Error, Result};
 use crate::name::{RecordKey, Region, StackName};
 use crate::plan::{self, Operation, Plan};
 use crate::state::Record;
@@ -29,6 +31,34 @@ pub struct Resource {
     pub logical_id: String,
     #[serde(rename = "type")]
     pub type_name: String,
+}
+
+/// Returns the stacks from which resources have come in moves that are not finished.
+pub fn former_stacks(key: &RecordKey, record: &Record) -> BTreeSet<RecordKey> {
+    let names = record.arrivals().filter_map(|id| record.view(id)?.former_stack());
+    names.map(|name| RecordKey::new(name, key.region.clone())).collect()
+}
+
+/// Refuses to destroy a stack with a resource that its former stack has not let go of, and may still use. `is_destroyed_too` says
+/// whether that stack goes in the same run. It lets go only of what the new stack has been deployed with.
+pub fn unfinished_move(
+    (key, record): (&RecordKey, &Record),
+    (former, there): (&RecordKey, &Record),
+    is_destroyed_too: bool,
+) -> Option<Error> {
+    let is_held = |id: &&str| {
+        record.row(id).is_some_and(|row| {
+            there.has_departure_of(&row)
+                && !(is_destroyed_too && row.view().arrival().is_some_and(|it| it.published))
+        })
+    };
+    record.arrivals().find(is_held).map(|id| {
+        Error::new(
+            Code::CannotMove,
+            format!("{key} cannot be destroyed, because the move of `{id}` from {former} is not finished"),
+        )
+        .hint("finish the move, or undo it: deploy the app first")
+    })
 }
 
 impl DestroyOutlook {

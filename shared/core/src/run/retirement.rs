@@ -70,6 +70,16 @@ impl UnplannedStack {
                 let has_output =
                     tree.stack(path).is_ok_and(|stack| stack.template.outputs.contains_key(name));
                 let obstacle = replaced.map(|step| format!("the deploy may replace `{}`", step.logical_id));
+                let departures = self.record.departures();
+                if let Some((left, to)) = departures.iter().find(|(left, _)| ids.contains(&left.logical_id)) {
+                    let message = format!(
+                        "{key} cannot keep the export `{name}` for {importers}, because `{}` moves to `{to}`, where nothing would protect it",
+                        left.logical_id
+                    );
+                    let hint =
+                        "deploy these stacks in the same run, so that they import it from its new stack";
+                    return Err(Error::new(Code::StackHasActiveImportsError, message).hint(hint));
+                }
                 if let Some(obstacle) = obstacle.or(has_output.then(|| "an output has that name".to_owned()))
                 {
                     let message =

@@ -1,14 +1,28 @@
-//! A stack that the app no longer has takes part in a run if a mapping file moves resources out of it. It is deployed with an
-//! empty template, so its exports and imports end as in every deploy, and its record is deleted once it is empty.
+//! A stack that the app no longer has takes part in a run if a mapping file moves resources out of it, or if its move with a
+//! stack of the run is not finished. It is deployed with an empty template,
+//! so its exports and imports end as in every deploy, and its record is deleted once it is empty.
 
 use super::{Membership, Mover, MovingStack};
 use crate::error::{Code, Error};
+use crate::name::StackName;
 use crate::references::abridged;
 use crate::resource_types::{holds_data, snapshot};
+use crate::state::Record;
 use crate::state::tree::NESTED;
 
 /// How many resources a refusal names.
 const NAMED: usize = 10;
+
+/// Returns the other stacks in the moves of a stack that are not finished.
+pub fn partners(record: &Record) -> Vec<StackName> {
+    let arrivals = record.arrivals().filter_map(|id| Some(record.view(id)?.arrival()?.from.stack));
+    record.departures().into_iter().map(|(_, to)| to.stack).chain(arrivals).collect()
+}
+
+/// Whether a record is in the middle of a move with a stack. Once its own deploy has succeeded, what it has got is its own.
+pub fn is_unfinished_with(record: &Record, stack: &StackName) -> bool {
+    partners(record).contains(stack)
+}
 
 impl Mover {
     /// Refuses to delete what stays behind in former stacks, unless the mapping renames the whole stack. Then that is an ordinary

@@ -5,7 +5,7 @@
 
 pub mod changes;
 mod equal;
-mod former;
+pub mod former;
 pub mod mapping;
 mod requested;
 #[cfg(test)]
@@ -101,7 +101,7 @@ struct MovingStack {
     membership: Membership,
     /// The new name of a stack that a mapping file renames as a whole.
     successor: Option<StackName>,
-    /// The old and new ids of the resources that move only if a mapping file says so.
+    /// The old and new ids of the resources that move only if a mapping file says so. Retired exports keep theirs in place.
     pinned: BTreeSet<String>,
     record: Record,
     /// The types of the resources that the templates have, by their ids.
@@ -168,7 +168,11 @@ impl Mover {
                 key: stack.key().clone(),
                 membership,
                 successor: None,
-                pinned: templates.flat_map(pinned).chain(config.do_not_refactor.iter().cloned()).collect(),
+                pinned: templates
+                    .flat_map(pinned)
+                    .chain(config.do_not_refactor.iter().cloned())
+                    .chain(stack.record.retired().into_values().flatten())
+                    .collect(),
                 record: stack.record.clone(),
                 wanted: wanted.collect(),
                 nested: nested.collect(),
