@@ -130,12 +130,12 @@ def keep_hidden_values(schema: Schema, old: Model, desired: Model) -> None:
 def needs_replacement(type_name: str, patched: Model) -> bool:
     """Returns whether the service has no action for the change of a conditionally create-only property.
 
-    ModifyVpcTenancy only accepts `default`, and the bus of a rule is part of its ARN. Sources: the models of EC2 and
-    EventBridge in botocore.
+    ModifyVpcTenancy only accepts `default`, the bus of a rule is part of its ARN, and UpdateTable takes no key schema.
+    Sources: the models of EC2, EventBridge and DynamoDB in botocore.
     """
     if type_name == "AWS::EC2::VPC":
         return patched.get("InstanceTenancy", "default") != "default"
-    return type_name == "AWS::Events::Rule"
+    return type_name in ("AWS::DynamoDB::Table", "AWS::Events::Rule")
 
 
 def returned_value(value: Any) -> Any:

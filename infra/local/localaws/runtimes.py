@@ -75,9 +75,12 @@ def _start_script(config: dict[str, Any], code: str, layers: list[str]) -> str:
 def _add_inline_module(package: bytes, runtime: str) -> bytes:
     """Adds the module to a package that answers the events of custom resources, as AWS does with inline code."""
     source, target = _INLINE_MODULES["nodejs" if runtime.startswith("nodejs") else "python"]
-    buffer = io.BytesIO(package)
-    with zipfile.ZipFile(buffer, "a") as archive:
-        archive.writestr(target, Path(__file__).with_name("inline_modules").joinpath(source).read_text())
+    buffer = io.BytesIO()
+    # The files have no times, so that equal code has an equal digest.
+    with zipfile.ZipFile(io.BytesIO(package)) as code, zipfile.ZipFile(buffer, "w") as archive:
+        for name in code.namelist():
+            archive.writestr(zipfile.ZipInfo(name), code.read(name))
+        archive.writestr(zipfile.ZipInfo(target), Path(__file__).with_name("inline_modules").joinpath(source).read_text())
     return buffer.getvalue()
 
 

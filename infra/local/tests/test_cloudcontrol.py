@@ -290,11 +290,17 @@ class Models(Case):
                 self.assertEqual(self.update(type_name, identifier, *patches[1])["OperationStatus"], "SUCCESS")
 
     def test_fault_makes_a_conditionally_create_only_property_not_updatable(self) -> None:
+        vpc = self.made("AWS::EC2::VPC", {"CidrBlock": "10.9.0.0/16", "InstanceTenancy": "dedicated"})
+        server.admin("faults", {"type": "AWS::EC2::VPC", "mode": "conditionalCreateOnly"})
+        patch = {"op": "replace", "path": "/InstanceTenancy", "value": "default"}
+        self.refused(self.update("AWS::EC2::VPC", vpc, patch), "NotUpdatable", "InstanceTenancy")
+        self.assertEqual(self.update("AWS::EC2::VPC", vpc, patch)["OperationStatus"], "SUCCESS")
+
+    def test_the_key_of_a_table_is_not_updatable(self) -> None:
         table = self.made("AWS::DynamoDB::Table", {
             "TableName": "conditional", "BillingMode": "PAY_PER_REQUEST",
             "KeySchema": [{"AttributeName": "a", "KeyType": "HASH"}],
             "AttributeDefinitions": [{"AttributeName": "a", "AttributeType": "S"}]})
-        server.admin("faults", {"type": "AWS::DynamoDB::Table", "mode": "conditionalCreateOnly"})
         patch = {"op": "replace", "path": "/KeySchema/0/AttributeName", "value": "b"}
         self.refused(self.update("AWS::DynamoDB::Table", table, patch), "NotUpdatable", "KeySchema")
         tag = {"op": "add", "path": "/Tags", "value": [{"Key": "k", "Value": "v"}]}
