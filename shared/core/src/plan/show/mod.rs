@@ -208,6 +208,7 @@ fn risk(resource: &Value) -> Option<&'static str> {
     Some(match (resource["mayReplace"] == true, resource["policy"].as_str()) {
         (true, Some("Retain" | "RetainExceptOnCreate")) => "may be replaced, the old one would stay in AWS",
         (true, Some("Snapshot")) => "may be replaced, data would be left only in a snapshot",
+        (true, _) if resource["losesData"] != true => "may be replaced",
         (true, _) => "may be replaced, data would be lost",
         (false, _) if resource["losesData"] != true => return None,
         (false, Some("Snapshot")) => "its data is left only in a snapshot",

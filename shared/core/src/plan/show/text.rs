@@ -359,6 +359,13 @@ mod tests {
     }
 
     #[test]
+    fn only_a_resource_with_data_is_said_to_lose_it() {
+        let seed = json!({"id": "Seed", "type": "Custom::Seed", "operation": "update", "mayReplace": true});
+        let shown = text(&[plan(&json!({ "resources": [seed] }))]);
+        assert!(shown.contains("! may be replaced\n"), "{shown}");
+    }
+
+    #[test]
     fn a_plan_is_read_at_a_glance() {
         let arn = "arn:aws:iam::123456789012:role/service-role/a-very-long-name-of-a-role-that-does-not-fit";
         let document = plan(&json!({
