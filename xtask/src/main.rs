@@ -76,9 +76,8 @@ enum Command {
     Bench(bench::Arguments),
     /// Checks that mutated assemblies, templates, tokens and records are either accepted or refused properly
     Fuzz(fuzz::Arguments),
-    /// Explores more states of the protocol than the tests do: two deaths, a death and a stop, three stacks
-    /// at once; and lets whole runs die or be stopped at many more points
-    Explore,
+    /// Explores more than the tests do: states of the protocol, deaths and stops of whole runs, and edits of a CDK app
+    Explore(explore::Arguments),
 }
 
 fn main() -> ExitCode {
@@ -98,7 +97,7 @@ fn main() -> ExitCode {
         Command::Schemas => schemas::run(),
         Command::Bench(arguments) => bench::run(&arguments),
         Command::Fuzz(arguments) => fuzz::run(&arguments),
-        Command::Explore => explore::run(),
+        Command::Explore(arguments) => explore::run(&arguments),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

@@ -65,6 +65,7 @@ impl Json {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Query {
     CloudFormation,
+    CloudWatch,
     Ec2,
     Iam,
     Rds,
@@ -77,6 +78,7 @@ impl Query {
     const fn protocol(self) -> (&'static str, &'static str) {
         match self {
             Self::CloudFormation => ("cloudformation", "2010-05-15"),
+            Self::CloudWatch => ("monitoring", "2010-08-01"),
             Self::Ec2 => ("ec2", "2016-11-15"),
             Self::Iam => ("iam", "2010-05-08"),
             Self::Rds => ("rds", "2014-10-31"),

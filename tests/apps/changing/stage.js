@@ -1,0 +1,194 @@
+// One stage of a shop, built from a state that `edits.js` changes. CDK exports by itself what crosses stacks.
+//
+//   Data  tables, buckets, queues, a topic and a secret
+//   Api   a function with a layer and an alias, behind a REST API
+//   Web   a website, a worker, a state machine, a custom resource and a nested stack
+
+const fs = require("fs");
+const path = require("path");
+const cdk = require("aws-cdk-lib");
+const { aws_apigateway: apigateway, aws_dynamodb: dynamodb, aws_events: events, aws_iam: iam } = cdk;
+const { aws_lambda: lambda, aws_s3: s3, aws_sns: sns, aws_sqs: sqs, aws_ssm: ssm, aws_stepfunctions: sfn } = cdk;
+const { Duration, RemovalPolicy } = cdk;
+const { Construct } = require("constructs");
+
+/** Returns the state of a stage before the first edit. A setting that is absent is off. */
+const firstState = () => ({
+  dataStack: "Data", apiStack: "Api", webStack: "Web",
+  ordersId: "Orders", uploadsId: "Uploads", failedId: "Failed", topicId: "News", secretId: "Token",
+  handlerId: "Handler", apiId: "Rest", flowId: "Flow", seedId: "Seed", settingId: "Setting",
+  sessionsIn: "data", scratchIn: "data", workerIn: "web", settingIn: "nested",
+  code: 1, layer: 1, greeting: 1, workerCode: 1, page: 1, seed: 1, seedCode: 1, setting: 1, sessionKey: 1,
+  memory: 128, runtime: "PYTHON_3_12", visibility: 60, batch: 5, stageName: "v1", suffix: ".jpg",
+  routes: ["GET /orders"], routesMade: 0, scratch: "emptied", reportsPolicy: true, announces: true, readsSecret: true,
+});
+
+const SEED_HANDLER = `import boto3, cfnresponse, uuid
+def handler(event, context):
+    name = event.get('PhysicalResourceId') or f'/seeds/{uuid.uuid4()}'
+    try:
+        if event['RequestType'] == 'Delete':
+            boto3.client('ssm').delete_parameter(Name=name)
+        else:
+            boto3.client('ssm').put_parameter(Name=name, Type='String', Overwrite=True, Value=event['ResourceProperties']['Value'])
+        cfnresponse.send(event, context, 'SUCCESS', {}, name)
+    except Exception as error:
+        cfnresponse.send(event, context, 'FAILED', {}, name, reason=str(error))
+`;
+
+const handlerCode = (number) => `import json, os, release
+def handler(event, context):
+    answer = f"code ${number}, layer {release.NUMBER}, greeting {os.environ['GREETING']}"
+    return {'statusCode': 200, 'body': answer}
+`;
+
+/** Writes files into a new folder below `parent`, and returns it. */
+function folderOf(parent, files) {
+  const folder = fs.mkdtempSync(path.join(parent, "source-"));
+  for (const [name, content] of Object.entries(files)) {
+    fs.mkdirSync(path.dirname(path.join(folder, name)), { recursive: true });
+    fs.writeFileSync(path.join(folder, name), content);
+  }
+  return folder;
+}
+
+const key = (name) => ({ name, type: dynamodb.AttributeType.STRING });
+const disposable = { removalPolicy: RemovalPolicy.DESTROY };
+const emptied = { ...disposable, autoDeleteObjects: true };
+const table = (scope, id, name, props) =>
+  new dynamodb.Table(scope, id, { partitionKey: key(name), billingMode: dynamodb.BillingMode.PAY_PER_REQUEST, ...disposable, ...props });
+
+class Shop extends cdk.Stage {
+  /** `sources` is a folder for the files of assets. */
+  constructor(app, id, state, sources) {
+    super(app, id);
+    // With weak references, which `cdk init` chooses, stacks read each other's outputs, and export nothing.
+    this.node.setContext("@aws-cdk/core:defaultCrossStackReferences", state.weak ? "weak" : "strong");
+    this.state = state;
+    this.folderOf = (files) => folderOf(sources, files);
+    this.stacks = Object.fromEntries(["data", "api", "web"].map((role) => [role, new cdk.Stack(this, state[`${role}Stack`])]));
+    /** The constructs that hold data, by what they are for. */
+    this.stores = {};
+    this.addData(state, this.stacks.data);
+    this.addApi(state, this.stacks.api);
+    this.addWeb(state, this.stacks.web);
+    if (state.tagged) cdk.Tags.of(this).add("team", "shop");
+  }
+
+  addData(state, stack) {
+    const { stores } = this;
+    const scope = state.ordersWrapped ? new Construct(stack, "Storage") : stack;
+    stores.orders = table(scope, state.ordersId, "id", { timeToLiveAttribute: state.expiry ? "expires" : undefined });
+    if (state.index) stores.orders.addGlobalSecondaryIndex({ indexName: "byCustomer", partitionKey: key("customer") });
+    stores.sessions = table(this.stacks[state.sessionsIn], "Sessions", `session${state.sessionKey}`);
+    if (state.audit) stores.audit = table(stack, "Audit", "entry");
+
+    stores.failed = new sqs.Queue(stack, state.failedId, { retentionPeriod: Duration.days(14) });
+    this.jobs = new sqs.Queue(stack, "Jobs", {
+      visibilityTimeout: Duration.seconds(state.visibility),
+      deadLetterQueue: state.redrive ? { queue: stores.failed, maxReceiveCount: 3 } : undefined,
+    });
+    this.topic = new sns.Topic(stack, state.topicId, { displayName: "Shop" });
+    if (state.subscribed) {
+      this.topic.addSubscription(new cdk.aws_sns_subscriptions.SqsSubscription(this.jobs, { rawMessageDelivery: true }));
+    }
+    stores.secret = new cdk.aws_secretsmanager.Secret(stack, state.secretId, {
+      description: state.secretDescribed ? "The token of the payment service" : undefined,
+    });
+
+    stores.uploads = new s3.Bucket(stack, state.uploadsId, { ...emptied, versioned: true });
+    const jobs = new cdk.aws_s3_notifications.SqsDestination(this.jobs);
+    stores.uploads.addEventNotification(s3.EventType.OBJECT_CREATED, jobs, { suffix: state.suffix });
+    if (state.removalsTold) {
+      stores.uploads.addEventNotification(s3.EventType.OBJECT_REMOVED, new cdk.aws_s3_notifications.SnsDestination(this.topic));
+    }
+    stores.reports = new s3.Bucket(stack, "Reports", { enforceSSL: state.reportsPolicy });
+    if (state.scratch) {
+      const props = { encryption: s3.BucketEncryption.S3_MANAGED, ...(state.scratch === "kept" ? {} : emptied) };
+      stores.scratch = new s3.Bucket(this.stacks[state.scratchIn], "Scratch", props);
+      // CDK refuses to retain a bucket that it empties, except through an override.
+      if (state.scratch === "retained") stores.scratch.node.defaultChild.addOverride("DeletionPolicy", "Retain");
+    }
+  }
+
+  addApi(state, stack) {
+    const { orders, sessions, secret, uploads } = this.stores;
+    const layer = new lambda.LayerVersion(stack, "Shared", {
+      code: lambda.Code.fromAsset(this.folderOf({ "python/release.py": `NUMBER = ${state.layer}\n` })),
+    });
+    const handler = new lambda.Function(stack, state.handlerId, {
+      runtime: lambda.Runtime[state.runtime],
+      handler: "index.handler",
+      code: lambda.Code.fromAsset(this.folderOf({ "index.py": handlerCode(state.code) })),
+      layers: [layer],
+      memorySize: state.memory,
+      timeout: Duration.seconds(25),
+      environment: { GREETING: `${state.greeting}`, ORDERS: orders.tableName, SESSIONS: sessions.tableName },
+    });
+    if (state.debug) handler.addEnvironment("DEBUG", "1");
+    orders[state.writesOrders ? "grantReadWriteData" : "grantReadData"](handler);
+    sessions.grantReadWriteData(handler);
+    if (state.readsSecret) secret.grantRead(handler);
+    if (state.putsUploads) uploads.grantPut(handler);
+    if (state.sendsJobs) this.jobs.grantSendMessages(handler);
+    if (state.traced) handler.role.addManagedPolicy(iam.ManagedPolicy.fromAwsManagedPolicyName("AWSXRayDaemonWriteAccess"));
+    this.alias = handler.addAlias("live");
+
+    this.api = new apigateway.RestApi(stack, state.apiId, {
+      restApiName: `${this.stageName} shop`,
+      deployOptions: { stageName: state.stageName, variables: state.variables ? { mode: "sale" } : undefined },
+      defaultCorsPreflightOptions: state.cors ? { allowOrigins: apigateway.Cors.ALL_ORIGINS } : undefined,
+    });
+    const integration = new apigateway.LambdaIntegration(this.alias, {
+      allowTestInvoke: false,
+      timeout: state.impatient ? Duration.seconds(20) : undefined,
+    });
+    for (const [method, route] of state.routes.map((it) => it.split(" "))) {
+      this.api.root.resourceForPath(route).addMethod(method, integration);
+    }
+  }
+
+  addWeb(state, stack) {
+    const { aws_s3_deployment: deployment, aws_stepfunctions_tasks: tasks } = cdk;
+    const sources = [deployment.Source.data("index.html", `<h1>Shop ${state.page}</h1><a href="${this.api.url}">API</a>`)];
+    if (state.imprint) sources.push(deployment.Source.asset(this.folderOf({ "imprint.html": "<h1>Imprint</h1>" })));
+    new deployment.BucketDeployment(stack, "Pages", { destinationBucket: new s3.Bucket(stack, "Site", emptied), sources });
+
+    const inline = (code) => ({
+      runtime: lambda.Runtime.PYTHON_3_13, handler: "index.handler", code: lambda.Code.fromInline(code), timeout: Duration.seconds(30),
+    });
+    const worker = new lambda.Function(this.stacks[state.workerIn], "Worker", {
+      ...inline(`def handler(event, context): return ${state.workerCode}`),
+      environment: { REPORTS: this.stores.reports.bucketName },
+    });
+    this.stores.reports.grantWrite(worker);
+    if (!state.workerIdle) worker.addEventSource(new cdk.aws_lambda_event_sources.SqsEventSource(this.jobs, { batchSize: state.batch }));
+    if (state.nightly) {
+      const targets = [new cdk.aws_events_targets.LambdaFunction(worker)];
+      new events.Rule(stack, "Nightly", { schedule: events.Schedule.rate(Duration.days(1)), targets });
+    }
+
+    let steps = sfn.Chain.start(new tasks.LambdaInvoke(stack, "Work", { lambdaFunction: worker }));
+    if (state.pauses) steps = steps.next(new sfn.Wait(stack, "Pause", { time: sfn.WaitTime.duration(Duration.seconds(5)) }));
+    if (state.announces) steps = steps.next(new tasks.SnsPublish(stack, "Announce", { topic: this.topic, message: sfn.TaskInput.fromText("done") }));
+    new sfn.StateMachine(stack, state.flowId, { definitionBody: sfn.DefinitionBody.fromChainable(steps) });
+
+    const seeder = new lambda.Function(stack, "Seeder", inline(`${SEED_HANDLER}# Release ${state.seedCode}\n`));
+    seeder.addToRolePolicy(new iam.PolicyStatement({ actions: ["ssm:PutParameter", "ssm:DeleteParameter"], resources: ["*"] }));
+    if (!state.unseeded) {
+      const properties = { Value: cdk.Fn.join(" ", [`${state.seed}`, this.stores.orders.tableName]) };
+      new cdk.CustomResource(stack, state.seedId, { serviceToken: seeder.functionArn, properties }).node.addDependency(seeder);
+    }
+
+    const nested = new cdk.NestedStack(stack, "Operations");
+    new ssm.StringParameter(nested, "FailedJobs", { stringValue: this.stores.failed.queueUrl });
+    new ssm.StringParameter(state.settingIn === "nested" ? nested : stack, state.settingId, {
+      parameterName: `/shop/${this.stageName}/setting`,
+      stringValue: `${state.setting}`,
+    });
+    if (state.alarm) worker.metricErrors().createAlarm(nested, "WorkerFails", { threshold: 1, evaluationPeriods: 1 });
+    if (state.output) new cdk.CfnOutput(stack, "WorkerName", { value: worker.functionName });
+  }
+}
+
+module.exports = { Shop, firstState };

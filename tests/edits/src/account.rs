@@ -1,0 +1,129 @@
+//! An account on an emulator of its own, with cdkd installed, and the folder in which its users have the app.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::PathBuf;
+use std::process::Command;
+
+use cdkd_test_support::{ACCOUNT, Api, Json, LocalAws, Options, REGION};
+use serde_json::{Value, json};
+
+use crate::Result;
+use crate::history::Commit;
+use crate::inventory::{Ignored, Inventory, text};
+use crate::names::Names;
+
+/// Stands for the command line tool of CDK. It hands out the assembly that the file `commit` names, which is synthesized already.
+const CDK: &str = r#"#!/bin/sh
+while [ "$1" != --output ]; do shift; done
+rm -rf "$2" && cp -al "$(cat commit)" "$2"
+"#;
+
+/// The name of the mapping file in the folder of the app.
+pub const MAPPING: &str = "moves.json";
+
+pub struct Account {
+    aws: LocalAws,
+    /// What does not belong to the app: the installation, and what was left in AWS on purpose.
+    pub ignored: Ignored,
+}
+
+/// The resources of an account at one moment.
+#[derive(Default)]
+pub struct Snapshot {
+    pub inventory: Inventory,
+    pub names: Names,
+}
+
+impl Account {
+    pub fn start() -> Result<Self> {
+        let mut account = Self { aws: LocalAws::start(&Options::default())?, ignored: Ignored::new() };
+        account.aws.change_settings(&json!({ "s3_settling": 0 }))?;
+        account.write("cdk.json", r#"{"app": "node app.js", "watch": {"include": "commit"}}"#)?;
+        let cdk = account.write("node_modules/.bin/cdk", CDK)?;
+        fs::set_permissions(cdk, fs::Permissions::from_mode(0o755)).map_err(|error| error.to_string())?;
+        account.run(&["bootstrap", REGION])?;
+        account.ignore_all()?;
+        Ok(account)
+    }
+
+    pub fn api(&self) -> &Api {
+        self.aws.api()
+    }
+
+    fn folder(&self) -> PathBuf {
+        self.aws.folder().join("app")
+    }
+
+    /// Writes a file into the folder of the app.
+    fn write(&self, name: &str, content: &str) -> Result<PathBuf> {
+        let path = self.folder().join(name);
+        let written =
+            path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, content));
+        written.map_err(|error| format!("{name}: {error}"))?;
+        Ok(path)
+    }
+
+    /// Saves the files of a commit. A running `watch` begins to deploy it.
+    pub fn check_out(&self, commit: &Commit) -> Result<()> {
+        let environment = json!({ "account": ACCOUNT, "region": REGION, "resources": commit.mapping });
+        self.write(MAPPING, &json!({ "environments": [environment] }).to_string())?;
+        self.write("commit", &commit.assembly.to_string_lossy()).map(drop)
+    }
+
+    /// Returns another program with the folder and the environment that `cdkdctl` needs, and with `cdkdctl` on its path.
+    pub fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> Result<Command> {
+        let (cdkdctl, mut command) = (self.api().cdkdctl()?, Command::new(program));
+        for (name, value) in cdkdctl.get_envs() {
+            match value {
+                Some(value) => command.env(name, value),
+                None => command.env_remove(name),
+            };
+        }
+        let programs = PathBuf::from(cdkdctl.get_program()).with_file_name("");
+        let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
+        command.env("PATH", path).env_remove("CI").current_dir(self.folder());
+        Ok(command)
+    }
+
+    /// Runs `cdkdctl` without a terminal. It has to succeed. Returns its standard output.
+    pub fn run(&self, arguments: &[&str]) -> Result<String> {
+        let output = self.api().cdkdctl()?.args(arguments).current_dir(self.folder()).output();
+        let output = output.map_err(|error| format!("cdkdctl: {error}"))?;
+        let [result, progress] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
+        if output.status.success() {
+            Ok(result.into_owned())
+        } else {
+            Err(format!("`cdkdctl {}` has failed:\n{result}{progress}", arguments.join(" ")))
+        }
+    }
+
+    /// Returns the documents of the stacks in the newest plan (`docs/run-documents.md`).
+    pub fn newest_plan(&self) -> Result<Vec<Value>> {
+        let request = json!({ "stateMachineArn": self.api().machine_arn("cdkd-plan"), "maxResults": 1 });
+        let newest = self.api().json(Json::StepFunctions, "ListExecutions", &request)?;
+        let key = format!("runs/plan~{}/result.json", text(&newest["executions"][0]["name"]));
+        let result = self.aws.result(&json!({ "result": key }))?;
+        result.and_then(|it| it["shown"].as_array().cloned()).ok_or_else(|| format!("{key} has no plan"))
+    }
+
+    /// Returns the names of the deployed stacks, without nested ones.
+    pub fn stacks(&self) -> Result<Vec<String>> {
+        let keys = self.api().list_objects(self.aws.state_bucket(), "cdkd/")?;
+        let stacks =
+            keys.iter().filter(|key| key.ends_with("/state.json")).filter_map(|key| key.split('/').nth(1));
+        Ok(stacks.filter(|stack| !stack.contains('~')).map(str::to_owned).collect())
+    }
+
+    pub fn snapshot(&self) -> Result<Snapshot> {
+        let inventory = Inventory::take(self.api(), &self.ignored)?;
+        Ok(Snapshot { inventory, names: Names::read(self.api(), self.aws.state_bucket())? })
+    }
+
+    /// Leaves all resources that exist now out of later snapshots.
+    pub fn ignore_all(&mut self) -> Result<()> {
+        let inventory = Inventory::take(self.api(), &self.ignored)?;
+        self.ignored.extend(inventory.resources.into_keys());
+        Ok(())
+    }
+}

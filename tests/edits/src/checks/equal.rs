@@ -1,0 +1,77 @@
+//! It equals a first deploy of the same app, apart from generated names, and nothing is left over.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use crate::Result;
+use crate::account::{Account, Snapshot};
+use crate::inventory::Id;
+
+/// The resources of an account, with addresses in the place of generated names.
+pub type Description = BTreeMap<Id, Value>;
+
+pub fn describe(account: &Account, snapshot: &Snapshot) -> Description {
+    // The URL of a queue has the port of its emulator.
+    let (replace_names, endpoint) = (snapshot.names.replacer(), account.api().endpoint());
+    let replace = |text: &str| replace_names(text).replace(&endpoint, "");
+    let resources = snapshot.inventory.resources.iter();
+    resources.map(|(id, it)| (Id::new(&id.r#type, &replace(&id.name)), normalized(it, &replace))).collect()
+}
+
+/// The members and tags that tell how a resource came about. cdkd marks each resource with the create that has made it, and a
+/// move leaves these tags as they are. API Gateway repeats the generated id of a path.
+const OF_CREATION: [&str; 4] = ["cdkd:stack", "cdkd:logical-id", "cdkd:token", "cacheNamespace"];
+
+fn is_mark(tag: &Value) -> bool {
+    OF_CREATION.iter().any(|mark| tag["Key"] == *mark || tag["key"] == *mark)
+}
+
+/// Replaces names, and sorts members and lists. No list in a description has an order that matters to this app.
+fn normalized(value: &Value, replace: &impl Fn(&str) -> String) -> Value {
+    match value {
+        Value::String(text) => replace(text).into(),
+        Value::Array(items) => {
+            let mut items: Vec<Value> =
+                items.iter().filter(|it| !is_mark(it)).map(|it| normalized(it, replace)).collect();
+            items.sort_by_cached_key(Value::to_string);
+            items.into()
+        }
+        Value::Object(members) => {
+            let sorted: BTreeMap<_, _> = members
+                .iter()
+                .filter(|(name, _)| !OF_CREATION.contains(&name.as_str()))
+                .map(|(name, it)| (name, normalized(it, replace)))
+                .collect();
+            sorted.into_iter().collect()
+        }
+        other => other.clone(),
+    }
+}
+
+pub fn check(found: &Description, first: &Description) -> Result<()> {
+    let mut faults = Vec::new();
+    for id in found.keys().chain(first.keys()).collect::<BTreeSet<_>>() {
+        match (found.get(id), first.get(id)) {
+            (Some(found), Some(first)) => faults.extend(differences(&id.to_string(), found, first)),
+            (Some(_), None) => faults.push(format!("{id} is left over")),
+            (None, _) => faults.push(format!("{id} is missing")),
+        }
+    }
+    super::none("the account differs from a first deploy", &faults)
+}
+
+/// Says in which members a description differs from the expected one.
+pub fn differences(place: &str, found: &Value, expected: &Value) -> Vec<String> {
+    match (found.as_object(), expected.as_object()) {
+        _ if found == expected => Vec::new(),
+        (Some(one), Some(other)) => {
+            let names: BTreeSet<&String> = one.keys().chain(other.keys()).collect();
+            names
+                .into_iter()
+                .flat_map(|name| differences(&format!("{place} {name}"), &found[name], &expected[name]))
+                .collect()
+        }
+        _ => vec![format!("{place} is {found}, and not {expected}")],
+    }
+}

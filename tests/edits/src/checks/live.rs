@@ -1,0 +1,36 @@
+//! It is live: the alias answers with the new code, and the stage of the API has the new routes and no others.
+
+use cdkd_test_support::Api;
+use http::Method;
+use serde_json::json;
+
+use crate::Result;
+use crate::history::Commit;
+use crate::names::Names;
+
+pub fn check(api: &Api, names: &Names, earlier: Option<&Commit>, commit: &Commit) -> Result<()> {
+    let mut faults = Vec::new();
+    for (name, stage) in &commit.stages {
+        let answer = &api.invoke(&names.at(&stage.alias)?.name, &json!({}))?["body"];
+        if *answer != stage.answer {
+            faults.push(format!("the alias of {name} answers {answer}, and not \"{}\"", stage.answer));
+        }
+        let url = format!("/_aws/execute-api/{}/{}", names.at(&stage.api)?.name, stage.name_in_api);
+        let earlier_routes = earlier.iter().flat_map(|it| &it.stages[name].routes);
+        for route in stage.routes.iter().chain(earlier_routes.filter(|route| !stage.routes.contains(route))) {
+            let (method, path) = route.split_once(' ').unwrap_or_default();
+            let method =
+                Method::from_bytes(method.as_bytes()).map_err(|error| format!("{route}: {error}"))?;
+            let response = api.plain(method, &format!("{url}{path}"), &[])?;
+            let is_right = if stage.routes.contains(route) {
+                response.text() == stage.answer
+            } else {
+                response.status == 403
+            };
+            if !is_right {
+                faults.push(format!("`{route}` of {name} answers {} {}", response.status, response.text()));
+            }
+        }
+    }
+    super::none("the app is not live", &faults)
+}

@@ -1,0 +1,95 @@
+//! Deploys the commits of the CDK app in `tests/apps/changing` as its team would, and asks the services of the emulator after
+//! each deploy what became of it. `docs/changing-app.md` describes the checks.
+
+mod account;
+mod checks;
+mod history;
+mod inventory;
+mod names;
+mod reference;
+mod refusals;
+mod team;
+mod terminal;
+mod ways;
+
+use std::thread;
+use std::time::Instant;
+
+pub use history::{History, Wanted};
+use reference::References;
+use team::Team;
+pub use ways::Way;
+
+/// An error says what is wrong in words.
+pub type Result<T> = std::result::Result<T, String>;
+
+/// What one team has done with a history.
+#[derive(Debug, Default)]
+pub struct Report {
+    /// The edits that were deployed and checked.
+    pub edits: usize,
+    /// The deploys that were checked, with the first one.
+    pub deploys: usize,
+    /// The deploys that were rightly refused or declined before.
+    pub refusals: usize,
+    /// What was wrong with each commit, and how to repeat it.
+    pub faults: Vec<String>,
+}
+
+/// Lets several teams deploy a history at the same time, each in an account of its own. A team takes its ways in turns.
+/// `tell` gets the result of each commit at once.
+pub fn play(history: &History, teams: &[Vec<Way>], tell: &(dyn Fn(&str) + Sync)) -> Vec<Report> {
+    let references = References::of(history);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            // No team may wait for ever.
+            let deployed = std::panic::catch_unwind(|| references.deploy_all());
+            references.stop();
+            deployed.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        });
+        let references = &references;
+        let teams: Vec<_> = teams
+            .iter()
+            .map(|ways| scope.spawn(move || play_in_ways(history, ways, references, tell)))
+            .collect();
+        let reports: Vec<_> = teams.into_iter().map(thread::ScopedJoinHandle::join).collect();
+        references.stop();
+        reports
+            .into_iter()
+            .map(|report| report.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
+    })
+}
+
+fn play_in_ways(history: &History, ways: &[Way], references: &References<'_>, tell: &dyn Fn(&str)) -> Report {
+    let mut team = match Team::start() {
+        Ok(team) => team,
+        Err(fault) => {
+            tell(&fault);
+            return Report { faults: vec![fault], ..Report::default() };
+        }
+    };
+    for ((number, commit), &way) in history.commits.iter().enumerate().zip(ways.iter().cycle()) {
+        let (began, edits) = (Instant::now(), commit.edits.join(", "));
+        let title = format!("{}, {way}, commit {number} [{edits}]", history.wanted);
+        let earlier = number.checked_sub(1).map(|number| &history.commits[number]);
+        let checked = team.deploy(way, earlier, commit, || references.wait_for(number));
+        // Later commits can build on a deploy that has failed a check, but not on one that has failed.
+        let (faults, goes_on) = match checked {
+            Ok(faults) => (faults.join("\n"), true),
+            Err(fault) => (format!("{}\n{fault}", team.output()), false),
+        };
+        if faults.is_empty() {
+            tell(&format!("{title}: {} s", began.elapsed().as_secs()));
+        } else {
+            let fault =
+                format!("FAULT at {title}:\n{faults}\nTo repeat it: {}", history.command_up_to(number, ways));
+            tell(&fault);
+            team.report.faults.push(fault);
+        }
+        if !goes_on {
+            break;
+        }
+    }
+    team.report
+}

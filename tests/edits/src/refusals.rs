@@ -1,0 +1,38 @@
+//! Decides whether a deploy was rightly refused, and what its hint tells the team to do.
+
+use crate::Result;
+use crate::history::Commit;
+
+pub enum Remedy {
+    /// A person has declined the loss of data, as is the default, and approves it now.
+    Approve,
+    /// The same command gets more arguments.
+    Add(Vec<String>),
+    /// `cdkdctl` has to run with these arguments first.
+    Run(Vec<String>),
+}
+
+/// Returns what to do about a failed attempt, or an error if nothing should have stopped it.
+pub fn remedy(output: &str, commit: &Commit, may_lose_data: bool) -> Result<Remedy> {
+    let error = |code: &str| output.rsplit_once(&format!("{code}: ")).map(|(_, error)| error);
+    if let (Some(error), Some(hint)) = (error("StackHasActiveImportsError"), &commit.hint) {
+        return suggestion(error, hint);
+    }
+    match (error("NotConfirmed"), error("DataLossRefused")) {
+        (Some(_), _) if may_lose_data => Ok(Remedy::Approve),
+        (_, Some(error)) if may_lose_data => suggestion(error, "--allow-data-loss"),
+        (None, None) => Err("a deploy has failed that CloudFormation would have made".to_owned()),
+        _ => Err("a deploy would lose data, although the commit removes and replaces none".to_owned()),
+    }
+}
+
+/// Returns what the hint of an error suggests between backticks, if it begins with these words.
+fn suggestion(error: &str, start: &str) -> Result<Remedy> {
+    let hint = error.split_once("hint: ").map(|(_, hint)| hint).unwrap_or_default();
+    let found = hint.split('`').skip(1).step_by(2).find(|suggested| suggested.starts_with(start));
+    let found = found.ok_or_else(|| format!("the hint does not suggest `{start}`"))?;
+    let words = |text: &str| text.split_whitespace().map(str::to_owned).collect();
+    Ok(found
+        .strip_prefix("cdkdctl ")
+        .map_or_else(|| Remedy::Add(words(found)), |rest| Remedy::Run(words(rest))))
+}

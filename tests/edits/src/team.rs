@@ -1,0 +1,139 @@
+//! A team deploys one commit after the other to its account, follows hints, and has each deploy checked.
+
+use crate::account::{Account, Snapshot};
+use crate::checks::data::{self, Markers};
+use crate::checks::equal::Description;
+use crate::checks::plan::Plan;
+use crate::checks::{equal, live, plan};
+use crate::history::Commit;
+use crate::refusals::{Remedy, remedy};
+use crate::terminal::Terminal;
+use crate::ways::{Additions, Deployer};
+use crate::{Report, Result, Way};
+
+pub struct Team {
+    // `watch` ends before its emulator does.
+    deployer: Deployer,
+    account: Account,
+    /// What the account had after the last command.
+    deployed: Snapshot,
+    markers: Markers,
+    /// What the commands for the current commit have printed.
+    output: String,
+    pub report: Report,
+}
+
+impl Team {
+    pub fn start() -> Result<Self> {
+        Ok(Self {
+            deployer: Deployer::default(),
+            account: Account::start()?,
+            deployed: Snapshot::default(),
+            markers: Markers::default(),
+            output: String::new(),
+            report: Report::default(),
+        })
+    }
+
+    pub fn output(&self) -> &str {
+        &self.output
+    }
+
+    /// Deploys a commit, and returns what the checks find. `reference` returns what a first deploy of it makes.
+    pub fn deploy<'a>(
+        &mut self,
+        way: Way,
+        earlier: Option<&Commit>,
+        commit: &Commit,
+        reference: impl FnOnce() -> Result<&'a Description>,
+    ) -> Result<Vec<String>> {
+        self.output.clear();
+        let mut arguments = commit.alone.clone();
+        arguments.extend((!arguments.is_empty()).then(|| "--exclusively".to_owned()));
+        let mut faults = self.deploy_stacks(way, earlier, commit, arguments, commit.hint.is_some())?;
+        if commit.hint.is_some() {
+            faults.extend(self.deploy_stacks(way, earlier, commit, Vec::new(), false)?);
+        }
+        faults.extend(live::check(self.account.api(), &self.deployed.names, earlier, commit).err());
+        faults.extend(plan::check_nothing_is_left(&self.account, commit).err());
+        faults.extend(equal::check(&equal::describe(&self.account, &self.deployed), reference()?).err());
+        self.report.edits += commit.edits.len();
+        Ok(faults)
+    }
+
+    /// Deploys the stacks that the arguments choose, and returns what is wrong with the questions, the plan and the data.
+    fn deploy_stacks(
+        &mut self,
+        way: Way,
+        earlier: Option<&Commit>,
+        commit: &Commit,
+        arguments: Vec<String>,
+        must_be_refused: bool,
+    ) -> Result<Vec<String>> {
+        let at_risk = earlier.map(|earlier| data::at_risk(earlier, commit)).unwrap_or_default();
+        let mut additions = Additions { arguments, approves_loss: false };
+        let was_refused = !self.attempt(way, commit, &additions)?;
+        if was_refused {
+            self.follow_hint(commit, !at_risk.is_empty(), &mut additions)?;
+            if !self.attempt(way, commit, &additions)? {
+                return Err("the deploy has failed again, although the hint was followed".to_owned());
+            }
+        }
+        let plan = Plan::of(&self.account.newest_plan()?);
+        let mut faults = Vec::new();
+        if !was_refused && (must_be_refused || plan.losses().next().is_some()) {
+            faults.push("nothing has stopped a deploy that loses data or an export in use".to_owned());
+        }
+        if !commit.renames && self.output.contains("[Y/n]") {
+            faults.push("the terminal has offered moves, although nothing was renamed".to_owned());
+        }
+        let mut after = self.account.snapshot()?;
+        faults.extend(plan::check(&plan, &self.deployed, &after).err());
+        faults.extend(self.markers.check(self.account.api(), &plan, &at_risk, commit, &after.names).err());
+        for retained in plan.retained().filter_map(|address| self.deployed.names.at(address).ok()) {
+            after.inventory.resources.remove(retained);
+            self.account.ignored.insert(retained.clone());
+        }
+        self.deployed = after;
+        self.report.deploys += 1;
+        Ok(faults)
+    }
+
+    /// Returns whether the deploy has succeeded.
+    fn attempt(&mut self, way: Way, commit: &Commit, additions: &Additions) -> Result<bool> {
+        let attempt = self.deployer.deploy(way, &self.account, commit, additions)?;
+        self.output.push_str(&attempt.output);
+        Ok(attempt.succeeded)
+    }
+
+    fn follow_hint(&mut self, commit: &Commit, may_lose_data: bool, additions: &mut Additions) -> Result<()> {
+        let remedy = remedy(&self.output, commit, may_lose_data)?;
+        if self.account.snapshot()?.inventory != self.deployed.inventory {
+            return Err("a refused deploy has changed resources".to_owned());
+        }
+        self.report.refusals += 1;
+        match remedy {
+            Remedy::Approve => additions.approves_loss = true,
+            Remedy::Add(arguments) => additions.arguments.extend(arguments),
+            Remedy::Run(arguments) => self.run_hinted(&arguments)?,
+        }
+        Ok(())
+    }
+
+    /// Runs a command that destroys stacks.
+    fn run_hinted(&mut self, arguments: &[String]) -> Result<()> {
+        let (output, code) = Terminal::open(&self.account, arguments)?.converse(|_| true)?;
+        self.output.push_str(&output);
+        if code != Some(0) {
+            return Err(format!("`cdkdctl {}` has failed, although a hint suggests it", arguments.join(" ")));
+        }
+        self.deployed = self.account.snapshot()?;
+        // CDK retains the log groups of functions.
+        let Snapshot { inventory, names } = &mut self.deployed;
+        let retained = inventory
+            .resources
+            .extract_if(.., |id, _| id.r#type == "AWS::Logs::LogGroup" && names.address(id).is_none());
+        self.account.ignored.extend(retained.map(|(id, _)| id));
+        Ok(())
+    }
+}

@@ -1,0 +1,108 @@
+//! The three ways in which a team deploys.
+
+use std::fmt;
+
+use cdkd_test_support::workspace;
+use clap::ValueEnum;
+
+use crate::Result;
+use crate::account::{Account, MAPPING};
+use crate::history::Commit;
+use crate::terminal::Terminal;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Way {
+    /// `cdkdctl deploy` on a terminal
+    Terminal,
+    /// The commands of `docs/pipelines.md`
+    Pipeline,
+    /// `cdkdctl watch` on a terminal
+    Watch,
+}
+
+impl fmt::Display for Way {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&format!("{self:?}").to_lowercase())
+    }
+}
+
+/// What a team adds to the commands of its way.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Additions {
+    pub arguments: Vec<String>,
+    /// Whether a person approves a deploy that loses data. They approve all others.
+    pub approves_loss: bool,
+}
+
+/// How an attempt to deploy has ended.
+pub(crate) struct Attempt {
+    pub succeeded: bool,
+    pub output: String,
+}
+
+/// Deploys commits, and keeps `watch` running between them.
+#[derive(Default)]
+pub(crate) struct Deployer {
+    /// The terminal of `watch`, and its arguments.
+    watching: Option<(Terminal, Vec<String>)>,
+}
+
+impl Deployer {
+    pub fn deploy(
+        &mut self,
+        way: Way,
+        account: &Account,
+        commit: &Commit,
+        additions: &Additions,
+    ) -> Result<Attempt> {
+        let mut arguments = vec![if way == Way::Watch { "watch" } else { "deploy" }.to_owned()];
+        arguments.extend(additions.arguments.iter().cloned());
+        if !commit.mapping.is_empty() {
+            arguments.extend(["--moves", MAPPING].map(str::to_owned));
+        }
+        // For other arguments, `watch` has to be started again.
+        let running = self.watching.take().filter(|(_, running)| *running == arguments);
+        account.check_out(commit)?;
+        if way == Way::Pipeline {
+            return run_pipeline(account, &arguments[1..]);
+        }
+        let mut terminal = match running {
+            Some((terminal, _)) => terminal,
+            None => Terminal::open(account, &arguments)?,
+        };
+        let (output, code) = terminal.converse(|shown| additions.approves_loss || !asks_about_loss(shown))?;
+        if code.is_none() {
+            self.watching = Some((terminal, arguments));
+        }
+        // Each error names the page that explains it.
+        let succeeded = code == (way == Way::Terminal).then_some(0) && !output.contains("`cdkdctl explain ");
+        Ok(Attempt { succeeded, output })
+    }
+}
+
+/// Whether a terminal gives the loss of data as a reason why it asks for an approval.
+fn asks_about_loss(shown: &str) -> bool {
+    shown.rsplit_once("needs your approval").is_some_and(|(_, reasons)| reasons.contains("data"))
+}
+
+/// Runs the two commands of the example for GitHub. A mapping file takes the place of `--moves auto`.
+fn run_pipeline(account: &Account, arguments: &[String]) -> Result<Attempt> {
+    let page = std::fs::read_to_string(workspace::root().join("docs/pipelines.md"))
+        .map_err(|error| error.to_string())?;
+    let command = |start: &str| {
+        let example = page.split_once("```yaml\n").map(|(_, example)| example).unwrap_or_default();
+        let found = example.find(start).and_then(|at| example[at..].split([';', '\n']).next());
+        found.ok_or_else(|| format!("the first example in docs/pipelines.md has no `{start}`"))
+    };
+    let (mut plan, deploy) = (command("cdkdctl plan ")?.to_owned(), command("cdkdctl deploy ")?);
+    if arguments.iter().any(|argument| argument == "--moves") {
+        plan = plan.replace(" --moves auto", "");
+    }
+    let script = format!("exec 2>&1\n{plan} \"$@\"\nID=$(cat plan.id)\n{deploy}");
+    let output = account.command("bash")?.args(["-exc", &script, "pipeline"]).args(arguments).output();
+    let output = output.map_err(|error| format!("bash: {error}"))?;
+    Ok(Attempt {
+        succeeded: output.status.success(),
+        output: String::from_utf8_lossy(&output.stdout).into_owned(),
+    })
+}
