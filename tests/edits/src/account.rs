@@ -47,6 +47,15 @@ impl Account {
         Ok(account)
     }
 
+    /// Starts an account in which AWS takes no time, so that nothing has to be polled or tried again.
+    pub fn start_without_delays() -> Result<Self> {
+        let account = Self::start()?;
+        account
+            .aws
+            .change_settings(&json!({ "cloud_control_delay": 0, "iam_delay": 0, "resource_delay": 0 }))?;
+        Ok(account)
+    }
+
     pub fn api(&self) -> &Api {
         self.aws.api()
     }
