@@ -8,13 +8,20 @@ use cdkd_core::assembly::Selection;
 use cdkd_core::assembly::description::StackDescription;
 use cdkd_core::input::moves::MoveResources;
 use cdkd_core::name::RecordKey;
-use cdkd_core::run::moves::former::{is_unfinished_with, partners};
+use cdkd_core::run::moves::former::{is_needed, partners};
 use cdkd_core::run::moves::mapping::Mapping;
 use cdkd_core::state::Record;
-use serde_json::json;
+use serde_json::{Map, Value, json};
 
 use crate::owners::Records;
 use crate::redeploy::as_selected;
+
+#[derive(Default)]
+pub(crate) struct FormerStacks {
+    pub keys: BTreeSet<RecordKey>,
+    /// The values of their parameters, by the new stacks that get their resources.
+    pub parameters: BTreeMap<RecordKey, Map<String, Value>>,
+}
 
 /// Adds these stacks with empty templates, and returns them. A mapping file names them, or a move is not finished. Each comes after
 /// the stacks that get its resources, so that nothing of it is deleted unless those are deployed.
@@ -23,8 +30,8 @@ pub(crate) async fn add(
     selection: &mut Selection,
     records: &Records,
     moves: &MoveResources,
-) -> Result<BTreeSet<RecordKey>> {
-    let (mut added, mut successors) = (Vec::new(), BTreeMap::new());
+) -> Result<FormerStacks> {
+    let (mut added, mut successors, mut former) = (Vec::new(), BTreeMap::new(), FormerStacks::default());
     for region in records.iter().map(|(key, _)| &key.region).collect::<BTreeSet<_>>() {
         let mapping = Mapping::new(moves, &invocation.settings.account, region)?;
         let here = || records.iter().filter(|(key, _)| key.region == *region);
@@ -42,13 +49,25 @@ pub(crate) async fn add(
         candidates.retain(|key, _| !selection.app.contains(key));
         for (key, targets) in candidates {
             let Some(record) = invocation.records().tree(&key, &[]).await?.merged() else { continue };
-            let is_unfinished = || here().any(|(own, _)| is_unfinished_with(&record, &own.stack));
-            if mapping.concerns(&key.stack, &record) || is_unfinished() {
+            let mut deployed = selection.stacks.iter().zip(records).filter(|(it, _)| it.region == *region);
+            let is_unfinished = deployed.any(|(it, (_, own))| {
+                own.as_ref().is_some_and(|own| is_needed((&key.stack, &record), (it, own)))
+            });
+            if mapping.concerns(&key.stack, &record) || is_unfinished {
                 added.extend(as_selected(invocation, &key, emptied(&record))?);
                 selection.notices.push(format!(
                     "stack `{}` is included: the app no longer has it, and it is removed once its resources have moved",
                     key.stack
                 ));
+                for (new, _) in here().filter(|(it, own)| {
+                    targets.contains(it) && !own.as_ref().is_some_and(Record::was_deployed)
+                }) {
+                    former
+                        .parameters
+                        .entry(new.clone())
+                        .or_default()
+                        .extend(record.deploy().unwrap_or_default().parameters);
+                }
                 successors.insert(key, targets);
             }
         }
@@ -56,7 +75,7 @@ pub(crate) async fn add(
     if !added.is_empty() {
         selection.add(added, &successors)?;
     }
-    Ok(successors.into_keys().collect())
+    Ok(FormerStacks { keys: successors.into_keys().collect(), ..former })
 }
 
 /// Returns a stack with its settings, and without its resources.

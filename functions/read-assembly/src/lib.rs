@@ -23,7 +23,7 @@ use cdkd_core::assets::images::collect_images;
 use cdkd_core::assets::table::{AssetRedirections, DeployTarget, Keys};
 use cdkd_core::error::Cause;
 use cdkd_core::input::options::OnExportChange;
-use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::name::Region;
 use cdkd_core::plan;
 use cdkd_core::run::assembly::AssemblyDocument;
 use cdkd_core::run::assets::Assets;
@@ -279,15 +279,16 @@ fn stack_configs(
     (run, allowed_roles): (&Run, &[String]),
     input: &DeployInput,
     (selection, adoption): (&Selection, &Adoption),
-    (repeated, followers, former): (&Repeated, &Repeated, &BTreeSet<RecordKey>),
+    (repeated, followers, former): (&Repeated, &Repeated, &former::FormerStacks),
 ) -> (Vec<StackConfig>, Vec<(String, Vec<u8>)>) {
     let mut to_write = Vec::new();
     let configs = selection.stacks.iter().map(|stack| {
         let (key, follows) = (stack.key(), followers.contains_key(&stack.key()));
-        let is_former = former.contains(&key);
+        let is_former = former.keys.contains(&key);
         let given = GivenParameters {
             run: input.parameters.of(stack.names()),
             manifest: stack.parameters.clone(),
+            inherited: former.parameters.get(&key).cloned().unwrap_or_default(),
             ignores_previous: !input.options.previous_parameters,
         };
         let mut config = StackConfig {

@@ -186,6 +186,7 @@ impl<'a> RunPlans<'a> {
     ) -> Result<(PreparedStack, Vec<Error>)> {
         let (mut prepared, mut errors) = self.look(planned).await;
         errors.extend(stack.check_follower(planned).err());
+        errors.extend(self.review.check_forgetting(&planned.plan));
         prepared.bound = self.review.bound(&planned.plan);
         prepared.warnings.extend(self.notes(stack.key()));
         prepared.retire.clone_from(&stack.retire);

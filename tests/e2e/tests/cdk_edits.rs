@@ -228,6 +228,11 @@ fn p35_a_bucket_that_stays_keeps_its_objects() {
     cdkdctl(&world, "deploy emptied/2").refuses("not today");
     assert!(is_full(&bucket));
 
+    // To forget one resource is no reason to delete what a failed deploy has left.
+    world.fail("AWS::Athena::WorkGroup", "CREATE", "emptied-last");
+    cdkdctl(&world, "deploy emptied/2 --no-rollback").refuses("not today");
+    run(api, &["release", "Emptied", "--resource", "Files8E6940B8", "--yes"]).refuses("deploy the app first");
+
     // The bucket gets `Retain`, and leaves the app.
     cdkdctl(&world, "deploy emptied/3").shows("deployed");
     cdkdctl(&world, "deploy emptied/4 --refuse-data-loss").shows("1 left in AWS");

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use cdkd_e2e::{App, Gate, QUEUE, Stack, World, consumer, import, setting, world};
+use cdkd_e2e::{App, Gate, PARAMETER, QUEUE, Stack, World, consumer, import, setting, world};
 use cdkd_fault_proxy::{Rule, When};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
@@ -127,4 +127,48 @@ fn a_recreated_resource_is_a_new_one_and_the_stacks_downstream_are_named() {
     let run = world.deploy_with(app(), json!({ "recreate": ["Jobs"] }));
     assert!(run.answer()["warnings"].to_string().contains("RecreateC (us-east-1)"), "{}", run.outcome);
     assert!(!world.queue_lives(&url) && world.queues("RecreateP") == 1 && world.held("RecreateC") != arn);
+}
+
+#[test]
+fn p33_a_move_whose_consumer_has_failed_is_undone_by_the_old_app() {
+    let world = cdkd_e2e::world_of_cloud_control();
+    // The old app has the new stack too, or does not know it.
+    for (number, knows_new_stack) in [true, false].into_iter().enumerate() {
+        let [from, to, user, old, new] =
+            ["From", "To", "User", "old", "new"].map(|name| format!("Back{number}{name}"));
+        let plain = |name: &str| Stack::with(name, &json!({ "Other": setting(&json!(name)) }));
+        let before = [with_queue(&from, "Jobs", &old), consumer(&user, &[&old])];
+        let before: App = before.into_iter().chain(knows_new_stack.then(|| plain(&to))).collect();
+        world.deploy(before.clone());
+        let url = world.physical_id(&from, "Jobs");
+        let check = fill(&world, &url);
+        let failing = json!({ "P": setting(&import(&new)), "Bad": setting(&json!("back-fails")) });
+        world.fail(PARAMETER, "CREATE", "back-fails");
+        let after = App::from([plain(&from), with_queue(&to, "Jobs", &new), Stack::with(&user, &failing)]);
+        world.deploy_with(after, auto()).refused("ProvisioningFailed");
+        assert_eq!(world.physical_id(&to, "Jobs"), url);
+        world.deploy(before);
+        assert_eq!(world.physical_id(&from, "Jobs"), url);
+        check();
+    }
+}
+
+#[test]
+fn p33_a_renamed_stack_keeps_the_values_of_its_parameters() {
+    let world = world();
+    let queue = json!({ "Type": QUEUE, "Properties": { "MessageRetentionPeriod": { "Ref": "Seconds" } } });
+    let template = json!({ "Parameters": { "Seconds": { "Type": "Number", "Default": 60 } }, "Resources": { "Jobs": queue } });
+    world
+        .deploy_with(
+            Stack::new("KeptOld", &template),
+            json!({ "parameters": { "KeptOld:Seconds": "86400" } }),
+        )
+        .answer();
+    let url = world.physical_id("KeptOld", "Jobs");
+    let renamed = world.deploy_with(
+        Stack::new("KeptNew", &template),
+        json!({ "moveResources": { "resources": { "KeptOld": "KeptNew" } } }),
+    );
+    assert_eq!(renamed.outcomes(), ["KeptNew deployed", "KeptOld destroyed"]);
+    assert_eq!(world.aws.api().queue(&url).unwrap().unwrap()["MessageRetentionPeriod"], "86400");
 }

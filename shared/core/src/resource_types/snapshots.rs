@@ -36,13 +36,7 @@ pub(super) const SNAPSHOTS: &[Snapshot] = &[
         type_name: "AWS::Lambda::Version",
         sources: &["AWS::Lambda::Function"],
         // The same code in another bucket is no change, and the others are settings of the function as a whole.
-        ignored: &[
-            "Code.S3Bucket",
-            "CodeSigningConfigArn",
-            "RecursiveLoop",
-            "ReservedConcurrentExecutions",
-            "Tags",
-        ],
+        ignored: &["Code.S3Bucket", "CodeSigningConfigArn", "ReservedConcurrentExecutions", "Tags"],
         parent: None,
     },
     Snapshot {

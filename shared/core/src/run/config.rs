@@ -157,6 +157,9 @@ pub struct GivenParameters {
     pub run: IndexMap<String, String>,
     /// The values in the manifest of the assembly.
     pub manifest: IndexMap<String, String>,
+    /// For a new stack, the values of the last deploy of the stacks that it takes over, in stored form.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub inherited: Map<String, Value>,
     /// Whether the values of the last deploy do not count.
     #[serde(default, rename = "ignoresPrevious", skip_serializing_if = "is_default")]
     pub ignores_previous: bool,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use indexmap::IndexSet;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -29,6 +30,8 @@ pub struct Review {
     pub refuses_data_loss: bool,
     /// Whether exports in use are retired, if the templates no longer have them.
     pub retires: bool,
+    /// Whether the run is only to take resources off the record.
+    pub only_forgets: bool,
     /// The names of resources: see [`Names::is_called`].
     pub allow_data_loss: Vec<String>,
     pub recreate: Vec<String>,
@@ -98,6 +101,7 @@ impl Review {
             refuses_data_loss: input.options.on_data_loss == OnDataLoss::Refuse
                 || !input.allow_data_loss.is_empty(),
             retires: input.options.on_export_removal == OnExportRemoval::Retire,
+            only_forgets: !input.forget.is_empty(),
             allow_data_loss: input.allow_data_loss.clone(),
             recreate: input.recreate.clone(),
             moves: input.moves.clone(),
@@ -159,7 +163,26 @@ impl Review {
                 .any(|name| names.is_called(id, name) && (name != id || is_unique(id, names.key)))
         };
         let refused = losses.iter().filter(|(names, step)| !is_allowed(names, &step.logical_id));
-        refused.map(|(names, step)| data_loss(names, step, offered)).collect()
+        // The first hint has to be enough to get through.
+        let flags: IndexSet<String> = refused
+            .clone()
+            .map(|(names, step)| format!("--allow-data-loss {}", names.qualified(&step.logical_id)))
+            .collect();
+        let flags = Vec::from_iter(flags).join(" ");
+        refused.map(|(names, step)| data_loss(names, step, offered, &flags)).collect()
+    }
+
+    /// Refuses to remove anything in a run that is only to forget resources. Its template is that of the last successful deploy.
+    pub fn check_forgetting(&self, plan: &Plan) -> Option<Error> {
+        let is_removed = |step: &&Step| {
+            matches!(step.operation, Operation::Delete | Operation::Replace) || loses_data(step)
+        };
+        let step = plan.steps().find(is_removed).filter(|_| self.only_forgets)?;
+        let message = format!(
+            "{} cannot only forget resources, because its last successful deploy would also delete or replace `{}`",
+            plan.key, step.logical_id
+        );
+        Some(Error::new(Code::CannotRelease, message).hint("deploy the app first, and run this again"))
     }
 
     /// Returns the ids of the resources to replace, for each of the stacks.
@@ -219,7 +242,7 @@ impl Review {
     }
 }
 
-fn data_loss(names: &Names<'_>, step: &Step, offered: &[Move]) -> Error {
+fn data_loss(names: &Names<'_>, step: &Step, offered: &[Move], flags: &str) -> Error {
     let (id, name) = (&step.logical_id, names.qualified(&step.logical_id));
     let message = match (loses_data(step), companion(&step.type_name)) {
         (true, None) => format!("the deploy may delete `{name}` ({}) with its data", step.type_name),
@@ -234,7 +257,7 @@ fn data_loss(names: &Names<'_>, step: &Step, offered: &[Move]) -> Error {
         ""
     };
     Error::new(Code::DataLossRefused, message)
-        .hint(format!("{keep}allow the loss with `--allow-data-loss {name}`"))
+        .hint(format!("{keep}allow the loss with `{flags}`"))
         .detail("stack", names.key.stack.as_str())
         .detail("region", names.key.region.as_str())
         .detail("logicalId", id.as_str())

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use indexmap::IndexMap;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::config::StackConfig;
 use crate::error::Result;
@@ -72,8 +72,11 @@ impl StackInputs {
         let given = |values: &IndexMap<String, String>| {
             values.iter().map(|(name, value)| (name.clone(), Value::String(value.clone()))).collect()
         };
-        let previous = record.deploy().filter(|_| !self.config.parameters.ignores_previous);
-        let previous = previous.map(|deploy| deploy.parameters).unwrap_or_default();
+        let mut previous = Map::new();
+        if !self.config.parameters.ignores_previous {
+            previous.extend(self.config.parameters.inherited.clone());
+            previous.extend(record.deploy().unwrap_or_default().parameters);
+        }
         template::bind(
             &self.template,
             &ParameterSources {

@@ -2,7 +2,10 @@
 //! stack of the run is not finished. It is deployed with an empty template,
 //! so its exports and imports end as in every deploy, and its record is deleted once it is empty.
 
+use serde_json::Value;
+
 use super::{Membership, Mover, MovingStack};
+use crate::assembly::SelectedStack;
 use crate::error::{Code, Error};
 use crate::name::StackName;
 use crate::references::abridged;
@@ -19,9 +22,15 @@ pub fn partners(record: &Record) -> Vec<StackName> {
     record.departures().into_iter().map(|(_, to)| to.stack).chain(arrivals).collect()
 }
 
-/// Whether a record is in the middle of a move with a stack. Once its own deploy has succeeded, what it has got is its own.
-pub fn is_unfinished_with(record: &Record, stack: &StackName) -> bool {
-    partners(record).contains(stack)
+/// Whether a stack that the app does not have is needed to finish or undo a move with a stack of the run. Otherwise it may belong to
+/// another app by now.
+pub fn is_needed((name, record): (&StackName, &Record), (selected, own): (&SelectedStack, &Record)) -> bool {
+    let is_wanted_back = |logical_id: &str| {
+        let template: Value = serde_json::from_slice(&selected.template).unwrap_or_default();
+        template["Resources"].get(logical_id).is_some()
+    };
+    partners(record).contains(&selected.name)
+        || own.departures().iter().any(|(left, to)| to.stack == *name && is_wanted_back(&left.logical_id))
 }
 
 impl Mover {

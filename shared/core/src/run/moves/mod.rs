@@ -287,9 +287,17 @@ impl Mover {
     fn unfinished(&self) -> Vec<Move> {
         let mut moves = Vec::new();
         for stack in &self.stacks {
-            let back = stack
-                .leavers()
-                .filter_map(|(id, row)| Some((id.to_owned(), row.view().arrival()?.from, row)));
+            // The new stack may be deployed already. The move is open for as long as the old one has not let go.
+            let origin = |row: &Row| {
+                let former = row.view().former_stack()?;
+                let departures = self.record_of(&former, &stack.key.region)?.departures();
+                let (left, _) = departures.into_iter().find(|(left, _)| left.row.has_same_id(row))?;
+                Some(Place { stack: former, logical_id: left.logical_id })
+            };
+            let back = stack.leavers().filter_map(|(id, row)| {
+                let from = row.view().arrival().map(|it| it.from).or_else(|| origin(&row))?;
+                Some((id.to_owned(), from, row))
+            });
             let on = stack.record.departures().into_iter().map(|(left, to)| (left.logical_id, to, left.row));
             for (id, to, row) in back.chain(on) {
                 let Some(target) = self.stack(&stack.key.region, &to) else { continue };
