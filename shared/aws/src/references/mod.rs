@@ -168,7 +168,7 @@ impl<'a> View<'a> {
         forecast: &Forecast,
         released: &ReleasedExports,
     ) -> Result<Imported> {
-        let mut imported = Imported::default();
+        let mut imported = Imported { may_change: forecast.may_change(), ..Imported::default() };
         let mut recorded = IndexMap::new();
         for (name, places) in &reads.exports {
             match forecast.export(own, name) {

@@ -95,6 +95,7 @@ pub fn build_recreating(
         tree.resource(id).map_or(1, |(_, resource)| typical_seconds(&resource.type_name))
     });
     let foresight = PlannedResources::nothing(record);
+    let imports = &foresight.with_imports(imports);
     let planner =
         Planner { tree, record, foresight: &foresight, imports, recreate, carried: RefCell::default() };
     let key = &tree.stack("")?.key;

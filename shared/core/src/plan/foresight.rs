@@ -9,9 +9,9 @@ use crate::error::Result;
 use crate::resource_types::{facts, is_table_stream};
 use crate::schema::{self, PropertyPath, TypeSchema};
 use crate::state::Record;
-use crate::template::Resources;
 use crate::template::cloudformation_only::APPLICATION;
-use crate::value::Node;
+use crate::template::{Imports, OutputRead, Resources};
+use crate::value::{Node, Piece, Reason, Text};
 
 /// What is known of a resource after its step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,6 +76,11 @@ impl<'a> PlannedResources<'a> {
         evaluated
     }
 
+    /// Returns imports whose values count as those of resources do, if an earlier stack of the run may change them.
+    pub fn with_imports(&'a self, imports: &'a dyn Imports) -> impl Imports + 'a {
+        PlannedImports { resources: self, imports }
+    }
+
     /// Notes whether a value of a resource may change, and returns whether it counts as unknown.
     fn is_unknown(&self, fate: Fate, changes_in_place: impl FnOnce() -> bool) -> bool {
         let may_change = fate == Fate::MayBeReplaced || fate == Fate::MayChange && changes_in_place();
@@ -113,6 +118,32 @@ impl Resources for PlannedResources<'_> {
             return Ok(pending(logical_id, Some(name)));
         }
         known
+    }
+}
+
+struct PlannedImports<'a> {
+    resources: &'a PlannedResources<'a>,
+    imports: &'a dyn Imports,
+}
+
+impl PlannedImports<'_> {
+    fn foreseen(&self, value: Node, may_change: bool) -> Node {
+        if !self.resources.is_unknown(Fate::MayChange, || may_change) {
+            return value;
+        }
+        let mut text = Text::default();
+        text.push(Piece::Unknown(Reason::Other("known after the deploy of another stack".to_owned())));
+        Node::Text(text)
+    }
+}
+
+impl Imports for PlannedImports<'_> {
+    fn import(&self, export: &str) -> Result<Node> {
+        Ok(self.foreseen(self.imports.import(export)?, self.imports.export_may_change(export)))
+    }
+
+    fn output(&self, read: &OutputRead) -> Result<Node> {
+        Ok(self.foreseen(self.imports.output(read)?, self.imports.output_may_change(read)))
     }
 }
 

@@ -24,6 +24,8 @@ pub struct OutputRows {
     pub rows: IndexMap<String, OutputRow>,
     /// One warning for each export name that is skipped.
     pub warnings: Vec<String>,
+    /// The keys whose values are those of now, although a step may change them.
+    pub may_change: BTreeSet<String>,
 }
 
 /// What is published under one key of `outputs`.

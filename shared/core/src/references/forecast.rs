@@ -130,6 +130,17 @@ impl Forecast {
         .detail("region", *region))
     }
 
+    /// Returns the exports and outputs whose values may turn out to be others than the predicted ones, with their producers.
+    pub fn may_change(&self) -> BTreeSet<(RecordKey, String)> {
+        let mut all = BTreeSet::new();
+        for member in &self.stacks {
+            if let Planned::Listing(listing) = &member.plan {
+                all.extend(listing.may_change.iter().map(|name| (member.key.clone(), name.clone())));
+            }
+        }
+        all
+    }
+
     /// Returns what the stack `own` will import, if a stack that was planned before it exports the name. If
     /// the result is `None`, only a record can have the export.
     pub fn export(&self, own: &RecordKey, name: &str) -> Option<Ahead> {

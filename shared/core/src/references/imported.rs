@@ -18,7 +18,7 @@ use crate::value::{Node, Piece, Reason, Text};
 /// The exports and outputs that a stack reads from other stacks, with their values and producers.
 ///
 /// The serialized form is for carrying out the deploy. All values are known by then, so it lacks
-/// `later_exports`, `later_outputs` and `retired`.
+/// `later_exports`, `later_outputs`, `may_change` and `retired`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "Document", into = "Document")]
 pub struct Imported {
@@ -32,6 +32,8 @@ pub struct Imported {
     /// Exports that are known only after the deploy of another stack of this run (rule E37).
     pub later_exports: BTreeMap<String, RecordKey>,
     pub later_outputs: IndexMap<OutputRead, RecordKey>,
+    /// The exports and outputs, with their producers, that have a value now and may have another after the producer's deploy.
+    pub may_change: BTreeSet<(RecordKey, String)>,
     /// Those of the exports that only stacks may import which do so already.
     pub retired: BTreeSet<String>,
 }
@@ -68,6 +70,15 @@ impl Imports for Imported {
                 None => Err(Error::new(Code::InternalError, format!("the {read} was not looked up"))),
             },
         }
+    }
+
+    fn export_may_change(&self, export: &str) -> bool {
+        let found = self.exports.get(export);
+        found.is_some_and(|found| self.may_change.contains(&(found.producer.clone(), export.to_owned())))
+    }
+
+    fn output_may_change(&self, read: &OutputRead) -> bool {
+        self.may_change.contains(&(read.source.clone(), read.output.clone()))
     }
 }
 

@@ -368,7 +368,7 @@ impl UnplannedStack {
         let mut parts = IndexMap::new();
         {
             let foreseen = plan::PlannedResources::new(&self.record, &plan);
-            let known = ValueSources { resources: &foreseen, imports: imported };
+            let known = ValueSources { resources: &foreseen, imports: &foreseen.with_imports(imported) };
             for (path, stack) in tree.stacks() {
                 let listing = exports::listing(&tree.outputs(path, known)?);
                 let of = |template: &Template| {
@@ -543,6 +543,8 @@ impl StackChanges {
     fn find_certain(&mut self, at_worst: &OutputRows, plan: &Plan) {
         let known = at_worst.rows.iter().filter(|(_, row)| row.value.stored().is_ok());
         self.certain = known.map(|(name, _)| name.clone()).collect();
+        self.listing.may_change =
+            self.listing.rows.keys().filter(|name| !self.certain.contains(*name)).cloned().collect();
         let lost = self.difference.lost();
         let at_risk = plan.applies.iter().flat_map(|step| &step.exports);
         for name in lost.iter().map(|lost| &lost.name).chain(&self.difference.changed).chain(at_risk) {

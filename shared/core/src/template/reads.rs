@@ -57,6 +57,16 @@ pub trait Imports {
 
     /// Returns the value of an output.
     fn output(&self, read: &OutputRead) -> Result<Node>;
+
+    /// Whether an earlier stack of the run may still change the value of an export.
+    fn export_may_change(&self, _export: &str) -> bool {
+        false
+    }
+
+    /// Whether an earlier stack of the run may still change the value of an output.
+    fn output_may_change(&self, _read: &OutputRead) -> bool {
+        false
+    }
 }
 
 /// Refuses every read. It is used for expressions that may not depend on other stacks.

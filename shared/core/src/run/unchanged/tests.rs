@@ -59,7 +59,7 @@ impl Stack {
             (&account, "run"),
         );
         stack.own_reads = stack.check().unwrap();
-        let mut imported = Imported::default();
+        let mut imported = Imported { may_change: forecast.may_change(), ..Imported::default() };
         for name in stack.reads().exports.into_keys() {
             match forecast.export(&key, &name).unwrap() {
                 Ahead::Value(found) => drop(imported.exports.insert(name, found)),
@@ -132,6 +132,26 @@ fn a_stack_is_unchanged_only_if_no_step_of_the_run_can_change_what_it_imports() 
         unchanged(&app, only("Third", |it| it.with("TopicName", "other"))),
         ["A", "OfArn", "OfDisplay", "Apart"]
     );
+}
+
+#[test]
+fn a_plan_shows_what_may_change_with_an_earlier_stack() {
+    let mut named = stack("Named", None);
+    named.template["Resources"]["Topic"]["Properties"]["TopicName"] =
+        json!({"Fn::ImportValue": "A-DisplayName"});
+    let app = [
+        stack("A", None),
+        stack("OfArn", Some("A-TopicArn")),
+        stack("OfDisplay", Some("A-DisplayName")),
+        named,
+    ];
+    let (mut deployed, mut forecast) = (Forecast::default(), Forecast::default());
+    let steps = app.map(|old| {
+        let new = only("A", |it| it.with("TracingConfig", "Active"))(old.clone());
+        let (_, planned) = new.plan((Some(old.deploy(&mut deployed)), &old.template), &mut forecast);
+        planned.plan.applies.first().map(|step| (step.operation.name(), step.may_replace))
+    });
+    assert_eq!(steps, [Some(("update", false)), None, Some(("check", false)), Some(("check", true))]);
 }
 
 #[test]
