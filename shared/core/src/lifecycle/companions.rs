@@ -12,14 +12,14 @@ use crate::state::Row;
 impl Engine<'_> {
     /// Notes the resources that a clean-up or a destroy deletes.
     pub(super) fn expect_deletes(&self, deletes: &[Step]) {
-        let deleted = deletes.iter().filter(|step| step.operation == Operation::Delete);
+        let steps = deletes.iter().filter(|step| step.operation == Operation::Delete);
         let holder = |step: &Step| {
             Some(Holder {
                 is_pending: step.id != step.logical_id,
                 ..Holder::live(&step.logical_id, step.before.as_ref()?)
             })
         };
-        self.to_delete.replace(deleted.filter_map(holder).collect());
+        self.to_delete.replace(steps.filter_map(holder).collect());
     }
 
     /// Notes the resources that a rollback deletes: those that the run has created, and that no policy retains.

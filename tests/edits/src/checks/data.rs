@@ -72,7 +72,7 @@ impl Markers {
         for (marker, (_, id)) in &stores {
             match read(api, id)? {
                 Some(found) if found != *marker => {
-                    faults.push(format!("the {marker} has the data of the {found}"))
+                    faults.push(format!("the {marker} has the data of the {found}"));
                 }
                 Some(_) => {}
                 None => write(api, id, marker)?,
