@@ -95,7 +95,7 @@ fn an_app_is_planned_deployed_shown_and_destroyed() {
     run(&["graph", "--format", "dot"]).shows("command-x");
     run(&["unlock", "CommandP"]).shows("was not locked");
     // The width of the columns depends on the runs of other tests.
-    let runs = run(&["runs"]).shows("root  deploy all stacks  ");
+    let runs = run(&["runs"]).shows("deploy all stacks");
     let runs = runs.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "));
     assert!(runs.into_iter().any(|line| line.contains("root deploy all stacks unchanged")));
     run(&["logs"]).shows("CommandP us-east-1: unchanged");
