@@ -10,7 +10,7 @@ use cdkd_core::plan::live::compare::changed_properties;
 use cdkd_core::plan::single_resource_stack::deleted_by_hand;
 use cdkd_core::protocol::journal::Change;
 use cdkd_core::run::Run;
-use cdkd_core::state::{Deploy, Row, STACK};
+use cdkd_core::state::{Deploy, Row};
 use cdkd_core::{Code, Result, schema};
 
 use crate::check::{Checker, PATIENCE, Seen, observed_of, resources};
@@ -46,9 +46,9 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
         match seen {
             Seen::Deleted => {
                 let mut row = row();
-                if let Some(row) = row.as_mut().filter(|row| row.own(STACK).is_some()) {
+                if let Some(row) = row.as_mut().filter(|row| row.stack().is_some()) {
                     let schema = schema::lookup(&resource.type_name).unwrap_or_default();
-                    if let Some(left) = deleted_by_hand(&schema, row.properties()) {
+                    if let Some(left) = deleted_by_hand(&schema, row.properties().clone()) {
                         row.set_properties(left);
                         rows.insert(id, Some(row.clone()));
                     }
@@ -79,7 +79,7 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     for (resource, model) in found {
         let mut resource = resource.clone();
         if let Some(Some(row)) = rows.get(resource.logical_id.as_str()) {
-            resource.accepted = row.view().changed_by_hand().map(str::to_owned).collect();
+            resource.accepted = row.changed_by_hand().map(str::to_owned).collect();
         }
         observations.set(&resource, observed_of(&resource, &model));
     }

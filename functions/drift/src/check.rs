@@ -249,7 +249,7 @@ impl Checker<'_> {
 pub(crate) fn resources(record: &Record, place: (&Account, &Region)) -> (Vec<Resource>, Vec<NotCompared>) {
     let (mut resources, mut not_compared) = (Vec::new(), Vec::new());
     for (logical_id, row) in record.rows() {
-        match of_row(logical_id, &row) {
+        match of_row(logical_id, row) {
             Ok(parts) => resources.extend(parts.into_iter().map(|mut part| {
                 part.identifier = plan::located(&part.identifier, place);
                 part

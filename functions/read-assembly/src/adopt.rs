@@ -86,7 +86,7 @@ pub(crate) async fn read_stacks(
 enum Found {
     ToAdopt(Box<StackDescription>),
     /// An earlier run has put the stack on record. CloudFormation may still have these stacks.
-    OnRecord(Vec<String>, Record),
+    OnRecord(Vec<String>, Box<Record>),
 }
 
 impl Found {
@@ -121,7 +121,7 @@ async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<Found> {
     let nested = record.rows().filter(|(_, row)| row.resource_type() == NESTED);
     let nested = nested.map(|(_, row)| row.physical_id().to_owned());
     let ids = std::iter::once(stack_id).chain(nested).collect();
-    Ok(Found::OnRecord(ids, record))
+    Ok(Found::OnRecord(ids, Box::new(record)))
 }
 
 /// Refuses a stack with parameters whose values nobody knows. Their defaults may not be what was deployed.

@@ -101,7 +101,7 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
         }
         let records = session.record().await?;
         let ended = if run.operation == RunOperation::Destroy {
-            destroyed(session, documents, &stack, records).await?
+            Box::pin(destroyed(session, documents, &stack, records)).await?
         } else {
             Box::pin(deployed(session, documents, &stack, (records, cleaned))).await?
         };

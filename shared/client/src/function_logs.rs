@@ -45,7 +45,7 @@ impl FunctionLogs {
             let record = client.record(&key).await?;
             keys.extend(tree::paths(&record).iter().map(|path| tree::key_of(&key, path)));
             for (id, row) in record.rows() {
-                let name = log_group_of_function(row.resource_type(), row.physical_id(), &row.properties());
+                let name = log_group_of_function(row.resource_type(), row.physical_id(), row.properties());
                 let Some(name) = name else { continue };
                 let group = Group { function: id.to_owned(), since: self.began, returned: BTreeSet::new() };
                 self.groups.entry((key.region.clone(), name)).or_insert(group);

@@ -44,7 +44,7 @@ pub const MASK: &str = "***";
 pub struct GeneratedSecret {
     pub type_name: String,
     /// The identifier of the resource for Cloud Control. For a custom resource it is the call whose answer
-    /// contained the secret ([`crate::plan::custom::ANSWERED`]).
+    /// contained the secret (`metadata.cdkd.answered` of its row).
     pub identifier: String,
     /// The name of the attribute for `Fn::GetAtt`.
     pub attribute: String,

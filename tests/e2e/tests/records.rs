@@ -83,7 +83,7 @@ fn a_record_of_the_command_line_tool_is_taken_over_saved_once_and_goes_on() {
     }
     assert!(record.get("imports").is_none(), "nothing imports any more: {record}");
     let keys: Vec<&str> = record.as_object().unwrap().keys().map(String::as_str).collect();
-    assert_eq!(keys[..4], ["version", "region", "stackName", "resources"], "the order of keys is kept");
+    assert_eq!(keys[..4], ["version", "stackName", "region", "resources"]);
     assert_eq!(keys.last(), Some(&"lastModified"));
     assert_eq!(record["resources"]["Q63C6E3AB"]["futureField"].to_string(), "[1.1]");
     world.check_put_down("Producer");

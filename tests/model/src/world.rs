@@ -297,7 +297,7 @@ impl World {
         let Some(thing) = self.things.get(id) else { return false };
         let is_it = |row: &Row| row.physical_id() == id;
         let recorded = self.records.get(&thing.stack).is_some_and(|record| {
-            record.rows().any(|(_, row)| is_it(&row))
+            record.rows().any(|(_, row)| is_it(row))
                 || record.pending_deletes().iter().any(|pending| is_it(&pending.row))
         });
         recorded || {

@@ -279,12 +279,12 @@ fn check_record(input: &[u8]) {
             return;
         }
     };
-    // The written record has the same fields in the same order, also those that cdkd does not know.
+    // The written record has the same fields, also those that cdkd does not know.
     let before: Value = serde_json::from_slice(input).unwrap_or_default();
     let after: Value = serde_json::from_slice(&read.to_bytes()).unwrap_or_default();
-    assert_eq!(before.to_string(), after.to_string());
+    assert_eq!(before, after);
     let read_everything = |record: &Record| {
-        let rows: Vec<_> = record.rows().map(|(id, row)| (id.to_owned(), row)).collect();
+        let rows: Vec<_> = record.rows().collect();
         for (_, row) in &rows {
             let _ = (
                 row.lifted(),

@@ -15,8 +15,8 @@ use cdkd_core::secrets::placeholders::SecretPlaceholders;
 use cdkd_core::state::tree::parts;
 use cdkd_core::state::{Record, Row};
 use cdkd_core::template::{
-    self, BoundParameters, DeletionPolicy, Imports, Lookup, LookupResult, Lookups, NestedStack, OutputRead,
-    ParameterSources, PseudoParameters, Resources, RootStack, StackTree, Template, ValueSources,
+    self, BoundParameters, Imports, Lookup, LookupResult, Lookups, NestedStack, OutputRead, ParameterSources,
+    PseudoParameters, Resources, RootStack, StackTree, Template, ValueSources,
 };
 use cdkd_core::value::Node;
 use cdkd_core::{Code, Error, Result};
@@ -195,8 +195,8 @@ impl Paper {
                 }
             };
             row.set_dependencies(needs.get(id).map(Vec::as_slice).unwrap_or_default());
-            row.set_policy("deletionPolicy", resource.deletion_policy.map(DeletionPolicy::name));
-            row.set_policy("updateReplacePolicy", resource.update_replace_policy.map(DeletionPolicy::name));
+            row.set_deletion_policy(resource.deletion_policy);
+            row.set_update_replace_policy(resource.update_replace_policy);
             record.put_row(id, row);
         }
         let resources = SimulatedResources { record: &record, custom_attributes: &custom_attributes };

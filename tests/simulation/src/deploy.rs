@@ -18,7 +18,7 @@ use cdkd_core::run::apply::DoneStep;
 use cdkd_core::run::config::{GivenParameters, StackConfig, Templates};
 use cdkd_core::run::resolve::{DeployedTemplates, FoundRecords, UnplannedStack};
 use cdkd_core::run::stack::{BoundStack, StackInputs};
-use cdkd_core::state::Record;
+use cdkd_core::state::{ProvisionedBy, Record, Row};
 use cdkd_core::template::{BoundParameters, Lookups, ValueSources};
 use cdkd_core::{Code, Error, Result};
 use indexmap::IndexMap;
@@ -358,10 +358,11 @@ impl World {
 
 /// Gives policies the rows that they have after their stack was taken over from CloudFormation: these list no parts.
 fn as_from_cloudformation(record: &mut Record) {
-    let policies = record.rows().filter(|(_, row)| row.own("parts").is_some() && !row.view().may_deviate());
-    for (id, mut row) in policies.map(|(id, row)| (id.to_owned(), row)).collect::<Vec<_>>() {
-        row.unset_own("parts");
-        row.set_text("provisionedBy", "sdk");
+    let policies = record.rows().filter(|(_, row)| row.lists_parts() && !row.may_deviate());
+    for (id, mut row) in policies.map(|(id, row)| (id.to_owned(), row.to_value())).collect::<Vec<_>>() {
+        row["metadata"]["cdkd"].as_object_mut().map(|own| own.shift_remove("parts"));
+        let Some(mut row) = Row::from_value(&row) else { continue };
+        row.set_provisioned_by(ProvisionedBy::Sdk);
         record.put_row(&id, row);
     }
 }

@@ -38,11 +38,11 @@ impl LiveResources {
         let body = object.body.collect().await.map_err(|error| local(&error))?.into_bytes();
         let key = RecordKey::parse(stack, client.region.as_str()).map_err(|error| local(&error))?;
         let record = Record::parse(&body, &key).map_err(|error| local(&error))?;
-        let names: Vec<(String, String)> = record.rows().flat_map(|(id, row)| names(id, &row)).collect();
+        let names: Vec<(String, String)> = record.rows().flat_map(|(id, row)| names(id, row)).collect();
         let mut models = Models::new();
         for (logical_id, row) in record.rows() {
             // All other types are created through Cloud Control in any case.
-            let identifiers = plan::identifiers(&row).into_iter().filter(|(name, _)| services::knows(name));
+            let identifiers = plan::identifiers(row).into_iter().filter(|(name, _)| services::knows(name));
             for (type_name, identifier) in identifiers {
                 let Some(mut model) = self.read(&type_name, &identifier).await? else { continue };
                 simplify(&mut model, &names);

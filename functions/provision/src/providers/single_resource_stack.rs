@@ -17,7 +17,7 @@ use cdkd_core::protocol::journal::{Change, Entry, Intent, Open};
 use cdkd_core::protocol::step::{Answer, Progress, Status};
 use cdkd_core::schema::{self, TypeSchema};
 use cdkd_core::services::{self, Operation};
-use cdkd_core::state::{Row, STACK};
+use cdkd_core::state::Row;
 use cdkd_core::template::cloudformation_only::TRANSFORM;
 use serde_json::Value;
 
@@ -77,7 +77,7 @@ impl Provider for StackProvider<'_> {
             Ok(self
                 .schema(row.resource_type())
                 .await?
-                .is_none_or(|schema| schema.may_replace(&row.properties(), desired)))
+                .is_none_or(|schema| schema.may_replace(row.properties(), desired)))
         })
     }
 
@@ -128,22 +128,22 @@ impl<'s> StackProvider<'s> {
             let record = record.borrow();
             record
                 .rows()
-                .find(|(_, row)| row.own(STACK).is_some() && row.physical_id() == url)
-                .map(|(id, row)| (id.to_owned(), row))
+                .find(|(_, row)| row.stack().is_some() && row.physical_id() == url)
+                .map(|(id, row)| (id.to_owned(), row.clone()))
         });
         let row = record.borrow().row(&intent.logical_id).filter(|_| intent.operation == Operation::Update);
         if let Some(mut row) = row {
             // An earlier try may have imported it.
-            if row.own(STACK).is_none() {
+            if row.stack().is_none() {
                 match self.stacks().import(&intent, desired, &row).await {
-                    Ok(stack) => row.set_own(STACK, stack.into()),
+                    Ok(stack) => row.set_stack(&stack),
                     Err(refused) => return Ok(Err(refused)),
                 }
                 let imported = Change::Put { logical_id: intent.logical_id.clone(), row: row.clone() };
                 session.journal.append(vec![Entry::Change(imported.clone())]).await?;
                 imported.apply(&mut record.borrow_mut());
             }
-            intent.identifier = row.own(STACK).and_then(Value::as_str).map(str::to_owned);
+            intent.identifier = row.stack().map(str::to_owned);
             if let Err(refused) = self.stacks().check_update(&intent, Some(&row), desired).await {
                 return Ok(Err(refused));
             }
@@ -172,7 +172,7 @@ impl<'s> StackProvider<'s> {
         let has_ended = progress.status == Status::Success;
         let row = self.context.record.borrow().row(&intent.logical_id).filter(|row| {
             let has_macro = row.properties().get(TRANSFORM).is_some();
-            is_update && (has_ended || has_macro && row.view().changed_by_hand().next().is_some())
+            is_update && (has_ended || has_macro && row.changed_by_hand().next().is_some())
         });
         let Some(row) = row else { return Ok(Ok(progress)) };
         let identifier = row.physical_id();
@@ -184,7 +184,7 @@ impl<'s> StackProvider<'s> {
         let body = if let Some(live) = &found {
             single_resource_stack::undoing(&intent.body, live)
         } else {
-            let desired = services::patched(&row.properties(), &intent.body);
+            let desired = services::patched(row.properties(), &intent.body);
             single_resource_stack::made_again(&schema, desired, identifier)
         };
         if body.as_array().is_some_and(Vec::is_empty) {
@@ -209,9 +209,9 @@ impl<'s> StackProvider<'s> {
     /// Lets CloudFormation forget a resource that stays in AWS. If this fails, the resource stays in its stack. Returns `false` if
     /// the next invocation has to go on.
     async fn leave_resource(&self, row: &Row) -> bool {
-        let stack = row.own(STACK).and_then(Value::as_str);
+        let stack = row.stack();
         // A wait condition is in the stack of its handle.
-        let is_own = single_resource_stack::handle(row.resource_type(), &row.properties()).is_none();
+        let is_own = single_resource_stack::handle(row.resource_type(), row.properties()).is_none();
         let Some(stack) = stack.filter(|_| is_own) else { return true };
         loop {
             match self.stacks().leave_resource(stack).await {

@@ -22,7 +22,7 @@ pub struct Schedule {
 impl Schedule {
     /// Returns the schedule of a row if it is in a group that Cloud Control does not look at.
     pub fn of_row(row: &Row) -> Option<Self> {
-        let group = cdkd_core::resource_types::facts(row.resource_type()).hidden_scope(&row.properties())?;
+        let group = cdkd_core::resource_types::facts(row.resource_type()).hidden_scope(row.properties())?;
         Some(Self { group, name: row.physical_id().to_owned() })
     }
 }

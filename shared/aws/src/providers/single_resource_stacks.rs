@@ -16,8 +16,8 @@ use cdkd_core::resource_types::Service;
 use cdkd_core::run::Run;
 use cdkd_core::schema::{self, TypeSchema};
 use cdkd_core::services::{Operation, ServiceRequest};
+use cdkd_core::state::Row;
 use cdkd_core::state::tree::NESTED;
-use cdkd_core::state::{Row, STACK};
 use cdkd_core::template::cloudformation_only::find_resource_with_macro;
 use cdkd_core::template::for_cloudformation::{in_ascii, is_retained, retained};
 use cdkd_http::Request;
@@ -112,7 +112,7 @@ impl SingleResourceStacks<'_> {
             return Ok(());
         };
         let schema = self.invocation.registered_type(&self.key.region, type_name).await?.unwrap_or_default();
-        let change = compare_property(&schema, &row.properties(), desired);
+        let change = compare_property(&schema, row.properties(), desired);
         // Where the old resource has to go first, CloudFormation may delete it at once.
         let RequiredChange::Replace { because } = change else { return Ok(()) };
         if schema.delete_then_create {
@@ -281,7 +281,7 @@ impl SingleResourceStacks<'_> {
         handle: Option<&(String, Row)>,
     ) -> Answer<Progress> {
         let Intent { operation, type_name, client_token, .. } = intent;
-        let stack_of_handle = handle.and_then(|(_, row)| row.own(STACK)?.as_str());
+        let stack_of_handle = handle.and_then(|(_, row)| row.stack());
         let own = self.name_of(intent, desired);
         let name = stack_of_handle.unwrap_or(&own);
         let schema = schema::lookup(type_name).unwrap_or_default();
@@ -296,7 +296,7 @@ impl SingleResourceStacks<'_> {
             let schema = schema::lookup(row.resource_type()).unwrap_or_default();
             let resource = (logical_id.as_str(), row);
             let of_handle =
-                single_resource_stack::template(&schema, &self.key.stack, resource, &row.properties());
+                single_resource_stack::template(&schema, &self.key.stack, resource, row.properties());
             template = single_resource_stack::with_condition(of_handle, &template, mark(client_token));
             &Operation::Update
         } else {

@@ -8,6 +8,7 @@ use cdkd_core::Code;
 use cdkd_core::error::Cause;
 use cdkd_core::input::execution::StartDestroy;
 use cdkd_core::name::{RecordKey, StackName};
+use cdkd_core::template::DeletionPolicy;
 use clap::Args;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -232,14 +233,14 @@ impl Destroy {
         let record = client.record(key).await?;
         let (consumers, warnings) = client.consumers(key).await?;
         let rows: Vec<_> = record.rows().collect();
-        let stays = |id: &str, policy: Option<&str>| {
+        let stays = |id: &str, policy: Option<DeletionPolicy>| {
             self.retain_all
                 || self.retain.iter().any(|retained| retained == id)
-                || policy.is_some_and(|it| it.starts_with("Retain"))
+                || policy.is_some_and(DeletionPolicy::retains)
         };
         let mut lines = vec![format!("{key}: {} resources", rows.len())];
         for (id, row) in rows.iter().take(LISTED) {
-            let line = if stays(id, row.policy("deletionPolicy")) {
+            let line = if stays(id, row.deletion_policy()) {
                 format!("  = {id}  {}  stays in AWS", row.resource_type())
             } else {
                 terminal.paint_result(Color::Red, &format!("  - {id}  {}", row.resource_type()))

@@ -41,7 +41,7 @@ impl Engine<'_> {
             })?;
             row.set_attributes(attributes(&target.schema, &model));
             if is_alone {
-                let differences = compare(&target.schema, &deployed(row.view()), None, &model);
+                let differences = compare(&target.schema, &deployed(&row), None, &model);
                 row.add_changed_by_hand(changed_properties(&differences.deployed));
             }
         }

@@ -23,7 +23,7 @@ use crate::schema;
 use crate::secrets::placeholders::SecretPlaceholders;
 use crate::state::Row;
 use crate::state::tree::{NESTED, parts};
-use crate::template::{DeletionPolicy, Resource, StackTree, ValueSources};
+use crate::template::{Resource, StackTree, ValueSources};
 use crate::value::Node;
 
 /// A plan with the templates of its stacks.
@@ -109,7 +109,7 @@ impl Deploy<'_> {
         if row.resource_type() != target.type_name() {
             return Ok(self.create(step, target, Some(&row)).await?.did(making));
         }
-        if row.view().failed_undo() == Some(&engine.settings.slice.nonce) && is_only_undo(&row, target) {
+        if row.failed_undo() == Some(&engine.settings.slice.nonce) && is_only_undo(&row, target) {
             // An earlier slice of this run has tried it.
             return Ok(StepEnd::Unchanged);
         }
@@ -122,7 +122,7 @@ impl Deploy<'_> {
             return self.replace(step, target, &row).await;
         }
         match target.verdict(&row) {
-            RequiredChange::Same if plan::differs_on_record(row.view(), resource, &target.dependencies) => {
+            RequiredChange::Same if plan::differs_on_record(&row, resource, &target.dependencies) => {
                 Ok(engine.change(vec![put(target.logical_id, target.noted(&row))]).await?.did(Work::Note))
             }
             RequiredChange::Same => Ok(StepEnd::Unchanged),
@@ -194,7 +194,7 @@ impl Deploy<'_> {
         let is_deleted_first = plan::is_deleted_first(target.update_replace_policy, old, target.type_name());
         if is_deleted_first {
             let policy = plan::replacement_policy(target.update_replace_policy, old, target.type_name());
-            finish!(self.engine.dispose(&Holder::live(target.logical_id, old), &policy).await?.end());
+            finish!(self.engine.dispose(&Holder::live(target.logical_id, old), policy).await?.end());
         }
         Ok(self.create(step, target, (!is_deleted_first).then_some(old)).await?.did(Work::Replace))
     }
@@ -239,15 +239,15 @@ impl Deploy<'_> {
         let place = TemplateLocation::stack(self.engine.key().stack.as_str()).at(path);
         let stored = |node: Node| node.stored().map_err(|reason| not_known(&reason).place(&place));
         let desired = stored(properties)?;
-        if desired != row.properties() {
+        if desired != *row.properties() {
             row.set_properties(desired);
         }
         row.set_attributes(
             outputs.into_iter().map(|(name, value)| Ok((name, stored(value)?))).collect::<Result<_>>()?,
         );
         row.set_dependencies(self.needs.get(path).map(Vec::as_slice).unwrap_or_default());
-        row.set_policy("deletionPolicy", resource.deletion_policy.map(DeletionPolicy::name));
-        row.set_policy("updateReplacePolicy", resource.update_replace_policy.map(DeletionPolicy::name));
+        row.set_deletion_policy(resource.deletion_policy);
+        row.set_update_replace_policy(resource.update_replace_policy);
         if before.as_ref() == Some(&row) {
             return Ok(StepEnd::Unchanged);
         }
@@ -287,8 +287,8 @@ impl Deploy<'_> {
             placeholders,
             new_ids: dependencies.iter().filter_map(|id| self.new_id(id)).collect(),
             dependencies,
-            deletion_policy: resource.deletion_policy.map(DeletionPolicy::name),
-            update_replace_policy: resource.update_replace_policy.map(DeletionPolicy::name),
+            deletion_policy: resource.deletion_policy,
+            update_replace_policy: resource.update_replace_policy,
             has_new_permissions: self.new_permissions.contains(logical_id),
             has_new_dependencies: self.new_dependencies.contains(logical_id),
             wait: if self.settle_later.contains(logical_id) { Wait::Usable } else { Wait::Settled },
@@ -356,17 +356,17 @@ impl Deploy<'_> {
 fn is_only_undo(row: &Row, target: &Target<'_>) -> bool {
     let mut known = row.clone();
     known.clear_deviations();
-    row.view().failed_call().is_some()
-        && row.view().changed_by_hand().next().is_none()
-        && !row.view().is_incomplete()
+    row.failed_call().is_some()
+        && row.changed_by_hand().next().is_none()
+        && !row.is_incomplete()
         && row.resource_type() == target.type_name()
         && schema::changed(&target.before(&known), &target.desired).is_empty()
 }
 
 /// Whether AWS shows anything of what a failed update should have changed.
 fn shows_attempt(target: &Target<'_>, row: &Row, live: &Value) -> bool {
-    let differences = compare(&target.schema, &deployed(row.view()), None, live);
-    row.view().attempted().any(|(name, attempted)| {
+    let differences = compare(&target.schema, &deployed(row), None, live);
+    row.attempted().any(|(name, attempted)| {
         let has = |list: &Value, item: &Value| {
             list.as_array().is_some_and(|list| list.iter().any(|it| schema::same(it, item)))
         };

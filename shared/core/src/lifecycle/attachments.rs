@@ -18,12 +18,13 @@ use crate::resource_types::facts;
 use crate::schema::{self, PropertyPath};
 use crate::services::Operation;
 use crate::state::Row;
+use crate::template::DeletionPolicy;
 use crate::value::Node;
 
 /// Returns the properties that a row gives a thing.
 fn content(row: &Row, thing: &Thing) -> Option<Node> {
     let (body, placeholders) = with_placeholders(&row.lifted()).ok()?;
-    let own = identity::described(row.resource_type(), &row.properties())
+    let own = identity::described(row.resource_type(), row.properties())
         .into_iter()
         .zip(identity::described(row.resource_type(), &body));
     let own = own.map(|(stored, sent)| Described { thing: stored.thing, ..sent });
@@ -58,7 +59,7 @@ impl Engine<'_> {
         }
         let own = Holder::live(target.logical_id, row);
         let wanted = Described::of(target.type_name(), target.desired.clone())?;
-        (row.view().is_incomplete() || !self.other_holders(&wanted.thing, &own).is_empty()).then_some(wanted)
+        (row.is_incomplete() || !self.other_holders(&wanted.thing, &own).is_empty()).then_some(wanted)
     }
 
     /// Makes a row the last that has written some things. A rollback gives it the rank that it had.
@@ -196,7 +197,7 @@ impl Engine<'_> {
                 );
             } else {
                 working.remove_part(&part.identifier, &part.type_name);
-                finish!(self.give_up(&own, part, "Delete", then(&working)).await?.end());
+                finish!(self.give_up(&own, part, DeletionPolicy::Delete, then(&working)).await?.end());
             }
             later.clear();
             own.row = working.clone();

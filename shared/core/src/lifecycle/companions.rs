@@ -8,6 +8,7 @@ use crate::plan::ownership::Ownership;
 use crate::plan::{Operation, Plan, Step};
 use crate::resource_types::OnDelete;
 use crate::state::Row;
+use crate::template::DeletionPolicy;
 
 impl Engine<'_> {
     /// Notes the resources that a clean-up or a destroy deletes.
@@ -29,8 +30,8 @@ impl Engine<'_> {
         let mut created = Vec::new();
         for step in plan.applies.iter().filter(|step| step.operation != Operation::Adopt) {
             let is_retained = |row: &Row| {
-                row.policy("deletionPolicy") == Some("Retain")
-                    || step.before.is_some() && row.policy("updateReplacePolicy") == Some("Retain")
+                row.deletion_policy() == Some(DeletionPolicy::Retain)
+                    || step.before.is_some() && row.update_replace_policy() == Some(DeletionPolicy::Retain)
             };
             let row = self.row(&step.id).filter(|row| !existed(row) && !is_retained(row));
             created.extend(row.map(|row| Holder::live(&step.id, &row)));

@@ -16,8 +16,8 @@ use crate::protocol::journal::Change;
 use crate::protocol::rollback::pending;
 use crate::schema::{self, NameSeed};
 use crate::services::{self, Operation};
-use crate::state::Row;
 use crate::state::tree::parts;
+use crate::state::{ProvisionedBy, Row};
 
 /// The name that a resource gets if its template has none.
 pub(super) enum Name {
@@ -31,10 +31,11 @@ pub(super) enum Name {
 pub(super) fn superseded(target: &Target<'_>, old: &Row) -> Change {
     let mut row = old.clone();
     // From now on, the policy for replacements is the one that counts.
-    row.set_policy(
-        "deletionPolicy",
-        Some(&plan::replacement_policy(target.update_replace_policy, old, target.type_name())),
-    );
+    row.set_deletion_policy(Some(plan::replacement_policy(
+        target.update_replace_policy,
+        old,
+        target.type_name(),
+    )));
     Change::Later(pending(target.logical_id, &row))
 }
 
@@ -80,7 +81,7 @@ impl Deploy<'_> {
         let name = schema::physical_name(&target.schema, &seed, &target.desired)
             .map(|(_, new)| former.map_or(Name::New(new), Name::Former));
         let mut row = target.after(&Row::new(target.type_name(), ""));
-        row.set_own("generation", generation.into());
+        row.set_generation(generation);
         self.note_sources(target, &mut row);
         if let Some(physical_id) = schema::expanded_reference(target.type_name(), &seed, &target.desired) {
             row.set_physical_id(&physical_id);
@@ -104,7 +105,7 @@ impl Engine<'_> {
                 && !row.is_unfinished()
                 && !keeper(row).is_opaque()
                 && !matches!(target.verdict(row), RequiredChange::Replace { .. })
-                && !target.schema.may_replace(&row.properties(), &target.desired);
+                && !target.schema.may_replace(row.properties(), &target.desired);
             if fits
                 && let Some(row) = self.confirm(&earlier).await?
                 && self.read(&row, target.type_name(), &self.identifier(&row)).await?.is_some()
@@ -124,7 +125,7 @@ impl Engine<'_> {
         later: Vec<Change>,
     ) -> Result<End> {
         if target.by_type == Provisioner::Expansion {
-            row.set_own("parts", json!([]));
+            row.set_parts(Vec::new());
             return self.write_parts(target, &row, later).await;
         }
         if let Some(shared) = self.shared(target, &row) {
@@ -136,7 +137,11 @@ impl Engine<'_> {
         };
         let provider = self.choose(&request, None);
         // This says in which form the physical id is on record.
-        row.set_text("provisionedBy", if provider == ProviderKind::CloudControl { "cc-api" } else { "sdk" });
+        row.set_provisioned_by(if provider == ProviderKind::CloudControl {
+            ProvisionedBy::CloudControl
+        } else {
+            ProvisionedBy::Sdk
+        });
         if provider == ProviderKind::Custom {
             return self.ask_handler(target, None, row, later).await;
         }

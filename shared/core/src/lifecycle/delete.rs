@@ -21,6 +21,7 @@ use crate::schema;
 use crate::services::{self, Operation, deletes};
 use crate::state::Row;
 use crate::state::tree::{NESTED, is_inside};
+use crate::template::DeletionPolicy;
 
 impl Holder {
     /// Returns what is known of a resource that no deploy has ever put to use.
@@ -39,7 +40,7 @@ impl Engine<'_> {
             return Ok(StepEnd::Later);
         };
         let Some(holder) = self.current(&planned) else { return Ok(StepEnd::Unchanged) };
-        if let Some(to) = holder.row.view().destination().filter(|_| holder.is_pending) {
+        if let Some(to) = holder.row.destination().filter(|_| holder.is_pending) {
             return match step.operation {
                 plan::Operation::Retain => Ok(self.change(holder.leaves()).await?.did(Work::Retain)),
                 _ => Box::pin(self.let_go(&holder, &to)).await,
@@ -47,10 +48,10 @@ impl Engine<'_> {
         }
         match step.operation {
             plan::Operation::Note => Ok(self.change(holder.leaves()).await?.did(Work::Note)),
-            plan::Operation::Retain => self.dispose(&holder, "Retain").await,
+            plan::Operation::Retain => self.dispose(&holder, DeletionPolicy::Retain).await,
             // The row stays, because the resources in the nested stack are found through it (rule E8).
             _ if row.resource_type() == NESTED && self.is_filled(id) => Ok(StepEnd::Unchanged),
-            _ => self.dispose(&holder, step.policy.as_deref().unwrap_or("Retain")).await,
+            _ => self.dispose(&holder, step.policy.unwrap_or(DeletionPolicy::Retain)).await,
         }
     }
 
@@ -88,12 +89,12 @@ impl Engine<'_> {
                 Ownership::Own => Remnant::Proven.note(&mut left.row),
                 Ownership::Foreign(why) => {
                     self.warn_that_it_stays(&left, &holding, &why);
-                    left.row.set_policy("deletionPolicy", Some("Retain"));
+                    left.row.set_deletion_policy(Some(DeletionPolicy::Retain));
                     return self.change(left.becomes(left.row.clone())).await;
                 }
             }
         }
-        Ok(self.dispose(&left, &plan::policy_of(&left.row)).await?.end())
+        Ok(self.dispose(&left, plan::policy_of(&left.row)).await?.end())
     }
 
     pub(super) fn warn_that_it_stays(
@@ -109,7 +110,7 @@ impl Engine<'_> {
     }
 
     /// Takes a row off the record, and does with its things what a deletion policy says.
-    pub(super) async fn dispose(&self, holder: &Holder, policy: &str) -> Result<StepEnd> {
+    pub(super) async fn dispose(&self, holder: &Holder, policy: DeletionPolicy) -> Result<StepEnd> {
         let mut holder = holder.clone();
         let is_deleted = plan::is_deleting(policy, holder.row.resource_type());
         // Without the row, no later run would know a single-resource stack.
@@ -144,7 +145,7 @@ impl Engine<'_> {
         &self,
         holder: &Holder,
         holding: &Holding,
-        policy: &str,
+        policy: DeletionPolicy,
         then: Vec<Change>,
     ) -> Result<StepEnd> {
         let Holder { logical_id, row, .. } = holder;
@@ -162,7 +163,7 @@ impl Engine<'_> {
             return Ok(Box::pin(self.hand_over(holder, holding, request)).await?.did(Work::Note));
         }
         if !plan::is_deleting(policy, row.resource_type()) {
-            if row.view().is_incomplete() {
+            if row.is_incomplete() {
                 // The physical id of the row may not name this part.
                 self.warn_that_it_stays(holder, holding, "its policy retains it");
             }
@@ -174,7 +175,9 @@ impl Engine<'_> {
         Box::pin(self.check_former_stack(holder)).await?;
         match self.ownership(holder, holding).await? {
             Ownership::Own => {
-                Ok(Box::pin(self.send_delete(row, request, policy == "Snapshot")).await?.did(Work::Delete))
+                Ok(Box::pin(self.send_delete(row, request, policy == DeletionPolicy::Snapshot))
+                    .await?
+                    .did(Work::Delete))
             }
             Ownership::Gone => Ok(self.change(request.then).await?.did(Work::Delete)),
             Ownership::Foreign(why) => {
@@ -192,9 +195,9 @@ impl Engine<'_> {
         }
         let schema = schema::lookup(&holding.type_name).unwrap_or_default();
         let is_unique = has_generated_id(row);
-        let is_unsure = remnant == Some(Remnant::Unproven)
-            || !is_unique && (remnant.is_some() || row.view().is_doubtful());
-        let has_marks = can_be_marked(&schema) && row.own("token").is_some();
+        let is_unsure =
+            remnant == Some(Remnant::Unproven) || !is_unique && (remnant.is_some() || row.is_doubtful());
+        let has_marks = can_be_marked(&schema) && row.token().is_some();
         if schema.provisionable() && (is_unsure || has_marks && !is_unique) {
             match self.read(row, &holding.type_name, &holding.identifier).await {
                 Ok(Some(live)) => {
@@ -227,8 +230,8 @@ impl Engine<'_> {
         let is_parent = |id: &str| self.rows_of(id).iter().any(|it| holding.thing.belongs_to(&it.row));
         let is_exposed = holding.thing.is_attachment()
             && services::looks(&holding.type_name)
-            && !row.view().dependencies().any(is_parent);
-        let reach = if is_exposed || row.view().is_doubtful() { Reach::Estate } else { Reach::Run };
+            && !row.dependency_ids().any(is_parent);
+        let reach = if is_exposed || row.is_doubtful() { Reach::Estate } else { Reach::Run };
         let owner = self.other_owner(&holding.thing, reach).await?;
         Ok(owner.map_or(Ownership::Own, |owner| Ownership::Foreign(format!("{owner} has it on record"))))
     }
@@ -246,7 +249,7 @@ impl Engine<'_> {
             ..Request::new(operation, &request.logical_id, row.resource_type(), Vec::new())
         };
         if let Some(patch) =
-            deletes::preparation(row.resource_type(), &row.properties()).filter(|_| body.is_object())
+            deletes::preparation(row.resource_type(), row.properties()).filter(|_| body.is_object())
         {
             match self.call(direct(Operation::Update, patch), None).await {
                 // An earlier try has made the update, or the resource is gone.

@@ -159,7 +159,7 @@ pub(super) fn all_holders(record: &Record) -> Vec<Holder> {
     let waiting = record.pending_deletes().into_iter().map(|it| Holder::pending(&it.logical_id, &it.row));
     record
         .rows()
-        .map(|(id, row)| Holder { logical_id: id.to_owned(), row, is_pending: false })
+        .map(|(id, row)| Holder { logical_id: id.to_owned(), row: row.clone(), is_pending: false })
         .chain(waiting)
         .collect()
 }
@@ -168,7 +168,7 @@ pub(super) fn all_holders(record: &Record) -> Vec<Holder> {
 pub(super) fn concerned(logical_id: &str, row: &Row) -> BTreeSet<Thing> {
     let mut things =
         if row.physical_id().is_empty() { BTreeSet::new() } else { identity::things(logical_id, row) };
-    things.extend(identity::described(row.resource_type(), &row.properties()).into_iter().map(|it| it.thing));
+    things.extend(identity::described(row.resource_type(), row.properties()).into_iter().map(|it| it.thing));
     things
 }
 
@@ -301,7 +301,7 @@ impl<'h> Engine<'h> {
         let holds = |it: &Holder| {
             !it.is(own)
                 && it.remnant().is_none()
-                && it.row.view().destination().is_none()
+                && it.row.destination().is_none()
                 && identity::things(&it.logical_id, &it.row).contains(thing)
         };
         index.get(thing).into_iter().flatten().flat_map(|id| self.rows_of(id)).filter(holds).collect()
@@ -315,9 +315,8 @@ impl<'h> Engine<'h> {
         }
         let mut things = BTreeMap::new();
         let mut visit = |key: &RecordKey, record: &Record| {
-            let sure = all_holders(record)
-                .into_iter()
-                .filter(|it| !it.row.view().is_doubtful() && it.remnant().is_none());
+            let sure =
+                all_holders(record).into_iter().filter(|it| !it.row.is_doubtful() && it.remnant().is_none());
             let held = sure.flat_map(|it| identity::things(&it.logical_id, &it.row));
             things.extend(
                 held.filter(|it| it.is_global() || key.region == self.key().region)

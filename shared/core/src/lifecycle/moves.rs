@@ -21,9 +21,8 @@ impl Engine<'_> {
             self.log.warn(logical_id, warning);
             return Ok(self.change(left.leaves()).await?.did(Work::Retain));
         };
-        let is_waiting =
-            |own: &Row| own.has_same_id(row) && own.view().arrival().is_some_and(|it| !it.published);
-        if there.rows().any(|(_, own)| is_waiting(&own)) {
+        let is_waiting = |own: &Row| own.has_same_id(row) && own.arrival().is_some_and(|it| !it.published);
+        if there.rows().any(|(_, own)| is_waiting(own)) {
             let message =
                 format!("`{logical_id}` has moved to `{to}`, and that stack has not been deployed since");
             return Err(self.unfinished(logical_id, &to.stack, message));
@@ -34,7 +33,7 @@ impl Engine<'_> {
     /// Refuses to create a resource again that has left for another stack. Its data is there.
     pub(super) async fn check_departures(&self, logical_id: &str) -> Result<()> {
         for Holder { row, .. } in self.rows_of(logical_id) {
-            let Some(to) = row.view().destination() else { continue };
+            let Some(to) = row.destination() else { continue };
             if self.partner(&to.stack).await?.is_some_and(|there| there.owns(&row)) {
                 return Err(self.unfinished(
                     logical_id,
@@ -48,7 +47,7 @@ impl Engine<'_> {
 
     /// Refuses to delete a resource while its former stack has not let go of it. Resources and exports there may still name it.
     pub(super) async fn check_former_stack(&self, Holder { logical_id, row, .. }: &Holder) -> Result<()> {
-        let former = row.view().former_stack().filter(|_| !facts(row.resource_type()).is_attachment);
+        let former = row.former_stack().filter(|_| !facts(row.resource_type()).is_attachment);
         let Some(former) = former else { return Ok(()) };
         if self.partner(&former).await?.is_some_and(|there| there.has_departure_of(row)) {
             let message = format!("`{logical_id}` has come from `{former}`, which may still use it");

@@ -29,7 +29,7 @@ pub fn needs_recovery(record: &Record) -> bool {
 
 fn unsure(record: &Record) -> BTreeSet<String> {
     let is_unsure = |Holder { row, is_pending, .. }: &Holder| {
-        row.view().is_doubtful()
+        row.is_doubtful()
             || !is_pending
                 && (row.settling().is_some() || row.is_unfinished() && row.resource_type() != NESTED)
     };
@@ -109,10 +109,10 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// Takes off the record what a [doubtful](crate::state::RowView::is_doubtful) row does not have any more. Returns what is left.
+    /// Takes off the record what a [doubtful](crate::state::Row::is_doubtful) row does not have any more. Returns what is left.
     pub(super) async fn confirm(&self, holder: &Holder) -> Result<Option<Row>> {
         let mut row = holder.row.clone();
-        if !row.view().is_doubtful() {
+        if !row.is_doubtful() {
             return Ok(Some(row));
         }
         for holding in self.holdings(&holder.logical_id, &holder.row) {

@@ -81,7 +81,7 @@ impl Engine<'_> {
         }
         let worked = self.delete_all(deletes()?).await?;
         let is_outdated =
-            |(id, row): (&str, Row)| has_leftovers(&row) && tracks_sources(id, row.resource_type());
+            |(id, row): (&str, &Row)| has_leftovers(row) && tracks_sources(id, row.resource_type());
         if !matches!(worked, Worked::Done { .. }) || !self.record().rows().any(is_outdated) {
             return Ok(worked);
         }

@@ -1,6 +1,6 @@
 //! The desired state of one resource.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::error::{Code, Error, Result};
 use crate::input::options::Wait;
@@ -10,12 +10,9 @@ use crate::protocol::journal::Change;
 use crate::schema::TypeSchema;
 use crate::secrets::placeholders::SecretPlaceholders;
 use crate::services::Operation;
-use crate::state::{Row, STACK};
+use crate::state::{ProvisionedBy, Row};
 use crate::template::DeletionPolicy;
 use crate::value::{Node, Reason};
-
-/// The field of a row with the properties that a rollback could not take back, because AWS keeps their values.
-pub(super) const RESIDUE: &str = "residue";
 
 #[derive(Clone)]
 pub(super) struct Target<'a> {
@@ -31,8 +28,8 @@ pub(super) struct Target<'a> {
     pub body: Value,
     pub placeholders: SecretPlaceholders,
     pub dependencies: Vec<String>,
-    pub deletion_policy: Option<&'static str>,
-    pub update_replace_policy: Option<&'static str>,
+    pub deletion_policy: Option<DeletionPolicy>,
+    pub update_replace_policy: Option<DeletionPolicy>,
     /// See [`Request::has_new_permissions`].
     pub has_new_permissions: bool,
     /// See [`Request::has_new_dependencies`].
@@ -61,18 +58,16 @@ impl<'a> Target<'a> {
     pub fn of_row(logical_id: &'a str, row: &'a Row) -> Result<Self> {
         let (by_type, schema) = plan::provisioner(row.resource_type())?;
         let (body, placeholders) = with_placeholders(&row.lifted())?;
-        let policy =
-            |field: &str| row.policy(field).and_then(DeletionPolicy::parse).map(DeletionPolicy::name);
         Ok(Self {
             logical_id,
             by_type,
             schema,
-            desired: row.properties(),
+            desired: row.properties().clone(),
             body,
             placeholders,
             dependencies: row.dependencies(),
-            deletion_policy: policy("deletionPolicy"),
-            update_replace_policy: policy("updateReplacePolicy"),
+            deletion_policy: row.deletion_policy(),
+            update_replace_policy: row.update_replace_policy(),
             // The rollback may have changed roles and policies back just before, and services learn of that late.
             has_new_permissions: true,
             has_new_dependencies: false,
@@ -93,20 +88,14 @@ impl<'a> Target<'a> {
 
     /// Returns the properties of a row, as they are compared with the desired ones.
     pub fn before(&self, row: &Row) -> Value {
-        plan::comparable(row.view(), &self.node()).into_owned()
+        plan::comparable(row, &self.node()).into_owned()
     }
 
     /// Decides what has to be done with the resource of a row.
     pub fn verdict(&self, row: &Row) -> RequiredChange {
-        let provisioner = single_resource_stack::provisioner(
-            self.by_type,
-            (self.type_name(), &self.desired),
-            Some(row.view()),
-        );
-        plan::change_of_row(
-            plan::verdict(provisioner, &self.schema, &self.before(row), &self.desired),
-            row.view(),
-        )
+        let provisioner =
+            single_resource_stack::provisioner(self.by_type, (self.type_name(), &self.desired), Some(row));
+        plan::change_of_row(plan::verdict(provisioner, &self.schema, &self.before(row), &self.desired), row)
     }
 
     pub fn request(&self, operation: Operation, body: Value, then: Vec<Change>) -> Request {
@@ -124,8 +113,8 @@ impl<'a> Target<'a> {
         let mut row = before.clone();
         row.cancel_departure();
         row.set_dependencies(&self.dependencies);
-        row.set_policy("deletionPolicy", self.deletion_policy);
-        row.set_policy("updateReplacePolicy", self.update_replace_policy);
+        row.set_deletion_policy(self.deletion_policy);
+        row.set_update_replace_policy(self.update_replace_policy);
         row
     }
 
@@ -134,17 +123,21 @@ impl<'a> Target<'a> {
         let mut row = self.noted(before);
         row.clear_deviations();
         row.set_marked(&self.body, &self.placeholders);
-        if row.text("provisionedBy").is_none() {
+        if row.provisioned_by().is_none() {
             // This says in which form the physical id is on record, so it does not change with later calls. A row that exists
             // without it is one of the command line tool, from before version 7.
-            row.set_text("provisionedBy", if before.physical_id().is_empty() { "cc-api" } else { "sdk" });
+            row.set_provisioned_by(if before.physical_id().is_empty() {
+                ProvisionedBy::CloudControl
+            } else {
+                ProvisionedBy::Sdk
+            });
         }
-        row.unset_own(RESIDUE);
+        row.change_own(|own| own.residue.set(None));
         if let Some(restored) = self.restores {
             row.set_rank(restored.rank());
-            let kept = plan::kept_by_aws(&self.schema, &before.properties(), &self.desired);
-            if !kept.is_empty() && before.own(STACK).is_none() {
-                row.set_own(RESIDUE, json!(kept));
+            let kept = plan::kept_by_aws(&self.schema, before.properties(), &self.desired);
+            if before.stack().is_none() {
+                row.change_own(|own| own.residue.set_items(kept));
             }
         }
         row

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::create::Name;
 use super::engine::{Engine, Holder, Safeguard, concerned, finish, put};
 use super::steps::StepEnd;
-use super::target::{RESIDUE, Target};
+use super::target::Target;
 use crate::error::{Code, Error, Result};
 use crate::plan::ownership::Remnant;
 use crate::plan::provider::keeper;
@@ -17,7 +17,8 @@ use crate::protocol::rollback::{self, Undo, pending};
 use crate::run::apply::{OtherSteps, PlannedStep, Work, is_raised};
 use crate::schema;
 use crate::state::tree::NESTED;
-use crate::state::{self, Record, Row, STACK};
+use crate::state::{self, Record, Row};
+use crate::template::DeletionPolicy;
 
 impl Engine<'_> {
     /// Brings the stack back to the rows that it had before this run. `goes_on` says whether an earlier slice has begun with it.
@@ -125,7 +126,7 @@ impl Engine<'_> {
                 (now.resource_type(), now.generation()) == (row.resource_type(), row.generation())
             }) {
                 keep_stack(&mut row, &now);
-                if now.own("token") != row.own("token") && !schema::is_expanded(row.resource_type()) {
+                if now.token() != row.token() && !schema::is_expanded(row.resource_type()) {
                     // An earlier slice of the rollback has created it again.
                     row = now;
                 }
@@ -180,11 +181,14 @@ impl Engine<'_> {
             return Ok(StepEnd::Unchanged);
         }
         // `RetainExceptOnCreate` does not keep what a failed deploy has created (rule P12).
-        if row.policy("deletionPolicy") == Some("Retain") && !row.is_unfinished() && !self.is_shared(&own) {
+        if row.deletion_policy() == Some(DeletionPolicy::Retain)
+            && !row.is_unfinished()
+            && !self.is_shared(&own)
+        {
             // The row stays too, so that the next deploy continues with it.
             return Ok(self.change(own.becomes(orphaned(row))).await?.did(Work::Retain));
         }
-        self.dispose(&own, "Delete").await
+        self.dispose(&own, DeletionPolicy::Delete).await
     }
 
     /// Whether another row stands for a thing of this one.
@@ -209,9 +213,9 @@ impl Engine<'_> {
         replacement: &Row,
     ) -> Result<StepEnd> {
         let (new, waiting) = (Holder::live(id, replacement), self.current(&Holder::pending(id, before)));
-        let replace_policy = replacement.policy("updateReplacePolicy");
+        let replace_policy = replacement.update_replace_policy();
         let is_gone = waiting.is_none()
-            && (before.view().is_doubtful()
+            && (before.is_doubtful()
                 || plan::is_deleted_first(replace_policy, before, replacement.resource_type()));
         if waiting.is_none() && !is_gone && state::is_same(before, replacement) {
             // The create has changed the resource that was there (rule P8).
@@ -223,27 +227,27 @@ impl Engine<'_> {
             None if is_gone => new.leaves(),
             None => vec![put(id, before.clone())],
         };
-        let policies = [replace_policy, replacement.policy("deletionPolicy")];
+        let policies = [replace_policy, replacement.deletion_policy()];
         let did = if let Some(earlier) = earlier_delete(plan, id, replacement) {
             self.undo_revival(id, earlier, changes).await?
-        } else if policies.contains(&Some("Retain"))
+        } else if policies.contains(&Some(DeletionPolicy::Retain))
             && !self.is_shared(&new)
             && self.keeps(Safeguard::RetainOnRollback)
         {
             // The next deploy takes it into use, or names it and forgets it.
             let mut row = orphaned(replacement);
-            row.set_policy("deletionPolicy", Some("Retain"));
+            row.set_deletion_policy(Some(DeletionPolicy::Retain));
             changes.push(Change::Later(pending(id, &row)));
             self.change(changes).await?.did(Work::Retain)
         } else {
             let mut row = replacement.clone();
             Remnant::Proven.note(&mut row);
-            if replace_policy == Some("Snapshot") {
-                row.set_policy("deletionPolicy", replace_policy);
+            if replace_policy == Some(DeletionPolicy::Snapshot) {
+                row.set_deletion_policy(replace_policy);
             }
             changes.push(Change::Later(pending(id, &row)));
             self.change(changes).await?;
-            self.dispose(&Holder::pending(id, &row), &plan::policy_of(&row)).await?
+            self.dispose(&Holder::pending(id, &row), plan::policy_of(&row)).await?
         };
         finish!(did.end());
         if self.row(id).is_some_and(|now| rollback::has_changed(before, &now)) {
@@ -269,14 +273,16 @@ impl Engine<'_> {
     async fn restore_row(&self, id: &str, before: &Row) -> Result<End> {
         let mut row = before.clone();
         if let Some(now) = self.row(id).filter(|now| now.resource_type() != NESTED) {
-            if !now.view().may_deviate() {
+            if !now.may_deviate() {
                 row.clear_deviations();
             }
             row.set_attributes(now.attributes());
             row.set_answered_as(&now);
-            for field in ["parts", RESIDUE, STACK] {
-                row.set_or_unset(field, now.own(field).cloned());
-            }
+            row.change_own(|own| {
+                own.parts.clone_from(&now.own().parts);
+                own.residue.clone_from(&now.own().residue);
+                own.stack.clone_from(&now.own().stack);
+            });
             if keeper(&now).is_opaque() {
                 // The handler or CloudFormation may have returned another physical id during the rollback.
                 row.set_physical_id(now.physical_id());
@@ -288,7 +294,7 @@ impl Engine<'_> {
     /// Creates again what was deleted to make room for a replacement, dependencies first.
     async fn recreate_all(&self, plan: &Plan, failed: &RefCell<BTreeMap<String, Error>>) -> Result<End> {
         let is_lost = |step: &&Step| {
-            step.before.as_ref().is_some_and(|row| !row.view().is_doubtful()) && self.row(&step.id).is_none()
+            step.before.as_ref().is_some_and(|row| !row.is_doubtful()) && self.row(&step.id).is_none()
         };
         let lost: Vec<&Step> = plan.applies.iter().filter(is_lost).collect();
         if lost.is_empty() {
@@ -304,7 +310,7 @@ impl Engine<'_> {
             let Some(_locked) = self.take(&concerned(id, before)).await? else { return Ok(StepEnd::Later) };
             let target = Target::of_row(id, before)?;
             let mut row = target.after(&Row::new(before.resource_type(), ""));
-            row.set_own("generation", before.generation().into());
+            row.set_generation(before.generation());
             self.log.warn(
                 id,
                 format!(
@@ -334,8 +340,10 @@ impl Engine<'_> {
             let (before, now) = (step.before.as_ref()?, self.row(id)?);
             let is_other = before.generation() == now.generation()
                 && self.holdings(id, before) != self.holdings(id, &now);
-            if let Some(kept) = now.own(RESIDUE).filter(|kept| before.own(RESIDUE) != Some(kept)) {
-                format!("keeps the values of {kept}, which no update can remove")
+            if let Some(kept) =
+                now.own().residue.get().filter(|kept| before.own().residue.get() != Some(kept))
+            {
+                format!("keeps the values of {}, which no update can remove", serde_json::json!(kept))
             } else if is_other && !keeper(&now).is_opaque() && !schema::is_expanded(now.resource_type()) {
                 format!(
                     "was `{}`, which had to be deleted, and is now `{}`",
@@ -369,8 +377,8 @@ fn orphaned(row: &Row) -> Row {
 /// Notes the single-resource stack in a row that goes back to an earlier state. CloudFormation may have imported the resource only
 /// in the failed run, and keeps it there. It may also have replaced it.
 fn keep_stack(row: &mut Row, now: &Row) {
-    if let Some(stack) = now.own(STACK) {
-        row.set_own(STACK, stack.clone());
+    if let Some(stack) = now.stack() {
+        row.set_stack(stack);
         row.set_physical_id(now.physical_id());
         row.set_attributes(now.attributes());
     }

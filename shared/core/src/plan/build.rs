@@ -26,11 +26,11 @@ use crate::schema::{self, TypeSchema, changed};
 use crate::services;
 use crate::services::deletes::takes_snapshot;
 use crate::state::tree::{NESTED, is_inside, key_of, parts};
-use crate::state::{Record, Row, RowView};
+use crate::state::{Record, Row};
 use crate::template::cloudformation_only::{self, ATTRIBUTES, TRANSFORM, WAIT_CONDITION};
 use crate::template::{
-    self, BoundParameters, Imports, Lookups, PseudoParameters, Resource, RootStack, StackTree, Template,
-    ValueSources,
+    BoundParameters, DeletionPolicy, Imports, Lookups, PseudoParameters, Resource, RootStack, StackTree,
+    Template, ValueSources,
 };
 use crate::value::{Node, Reason, Secret};
 
@@ -212,7 +212,7 @@ fn warning_about_kept_values(step: &Step) -> Option<String> {
         .before
         .as_ref()
         .filter(|_| step.operation == Operation::Update && step.provisioner == Provisioner::CloudControl)?;
-    let kept = super::kept_by_aws(&schema::lookup(&step.type_name)?, &before.properties(), &step.desired);
+    let kept = super::kept_by_aws(&schema::lookup(&step.type_name)?, before.properties(), &step.desired);
     (!kept.is_empty()).then(|| {
         format!(
             "AWS keeps what `{}` had in {}, because no update resets it; set the value that you want",
@@ -322,7 +322,7 @@ impl Planner<'_> {
         let mut step =
             self.step_of(id, resource, (provisioner, operation, why), desired, self.record.row(id))?;
         if let Some(old) = step.before.as_ref().filter(|_| may_replace) {
-            let given = resource.update_replace_policy.map(template::DeletionPolicy::name);
+            let given = resource.update_replace_policy;
             step.policy = Some(replacement_policy(given, old, &resource.type_name));
         }
         Ok(Some(Step { repoints, may_replace, ..step }))
@@ -365,23 +365,17 @@ impl Planner<'_> {
             let length = match (&row, operation) {
                 (_, Operation::Create | Operation::Replace) => desired.to_string().chars().count(),
                 (Some(row), Operation::Update) => {
-                    Value::from(patch(schema, &row.properties(), &desired)).to_string().chars().count()
+                    Value::from(patch(schema, row.properties(), &desired)).to_string().chars().count()
                 }
                 _ => 0,
             };
             check_length(&resource.type_name, length)?;
         }
         let policy = match &row {
-            Some(old) if operation == Operation::Replace => replacement_policy(
-                resource.update_replace_policy.map(template::DeletionPolicy::name),
-                old,
-                &resource.type_name,
-            ),
-            _ => deletion_policy(
-                resource.deletion_policy.map(template::DeletionPolicy::name),
-                &resource.type_name,
-                &desired,
-            ),
+            Some(old) if operation == Operation::Replace => {
+                replacement_policy(resource.update_replace_policy, old, &resource.type_name)
+            }
+            _ => deletion_policy(resource.deletion_policy, &resource.type_name, &desired),
         };
         Ok(Step {
             id: id.to_owned(),
@@ -600,7 +594,7 @@ pub fn verdict(
 fn may_need_replacement(
     provisioner: Provisioner,
     schema: &TypeSchema,
-    row: RowView<'_>,
+    row: &Row,
     before: &Value,
     desired: &Value,
 ) -> bool {
@@ -617,8 +611,8 @@ fn may_need_replacement(
 }
 
 /// Corrects a [`verdict`] by what only the row says.
-pub fn change_of_row(change: RequiredChange, row: RowView<'_>) -> RequiredChange {
-    let is_hidden = row.properties().is_some_and(|it| facts(row.resource_type()).hidden_scope(it).is_some());
+pub fn change_of_row(change: RequiredChange, row: &Row) -> RequiredChange {
+    let is_hidden = facts(row.resource_type()).hidden_scope(row.properties()).is_some();
     match single_resource_stack::change_of_row(change, row) {
         RequiredChange::Same if row.is_incomplete() || row.is_doubtful() => {
             RequiredChange::Update { changed: Vec::new() }
@@ -635,7 +629,7 @@ fn in_place(changed: Vec<String>) -> RequiredChange {
 
 /// Refuses a replacement whose fixed name does not change (rule P11).
 pub fn check_identity(schema: &TypeSchema, row: &Row, desired: &Value, because: &[String]) -> Result<()> {
-    let fixed = fixed_identity(schema, &row.properties(), desired);
+    let fixed = fixed_identity(schema, row.properties(), desired);
     if fixed.is_empty() {
         return Ok(());
     }
@@ -655,37 +649,36 @@ pub fn check_identity(schema: &TypeSchema, row: &Row, desired: &Value, because: 
 }
 
 /// Whether the dependencies or policies on record differ from those in the template.
-pub fn differs_on_record(row: RowView<'_>, resource: &Resource, needs: &[String]) -> bool {
-    let policy = |policy: Option<template::DeletionPolicy>| policy.map(template::DeletionPolicy::name);
-    !row.dependencies().eq(needs.iter().map(String::as_str))
-        || row.text("deletionPolicy") != policy(resource.deletion_policy)
-        || row.text("updateReplacePolicy") != policy(resource.update_replace_policy)
+pub fn differs_on_record(row: &Row, resource: &Resource, needs: &[String]) -> bool {
+    !row.dependency_ids().eq(needs.iter().map(String::as_str))
+        || row.deletion_policy() != resource.deletion_policy
+        || row.update_replace_policy() != resource.update_replace_policy
 }
 
 /// Returns what happens to the old resource of a replacement. `given` is the `UpdateReplacePolicy` in the
 /// template. Without it, the one on record applies, or else CloudFormation's default.
 ///
 /// The policy is that of another resource if the type has changed. CloudFormation refuses that, and so loses nothing.
-pub fn replacement_policy(given: Option<&str>, old: &Row, new_type: &str) -> String {
+pub fn replacement_policy(given: Option<DeletionPolicy>, old: &Row, new_type: &str) -> DeletionPolicy {
     if old.resource_type() != new_type {
         return policy_of(old);
     }
-    deletion_policy(given.or(old.policy("updateReplacePolicy")), old.resource_type(), &old.properties())
+    deletion_policy(given.or(old.update_replace_policy()), old.resource_type(), old.properties())
 }
 
 /// Returns the deletion policy that applies: `given`, or else CloudFormation's default for the type
 /// (rule P12).
-fn deletion_policy(given: Option<&str>, type_name: &str, properties: &Value) -> String {
+fn deletion_policy(given: Option<DeletionPolicy>, type_name: &str, properties: &Value) -> DeletionPolicy {
     let default = || match schema::default_deletion_policy(type_name, properties) {
-        schema::DefaultDeletion::Snapshot => "Snapshot",
-        schema::DefaultDeletion::Delete => "Delete",
+        schema::DefaultDeletion::Snapshot => DeletionPolicy::Snapshot,
+        schema::DefaultDeletion::Delete => DeletionPolicy::Delete,
     };
     let policy = given.unwrap_or_else(default);
     let has_none = facts(type_name)
         .no_snapshot_with
         .iter()
         .any(|name| properties.get(name).is_some_and(|source| !source.is_null()));
-    if policy == "Snapshot" && has_none { "Delete" } else { policy }.to_owned()
+    if policy == DeletionPolicy::Snapshot && has_none { DeletionPolicy::Delete } else { policy }
 }
 
 /// Plans the deletes of rows that are not `wanted` any more, and all pending deletes. Dependents go first.
@@ -726,7 +719,7 @@ pub(super) fn deletes_but(
     let mut held = HashSet::new();
     for (number, pending) in record.pending_deletes().into_iter().enumerate() {
         // If a row has the physical resource again, it is in use (rules P8, P11).
-        if record.rows().any(|(id, row)| pending.is_held_by(id, &row)) {
+        if record.rows().any(|(id, row)| pending.is_held_by(id, row)) {
             held.insert(format!("{}#{number}", pending.logical_id));
         }
         gone.insert(format!("{}#{number}", pending.logical_id), (pending.logical_id, pending.row));
@@ -748,8 +741,8 @@ pub(super) fn deletes_but(
     for id in order.iter().rev() {
         let Some((logical_id, row)) = gone.get(id) else { continue };
         let kept = is_kept(logical_id);
-        let policy = if kept { "Retain".to_owned() } else { policy_of(row) };
-        let has_left = id != logical_id && row.view().destination().is_some();
+        let policy = if kept { DeletionPolicy::Retain } else { policy_of(row) };
+        let has_left = id != logical_id && row.destination().is_some();
         let operation = if held.contains(id) || has_left && !kept {
             Operation::Note
         } else if kept || !is_deleted(row) {
@@ -760,7 +753,7 @@ pub(super) fn deletes_but(
         let (by_type, _) =
             provisioner(row.resource_type()).map_err(|error| error.place(&place(key, logical_id)))?;
         let of_row = (row.resource_type(), &Value::Null);
-        let provisioner = single_resource_stack::provisioner(by_type, of_row, Some(row.view()));
+        let provisioner = single_resource_stack::provisioner(by_type, of_row, Some(row));
         single_resource_stack::check_row(row, operation, &Value::Null)
             .map_err(|error| error.place(&place(key, logical_id)))?;
         steps.push(Step {
@@ -794,31 +787,31 @@ pub(super) fn deletes_but(
 }
 
 /// Whether a policy deletes a resource of this type. The data may stay in a last snapshot (rule P12).
-pub fn is_deleting(policy: &str, type_name: &str) -> bool {
-    policy == "Delete" || policy == "Snapshot" && takes_snapshot(type_name)
+pub fn is_deleting(policy: DeletionPolicy, type_name: &str) -> bool {
+    policy == DeletionPolicy::Delete || policy == DeletionPolicy::Snapshot && takes_snapshot(type_name)
 }
 
 /// Whether the old resource of a replacement is deleted before the new one is created, because the two cannot
 /// exist side by side. `given` is the `UpdateReplacePolicy` in the template. A resource that it keeps is never
 /// deleted, so AWS may refuse the new one.
-pub fn is_deleted_first(given: Option<&str>, old: &Row, new_type: &str) -> bool {
+pub fn is_deleted_first(given: Option<DeletionPolicy>, old: &Row, new_type: &str) -> bool {
     old.resource_type() == new_type
-        && schema::lookup(new_type).is_some_and(|schema| schema.goes_first(&old.properties()))
-        && is_deleting(&replacement_policy(given, old, new_type), new_type)
+        && schema::lookup(new_type).is_some_and(|schema| schema.goes_first(old.properties()))
+        && is_deleting(replacement_policy(given, old, new_type), new_type)
 }
 
 /// Returns the deletion policy that applies to a row.
-pub fn policy_of(row: &Row) -> String {
-    if row.is_unfinished() && row.policy("deletionPolicy") == Some("RetainExceptOnCreate") {
+pub fn policy_of(row: &Row) -> DeletionPolicy {
+    if row.is_unfinished() && row.deletion_policy() == Some(DeletionPolicy::RetainExceptOnCreate) {
         // The deploy that creates the resource has failed.
-        return "Delete".to_owned();
+        return DeletionPolicy::Delete;
     }
-    deletion_policy(row.policy("deletionPolicy"), row.resource_type(), &row.properties())
+    deletion_policy(row.deletion_policy(), row.resource_type(), row.properties())
 }
 
 /// Whether the policy of a row deletes its resource.
 pub fn is_deleted(row: &Row) -> bool {
-    is_deleting(&policy_of(row), row.resource_type())
+    is_deleting(policy_of(row), row.resource_type())
 }
 
 /// Plans the destroy of a stack, which deletes everything on record except what is retained.

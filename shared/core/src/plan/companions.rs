@@ -7,14 +7,13 @@ use crate::state::{Record, Row};
 
 /// Returns what the delete of a row does to the data of another resource.
 pub fn on_delete(row: &Row) -> OnDelete {
-    let known = companion(row.resource_type()).zip(row.view().properties());
-    known.map_or(OnDelete::KeepsData, |(it, properties)| (it.on_delete)(properties))
+    companion(row.resource_type()).map_or(OnDelete::KeepsData, |it| (it.on_delete)(row.properties()))
 }
 
 /// Whether `row` is a companion whose handler works on the resource of `target`.
 pub fn works_on(row: &Row, target: &Row) -> bool {
-    companion(row.resource_type()).zip(row.view().properties()).is_some_and(|(it, properties)| {
-        it.target_type == target.resource_type() && properties[it.target] == target.physical_id()
+    companion(row.resource_type()).is_some_and(|it| {
+        it.target_type == target.resource_type() && row.properties()[it.target] == target.physical_id()
     })
 }
 
@@ -29,7 +28,7 @@ pub(super) fn spare_what_stays(deletes: &mut [Step], record: &Record) {
         };
         let leaves_stack = || {
             deletes.iter().any(|step| of_target(&step))
-                || record.rows().any(|(id, target)| works_on(row, &target) && is_retained(id))
+                || record.rows().any(|(id, target)| works_on(row, target) && is_retained(id))
         };
         match on_delete(row) {
             OnDelete::KeepsData => false,

@@ -10,10 +10,6 @@ use crate::error::{Code, Error, Result};
 use crate::state::Row;
 use crate::value::{Node, Piece, Secret, Text};
 
-/// The field in which a row notes the client token of the call that its attributes come from. While the run
-/// lasts, this token leads to secret values of the answer, which the record does not contain.
-pub const ANSWERED: &str = "answered";
-
 /// The longest time that a handler may take, in seconds. It is also the default for `ServiceTimeout`.
 const LONGEST: u64 = 3600;
 
@@ -88,12 +84,9 @@ pub fn service_token(properties: &Value) -> Result<&str> {
 }
 
 impl Row {
-    /// Copies from another row which call the attributes come from ([`ANSWERED`]).
+    /// Copies from another row which call the attributes come from.
     pub fn set_answered_as(&mut self, other: &Row) {
-        match other.own(ANSWERED) {
-            Some(answered) => self.set_own(ANSWERED, answered.clone()),
-            None => self.unset_own(ANSWERED),
-        }
+        self.change_own(|own| own.answered.clone_from(&other.own().answered));
     }
 }
 

@@ -33,7 +33,7 @@ pub fn check_properties(plan: &Plan) -> PropertyFindings {
         let (type_name, id) = (&step.type_name, &step.logical_id);
         let before = step.before.as_ref().filter(|row| row.resource_type() == type_name);
         // AWS has accepted what is on record.
-        let accepted = before.map(|row| mistakes(type_name, &row.properties())).unwrap_or_default();
+        let accepted = before.map(|row| mistakes(type_name, row.properties())).unwrap_or_default();
         let found = mistakes(type_name, &without_attributes(type_name, step.desired.clone()));
         for mistake in found.into_iter().filter(|mistake| !accepted.contains(mistake)) {
             let (message, hint, is_certain) = match mistake {
@@ -86,7 +86,7 @@ pub fn fixed_names<'p>(plan: &'p Plan, record: &Record, account: &Account) -> Ve
         let is_name =
             schema.name.is_some() || property.ends_with("Name") && schema.primary_identifier.len() == 1;
         let is_kept = |row: &crate::state::Row| {
-            !changed(&row.properties(), &step.desired).iter().any(|it| it == property)
+            !changed(row.properties(), &step.desired).iter().any(|it| it == property)
         };
         let is_unscoped = facts.name_scope.iter().all(|scope| step.desired[scope].is_null());
         let identifier = match facts.identifier_of_name {

@@ -10,7 +10,7 @@ use crate::error::{Code, Error, Result};
 use crate::resource_types::facts;
 use crate::schema::{PropertyPath, Reset, TypeSchema, changed, does_harm_again, patched, reset, same};
 use crate::services;
-use crate::state::{Record, Row, RowView};
+use crate::state::{Record, Row};
 use crate::value::{MASK, Node};
 
 /// What has to be done to bring a resource from its last stored properties to the desired ones.
@@ -85,8 +85,8 @@ pub fn fixed_identity(schema: &TypeSchema, before: &Value, desired: &Value) -> V
 
 /// Returns the properties on record that the desired ones are compared with. Properties that were changed by hand, or maybe by a
 /// failed update, count as changed, and so do those in which a masked text now stands for another secret (rule S18).
-pub fn comparable<'r>(row: RowView<'r>, desired: &Node) -> Cow<'r, Value> {
-    let Some(before) = row.properties() else { return Cow::Owned(json!({})) };
+pub fn comparable<'r>(row: &'r Row, desired: &Node) -> Cow<'r, Value> {
+    let before = row.properties();
     let has_minted = desired.secrets().iter().any(|secret| secret.minted.is_some());
     if !has_minted && !row.may_deviate() {
         return Cow::Borrowed(before);
@@ -286,8 +286,7 @@ pub fn changes_shared_list(type_name: &str, patch: &[Value]) -> bool {
 /// # Errors
 /// Fails if they contain a secret, whose text the model does not have.
 pub fn keep_items_of_others((record, row): (&Record, &Row), live: &Value, patch: &mut [Value]) -> Result<()> {
-    let before = &row.properties();
-    let row_view = row.view();
+    let before = row.properties();
     let items = |model: &Value, name: &str| model[name].as_array().cloned().unwrap_or_default();
     let is_group = facts(row.resource_type()).has_traffic_rules();
     let same = |one: &Value, other: &Value| match one.get("PolicyName") {
@@ -300,7 +299,7 @@ pub fn keep_items_of_others((record, row): (&Record, &Row), live: &Value, patch:
             patched(operation).filter(|name| shared_lists(row.resource_type()).contains(&name.as_str()));
         let Some(name) = name else { continue };
         let (mut deployed, mut wanted) = (items(before, &name), items(operation, "value"));
-        let attempted = row_view.attempted().filter(|(property, _)| *property == name);
+        let attempted = row.attempted().filter(|(property, _)| *property == name);
         deployed.extend(attempted.filter_map(|(_, value)| value.as_array()).flatten().cloned());
         if is_group && is_reverted(record, row, &name) {
             deployed.extend(items(&without_recorded(record, row, live), &name));
@@ -330,7 +329,7 @@ pub fn keep_items_of_others((record, row): (&Record, &Row), live: &Value, patch:
 /// Whether somebody has asked to undo what was changed by hand in a property, so that additions go too.
 pub(super) fn is_reverted(record: &Record, row: &Row, name: &str) -> bool {
     record.deploy().is_some_and(|deploy| deploy.has_accepted_changes)
-        && row.view().changed_by_hand().any(|changed| changed == name)
+        && row.changed_by_hand().any(|changed| changed == name)
 }
 
 /// Copies the value at a path from one model to another that has the object around it, but not the value.
@@ -485,11 +484,11 @@ mod tests {
             row.add_changed_by_hand([changed]);
             let desired = desired.unwrap_or(properties);
             let node = Node::from_document(&desired).unwrap();
-            let before = comparable(row.view(), &node);
+            let before = comparable(&row, &node);
             let update = RequiredChange::Update { changed: vec![changed.to_owned()] };
             assert_eq!(compare_property(&schema(type_name), &before, &desired), update, "{type_name}");
             row.clear_deviations();
-            assert_eq!(*comparable(row.view(), &node), row.properties());
+            assert_eq!(*comparable(&row, &node), *row.properties());
         }
     }
 
@@ -501,17 +500,20 @@ mod tests {
         attempted.set_properties(json!({"VisibilityTimeout": 60, "MaximumMessageSize": 1024}));
         row.note_failed_update(&attempted, "t");
         for (desired, changed) in [
-            (row.properties(), ["VisibilityTimeout", "DelaySeconds", "MaximumMessageSize"].as_slice()),
-            (attempted.properties(), &["VisibilityTimeout", "MaximumMessageSize", "DelaySeconds"]),
+            (
+                row.properties().clone(),
+                ["VisibilityTimeout", "DelaySeconds", "MaximumMessageSize"].as_slice(),
+            ),
+            (attempted.properties().clone(), &["VisibilityTimeout", "MaximumMessageSize", "DelaySeconds"]),
             (json!({}), &["VisibilityTimeout", "DelaySeconds", "MaximumMessageSize"]),
         ] {
-            let before = comparable(row.view(), &Node::from_document(&desired).unwrap()).into_owned();
+            let before = comparable(&row, &Node::from_document(&desired).unwrap()).into_owned();
             let changed = changed.iter().map(|name| (*name).to_owned()).collect();
             let verdict = compare_property(&schema("AWS::SQS::Queue"), &before, &desired);
             assert_eq!(verdict, RequiredChange::Update { changed });
         }
         row.clear_deviations();
-        assert!(!row.view().may_deviate());
+        assert!(!row.may_deviate());
     }
 
     #[test]

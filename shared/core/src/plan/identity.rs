@@ -74,7 +74,7 @@ pub struct Holding {
 
 /// Returns the resource of a row, or its parts.
 pub fn holdings(logical_id: &str, row: &Row) -> Vec<Holding> {
-    let properties = row.view().properties().unwrap_or(&Value::Null);
+    let properties = row.properties();
     let holding = |(type_name, identifier): (String, String)| {
         // Handlers may give several custom resources the same physical id, and delete each of them.
         let name = if schema::is_custom(&type_name) {
@@ -128,13 +128,8 @@ pub fn embedded(row: &Row, properties: &Value) -> Vec<Described> {
 
 /// Returns all things that a row stands for, also those that a failed update may have added.
 pub fn things(logical_id: &str, row: &Row) -> BTreeSet<Thing> {
-    let attempted: Value = row.view().attempted().map(|(name, value)| (name, value.clone())).collect();
-    let lists = row
-        .view()
-        .properties()
-        .into_iter()
-        .chain([&attempted])
-        .flat_map(|properties| embedded(row, properties));
+    let attempted: Value = row.attempted().map(|(name, value)| (name, value.clone())).collect();
+    let lists = [row.properties(), &attempted].into_iter().flat_map(|properties| embedded(row, properties));
     holdings(logical_id, row).into_iter().map(|it| it.thing).chain(lists.map(|it| it.thing)).collect()
 }
 

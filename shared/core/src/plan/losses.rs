@@ -35,12 +35,12 @@ pub fn undoes_move(step: &Step, record: &Record) -> bool {
         return false;
     };
     if !schema::is_custom(row.resource_type()) {
-        return step.id == step.logical_id && row.view().arrival().is_some() && loses_data(step);
+        return step.id == step.logical_id && row.arrival().is_some() && loses_data(step);
     }
     if companion(row.resource_type()).is_some() && !loses_data(step) {
         return false;
     }
     let arrived = record.arrivals().filter_map(|id| record.row(id));
     let mut moved = arrived.chain(record.departures().into_iter().map(|(left, _)| left.row));
-    moved.any(|moved| holds_data(moved.resource_type()) && names(&row.properties(), moved.physical_id()))
+    moved.any(|moved| holds_data(moved.resource_type()) && names(row.properties(), moved.physical_id()))
 }

@@ -60,7 +60,7 @@ use crate::plan::provider::ProviderKind;
 use crate::references::imported::Imported;
 use crate::references::proxy::ProxyPlan;
 use crate::state::{PendingDelete, Record, RetiredExports, Row};
-use crate::template::{Answers, BoundParameters};
+use crate::template::{Answers, BoundParameters, DeletionPolicy};
 
 /// The largest number of resources that a warning names.
 const TOLD: usize = 10;
@@ -158,7 +158,8 @@ pub struct Step {
     /// The length of the longest chain of resources that waits for this one. The critical path goes first.
     pub weight: u64,
     /// What happens to the resource when it is deleted, or to the old one when it is replaced.
-    pub policy: Option<String>,
+    #[serde(default, deserialize_with = "stored_policy")]
+    pub policy: Option<DeletionPolicy>,
     /// Whether the resource changes only because its assets moved to another storage (rule A29).
     pub repoints: bool,
     /// Whether an update or a check may turn out to be a replacement: only AWS or a handler knows, or it depends on values that
@@ -168,6 +169,14 @@ pub struct Step {
     /// The exports that name a resource which may be replaced. They are withdrawn before it is (rule E24).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub exports: Vec<String>,
+}
+
+/// Reads the policy of a step. Plans of earlier releases may have one that only another tool knows, which retains.
+fn stored_policy<'de, D: serde::Deserializer<'de>>(
+    from: D,
+) -> std::result::Result<Option<DeletionPolicy>, D::Error> {
+    let name = Option::<String>::deserialize(from)?;
+    Ok(name.map(|name| DeletionPolicy::parse(&name).unwrap_or(DeletionPolicy::Retain)))
 }
 
 /// The number of steps that a plan has for each operation.
@@ -343,13 +352,12 @@ impl Step {
 
     /// Whether the step takes a resource off the record that has left for another stack.
     pub fn lets_go(&self) -> bool {
-        self.phase == Phase::CleanUp
-            && self.before.as_ref().is_some_and(|row| row.view().destination().is_some())
+        self.phase == Phase::CleanUp && self.before.as_ref().is_some_and(|row| row.destination().is_some())
     }
 
     /// Whether the policy of the step leaves the old resource in AWS.
     pub fn retains(&self) -> bool {
-        self.policy.as_deref().is_some_and(|policy| policy.starts_with("Retain"))
+        self.policy.is_some_and(DeletionPolicy::retains)
     }
 
     /// Returns the physical resource that a delete step deletes.

@@ -96,14 +96,14 @@ impl Planner<'_> {
             None => (Operation::Create, Vec::new()),
             Some(row) => {
                 check_type(row.resource_type(), resource)?;
-                let mut why = changed(&compared(&row.properties()), &compared(&desired));
+                let mut why = changed(&compared(row.properties()), &compared(&desired));
                 if known.is_some_and(|known| known != row.attributes()) {
                     why.push("Outputs".to_owned());
                 }
                 match why.is_empty() {
                     false => (Operation::Update, why),
                     true if may_change => (Operation::Check, why),
-                    true if differs_on_record(row.view(), resource, own) => (Operation::Note, why),
+                    true if differs_on_record(row, resource, own) => (Operation::Note, why),
                     true => return Ok(None),
                 }
             }
@@ -210,6 +210,7 @@ mod tests {
     use crate::assets::table::AssetRedirections;
     use crate::name::LogicalId;
     use crate::state::PendingDelete;
+    use crate::template::DeletionPolicy;
     use crate::template::{
         BoundParameters, Lookups, NestedStack, NoImports, PseudoParameters, RootStack, Template, ValueSources,
     };
@@ -463,7 +464,7 @@ mod tests {
         );
         let mut record = case.record.clone();
         let mut row = record.row("Child~Grand").unwrap();
-        row.set_policy("deletionPolicy", Some("Retain"));
+        row.set_deletion_policy(Some(DeletionPolicy::Retain));
         record.put_row("Child~Grand", row);
         let kept = ids(&[], &record);
         assert!(kept.contains(&"retain Child~Grand".to_owned()), "{kept:?}");

@@ -10,10 +10,9 @@ use crate::plan;
 use crate::resource_types::facts;
 use crate::schema::{self, PropertyPath, TypeSchema};
 use crate::services::MARK;
+pub use crate::state::Remnant;
 use crate::state::Row;
-
-/// The field of a row that is only to be thrown away. It says whether it is proven that the stack has made the resource.
-const REMNANT: &str = "remnant";
+use crate::template::DeletionPolicy;
 
 /// Whose a thing on record is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,34 +24,24 @@ pub enum Ownership {
     Foreign(String),
 }
 
-/// What a failed create or a rollback has left.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Remnant {
-    Proven,
-    /// Only its mark can prove that the create has made it.
-    Unproven,
-}
-
 impl Remnant {
     /// Reads the row of a pending delete. Releases that noted no proof gave a remnant no attributes, and a part no properties.
     pub fn of(row: &Row) -> Option<Self> {
         let type_name = row.resource_type();
-        let is_bare = row.text("provisionedBy") == Some("cc-api")
-            && row.view().attributes().is_none()
+        let is_bare = row.is_by_cloud_control()
+            && row.stored_attributes().is_none()
             && !schema::is_expanded(type_name)
-            && (row.own("token").is_some()
+            && (row.token().is_some()
                 || facts(type_name).is_attachment
-                    && row.properties() == Value::Object(serde_json::Map::new()));
-        match row.own(REMNANT) {
-            Some(proof) if proof == "proven" => Some(Self::Proven),
-            proof => (proof.is_some() || is_bare).then_some(Self::Unproven),
-        }
+                    && *row.properties() == Value::Object(serde_json::Map::new()));
+        let noted = &row.own().remnant;
+        noted.get().copied().or((!noted.is_absent() || is_bare).then_some(Self::Unproven))
     }
 
     /// Makes a row that of a remnant. No deploy has put it to use, so its deletion policy does not count.
     pub fn note(self, row: &mut Row) {
-        row.set_own(REMNANT, if self == Self::Proven { "proven" } else { "unproven" }.into());
-        row.set_policy("deletionPolicy", Some("Delete"));
+        row.change_own(|own| own.remnant.set(Some(self)));
+        row.set_deletion_policy(Some(DeletionPolicy::Delete));
     }
 }
 
@@ -90,7 +79,7 @@ fn echoes(text: &str, properties: &Value) -> bool {
 /// Whether cdkd or AWS has generated the identifier of a resource, so that nobody else would take it.
 pub fn has_generated_id(row: &Row) -> bool {
     let is_random = |schema: TypeSchema| {
-        schema.provisionable() && is_generated(&schema, row.physical_id(), &row.properties())
+        schema.provisionable() && is_generated(&schema, row.physical_id(), row.properties())
     };
     row.generated_name().is_some_and(|name| row.physical_id().contains(&name))
         || schema::lookup(row.resource_type()).is_some_and(is_random)
@@ -110,11 +99,11 @@ pub fn by_marks(
     live: &Value,
     stack: &StackName,
 ) -> Option<Ownership> {
-    let (token, tag) = (row.own("token")?.as_str()?, |key: &str| plan::tag(schema, live, key));
+    let (token, tag) = (row.token()?, |key: &str| plan::tag(schema, live, key));
     if tag(MARK) == Some(token) {
         return Some(Ownership::Own);
     }
-    let is_unsure = remnant.is_some() || row.view().is_doubtful();
+    let is_unsure = remnant.is_some() || row.is_doubtful();
     let owner = tag("cdkd:stack")
         .filter(|owner| is_unsure || *owner != stack.as_str())
         .or(tag("aws:cloudformation:stack-name"))?;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::state::{Row, STACK};
+use crate::state::Row;
 use crate::{schema, services};
 
 /// Who carries out a call. [`crate::protocol::routing::Routing`] chooses, and plan and journal name the choice.
@@ -33,7 +33,7 @@ pub(crate) fn keeper(row: &Row) -> ProviderKind {
     let type_name = row.resource_type();
     if schema::is_custom(type_name) {
         ProviderKind::Custom
-    } else if row.own(STACK).is_some() {
+    } else if row.stack().is_some() {
         ProviderKind::SingleResourceStack
     } else if services::is_only_way(type_name) {
         ProviderKind::Service

@@ -2,7 +2,6 @@
 
 use serde_json::Value;
 
-use super::custom::ANSWERED;
 use super::single_resource_stack;
 use crate::error::{Code, Error, Result, nearest};
 use crate::name::{Account, Region};
@@ -10,7 +9,7 @@ use crate::resource_types::{ToolId, UNLOCATED_APPSYNC, facts};
 use crate::schema::{self, ADDED_LATER, names_of_attributes};
 use crate::secrets::placeholders::{self, SecretNotes, SecretPlaceholders};
 use crate::services::deletes;
-use crate::state::{Record, Row, RowView, STACK};
+use crate::state::{Record, Row};
 use crate::template::Resources;
 use crate::value::{GeneratedSecret, MASK, Node, Piece, Reason, Secret, Text};
 
@@ -42,7 +41,7 @@ pub(super) fn pending(logical_id: &str, attribute: Option<&str>) -> Node {
 
 /// Returns the value of `Ref`. If the resource was not created through Cloud Control, the physical id on record is that value
 /// already, unless the command line tool has another form of it.
-pub(super) fn reference(row: RowView<'_>) -> Node {
+pub(super) fn reference(row: &Row) -> Node {
     let type_name = row.resource_type();
     if schema::is_expanded(type_name) {
         return Node::text(row.physical_id());
@@ -58,13 +57,11 @@ pub(super) fn reference(row: RowView<'_>) -> Node {
         let mut model = if schema::refers_by_property(type_name) { row.model() } else { Value::Null };
         // It counts whether the template sets the property, and not whether it was read as an attribute.
         if let (Some((name, _)), Some(model)) = (facts(type_name).reference_without, model.as_object_mut()) {
-            model.retain(|known, _| {
-                known != name || row.properties().is_some_and(|it| it.get(name).is_some())
-            });
+            model.retain(|known, _| known != name || row.properties().get(name).is_some());
         }
         model
     };
-    if row.text("provisionedBy") != Some("cc-api") {
+    if !row.is_by_cloud_control() {
         let identifier = tool_identifier(row);
         let referred = identifier.map(|identifier| schema::reference(type_name, &identifier, &model()));
         return Node::text(referred.unwrap_or_else(|| row.physical_id().to_owned()));
@@ -75,7 +72,7 @@ pub(super) fn reference(row: RowView<'_>) -> Node {
 /// Returns the value of `Fn::GetAtt`. A value that comes from AWS is plain text (rule S15). If a secret is
 /// masked in it, the secret is read from the resource when it is needed (rule S16). A value that comes from
 /// the template keeps its references to secrets.
-pub(super) fn attribute(logical_id: &str, row: RowView<'_>, name: &str) -> Result<Node> {
+pub(super) fn attribute(logical_id: &str, row: &Row, name: &str) -> Result<Node> {
     if let Some(secret) = single_resource_stack::secret_attribute(row, name) {
         let mut text = Text::default();
         text.push(Piece::Secret(secret));
@@ -86,21 +83,21 @@ pub(super) fn attribute(logical_id: &str, row: RowView<'_>, name: &str) -> Resul
         |model: Option<&'_ Value>| model.and_then(|model| schema::attribute(type_name, model, name)).cloned();
     // A custom resource has only the attributes that its handler returned.
     let custom = schema::is_custom(type_name);
-    let (told, sent) = (of(row.attributes()), of(row.properties().filter(|_| !custom)));
+    let (told, sent) = (of(row.stored_attributes()), of((!custom).then(|| row.properties())));
     match (told, sent) {
         (Some(told), sent) if sent.as_ref() != Some(&told) => {
-            let answered = row.own(ANSWERED).and_then(Value::as_str).unwrap_or_default();
+            let answered = row.own().answered.as_str().unwrap_or_default();
             let identifier = if custom { answered } else { row.identifier() };
             return Ok(seen(&told, type_name, identifier, name));
         }
-        (_, Some(sent)) => return Ok(placeholders::lift_part(&sent, row.own(NOTES))),
+        (_, Some(sent)) => return Ok(placeholders::lift_part(&sent, row.own().texts.as_ref())),
         _ => {}
     }
     if row.is_unfinished() {
         // The resource is still being created, and AWS does not return this attribute yet.
         return Ok(pending(logical_id, Some(name)));
     }
-    let model = if custom { row.attributes().cloned().unwrap_or_default() } else { row.model() };
+    let model = if custom { row.stored_attributes().cloned().unwrap_or_default() } else { row.model() };
     let known: Vec<&str> =
         model.as_object().into_iter().flat_map(|map| map.keys()).map(String::as_str).collect();
     let mut error = Error::new(
@@ -117,15 +114,15 @@ pub(super) fn attribute(logical_id: &str, row: RowView<'_>, name: &str) -> Resul
 
 /// Whether AWS can tell an attribute that a row lacks. The command line tool does not record all of them, and cdkd reads those
 /// that are also properties only when a template asks for them.
-pub(super) fn can_be_read(row: RowView<'_>, name: &str) -> bool {
+pub(super) fn can_be_read(row: &Row, name: &str) -> bool {
     let top = name.split('.').next().unwrap_or_default();
-    let may_be_missing = row.text("provisionedBy") != Some("cc-api") || name == ADDED_LATER;
+    let may_be_missing = !row.is_by_cloud_control() || name == ADDED_LATER;
     let is_listed = |schema: schema::TypeSchema| {
         let is_kept = names_of_attributes(&schema).any(|known| known == top);
         schema.provisionable()
             && (is_kept && may_be_missing || schema.more_attributes.iter().any(|known| known == top))
     };
-    row.own(STACK).is_none()
+    row.stack().is_none()
         && !row.is_unfinished()
         && schema::lookup(row.resource_type()).is_some_and(is_listed)
 }
@@ -167,20 +164,10 @@ fn seen(value: &Value, type_name: &str, identifier: &str, attribute: &str) -> No
     }
 }
 
-/// The field in which a row notes which parts of its properties are secrets, where the texts alone do not say
-/// so ([`placeholders::lift`]).
-const NOTES: &str = "texts";
-
-impl RowView<'_> {
-    /// Returns the properties with their references to secrets.
-    pub fn lifted(self) -> Node {
-        placeholders::lift(self.properties().unwrap_or(&Value::Null), self.own(NOTES))
-    }
-}
-
 impl Row {
+    /// Returns the properties with their references to secrets.
     pub fn lifted(&self) -> Node {
-        self.view().lifted()
+        placeholders::lift(self.properties(), self.own().texts.as_ref())
     }
 
     /// Returns the properties of the last update, whether or not it has failed. The handler of a custom resource is told them as the
@@ -188,7 +175,7 @@ impl Row {
     pub fn last_sent(&self) -> Node {
         let mut node = self.lifted();
         if let Node::Map(properties) = &mut node {
-            for (name, value) in self.view().attempted() {
+            for (name, value) in self.attempted() {
                 if value.is_null() {
                     properties.shift_remove(name);
                 } else {
@@ -208,28 +195,19 @@ impl Row {
 
     /// Sets the notes about the secrets in the properties, or removes them if there are none.
     pub fn set_notes(&mut self, notes: SecretNotes) {
-        if notes.is_empty() {
-            self.unset_own(NOTES);
-        } else {
-            self.set_own(NOTES, Value::Object(notes));
-        }
-    }
-
-    /// Returns properties and attributes as one object. Attributes take precedence.
-    pub fn model(&self) -> Value {
-        self.view().model()
+        self.change_own(|own| own.texts = (!notes.is_empty()).then_some(Value::Object(notes)));
     }
 }
 
 /// Returns the identifier for Cloud Control if the physical id of a row has a form that only the command line tool uses, or is the
 /// compound identifier itself.
-fn tool_identifier(row: RowView<'_>) -> Option<String> {
+fn tool_identifier(row: &Row) -> Option<String> {
     let (type_name, id) = (row.resource_type(), row.physical_id());
     let parts: Vec<&str> = id.split('|').collect();
     match facts(type_name).tool_id {
         Some(ToolId::Whole(identifier)) if parts.len() == 1 => identifier(id),
         Some(ToolId::Parts(count, identifier)) if parts.len() == count => {
-            identifier(&parts, row.properties())
+            identifier(&parts, Some(row.properties()))
         }
         Some(ToolId::Unrelated) => schema::identifier(&schema::lookup(type_name)?, &row.model()),
         _ => {
@@ -256,7 +234,7 @@ pub fn located(identifier: &str, (account, region): (&Account, &Region)) -> Stri
 /// Cloud Control, its row has the physical id of CloudFormation or of the command line tool, which may differ from the identifier.
 /// Rows before version 7 do not say how it was created.
 pub fn identifiers(row: &Row) -> Vec<(String, String)> {
-    let properties = row.view().properties().unwrap_or(&Value::Null);
+    let properties = row.properties();
     let current = |(type_name, identifier): (String, String)| {
         let identifier = schema::identifier_after_update(&type_name, identifier, properties);
         (type_name, identifier)
@@ -265,8 +243,8 @@ pub fn identifiers(row: &Row) -> Vec<(String, String)> {
 }
 
 fn identifiers_on_record(row: &Row) -> Vec<(String, String)> {
-    if row.own("parts").is_none()
-        && let Some(parts) = schema::expand(row.resource_type(), &row.properties())
+    if !row.lists_parts()
+        && let Some(parts) = schema::expand(row.resource_type(), row.properties())
     {
         return parts
             .into_iter()
@@ -276,33 +254,31 @@ fn identifiers_on_record(row: &Row) -> Vec<(String, String)> {
     if schema::is_expanded(row.resource_type()) {
         return row.cloud_control_resources();
     }
-    let stack = row.own(STACK).and_then(Value::as_str);
+    let stack = row.stack();
     if stack.is_some() || single_resource_stack::is_made_by_cloudformation(row.resource_type()) {
         let known = match stack {
-            Some(_) if single_resource_stack::handle(row.resource_type(), &row.properties()).is_some() => {
-                None
-            }
+            Some(_) if single_resource_stack::handle(row.resource_type(), row.properties()).is_some() => None,
             Some(stack) => Some(vec![stack.to_owned()]),
             // The command line tool has made it.
-            None => deletes::identifiers(row.resource_type(), row.physical_id(), &row.properties()),
+            None => deletes::identifiers(row.resource_type(), row.physical_id(), row.properties()),
         };
         let type_name = || row.resource_type().to_owned();
         return known.into_iter().flatten().map(|identifier| (type_name(), identifier)).collect();
     }
     let model = row.model();
     if model.get("Id").is_none()
-        && let Some(rule) = deletes::rule(row.resource_type(), row.physical_id(), &row.properties())
+        && let Some(rule) = deletes::rule(row.resource_type(), row.physical_id(), row.properties())
     {
         return vec![(row.resource_type().to_owned(), rule)];
     }
     if let Some(arn) = unrecorded_arn(row, &model) {
         return vec![(row.resource_type().to_owned(), arn)];
     }
-    if row.text("provisionedBy") != Some("cc-api")
+    if !row.is_by_cloud_control()
         && !facts(row.resource_type()).physical_id_is_identifier
         && let Some(schema) = schema::lookup(row.resource_type())
     {
-        let identifier = tool_identifier(row.view())
+        let identifier = tool_identifier(row)
             .or_else(|| schema::identifier(&schema, &row.model()))
             .or_else(|| schema::identifier_with(&schema, row.physical_id(), &row.model()));
         if let Some(identifier) = identifier {
@@ -323,9 +299,9 @@ mod tests {
         row.set_properties(json!({"PathPart": "items"}));
         let Value::Object(attributes) = json!({"ResourceId": "res"}) else { return };
         row.set_attributes(attributes);
-        assert_eq!(reference(row.view()), Node::text("res"));
-        assert_eq!(attribute("R", row.view(), "PathPart").unwrap(), Node::text("items"));
-        let error = attribute("R", row.view(), "PathPrt").unwrap_err();
+        assert_eq!(reference(&row), Node::text("res"));
+        assert_eq!(attribute("R", &row, "PathPart").unwrap(), Node::text("items"));
+        let error = attribute("R", &row, "PathPrt").unwrap_err();
         assert_eq!(error.hint_text(), Some("did you mean `PathPart`?"));
     }
 
@@ -340,8 +316,8 @@ mod tests {
                 "physicalId": "thing", "resourceType": "Custom::Thing", "properties": {"Password": "no attribute"},
                 "attributes": {"Password": "***", "a.b": "c"},
             }));
-            thing.set_own(ANSWERED, json!(answered));
-            attribute("T", thing.view(), "Password").unwrap()
+            thing.change_own(|own| own.answered.set(Some(answered.to_owned())));
+            attribute("T", &thing, "Password").unwrap()
         };
         let node = of("call-1");
         let [secret] = node.secrets()[..] else { panic!("one secret") };
@@ -359,7 +335,7 @@ mod tests {
             "physicalId": "pool|client", "resourceType": "AWS::Cognito::UserPoolClient", "properties": {"ClientName": "n"},
             "attributes": {"ClientSecret": "***", "ClientId": "client", "Nested": {"List": ["a", "x ***"]}},
         }));
-        let of = |name: &str| attribute("C", client.view(), name).unwrap();
+        let of = |name: &str| attribute("C", &client, name).unwrap();
         assert_eq!(of("ClientId").secrets().len(), 0);
         for (name, path, stored) in [
             ("ClientSecret", "ClientSecret", json!("***")),
@@ -380,18 +356,18 @@ mod tests {
             "physicalId": "p", "resourceType": "AWS::SSM::Parameter", "properties": {"Value": TOKEN, "Description": "d"},
             "attributes": {"Echo": TOKEN},
         }));
-        assert_eq!(attribute("P", parameter.view(), "Value").unwrap().secrets().len(), 1);
-        assert_eq!(attribute("P", parameter.view(), "Echo").unwrap(), Node::text(TOKEN));
+        assert_eq!(attribute("P", &parameter, "Value").unwrap().secrets().len(), 1);
+        assert_eq!(attribute("P", &parameter, "Echo").unwrap(), Node::text(TOKEN));
 
         // A text that only looks like a dynamic reference gets a note.
         let mut row = parameter.clone();
         let node = Node::Map([("Value".to_owned(), Node::text(TOKEN))].into_iter().collect());
         let (marked, placeholders) = SecretPlaceholders::of(&node).unwrap();
         row.set_marked(&marked, &placeholders);
-        assert_eq!((row.properties(), row.lifted()), (json!({ "Value": TOKEN }), node));
-        assert_eq!(attribute("P", row.view(), "Value").unwrap(), Node::text(TOKEN));
+        assert_eq!((row.properties(), row.lifted()), (&json!({ "Value": TOKEN }), node));
+        assert_eq!(attribute("P", &row, "Value").unwrap(), Node::text(TOKEN));
         row.set_marked(&json!({"Value": "plain"}), &SecretPlaceholders::default());
-        assert_eq!(row.own(NOTES), None);
+        assert_eq!(row.own().texts, None);
     }
 
     #[test]
@@ -448,10 +424,10 @@ mod tests {
                 let mut row = Row::new(type_name, id);
                 row.set_properties(properties.clone());
                 if let Some(by) = by {
-                    row.set_text("provisionedBy", by);
+                    row.set_provisioned_by(serde_json::from_value(json!(by)).unwrap());
                 }
                 assert_eq!(identifiers(&row), [(type_name.to_owned(), identifier.to_owned())]);
-                assert_eq!(reference(row.view()), Node::text(referred), "{type_name}");
+                assert_eq!(reference(&row), Node::text(referred), "{type_name}");
             }
         }
     }
@@ -487,6 +463,6 @@ mod tests {
             "physicalId": "res", "resourceType": "AWS::ApiGateway::Resource", "provisionedBy": "sdk", "properties": {},
         }))
         .unwrap();
-        assert_eq!(reference(row.view()), Node::text("res"));
+        assert_eq!(reference(&row), Node::text("res"));
     }
 }

@@ -24,7 +24,7 @@ use crate::name::{Account, RecordKey};
 use crate::resource_types::facts;
 use crate::services::deletes::is_rule;
 use crate::state::tree::{NESTED, key_of};
-use crate::state::{Deploy, Import, OutputRead, Record, Row, STACK};
+use crate::state::{Deploy, Import, OutputRead, Record, Row};
 use crate::template::cloudformation_only::{TRANSFORM, WAIT_CONDITION};
 use crate::{json, schema, services};
 
@@ -234,7 +234,7 @@ fn way(key: &RecordKey, logical_id: &str, row: &Row) -> Result<Way> {
     let moved = |identifier, stack: String| {
         Ok(Way::Move(MovedResource { resource: import(identifier), definition: definition(row), stack }))
     };
-    let stack = row.own(STACK).and_then(Value::as_str);
+    let stack = row.stack();
     if row.is_unfinished() {
         return refused(
             format!("`{logical_id}` of {key} is not complete, because a deploy was interrupted"),
@@ -251,7 +251,7 @@ fn way(key: &RecordKey, logical_id: &str, row: &Row) -> Result<Way> {
         );
     }
     if is_made_by_cloudformation(type_name) || row.properties().get(TRANSFORM).is_some() {
-        if is_only_a_note(type_name, row.physical_id(), &row.properties()) {
+        if is_only_a_note(type_name, row.physical_id(), row.properties()) {
             return Ok(Way::Anew);
         }
         return refused(
@@ -299,18 +299,18 @@ fn hand_back(
     let (mut resources, mut imported, mut anew) = (Map::new(), Vec::new(), Vec::new());
     let (mut moved, mut unused, mut policies) = (IndexMap::new(), Vec::new(), Vec::new());
     for (logical_id, row) in record.rows() {
-        match way(key, logical_id, &row)? {
+        match way(key, logical_id, row)? {
             Way::Import(mut resource) => {
                 for value in resource.identifier.values_mut() {
                     *value = located(value, (account, &key.region));
                 }
-                resources.insert(logical_id.to_owned(), definition(&row));
+                resources.insert(logical_id.to_owned(), definition(row));
                 imported.push(resource);
             }
             Way::Move(resource) => drop(moved.insert(logical_id.to_owned(), resource)),
             Way::Anew => {
-                policies.extend(inline_policies(&row));
-                unused.extend(row.own(STACK).and_then(Value::as_str).map(str::to_owned));
+                policies.extend(inline_policies(row));
+                unused.extend(row.stack().map(str::to_owned));
                 anew.push((logical_id.to_owned(), row.resource_type().to_owned()));
             }
         }
@@ -535,9 +535,9 @@ mod tests {
         group.set_properties(
             json!({"MinSize": 1, "UpdatePolicy": {}, "StackName": "cdkd-resource-Web-Group"}),
         );
-        group.set_own(STACK, json!("cdkd-resource-Web-Group"));
+        group.set_stack("cdkd-resource-Web-Group");
         let mut handle = Row::new("AWS::CloudFormation::WaitConditionHandle", "https://signals");
-        handle.set_own(STACK, json!("cdkd-resource-Web-Handle"));
+        handle.set_stack("cdkd-resource-Web-Handle");
         let mut nested = Row::new(NESTED, "arn:aws:cloudformation:eu-west-1:1:stack/Web-Child/1");
         nested.set_properties(json!({
             "Parameters": {"Size": "2"}, "Tags": [{"Key": "a", "Value": "b"}], "TemplateURL": "https://old",

@@ -46,7 +46,7 @@ pub(super) fn widened(plan: &Plan) -> Vec<Value> {
 }
 
 fn of_step(step: &Step) -> Vec<Value> {
-    let before = step.before.as_ref().map(crate::state::Row::properties).unwrap_or_default();
+    let before = step.before.as_ref().map(|row| row.properties().clone()).unwrap_or_default();
     let nothing = Value::Null;
     // The right goes with the resource, and its policy no longer denies anything.
     let after = if step.operation == Operation::Delete { &nothing } else { &step.desired };

@@ -11,8 +11,8 @@ use crate::name::StackName;
 use crate::resource_types::facts;
 use crate::schema::{self, TypeSchema, patched};
 use crate::services::{self, deletes};
+use crate::state::Row;
 use crate::state::tree::{NESTED, parts};
-use crate::state::{Row, RowView, STACK};
 use crate::template::cloudformation_only::{
     self, APPLICATION, ATTRIBUTES, STACK_NAME, TRANSFORM, WAIT_CONDITION,
 };
@@ -35,9 +35,9 @@ pub fn is_needed(type_name: &str, properties: &Value) -> bool {
 pub fn provisioner(
     by_type: Provisioner,
     (type_name, properties): (&str, &Value),
-    row: Option<RowView<'_>>,
+    row: Option<&Row>,
 ) -> Provisioner {
-    let has_stack = row.is_some_and(|row| row.own(STACK).is_some());
+    let has_stack = row.is_some_and(|row| row.stack().is_some());
     if has_stack || is_needed(type_name, properties) { Provisioner::SingleResourceStack } else { by_type }
 }
 
@@ -125,10 +125,10 @@ pub fn is_only_a_note(type_name: &str, physical_id: &str, properties: &Value) ->
 }
 
 /// Returns how the resource of a row changes. What another tool has made gets a single-resource stack only by a replacement.
-pub fn change_of_row(change: RequiredChange, row: RowView<'_>) -> RequiredChange {
-    let properties = row.properties().unwrap_or(&Value::Null);
+pub fn change_of_row(change: RequiredChange, row: &Row) -> RequiredChange {
+    let properties = row.properties();
     let is_replaced =
-        row.own(STACK).is_none() && is_only_a_note(row.resource_type(), row.physical_id(), properties);
+        row.stack().is_none() && is_only_a_note(row.resource_type(), row.physical_id(), properties);
     match change {
         RequiredChange::Update { changed } if is_replaced => RequiredChange::Replace { because: changed },
         other => other,
@@ -142,7 +142,7 @@ pub fn change_of_row(change: RequiredChange, row: RowView<'_>) -> RequiredChange
 /// Returns `UnsupportedResourceType`.
 pub fn check_row(row: &Row, operation: super::Operation, desired: &Value) -> Result<()> {
     let type_name = row.resource_type();
-    let stack = row.own(STACK).and_then(Value::as_str);
+    let stack = row.stack();
     // Instances would send their signals to a stack that does not exist.
     let is_known = known_name(type_name, desired).is_none_or(|known| stack == Some(known));
     if !is_needed(type_name, desired) || stack.is_some() && is_known {
@@ -162,7 +162,7 @@ pub fn check_row(row: &Row, operation: super::Operation, desired: &Value) -> Res
     let (verb, hint) = match operation {
         super::Operation::Update => ("change", "change it with the tool that has made it"),
         super::Operation::Delete
-            if deletes::identifiers(type_name, row.physical_id(), &row.properties()).is_none() =>
+            if deletes::identifiers(type_name, row.physical_id(), row.properties()).is_none() =>
         {
             ("delete", "let cdkd forget it with `cdkdctl release --resource`, and delete it yourself")
         }
@@ -187,18 +187,16 @@ pub fn name(stack: &StackName, logical_id: &str, mark: &str) -> String {
     format!("{PREFIX}{}-{}-{mark}", part(stack.as_str()), part(parts(logical_id).1))
 }
 
-/// The field of a moved row with the logical id that the resource has in its single-resource stack.
-const ID_IN_STACK: &str = "idInStack";
-
 /// Returns the logical id of a resource in its single-resource stack. CloudFormation would replace it under another one.
 fn id_in_stack<'a>(logical_id: &'a str, row: &'a Row) -> &'a str {
-    row.own(ID_IN_STACK).and_then(Value::as_str).unwrap_or(parts(logical_id).1)
+    row.own().id_in_stack.as_str().unwrap_or(parts(logical_id).1)
 }
 
 /// Lets a row that is about to leave a logical id keep that id in its single-resource stack.
 pub fn keep_id_in_stack(logical_id: &str, row: &mut Row) {
-    if row.own(STACK).is_some() {
-        row.set_own(ID_IN_STACK, json!(id_in_stack(logical_id, row)));
+    if row.stack().is_some() {
+        let id = id_in_stack(logical_id, row).to_owned();
+        row.change_own(|own| own.id_in_stack.set(Some(id)));
     }
 }
 
@@ -235,11 +233,11 @@ pub fn template(
     let mut template = json!({
         "Description": format!(
             "cdkd changes and deletes this stack together with {stack}, to which `{logical_id}` belongs. {}",
-            made_by(row.own("token").and_then(Value::as_str).unwrap_or_default())
+            made_by(row.token().unwrap_or_default())
         ),
     });
     let mut resource = json!({ "Type": schema.type_name, "Properties": properties });
-    if let Some(policy) = row.policy("updateReplacePolicy") {
+    if let Some(policy) = row.update_replace_policy() {
         resource["UpdateReplacePolicy"] = json!(policy);
     }
     if cloudformation_only::is_needed(&schema.type_name, properties)
@@ -275,7 +273,7 @@ pub fn template_of_import(logical_id: &str, row: &Row) -> Value {
 /// Returns a resource as a template for an import has it.
 pub fn imported_resource(row: &Row) -> Value {
     let type_name = row.resource_type();
-    let properties = without_attributes(type_name, row.properties());
+    let properties = without_attributes(type_name, row.properties().clone());
     json!({ "Type": type_name, "DeletionPolicy": "Retain", "Properties": properties })
 }
 
@@ -376,9 +374,9 @@ fn is_secret(type_name: &str, attribute: &str) -> bool {
 }
 
 /// Returns an attribute of a resource in a single-resource stack that is a secret. The record has a dynamic reference to it.
-pub fn secret_attribute(row: RowView<'_>, attribute: &str) -> Option<Secret> {
-    row.own(STACK).filter(|_| is_secret(row.resource_type(), attribute))?;
-    Some(Secret::own(row.attributes()?.get(attribute)?.as_str()?))
+pub fn secret_attribute(row: &Row, attribute: &str) -> Option<Secret> {
+    row.stack().filter(|_| is_secret(row.resource_type(), attribute))?;
+    Some(Secret::own(row.stored_attributes()?.get(attribute)?.as_str()?))
 }
 
 /// Reads the outputs of the stack. Returns the attributes, and under [`REFERENCE`] what `Ref` returns.
@@ -400,6 +398,7 @@ pub fn read_outputs(schema: &TypeSchema, outputs: &Map<String, Value>) -> Map<St
 mod tests {
     use super::*;
     use crate::schema::lookup;
+    use crate::template::DeletionPolicy;
     use crate::template::Template;
 
     #[test]
@@ -430,8 +429,8 @@ mod tests {
         let stack: StackName = "Shop".parse().unwrap();
         assert_eq!(name(&stack, "Nested~Db", "0a1b"), "cdkd-resource-Shop-Db-0a1b");
         let mut row = Row::new("AWS::DocDB::DBCluster", "");
-        row.set_own("token", json!("0a1b"));
-        row.set_policy("updateReplacePolicy", Some("Snapshot"));
+        row.set_token("0a1b");
+        row.set_update_replace_policy(Some(DeletionPolicy::Snapshot));
         let properties = json!({"MasterUsername": "{{resolve:secretsmanager:s}}"});
         let template = template(&schema, &stack, ("Nested~Db", &row), &properties);
         assert_eq!(
@@ -564,10 +563,10 @@ mod tests {
         assert_eq!(template["Outputs"]["SecretAccessKey"], json!({"Value": {"Ref": "KeySecretAccessKey"}}));
         let outputs = json!({"Reference": "AKIA1", "SecretAccessKey": "arn:aws:secretsmanager:s"});
         row.set_attributes(read_outputs(&schema, outputs.as_object().unwrap()));
-        assert_eq!(secret_attribute(row.view(), "SecretAccessKey"), None, "another tool has made it");
-        row.set_own(STACK, json!("cdkd-resource-Shop-Key-1"));
+        assert_eq!(secret_attribute(&row, "SecretAccessKey"), None, "another tool has made it");
+        row.set_stack("cdkd-resource-Shop-Key-1");
         let secret = Secret::own("{{resolve:secretsmanager:arn:aws:secretsmanager:s}}");
-        assert_eq!(secret_attribute(row.view(), "SecretAccessKey"), Some(secret));
+        assert_eq!(secret_attribute(&row, "SecretAccessKey"), Some(secret));
     }
 
     #[test]
@@ -581,9 +580,9 @@ mod tests {
         ] {
             let mut row = Row::new(type_name, "r");
             if let Some(stack) = stack {
-                row.set_own(STACK, json!(stack));
+                row.set_stack(stack);
             }
-            let change = change_of_row(change(), row.view());
+            let change = change_of_row(change(), &row);
             assert_eq!(matches!(change, RequiredChange::Replace { .. }), is_replaced, "{type_name}");
         }
     }

@@ -1,6 +1,6 @@
 //! Tells whether a [snapshot](crate::resource_types::Snapshot), such as a version of a function, still shows its sources (rule P36).
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::identity::names;
 use super::{Operation, Step};
@@ -9,9 +9,6 @@ use crate::resource_types::{Snapshot, snapshot};
 use crate::schema::same;
 use crate::state::{Record, Row};
 
-/// The field of a snapshot's row with the digest of what it has captured. Without it, nothing would tell that a run has changed a
-/// source and has ended before it made the next snapshot.
-const SOURCE_DIGEST: &str = "sourceDigest";
 /// Stands in the place of the digest if the snapshot has also captured something that the clean-up deletes.
 const WITH_LEFTOVERS: &str = "withLeftovers";
 /// The length of the hash that CDK appends to the logical id of a snapshot.
@@ -35,11 +32,11 @@ pub fn tracks_sources(logical_id: &str, type_name: &str) -> bool {
 
 /// Whether a snapshot says what it has captured. One that cdkd has adopted, or that an earlier release has made, does not.
 pub fn knows_sources(row: &Row) -> bool {
-    row.own(SOURCE_DIGEST).is_some()
+    !row.own().source_digest.is_absent()
 }
 
 pub fn has_leftovers(row: &Row) -> bool {
-    row.own(SOURCE_DIGEST).is_some_and(|it| it == WITH_LEFTOVERS)
+    row.own().source_digest.as_str() == Some(WITH_LEFTOVERS)
 }
 
 /// A snapshot, with the resources on which its template makes it depend.
@@ -53,25 +50,22 @@ impl<'c> Capture<'c> {
     /// Returns `None` for a row whose sources are not known.
     pub fn of(row: &Row, needs: &'c [String]) -> Option<Self> {
         let facts = snapshot(row.resource_type()).filter(|it| !it.sources.is_empty())?;
-        Some(Self { facts, properties: row.properties(), needs })
+        Some(Self { facts, properties: row.properties().clone(), needs })
     }
 
     /// Whether a row is a part of what is captured, as a method is of its API.
     fn is_part(&self, row: &Row) -> bool {
-        let has_parent =
-            |name: &str| row.view().properties().is_some_and(|it| it[name] == self.properties[name]);
+        let has_parent = |name: &str| row.properties()[name] == self.properties[name];
         self.facts.sources.contains(&row.resource_type()) && self.facts.parent.is_some_and(has_parent)
     }
 
-    fn sources<'r>(&self, record: &'r Record) -> Vec<(&'r str, Row)> {
-        let candidates = record
-            .ids()
-            .filter(|id| record.view(id).is_some_and(|it| self.facts.sources.contains(&it.resource_type())));
-        let is_source = |(id, row): &(&str, Row)| {
+    fn sources<'r>(&self, record: &'r Record) -> Vec<(&'r str, &'r Row)> {
+        let candidates = record.rows().filter(|(_, row)| self.facts.sources.contains(&row.resource_type()));
+        let is_source = |(id, row): &(&str, &Row)| {
             names(&self.properties, row.physical_id())
                 || self.needs.iter().any(|need| need == id) && self.is_part(row)
         };
-        candidates.filter_map(|id| Some((id, record.row(id)?))).filter(is_source).collect()
+        candidates.filter(is_source).collect()
     }
 
     /// Returns those of the properties of a source that are captured.
@@ -85,27 +79,30 @@ impl<'c> Capture<'c> {
         properties
     }
 
-    fn digest(&self, record: &Record) -> Option<Value> {
-        let mut texts: Vec<String> =
-            self.sources(record).iter().map(|(_, row)| self.captured(row.properties()).to_string()).collect();
+    fn digest(&self, record: &Record) -> Option<String> {
+        let mut texts: Vec<String> = self
+            .sources(record)
+            .iter()
+            .map(|(_, row)| self.captured(row.properties().clone()).to_string())
+            .collect();
         texts.sort();
-        (!texts.is_empty()).then(|| json!(Digest::of(texts.concat().as_bytes())))
+        (!texts.is_empty()).then(|| Digest::of(texts.concat().as_bytes()).to_string())
     }
 
     /// Returns what the row of a snapshot says that is made now. `is_wanted` says whether the templates have a resource.
-    fn state(&self, record: &Record, is_wanted: &dyn Fn(&str) -> bool) -> Option<Value> {
+    fn state(&self, record: &Record, is_wanted: &dyn Fn(&str) -> bool) -> Option<String> {
         let has_leftovers = self.facts.parent.is_some()
-            && (record.rows().any(|(id, row)| self.is_part(&row) && !is_wanted(id))
+            && (record.rows().any(|(id, row)| self.is_part(row) && !is_wanted(id))
                 || record
                     .pending_deletes()
                     .iter()
-                    .any(|it| self.is_part(&it.row) && it.row.view().destination().is_none()));
-        if has_leftovers { Some(json!(WITH_LEFTOVERS)) } else { self.digest(record) }
+                    .any(|it| self.is_part(&it.row) && it.row.destination().is_none()));
+        if has_leftovers { Some(WITH_LEFTOVERS.to_owned()) } else { self.digest(record) }
     }
 
     /// Notes in a row that its snapshot shows the sources as they are now.
     pub fn note(&self, row: &mut Row, record: &Record, is_wanted: &dyn Fn(&str) -> bool) {
-        row.set_or_unset(SOURCE_DIGEST, self.state(record, is_wanted));
+        row.change_own(|own| own.source_digest.set(self.state(record, is_wanted)));
     }
 
     /// Whether a new snapshot would differ from that of a row, after the steps that have changed the sources.
@@ -123,7 +120,7 @@ impl<'c> Capture<'c> {
                 .for_each(|(id, row)| before.put_row(id, row));
             self.digest(&before)
         };
-        row.own(SOURCE_DIGEST).cloned().or_else(before_steps) != self.state(record, is_wanted)
+        row.own().source_digest.get().cloned().or_else(before_steps) != self.state(record, is_wanted)
     }
 
     /// Says whether the snapshot of a row shows its sources after some steps. `record` is the one from which these were planned.
@@ -139,8 +136,9 @@ impl<'c> Capture<'c> {
         };
         let mut freshness = Freshness::Current;
         for step in steps.iter().filter(is_source) {
-            let is_same =
-                |old: &Row| same(&self.captured(old.properties()), &self.captured(step.desired.clone()));
+            let is_same = |old: &Row| {
+                same(&self.captured(old.properties().clone()), &self.captured(step.desired.clone()))
+            };
             match step.operation {
                 Operation::Note => {}
                 Operation::Check | Operation::Update if step.before.as_ref().is_some_and(is_same) => {
@@ -152,7 +150,7 @@ impl<'c> Capture<'c> {
             }
         }
         let has_changed =
-            row.own(SOURCE_DIGEST).is_some_and(|known| Some(known) != self.digest(record).as_ref());
+            row.own().source_digest.get().is_some_and(|known| Some(known) != self.digest(record).as_ref());
         Some(if has_changed { Freshness::Outdated((*first).to_owned()) } else { freshness })
     }
 }

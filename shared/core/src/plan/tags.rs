@@ -81,8 +81,8 @@ pub fn keep_tags_of_others(
         return Ok(());
     };
     let (before, mut wanted) = (row.properties(), json!({ top: patch[position]["value"] }));
-    let attempted: Value = row.view().attempted().map(|(name, value)| (name, value.clone())).collect();
-    let own: Vec<_> = [&before, &attempted, &wanted]
+    let attempted: Value = row.attempted().map(|(name, value)| (name, value.clone())).collect();
+    let own: Vec<_> = [before, &attempted, &wanted]
         .into_iter()
         .filter_map(|it| place.first(it))
         .flat_map(entries)
@@ -94,7 +94,7 @@ pub fn keep_tags_of_others(
             && (key.starts_with("cdkd:") || key.starts_with("aws:") || !is_reverted(record, row, top))
     });
     if live[top] == MASK || others.iter().any(|(_, tag)| tag.to_string().contains(MASK)) {
-        if wanted[top] == before[top] && !row.view().may_deviate() {
+        if wanted[top] == before[top] && !row.may_deviate() {
             patch.remove(position);
             return Ok(());
         }

@@ -9,9 +9,8 @@ use crate::assets::testing;
 use crate::error::{Code, Result};
 use crate::run::resolve::PlanDocument;
 use crate::secrets::placeholders;
-use crate::state::STACK;
-use crate::state::{PendingDelete, Record};
-use crate::template::{self, ParameterSources, PseudoParameters, Template};
+use crate::state::{PendingDelete, ProvisionedBy, Record};
+use crate::template::{self, DeletionPolicy, ParameterSources, PseudoParameters, Template};
 
 struct Case {
     template: Value,
@@ -30,7 +29,7 @@ fn row(type_name: &str, id: &str, properties: Value, attributes: &Value) -> Row 
     let mut row = Row::new(type_name, id);
     row.set_properties(properties);
     row.set_attributes(attributes.as_object().cloned().unwrap_or_default());
-    row.set_text("provisionedBy", "cc-api");
+    row.set_provisioned_by(ProvisionedBy::CloudControl);
     row
 }
 
@@ -332,12 +331,12 @@ fn a_replacement_shows_what_happens_to_the_old_resource() {
             resource["UpdateReplacePolicy"] = json!(given);
         }
         let mut old = queue("q", json!({"FifoQueue": false}));
-        old.set_policy("updateReplacePolicy", recorded);
+        old.set_update_replace_policy(recorded.and_then(DeletionPolicy::parse));
         let plan =
             Case::new(json!({"Resources": {"Queue": resource}})).on_record("Queue", old).plan().unwrap();
         let step = &plan.applies[0];
         assert_eq!(
-            (step.operation, step.policy.as_deref()),
+            (step.operation, step.policy.map(DeletionPolicy::name)),
             (Operation::Replace, Some(expected)),
             "{given:?}"
         );
@@ -349,7 +348,7 @@ fn what_is_gone_from_the_template_goes_dependents_first_by_its_policy() {
     let mut topic = row("AWS::SNS::Topic", "t", json!({}), &json!({}));
     topic.set_dependencies(&["Queue".into()]);
     let mut kept = queue("k", json!({}));
-    kept.set_policy("deletionPolicy", Some("Retain"));
+    kept.set_deletion_policy(Some(DeletionPolicy::Retain));
     let case = Case::new(json!({"Resources": {}}))
         .on_record("Queue", queue("q", json!({})))
         .on_record("Kept", kept)
@@ -558,7 +557,7 @@ fn cloudformation_may_replace_what_has_a_stack_of_its_own() {
         Case::new(template(days)).on_record("Db", db.clone()).on_record("Topic", topic.clone()).plan()
     };
     assert!(of(&db, 7).unwrap_err().message().contains("another tool"));
-    db.set_own(STACK, json!("cdkd-resource-Web-Db-1"));
+    db.set_stack("cdkd-resource-Web-Db-1");
     let plan = of(&db, 7).unwrap();
     let operations: Vec<Operation> = plan.applies.iter().map(|step| step.operation).collect();
     assert_eq!(operations, [Operation::Update, Operation::Check]);
@@ -763,7 +762,7 @@ fn p14_cloudformation_reads_the_password_of_a_domain_but_no_secret_in_user_data(
 fn p12_only_the_deploy_that_creates_a_resource_may_delete_what_is_retained_otherwise() {
     let row = |policy: &str, is_unfinished: bool| {
         let mut row = queue("q", json!({}));
-        row.set_policy("deletionPolicy", Some(policy));
+        row.set_deletion_policy(DeletionPolicy::parse(policy));
         if is_unfinished {
             row.set_unfinished();
         }
@@ -782,7 +781,7 @@ fn p12_only_the_deploy_that_creates_a_resource_may_delete_what_is_retained_other
     let topic = json!({"Resources": {"Store": {"Type": "AWS::SNS::Topic", "UpdateReplacePolicy": "Delete"}}});
     let plan = Case::new(topic).on_record("Store", row("Retain", false)).plan().unwrap();
     assert_eq!(
-        (plan.applies[0].operation, plan.applies[0].policy.as_deref()),
+        (plan.applies[0].operation, plan.applies[0].policy.map(DeletionPolicy::name)),
         (Operation::Replace, Some("Retain"))
     );
 }
@@ -812,7 +811,8 @@ fn p12_a_retained_resource_is_not_deleted_to_make_room_for_its_replacement() {
         (None, Some("Retain"), ASSOCIATION, false),
         (None, None, "AWS::SQS::Queue", false),
     ] {
-        old.set_policy("updateReplacePolicy", on_record);
+        old.set_update_replace_policy(on_record.and_then(DeletionPolicy::parse));
+        let given = given.and_then(DeletionPolicy::parse);
         assert_eq!(super::is_deleted_first(given, &old, new_type), expected, "{given:?} {on_record:?}");
     }
     let queue = queue("q", json!({}));
@@ -823,7 +823,7 @@ fn p12_a_retained_resource_is_not_deleted_to_make_room_for_its_replacement() {
 fn attributes_that_are_not_on_record_are_read_before_anything_changes() {
     let mut queue = queue("q", json!({}));
     queue.set_attributes(Map::new());
-    queue.set_text("provisionedBy", "sdk");
+    queue.set_provisioned_by(ProvisionedBy::Sdk);
     let topic = |display_name: &str| {
         row("AWS::SNS::Topic", "arn:t", json!({"DisplayName": display_name}), &json!({}))
     };

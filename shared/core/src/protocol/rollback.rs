@@ -15,6 +15,7 @@ use crate::state::{PendingDelete, Record, Row};
 
 /// A step of a rollback.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "a rollback has only one for each changed resource")]
 pub enum Undo {
     /// The run created the resource. It is deleted, unless its deletion policy keeps it.
     Delete { logical_id: String, row: Row },
@@ -64,19 +65,19 @@ pub fn undo(before: &Record, now: &Record, resources: &[String]) -> Vec<Undo> {
 
 /// Whether the run may have changed a resource in AWS.
 pub fn has_changed(before: &Row, now: &Row) -> bool {
-    let is_new = |name: &str| before.view().changed_by_hand().all(|known| known != name);
+    let is_new = |name: &str| before.changed_by_hand().all(|known| known != name);
     before.properties() != now.properties()
         || before.rank() != now.rank()
         || has_failed(before, now)
         || is_expanded(now.resource_type()) && things("", before) != things("", now)
-        || now.view().is_incomplete() && before != now
-        || now.view().changed_by_hand().any(is_new)
+        || now.is_incomplete() && before != now
+        || now.changed_by_hand().any(is_new)
 }
 
 /// Whether the last update of a resource in this run has failed.
 fn has_failed(before: &Row, now: &Row) -> bool {
-    let call = now.view().failed_call();
-    call.is_some() && call != before.view().failed_call()
+    let call = now.failed_call();
+    call.is_some() && call != before.failed_call()
 }
 
 /// Returns for each step the ones for which it waits. `dependents` returns what depends on a resource.

@@ -11,8 +11,9 @@ use crate::resource_types::facts;
 use crate::schema;
 use crate::secrets::placeholders;
 use crate::services::{self, Next, Operation, Task, deletes};
+use crate::state::Row;
 use crate::state::tree::NESTED;
-use crate::state::{Row, STACK};
+use crate::template::DeletionPolicy;
 use crate::value::Node;
 
 /// What decides about providers beside the resource itself.
@@ -44,7 +45,7 @@ impl Routing {
         }
         let (row, stored) =
             (row.filter(|_| operation != Operation::Create), body.stored().unwrap_or_default());
-        let is_hidden = || row.is_some_and(|row| facts(type_name).hidden_scope(&row.properties()).is_some());
+        let is_hidden = || row.is_some_and(|row| facts(type_name).hidden_scope(row.properties()).is_some());
         if operation == Operation::Delete && (stored[WITH_OPTIONS].is_object() || is_hidden()) {
             return ProviderKind::Service;
         }
@@ -52,7 +53,7 @@ impl Routing {
         let removes_unknown = row.is_none()
             && stored.as_array().is_some_and(|patch| patch.iter().any(|it| it["op"] == "remove"));
         let States { before, desired } = States::new(operation, stored, row);
-        if row.is_some_and(|row| row.own(STACK).is_some())
+        if row.is_some_and(|row| row.stack().is_some())
             || single_resource_stack::is_needed(type_name, &desired)
         {
             return ProviderKind::SingleResourceStack;
@@ -61,7 +62,7 @@ impl Routing {
             return ProviderKind::Service;
         }
         // The code of the services gets no secrets.
-        let needs_model = |row: &Row| !row.lifted().secrets().is_empty() || row.view().may_deviate();
+        let needs_model = |row: &Row| !row.lifted().secrets().is_empty() || row.may_deviate();
         let task =
             Task { operation, before: &before, ..reading(self.place(), (type_name, identifier), &desired) };
         let is_direct = self.service_calls
@@ -89,15 +90,15 @@ impl Routing {
             plan::Operation::Create | plan::Operation::Replace => (Operation::Create, step.desired.clone()),
             plan::Operation::Update | plan::Operation::Check => {
                 let schema = schema::lookup(&step.type_name).unwrap_or_default();
-                (Operation::Update, plan::patch(&schema, &row?.properties(), &step.desired).into())
+                (Operation::Update, plan::patch(&schema, row?.properties(), &step.desired).into())
             }
             plan::Operation::Delete => {
-                (Operation::Delete, delete_options(row?, step.policy.as_deref() == Some("Snapshot")))
+                (Operation::Delete, delete_options(row?, step.policy == Some(DeletionPolicy::Snapshot)))
             }
             plan::Operation::Adopt | plan::Operation::Note | plan::Operation::Retain => return None,
         };
         let properties =
-            if operation == Operation::Delete { row?.properties() } else { step.desired.clone() };
+            if operation == Operation::Delete { row?.properties().clone() } else { step.desired.clone() };
         if let Some(parts) = schema::expand(&step.type_name, &properties) {
             let (type_name, body) =
                 parts.first().map(|part| (part.type_name, placeholders::lift(&part.desired, None)))?;
@@ -156,11 +157,11 @@ impl Routing {
 /// Returns the body of a delete. It is null unless only the service can delete the resource as it has to be.
 pub(crate) fn delete_options(row: &Row, takes_snapshot: bool) -> Value {
     let (type_name, properties) = (row.resource_type(), row.properties());
-    let options = deletes::options(type_name, &properties, takes_snapshot);
+    let options = deletes::options(type_name, properties, takes_snapshot);
     let lacks_id =
-        row.model().get("Id").is_none() && deletes::rule(type_name, row.physical_id(), &properties).is_some();
+        row.model().get("Id").is_none() && deletes::rule(type_name, row.physical_id(), properties).is_some();
     let is_special = options.is_object() || lacks_id || is_made_by_cloudformation(type_name);
-    if takes_snapshot || is_special && row.own(STACK).is_none() {
+    if takes_snapshot || is_special && row.stack().is_none() {
         json!({ WITH_SNAPSHOT: takes_snapshot, WITH_OPTIONS: options.as_object().cloned().unwrap_or_default() })
     } else {
         Value::Null
@@ -185,7 +186,7 @@ impl States {
         let before = row.filter(|_| operation != Operation::Create).map(Row::model).unwrap_or_default();
         let desired = match operation {
             Operation::Create => body,
-            Operation::Update => services::patched(&row.map(Row::properties).unwrap_or_default(), &body),
+            Operation::Update => services::patched(row.map_or(&Value::Null, Row::properties), &body),
             Operation::Delete => Value::Null,
         };
         Self { before, desired }
@@ -215,7 +216,7 @@ pub fn reading<'a>(
 /// Whether the resource that a call creates or changes is in a single-resource stack.
 fn is_in_single_resource_stack(type_name: &str, then: &[Change]) -> bool {
     then.iter().any(|change| match change {
-        Change::Put { row, .. } => row.own(STACK).is_some() || is_needed(type_name, &row.properties()),
+        Change::Put { row, .. } => row.stack().is_some() || is_needed(type_name, row.properties()),
         _ => false,
     })
 }

@@ -194,7 +194,7 @@ impl RemovedResources {
 
     /// Collects all resources of a record, for a destroy.
     pub fn all(record: &Record) -> Self {
-        let rows: Vec<_> = record.rows().map(|(id, row)| (id.to_owned(), row)).collect();
+        let rows: Vec<_> = record.rows().map(|(id, row)| (id.to_owned(), row.clone())).collect();
         let ids = rows.iter().map(|(id, _)| id.clone()).collect();
         let pending = record.pending_deletes().into_iter().map(|pending| (pending.logical_id, pending.row));
         Self::new(record, ids, rows.into_iter().chain(pending).collect())
@@ -370,6 +370,7 @@ mod tests {
     use super::*;
     use crate::plan::{Operation, Phase, Provisioner, Recorded, Step};
     use crate::state::PendingDelete;
+    use crate::template::DeletionPolicy;
     use crate::template::{self, NoImports, ParameterSources, PseudoParameters, Scope, Template};
     use serde_json::json;
 
@@ -630,7 +631,7 @@ mod tests {
             json!({"Arn": "arn:aws:sqs:r:a:jobs", "State": "ACTIVE"}).as_object().cloned().unwrap(),
         );
         let mut retained = queue.clone();
-        retained.set_policy("updateReplacePolicy", Some("Retain"));
+        retained.set_update_replace_policy(Some(DeletionPolicy::Retain));
         let topic = Row::new("AWS::SNS::Topic", "arn:aws:sns:r:a:jobs");
         let exported = |value: &str, row: &Row| {
             let mut before = record("P", json!({"outputs": {"X": value}, "exportNames": ["X"]}));
@@ -649,7 +650,7 @@ mod tests {
             (
                 "v",
                 &template,
-                Step { policy: Some("Retain".into()), ..step(Operation::Replace, "Queue", &queue) },
+                Step { policy: Some(DeletionPolicy::Retain), ..step(Operation::Replace, "Queue", &queue) },
                 None,
             ),
             // The policy of the new template counts, not the one on record.

@@ -20,8 +20,8 @@ impl Remaining {
         for (id, row) in
             record.rows().filter(|(id, it)| !is_removed(id) && !schema::is_custom(it.resource_type()))
         {
-            let arn = row.view().attributes().and_then(|attributes| attributes["Arn"].as_str());
-            let own = [row.physical_id()].into_iter().chain(arn).filter(|text| !is_given_to(&row, text));
+            let arn = row.stored_attributes().and_then(|attributes| attributes["Arn"].as_str());
+            let own = [row.physical_id()].into_iter().chain(arn).filter(|text| !is_given_to(row, text));
             ids.extend(own.map(|text| (id.to_owned(), text.to_owned())));
         }
         Self(ids)
@@ -41,7 +41,7 @@ impl Remaining {
             // Such a resource has a name of its own, even if another one is called the same.
             found.retain(|text| text == row.physical_id() || !is_given_to(row, text));
         } else {
-            let is_of_parent = |text: &str| row.view().dependencies().any(|id| owners(text).contains(&id));
+            let is_of_parent = |text: &str| row.dependency_ids().any(|id| owners(text).contains(&id));
             found.retain(|text| !is_given_to(row, text) && !is_of_parent(text));
         }
         let is_distinctive = |text: &&str| {
@@ -60,7 +60,7 @@ impl Remaining {
 
 /// Whether a resource has a text from a property that refers to something else, and not from one that names the resource itself.
 fn is_given_to(row: &Row, text: &str) -> bool {
-    let properties = row.view().properties().and_then(Value::as_object).into_iter().flatten();
+    let properties = row.properties().as_object().into_iter().flatten();
     let mut with_text = properties.filter(|(_, value)| has_text(value, text)).peekable();
     with_text.peek().is_some() && with_text.all(|(property, _)| !is_own_name(row.resource_type(), property))
 }

@@ -289,7 +289,8 @@ mod tests {
     }
 
     fn check_writers(path: &str, text: &str) {
-        const SETTERS: [(&str, &str); 6] = [
+        const SETTERS: [(&str, &str); 7] = [
+            ("::list_mut", "references/imports.rs"),
             ("set_raw_reads", "references/imports.rs"),
             ("set_export_names", "references/export_state.rs"),
             ("set_published", "references/export_state.rs"),
@@ -309,9 +310,9 @@ mod tests {
         if !path.contains("/state/") {
             return;
         }
-        for field in ["imports", "outputReads", "cfnImports", "withdrawing", "superseded", "claims"] {
-            for verb in ["set", "set_list", "unset", "insert", "entry", "get_mut", "shift_remove"] {
-                let form = format!("{verb}(\"{field}\"");
+        for field in ["imports", "output_reads", "cfn_imports", "withdrawing", "superseded", "claims"] {
+            for verb in [".set", ".change", ".get_mut", " = "] {
+                let form = format!(".{field}{verb}");
                 assert!(!text.contains(&form), "{path} writes `{field}` by `{form}`");
             }
         }

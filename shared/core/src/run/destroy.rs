@@ -49,7 +49,7 @@ pub fn unfinished_move(
     let is_held = |id: &&str| {
         record.row(id).is_some_and(|row| {
             there.has_departure_of(&row)
-                && !(is_destroyed_too && row.view().arrival().is_some_and(|it| it.published))
+                && !(is_destroyed_too && row.arrival().is_some_and(|it| it.published))
         })
     };
     record.arrivals().find(is_held).map(|id| {

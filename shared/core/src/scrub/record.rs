@@ -1,7 +1,7 @@
 //! Replaces the plaintexts in the record of a stack.
 //!
-//! This works on the document and not on a [`Record`](crate::state::Record), because old tools have written fields that
-//! cdkd does not know, and everything but the plaintexts has to stay as it is.
+//! This works on the document and not on a [`Record`](crate::state::Record), because plaintexts may also be in fields
+//! that cdkd does not know, and everything else has to stay as it is.
 
 use std::collections::BTreeSet;
 
@@ -64,7 +64,7 @@ pub fn generated_secrets(record: &Map<String, Value>) -> Vec<(Secret, Zeroizing<
         let attributes = value["resourceType"].as_str().map(schema::minted_secrets).unwrap_or_default();
         // Only few types have such secrets, and a row is a copy.
         let Some(row) = (!attributes.is_empty()).then(|| Row::from_value(value)).flatten() else { continue };
-        let identifier = row.view().identifier();
+        let identifier = row.identifier();
         if let Some(plain) =
             SecretIdentifier::parse(row.resource_type(), identifier).and_then(SecretIdentifier::credential)
         {
@@ -302,7 +302,7 @@ impl Work<'_> {
                 && let Some(mut noted) = Row::from_value(&Value::Object(row.clone()))
             {
                 noted.set_notes(notes);
-                row = noted.into_fields();
+                row.extend(noted.to_value().get("metadata").map(|it| ("metadata".to_owned(), it.clone())));
             }
         }
         let attempted = row.get_mut("metadata").and_then(|own| own.pointer_mut("/cdkd/attempted/properties"));

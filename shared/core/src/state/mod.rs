@@ -1,14 +1,20 @@
 //! The stored documents of a stack: its record, with the migration of older versions, and its lock.
 
+mod field;
 pub mod lock;
+mod metadata;
 mod moves;
 mod record;
 mod references;
+#[cfg(test)]
+mod round_trip;
 mod row;
 pub mod stack_records;
 pub mod tree;
 
+pub use field::Object;
+pub use metadata::Remnant;
 pub use moves::{Arrival, Place};
 pub use record::{CURRENT_VERSION, Deploy, PendingDelete, Record};
 pub use references::{CfnImport, Entry, Import, OutputRead, ProxySettings, RetiredExports};
-pub use row::{Row, RowView, STACK, is_same};
+pub use row::{ProvisionedBy, Row, is_same};

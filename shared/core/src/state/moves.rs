@@ -3,17 +3,11 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
-use super::{PendingDelete, Record, Row, RowView};
+use super::field::Field;
+use super::{PendingDelete, Record, Row};
 use crate::name::StackName;
-
-/// The field of a pending delete that stands for a resource which leaves for another stack.
-const DEPARTURE: &str = "departure";
-/// The field of a moved row until a deploy of its stack has succeeded.
-const ARRIVAL: &str = "arrival";
-/// The field with the last other stack to which a resource has belonged.
-const FORMER_STACK: &str = "formerStack";
+use crate::template::DeletionPolicy;
 
 /// A place for a resource within a region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,30 +33,43 @@ pub struct Arrival {
     pub published: bool,
 }
 
-impl RowView<'_> {
-    /// Returns the place for which the resource of a pending delete has left.
-    pub fn destination(self) -> Option<Place> {
-        Place::deserialize(&self.own(DEPARTURE)?["to"]).ok()
-    }
-
-    pub fn arrival(self) -> Option<Arrival> {
-        Arrival::deserialize(self.own(ARRIVAL)?).ok()
-    }
-
-    pub fn former_stack(self) -> Option<StackName> {
-        self.own(FORMER_STACK)?.as_str()?.parse().ok()
-    }
+/// What a pending delete says of a resource that leaves for another stack.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Departure {
+    to: Place,
+    /// The policy that the resource has in its new place.
+    #[serde(default)]
+    deletion_policy: Field<DeletionPolicy>,
 }
 
 impl Row {
+    /// Returns the place for which the resource of a pending delete has left.
+    pub fn destination(&self) -> Option<Place> {
+        Some(self.own().departure.get()?.to.clone())
+    }
+
+    pub fn arrival(&self) -> Option<Arrival> {
+        self.own().arrival.cloned()
+    }
+
+    pub fn former_stack(&self) -> Option<StackName> {
+        self.own().former_stack.get().cloned()
+    }
+
+    fn set_arrival(&mut self, arrival: Option<Arrival>) {
+        self.change_own(|own| own.arrival.set(arrival.map(Into::into)));
+    }
+
     /// Returns the row that stays behind as a pending delete. Its policy retains the resource, so that a release which knows no
     /// moves does not delete it either.
     #[must_use]
     pub fn departed(mut self, to: &Place) -> Self {
         self.restore_policy();
-        self.set_own(DEPARTURE, json!({ "to": to, "deletionPolicy": self.policy("deletionPolicy") }));
-        self.unset_own(ARRIVAL);
-        self.set_policy("deletionPolicy", Some("Retain"));
+        let departure = Departure { to: to.clone(), deletion_policy: self.deletion_policy.clone() };
+        self.change_own(|own| own.departure.set(Some(departure.into())));
+        self.set_arrival(None);
+        self.set_deletion_policy(Some(DeletionPolicy::Retain));
         self
     }
 
@@ -70,41 +77,40 @@ impl Row {
     #[must_use]
     pub fn arrived(mut self, from: &Place, to: &Place) -> Self {
         // After several renames without a deploy, the deployed template still has the first name.
-        let first = self.view().arrival().map(|it| it.from).filter(|first| first != to);
-        self.set_own(
-            ARRIVAL,
-            json!(Arrival { from: first.unwrap_or_else(|| from.clone()), published: false }),
-        );
+        let first = self.arrival().map(|it| it.from).filter(|first| first != to);
+        self.set_arrival(Some(Arrival { from: first.unwrap_or_else(|| from.clone()), published: false }));
         self.restore_policy();
         self.cancel_departure();
         if from.stack != to.stack {
-            self.set_own(FORMER_STACK, Value::from(from.stack.as_str()));
+            self.change_own(|own| own.former_stack.set(Some(from.stack.clone())));
         }
         self
     }
 
     /// Gives a row that has departed its own policy again.
     fn restore_policy(&mut self) {
-        if let Some(departure) = self.own(DEPARTURE).cloned() {
-            self.set_policy("deletionPolicy", departure["deletionPolicy"].as_str());
+        if let Some(Departure { deletion_policy: policy, .. }) = self.own().departure.cloned() {
+            // `null` says that the row had none.
+            self.deletion_policy =
+                if policy.get().is_some() || policy.is_unreadable() { policy } else { Field::Absent };
         }
     }
 
     pub fn cancel_departure(&mut self) {
-        self.unset_own(DEPARTURE);
+        self.change_own(|own| own.departure.set(None));
     }
 }
 
 impl Record {
     /// Returns the resources that have left for other stacks, each with its destination.
     pub fn departures(&self) -> Vec<(PendingDelete, Place)> {
-        let with_place = |pending: PendingDelete| pending.row.view().destination().map(|to| (pending, to));
+        let with_place = |pending: PendingDelete| pending.row.destination().map(|to| (pending, to));
         self.pending_deletes().into_iter().filter_map(with_place).collect()
     }
 
     /// Returns the ids of the rows that were moved here by a deploy that has not succeeded yet.
     pub fn arrivals(&self) -> impl Iterator<Item = &str> {
-        self.ids().filter(|id| self.view(id).is_some_and(|row| row.own(ARRIVAL).is_some()))
+        self.rows().filter(|(_, row)| !row.own().arrival.is_absent()).map(|(id, _)| id)
     }
 
     pub fn has_unfinished_moves(&self) -> bool {
@@ -118,10 +124,8 @@ impl Record {
 
     /// Whether the resource of a row belongs to this stack, also if it is about to be deleted.
     pub fn owns(&self, row: &Row) -> bool {
-        let waiting = self.pending_deletes().into_iter().map(|pending| pending.row);
-        let mut all =
-            self.rows().map(|(_, own)| own).chain(waiting.filter(|own| own.own(DEPARTURE).is_none()));
-        all.any(|own| own.has_same_id(row))
+        let staying = self.pending_rows().map(|(_, own)| own).filter(|own| own.own().departure.is_absent());
+        self.rows().map(|(_, own)| own).chain(staying).any(|own| own.has_same_id(row))
     }
 
     /// Notes that the stack has published its outputs after its moves.
@@ -137,7 +141,7 @@ impl Record {
     fn change_arrivals(&mut self, change: fn(Arrival) -> Option<Arrival>) {
         for id in self.arrivals().map(str::to_owned).collect::<Vec<_>>() {
             let Some(mut row) = self.row(&id) else { continue };
-            row.set_or_unset(ARRIVAL, row.view().arrival().and_then(change).map(|arrival| json!(arrival)));
+            row.set_arrival(row.arrival().and_then(change));
             self.put_row(&id, row);
         }
     }

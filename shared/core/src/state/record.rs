@@ -1,13 +1,16 @@
 //! This module reads and writes the record of a stack, `state.json`, which says what is deployed. It has the
 //! form that the cdkd command line tool uses (`docs/state-documents.md`).
 //!
-//! A [`Record`] is the document as it was read, with typed methods. It keeps unknown fields in their place,
-//! so that other tools can work on the same stacks. Numbers are written back as they were read.
+//! A [`Record`] keeps the fields that it does not know, so that other tools can work on the same stacks. It is written back with
+//! the content that was read; only the order of fields may differ ([`super::field`]).
 
+use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::row::{Row, RowView};
+use super::field::{Field, List, Object, Verbatim, convert, or_default};
+use super::references::{CfnImport, Import, OutputRead, ProxySettings, RetiredExports};
+use super::row::Row;
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, Region, RoleArn};
 use crate::schema;
@@ -21,9 +24,62 @@ pub const CURRENT_VERSION: u64 = 9;
 const NEWEST_KNOWN_VERSION: u64 = 16;
 
 /// The record of a stack.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Record {
-    document: Map<String, Value>,
+    version: u64,
+    #[serde(default, skip_serializing_if = "Field::is_absent")]
+    stack_name: Field<String>,
+    #[serde(default, skip_serializing_if = "Field::is_absent")]
+    region: Field<String>,
+    #[serde(default, deserialize_with = "Field::strict", skip_serializing_if = "Field::is_absent")]
+    pub(super) resources: Field<IndexMap<String, Row>>,
+    #[serde(default, deserialize_with = "Field::strict", skip_serializing_if = "Field::is_absent")]
+    pub(super) outputs: Field<Object>,
+    #[serde(default, skip_serializing_if = "Field::is_absent")]
+    pub(super) output_texts: Field<Object>,
+    #[serde(default, deserialize_with = "Field::strict", skip_serializing_if = "Field::is_absent")]
+    pub(super) imports: List<Verbatim<Import>>,
+    #[serde(default, skip_serializing_if = "Field::is_absent")]
+    pub(super) parent_stack: Field<String>,
+    #[serde(default, skip_serializing_if = "Field::is_absent")]
+    pub(super) parent_logical_id: Field<String>,
+    #[serde(default, skip_serializing_if = "Field::is_absent")]
+    pub(super) parent_region: Field<String>,
+    #[serde(default, deserialize_with = "Field::strict", skip_serializing_if = "Field::is_absent")]
+    pub(super) output_reads: List<Verbatim<OutputRead>>,
+    #[serde(default, deserialize_with = "Field::strict", skip_serializing_if = "Field::is_absent")]
+    pub(super) cfn_imports: List<Verbatim<CfnImport>>,
+    #[serde(default, deserialize_with = "Field::strict", skip_serializing_if = "Field::is_absent")]
+    pub(super) export_names: List<String>,
+    #[serde(default, deserialize_with = "Field::strict", skip_serializing_if = "Field::is_absent")]
+    pub(super) withdrawing: Field<Object>,
+    #[serde(default, skip_serializing_if = "Field::is_absent")]
+    pub(super) superseded: Field<Object>,
+    #[serde(default, deserialize_with = "Field::strict", skip_serializing_if = "Field::is_absent")]
+    pub(super) claims: List<String>,
+    #[serde(default, skip_serializing_if = "Field::is_absent")]
+    pub(super) retired: Field<Verbatim<RetiredExports>>,
+    #[serde(default, skip_serializing_if = "Field::is_absent")]
+    pub(super) proxy_stack: Field<Verbatim<ProxySettings>>,
+    #[serde(default, deserialize_with = "Field::strict", skip_serializing_if = "Field::is_absent")]
+    pending_deletes: List<StoredDelete>,
+    #[serde(default, skip_serializing_if = "Field::is_absent")]
+    deploy: Field<Verbatim<Deploy>>,
+    #[serde(flatten)]
+    unknown: Object,
+    /// The command line tool writes this field last.
+    #[serde(default, skip_serializing_if = "Field::is_absent")]
+    last_modified: Field<i64>,
+}
+
+/// A [`PendingDelete`] as a record has it. Plans and journals have the row in a field of its own.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct StoredDelete {
+    logical_id: String,
+    #[serde(flatten)]
+    row: Row,
 }
 
 /// A physical resource that a replacement left behind, or that AWS refused to delete. A later clean-up
@@ -36,43 +92,73 @@ pub struct PendingDelete {
 }
 
 /// What cdkd remembers of a stack between deploys (the field `deploy`).
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub struct Deploy {
     /// The `AWS::StackId`, which the first `begin` creates (rule T11).
     pub stack_id: String,
     /// Whether a deploy has ever succeeded. Until then, a run that is rolled back to nothing leaves no
     /// record.
+    #[serde(default, deserialize_with = "or_default")]
     pub deployed: bool,
     /// The parameter values of the last deploy, in stored form.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Map::is_empty")]
     pub parameters: Map<String, Value>,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Map::is_empty")]
     pub tags: Map<String, Value>,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "std::ops::Not::not")]
     pub termination_protection: bool,
     /// The role with which the resources were changed last, if it is not that of cdkd (rule U9).
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Option::is_none")]
     pub role: Option<RoleArn>,
     /// For each export that the last successful deploy imported, the
     /// [`digest`](crate::references::extract::digest) of the value that the stack was built on.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Map::is_empty")]
     pub built_on: Map<String, Value>,
     /// Whether changes made by hand were accepted since the last successful deploy, so that the next one undoes them.
+    #[serde(rename = "acceptedChanges")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "std::ops::Not::not")]
     pub has_accepted_changes: bool,
     /// The generated names of resources that were deleted by hand, by logical id and type. The next deploy gives them again.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Map::is_empty")]
     pub former_names: Map<String, Value>,
     /// Whether the resources have moved to other stacks, so that the record is deleted once it is empty.
+    #[serde(rename = "dissolving")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "std::ops::Not::not")]
     pub is_dissolving: bool,
+    /// The fields of later releases.
+    #[serde(flatten)]
+    pub unknown: Object,
 }
 
 impl Record {
     /// Creates the record of a stack that was never deployed.
     pub fn new(key: &RecordKey) -> Self {
-        let document = json!({
-            "version": CURRENT_VERSION,
-            "stackName": key.stack.as_str(),
-            "region": key.region.as_str(),
-            "resources": {},
-            "outputs": {},
-        });
-        let Value::Object(document) = document else { return Self { document: Map::new() } };
-        Self { document }
+        Self {
+            version: CURRENT_VERSION,
+            stack_name: Field::Known(key.stack.to_string()),
+            region: Field::Known(key.region.to_string()),
+            resources: Field::Known(IndexMap::new()),
+            outputs: Field::Known(Object::default()),
+            output_texts: Field::Absent,
+            imports: Field::Absent,
+            parent_stack: Field::Absent,
+            parent_logical_id: Field::Absent,
+            parent_region: Field::Absent,
+            output_reads: Field::Absent,
+            cfn_imports: Field::Absent,
+            export_names: Field::Absent,
+            withdrawing: Field::Absent,
+            superseded: Field::Absent,
+            claims: Field::Absent,
+            retired: Field::Absent,
+            proxy_stack: Field::Absent,
+            pending_deletes: Field::Absent,
+            deploy: Field::Absent,
+            unknown: Object::default(),
+            last_modified: Field::Absent,
+        }
     }
 
     /// Reads a record.
@@ -94,6 +180,13 @@ impl Record {
     }
 
     fn parse_up_to(newest: u64, body: &[u8], key: &RecordKey) -> Result<Self> {
+        if let Ok(record) = serde_json::from_slice::<Self>(body)
+            && (1..=newest).contains(&record.version)
+            && !record.deploy.is_unreadable()
+        {
+            return Ok(record);
+        }
+        // The rest finds out what is wrong. The version comes first, because a newer record may have another form.
         let invalid = |what: String| {
             Error::new(Code::InvalidState, format!("the record of {key} {what}"))
                 .hint("restore an earlier version of the object from the state bucket, which is versioned")
@@ -150,7 +243,8 @@ impl Record {
                 }
             }
         }
-        Ok(Self { document })
+        // A field that occurs twice has its last value in `document`.
+        convert(&Value::Object(document)).ok_or_else(|| invalid("does not have the documented form".into()))
     }
 
     /// Returns a record with only the rows of one that a newer tool has written, if they still have the known form. It tells what
@@ -164,16 +258,16 @@ impl Record {
 
     /// Returns the document as it is stored: JSON that is indented by two spaces.
     pub fn to_bytes(&self) -> Vec<u8> {
-        serde_json::to_vec_pretty(&self.document).unwrap_or_default()
+        serde_json::to_vec_pretty(self).unwrap_or_default()
     }
 
-    pub fn version(&self) -> u64 {
-        self.document.get("version").and_then(Value::as_u64).unwrap_or(CURRENT_VERSION)
+    pub const fn version(&self) -> u64 {
+        self.version
     }
 
     /// Returns the region that the document names. A record of version 1 may name none.
     pub fn region(&self) -> Option<Region> {
-        self.document.get("region").and_then(Value::as_str).and_then(|region| region.parse().ok())
+        self.region.as_str()?.parse().ok()
     }
 
     /// Raises the version to the current one. Returns the old version if it was lower.
@@ -182,7 +276,7 @@ impl Record {
         if from == CURRENT_VERSION {
             return None;
         }
-        self.set("version", json!(CURRENT_VERSION));
+        self.version = CURRENT_VERSION;
         self.locate(key);
         Some(from)
     }
@@ -190,70 +284,58 @@ impl Record {
     /// Adds the region to a record of version 1 that does not name it. Its key did not contain the region
     /// either.
     pub fn locate(&mut self, key: &RecordKey) {
-        if self.document.get("region").is_none_or(Value::is_null) {
-            self.insert_after("stackName", "region", json!(key.region.as_str()));
+        if self.region.get().is_none() {
+            self.region.set(Some(key.region.to_string()));
         }
     }
 
     /// Returns the rows in the order of the record.
-    pub fn rows(&self) -> impl Iterator<Item = (&str, Row)> {
-        self.document.get("resources").and_then(Value::as_object).into_iter().flatten().filter_map(
-            |(logical_id, row)| {
-                row.as_object().map(|fields| (logical_id.as_str(), Row { fields: fields.clone() }))
-            },
-        )
+    pub fn rows(&self) -> impl Iterator<Item = (&str, &Row)> {
+        self.resources.get().into_iter().flatten().map(|(logical_id, row)| (logical_id.as_str(), row))
     }
 
     /// Returns the logical ids of the rows in the order of the record.
     pub fn ids(&self) -> impl Iterator<Item = &str> {
-        let rows = self.document.get("resources").and_then(Value::as_object).into_iter().flatten();
-        rows.filter(|(_, row)| row.is_object()).map(|(logical_id, _)| logical_id.as_str())
+        self.rows().map(|(logical_id, _)| logical_id)
     }
 
     /// Returns how many resources are on record.
     pub fn len(&self) -> usize {
-        self.document.get("resources").and_then(Value::as_object).map_or(0, Map::len)
+        self.resources.get().map_or(0, IndexMap::len)
     }
 
     /// Whether the record has neither rows nor pending deletes.
     pub fn is_empty(&self) -> bool {
-        self.len() == 0 && self.pending_deletes().is_empty()
+        self.len() == 0 && self.pending_rows().next().is_none()
     }
 
     pub fn row(&self, logical_id: &str) -> Option<Row> {
-        let fields = self.document.get("resources")?.get(logical_id)?.as_object()?;
-        Some(Row { fields: fields.clone() })
+        self.view(logical_id).cloned()
     }
 
     /// Returns a row without copying it.
-    pub fn view(&self, logical_id: &str) -> Option<RowView<'_>> {
-        self.document.get("resources")?.get(logical_id)?.as_object().map(RowView)
+    pub fn view(&self, logical_id: &str) -> Option<&Row> {
+        self.resources.get()?.get(logical_id)
     }
 
     /// Replaces the row in its place, or adds it at the end.
     pub fn put_row(&mut self, logical_id: &str, row: Row) {
-        if let Value::Object(resources) = self.document.entry("resources").or_insert_with(|| json!({})) {
-            resources.insert(logical_id.to_owned(), Value::Object(row.fields));
-        }
+        self.resources.change(|rows| drop(rows.insert(logical_id.to_owned(), row)));
     }
 
     pub fn remove_row(&mut self, logical_id: &str) -> Option<Row> {
-        let resources = self.document.get_mut("resources")?.as_object_mut()?;
-        match resources.shift_remove(logical_id)? {
-            Value::Object(fields) => Some(Row { fields }),
-            _ => None,
-        }
+        self.resources.get_mut()?.shift_remove(logical_id)
     }
 
     /// Returns the outputs in stored form, under their names and, if exported, also under their export names.
     pub fn outputs(&self) -> Map<String, Value> {
-        self.document.get("outputs").and_then(Value::as_object).cloned().unwrap_or_default()
+        self.outputs.to_map()
     }
 
     /// Returns the outputs in stored form under the names that the template gives them. A record does not say which of its
     /// keys these are. An export is left out if its name cannot be that of an output, or if an output has the same value.
     pub fn outputs_of_template(&self) -> Map<String, Value> {
-        let (all, exports) = (self.outputs(), self.list("exportNames"));
+        let (all, exports) = (self.outputs(), self.export_names());
         let is_export = |name: &str| exports.iter().any(|export| export == name);
         let is_output = |name: &str, value: &Value| {
             !is_export(name)
@@ -268,185 +350,99 @@ impl Record {
 
     /// Sets the outputs and the list of those keys that are exports.
     pub fn set_outputs(&mut self, outputs: Map<String, Value>, exports: &[String]) {
-        self.set("outputs", Value::Object(outputs));
-        self.set_list("exportNames", exports.iter().map(|name| json!(name)).collect());
+        self.outputs.set(Some(Object(outputs)));
+        self.export_names.set_items(exports.iter().cloned());
     }
 
     pub fn pending_deletes(&self) -> Vec<PendingDelete> {
-        self.list("pendingDeletes")
-            .iter()
-            .filter_map(|entry| {
-                let mut fields = entry.as_object()?.clone();
-                let logical_id = fields.shift_remove("logicalId")?.as_str()?.to_owned();
-                Some(PendingDelete { logical_id, row: Row { fields } })
-            })
+        self.pending_rows()
+            .map(|(id, row)| PendingDelete { logical_id: id.to_owned(), row: row.clone() })
             .collect()
+    }
+
+    /// Returns the logical ids and rows of the pending deletes without copying them.
+    pub fn pending_rows(&self) -> impl Iterator<Item = (&str, &Row)> {
+        self.pending_deletes.items().map(|pending| (pending.logical_id.as_str(), &pending.row))
     }
 
     /// Adds a physical resource that is to be deleted later, unless it is listed already.
     pub fn add_pending_delete(&mut self, pending: &PendingDelete) {
-        let mut list = self.pending_deletes();
-        if !list.iter().any(|known| known.is_same_resource(pending)) {
-            list.push(pending.clone());
+        if !self.pending_deletes.items().any(|known| known.is(pending)) {
+            self.pending_deletes.change(|list| list.push(Field::Known(pending.into())));
         }
-        self.set_pending_deletes(&list);
     }
 
     /// Removes a pending delete, because it is done or the resource is in use again.
     pub fn remove_pending_delete(&mut self, done: &PendingDelete) {
-        let list: Vec<_> =
-            self.pending_deletes().into_iter().filter(|known| !known.is_same_resource(done)).collect();
-        self.set_pending_deletes(&list);
+        let Some(list) = self.pending_deletes.get_mut() else { return };
+        list.retain(|known| known.get().is_some_and(|known| !known.is(done)));
+        if list.is_empty() {
+            self.pending_deletes.set(None);
+        }
     }
 
     pub(super) fn set_pending_deletes(&mut self, list: &[PendingDelete]) {
-        let list = list
-            .iter()
-            .map(|pending| {
-                let mut fields = Map::new();
-                fields.insert("logicalId".into(), json!(pending.logical_id));
-                fields.extend(pending.row.fields.clone());
-                Value::Object(fields)
-            })
-            .collect();
-        self.set_list("pendingDeletes", list);
+        self.pending_deletes.set_items(list.iter().map(StoredDelete::from));
     }
 
     pub fn deploy(&self) -> Option<Deploy> {
-        let deploy = self.document.get("deploy")?.as_object()?;
-        let object = |name: &str| deploy.get(name).and_then(Value::as_object).cloned().unwrap_or_default();
-        let flag = |name: &str| deploy.get(name).and_then(Value::as_bool).unwrap_or(false);
-        Some(Deploy {
-            stack_id: deploy.get("stackId")?.as_str()?.to_owned(),
-            deployed: flag("deployed"),
-            parameters: object("parameters"),
-            tags: object("tags"),
-            termination_protection: flag("terminationProtection"),
-            role: deploy.get("role").and_then(|role| role.as_str()?.parse().ok()),
-            built_on: object("builtOn"),
-            former_names: object("formerNames"),
-            has_accepted_changes: flag("acceptedChanges"),
-            is_dissolving: flag("dissolving"),
-        })
+        self.deploy.cloned()
     }
 
     /// Sets the field `deploy`. Unknown fields in it are kept.
     pub fn set_deploy(&mut self, deploy: &Deploy) {
-        let mut fields = self.document.get("deploy").and_then(Value::as_object).cloned().unwrap_or_default();
-        fields.insert("stackId".into(), json!(deploy.stack_id));
-        fields.insert("deployed".into(), json!(deploy.deployed));
-        for (name, map) in [
-            ("parameters", &deploy.parameters),
-            ("tags", &deploy.tags),
-            ("builtOn", &deploy.built_on),
-            ("formerNames", &deploy.former_names),
-        ] {
-            if map.is_empty() {
-                fields.shift_remove(name);
-            } else {
-                fields.insert(name.into(), Value::Object(map.clone()));
-            }
+        let mut deploy = deploy.clone();
+        if let Some(before) = self.deploy.get() {
+            deploy.unknown.clone_from(&before.unknown);
         }
-        for (name, is_set) in [
-            ("terminationProtection", deploy.termination_protection),
-            ("acceptedChanges", deploy.has_accepted_changes),
-            ("dissolving", deploy.is_dissolving),
-        ] {
-            if is_set {
-                fields.insert(name.into(), json!(true));
-            } else {
-                fields.shift_remove(name);
-            }
-        }
-        match &deploy.role {
-            Some(role) => drop(fields.insert("role".into(), json!(role))),
-            None => drop(fields.shift_remove("role")),
-        }
-        self.set("deploy", Value::Object(fields));
+        self.deploy.set(Some(deploy.into()));
     }
 
     /// Whether a deploy has ever succeeded. This is true for a record without `deploy`, which another tool
     /// wrote.
     pub fn was_deployed(&self) -> bool {
-        self.deploy().is_none_or(|deploy| deploy.deployed)
+        self.deploy.get().is_none_or(|deploy| deploy.deployed)
     }
 
     /// Sets the time of the last write, in milliseconds since 1970.
     pub fn touch(&mut self, now: i64) {
-        self.set("lastModified", json!(now));
+        self.last_modified.set(Some(now));
     }
 
     /// Returns the time of the last write, in milliseconds since 1970.
     pub fn last_modified(&self) -> Option<i64> {
-        self.document.get("lastModified").and_then(Value::as_i64)
+        self.last_modified.get().copied()
     }
 
     /// Whether both records have the same content, apart from the order of keys and the last write (rule E6).
     pub fn says_the_same(&self, other: &Record) -> bool {
-        same(&self.content(), &other.content())
+        // Most records are equal or differ in a row, which shows without making documents of them.
+        let has_row = |(id, row): (&str, &Row)| {
+            other.view(id).is_some_and(|it| it == row || same(&it.to_value(), &row.to_value()))
+        };
+        self == other
+            || self.len() == other.len()
+                && self.rows().all(has_row)
+                && same(&self.content(), &other.content())
     }
 
     /// Returns the document without the time of the last write.
     pub fn content(&self) -> Value {
-        let mut document = self.document.clone();
-        document.shift_remove("lastModified");
-        Value::Object(document)
+        let mut document = json!(self);
+        document.as_object_mut().map(|fields| fields.shift_remove("lastModified"));
+        document
     }
+}
 
-    pub(super) fn field(&self, name: &str) -> Option<&Value> {
-        self.document.get(name)
+impl StoredDelete {
+    fn is(&self, pending: &PendingDelete) -> bool {
+        self.logical_id == pending.logical_id && self.row.is_same_resource(&pending.row)
     }
+}
 
-    pub(super) fn list(&self, field: &str) -> Vec<Value> {
-        let list = self.document.get(field).and_then(Value::as_array).cloned().unwrap_or_default();
-        // A null element is dropped and is no error (rule E20).
-        list.into_iter().filter(|entry| !entry.is_null()).collect()
-    }
-
-    /// Sets a list, or removes the field if the list is empty.
-    pub(super) fn set_list(&mut self, field: &str, list: Vec<Value>) {
-        if list.is_empty() {
-            self.document.shift_remove(field);
-        } else {
-            self.set(field, Value::Array(list));
-        }
-    }
-
-    /// Sets a field in its place. A new field goes before `lastModified`, which the command line tool writes
-    /// last.
-    pub(super) fn set(&mut self, field: &str, value: Value) {
-        if let Some(known) = self.document.get_mut(field) {
-            *known = value;
-            return;
-        }
-        let last = if field == "lastModified" { None } else { self.document.shift_remove("lastModified") };
-        self.document.insert(field.to_owned(), value);
-        if let Some(last) = last {
-            self.document.insert("lastModified".into(), last);
-        }
-    }
-
-    pub(super) fn unset(&mut self, field: &str) {
-        self.document.shift_remove(field);
-    }
-
-    fn insert_after(&mut self, before: &str, field: &str, value: Value) {
-        let mut document = Map::new();
-        let mut value = Some(value);
-        for (key, known) in std::mem::take(&mut self.document) {
-            if key == field {
-                continue;
-            }
-            let here = key == before;
-            document.insert(key, known);
-            if here && let Some(value) = value.take() {
-                document.insert(field.to_owned(), value);
-            }
-        }
-        if let Some(value) = value {
-            document.insert(field.to_owned(), value);
-        }
-        self.document = document;
+impl From<&PendingDelete> for StoredDelete {
+    fn from(pending: &PendingDelete) -> Self {
+        Self { logical_id: pending.logical_id.clone(), row: pending.row.clone() }
     }
 }
 
@@ -517,10 +513,19 @@ mod tests {
   "lastModified": 1796061936107
 }"#;
 
+    fn written(record: &Record) -> Value {
+        serde_json::from_slice(&record.to_bytes()).unwrap()
+    }
+
+    fn fields(record: &Record) -> Vec<String> {
+        written(record).as_object().unwrap().keys().cloned().collect()
+    }
+
     #[test]
-    fn a_record_of_the_command_line_tool_is_kept_to_the_byte() {
+    fn a_record_of_the_command_line_tool_is_kept_whole() {
         let record = Record::parse(TOOL.as_bytes(), &key()).unwrap();
-        assert_eq!(String::from_utf8(record.to_bytes()).unwrap(), TOOL);
+        assert_eq!(written(&record), TOOL.parse::<Value>().unwrap());
+        assert!(String::from_utf8(record.to_bytes()).unwrap().contains("1.10"));
     }
 
     /// A record of each version as the command line tool wrote it.
@@ -538,22 +543,16 @@ mod tests {
     ];
 
     #[test]
-    fn every_version_up_to_nine_is_kept_to_the_byte_and_raised_to_nine() {
+    fn every_version_up_to_nine_is_kept_whole_and_raised_to_nine() {
         let key = RecordKey::parse("Web", "us-east-1").unwrap();
         for (version, body) in (1..=9).zip(FIXTURES) {
             let mut record = Record::parse(body.as_bytes(), &key).unwrap();
             assert_eq!(record.version(), version);
-            assert_eq!(String::from_utf8(record.to_bytes()).unwrap(), body);
+            let mut expected: Value = body.parse().unwrap();
+            assert_eq!(written(&record), expected);
             assert_eq!(record.migrate(&key), (version < 9).then_some(version));
-            let written = String::from_utf8(record.to_bytes()).unwrap();
-            let mut raised = body.replace(&format!("\"version\": {version}"), "\"version\": 9");
-            if version == 1 {
-                raised = raised.replace(
-                    "\"stackName\": \"Web\",",
-                    "\"stackName\": \"Web\",\n  \"region\": \"us-east-1\",",
-                );
-            }
-            assert_eq!(written, raised);
+            (expected["version"], expected["region"]) = (json!(9), json!("us-east-1"));
+            assert_eq!(written(&record), expected);
         }
         let error = Record::parse(FIXTURES[9].as_bytes(), &key).unwrap_err();
         assert_eq!(error.code(), Code::UnsupportedStateVersion);
@@ -598,6 +597,8 @@ mod tests {
             (r#"{"version": "9"}"#, "a `version` that is no number"),
             (r#"{"version": 0}"#, "version 0"),
             (r#"{"version": 9, "resources": []}"#, "`resources` that is no object"),
+            (r#"{"version": 9, "outputs": 1.5}"#, "`outputs` that is no object"),
+            (r#"{"version": 9, "deploy": []}"#, "`deploy` that is no object"),
             (r#"{"version": 9, "imports": {}}"#, "`imports` that is no list"),
             (r#"{"version": 9, "resources": {"A": {"physicalId": 1}}}"#, "`A` without physical id"),
         ];
@@ -615,7 +616,7 @@ mod tests {
                 .unwrap();
         assert_eq!(record.region(), None);
         assert_eq!(record.migrate(&key()), Some(1));
-        let keys: Vec<_> = record.document.keys().cloned().collect();
+        let keys = fields(&record);
         assert_eq!(keys, ["version", "stackName", "region", "resources", "outputs"]);
     }
 
@@ -634,20 +635,20 @@ mod tests {
         let mut record = Record::parse(TOOL.as_bytes(), &key()).unwrap();
         record.set_deploy(&Deploy { stack_id: "arn".into(), deployed: true, ..Deploy::default() });
         record.set_outputs(Map::new(), &[]);
-        let keys: Vec<_> = record.document.keys().cloned().collect();
-        assert_eq!(keys[keys.len() - 2..], ["deploy", "lastModified"]);
+        let keys = fields(&record);
+        assert_eq!(keys[keys.len() - 3..], ["deploy", "unknown", "lastModified"]);
         assert!(!keys.contains(&"exportNames".to_owned()));
         record.set_outputs(Map::new(), &["A".into()]);
-        assert_eq!(record.document["exportNames"], json!(["A"]));
+        assert_eq!(written(&record)["exportNames"], json!(["A"]));
     }
 
     #[test]
     fn e6_reordered_keys_and_a_new_stamp_are_no_change() {
         let record = Record::parse(TOOL.as_bytes(), &key()).unwrap();
-        let mut other = record.clone();
+        let mut sorted = written(&record);
+        sorted.sort_all_objects();
+        let mut other = Record::parse(sorted.to_string().replace("1.10", "1.1").as_bytes(), &key()).unwrap();
         other.touch(5);
-        let first = other.document.shift_remove("version").unwrap();
-        other.document.insert("version".into(), first);
         assert!(record.says_the_same(&other));
         other.set_outputs(Map::new(), &[]);
         assert!(!record.says_the_same(&other));

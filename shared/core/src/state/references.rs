@@ -7,10 +7,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::Record;
+use super::field::{Field, List, Object, Verbatim, convert};
 use crate::error::{Code, Error, Result};
 use crate::secrets::{dynamic_reference, placeholders};
 use crate::value::MASK;
@@ -22,14 +24,22 @@ const SAYS_IMPORTS: u64 = 4;
 const SAYS_EXPORTS: u64 = 9;
 
 /// An entry in one of the lists of what a stack reads from others.
-pub trait Entry: Sized + Clone + Ord {
+pub trait Entry: Clone + Ord + Serialize + DeserializeOwned {
     /// The field of the record that has the list.
     const FIELD: &'static str;
 
-    /// Reads an element of the list. Returns `None` if it does not have the documented form.
-    fn from_value(value: &Value) -> Option<Self>;
+    fn list(record: &Record) -> &List<Verbatim<Self>>;
 
-    fn to_value(&self) -> Value;
+    fn list_mut(record: &mut Record) -> &mut List<Verbatim<Self>>;
+
+    /// Reads an element of the list. Returns `None` if it does not have the documented form.
+    fn from_value(value: &Value) -> Option<Self> {
+        convert(value).filter(|_| value.is_object())
+    }
+
+    fn to_value(&self) -> Value {
+        json!(self)
+    }
 }
 
 /// An export that the stack was built on with `Fn::ImportValue`. The reference is strong: it protects the
@@ -90,59 +100,39 @@ impl ProxySettings {
     }
 }
 
-fn text(value: &Value, field: &str) -> Option<String> {
-    value.get(field)?.as_str().map(str::to_owned)
-}
-
 impl Entry for Import {
     const FIELD: &'static str = "imports";
 
-    fn from_value(value: &Value) -> Option<Self> {
-        Some(Self {
-            export_name: text(value, "exportName")?,
-            source_stack: text(value, "sourceStack")?,
-            source_region: text(value, "sourceRegion")?,
-        })
+    fn list(record: &Record) -> &List<Verbatim<Self>> {
+        &record.imports
     }
 
-    fn to_value(&self) -> Value {
-        json!({
-            "exportName": self.export_name,
-            "sourceStack": self.source_stack,
-            "sourceRegion": self.source_region,
-        })
+    fn list_mut(record: &mut Record) -> &mut List<Verbatim<Self>> {
+        &mut record.imports
     }
 }
 
 impl Entry for OutputRead {
     const FIELD: &'static str = "outputReads";
 
-    fn from_value(value: &Value) -> Option<Self> {
-        Some(Self {
-            source_stack: text(value, "sourceStack")?,
-            source_region: text(value, "sourceRegion")?,
-            output_name: text(value, "outputName")?,
-        })
+    fn list(record: &Record) -> &List<Verbatim<Self>> {
+        &record.output_reads
     }
 
-    fn to_value(&self) -> Value {
-        json!({
-            "sourceStack": self.source_stack,
-            "sourceRegion": self.source_region,
-            "outputName": self.output_name,
-        })
+    fn list_mut(record: &mut Record) -> &mut List<Verbatim<Self>> {
+        &mut record.output_reads
     }
 }
 
 impl Entry for CfnImport {
     const FIELD: &'static str = "cfnImports";
 
-    fn from_value(value: &Value) -> Option<Self> {
-        Some(Self { export_name: text(value, "exportName")?, source_region: text(value, "sourceRegion")? })
+    fn list(record: &Record) -> &List<Verbatim<Self>> {
+        &record.cfn_imports
     }
 
-    fn to_value(&self) -> Value {
-        json!({ "exportName": self.export_name, "sourceRegion": self.source_region })
+    fn list_mut(record: &mut Record) -> &mut List<Verbatim<Self>> {
+        &mut record.cfn_imports
     }
 }
 
@@ -152,147 +142,120 @@ impl Record {
     /// # Errors
     /// Returns `InvalidState` for an element of another form, because nobody can tell what it would protect.
     pub fn reads<E: Entry>(&self) -> Result<Vec<E>> {
-        self.list(E::FIELD)
-            .iter()
-            .map(|entry| {
-                E::from_value(entry).ok_or_else(|| {
-                    let message =
-                        format!("a record has an element of `{}` without the documented fields", E::FIELD);
-                    Error::new(Code::InvalidState, message)
-                })
-            })
-            .collect()
+        if E::list(self).get().into_iter().flatten().any(Field::is_unreadable) {
+            let message = format!("a record has an element of `{}` without the documented fields", E::FIELD);
+            return Err(Error::new(Code::InvalidState, message));
+        }
+        Ok(E::list(self).items().map(|entry| E::clone(entry)).collect())
     }
 
     /// Returns the elements of a list of reads unchanged, so that unknown fields are kept.
     pub(crate) fn raw_reads<E: Entry>(&self) -> Vec<Value> {
-        self.list(E::FIELD)
+        let entries = E::list(self).get().into_iter().flatten();
+        entries.map(|entry| json!(entry)).filter(|entry| !entry.is_null()).collect()
     }
 
     /// Writes a list of reads. Only [`crate::references::imports`] may call this, because it decides which
     /// entries stay.
     pub(crate) fn set_raw_reads<E: Entry>(&mut self, list: Vec<Value>) {
-        self.set_list(E::FIELD, list);
+        let entry = |raw: Value| convert(&raw).map_or_else(|| Field::Other(Box::new(raw)), Field::Known);
+        E::list_mut(self).set((!list.is_empty()).then(|| list.into_iter().map(entry).collect()));
     }
 
     /// Whether the record can say what its stack imports. Records below version 4 cannot (rule E35).
     pub fn says_imports(&self) -> bool {
-        self.version() >= SAYS_IMPORTS || self.field(Import::FIELD).is_some_and(Value::is_array)
+        self.version() >= SAYS_IMPORTS || self.imports.get().is_some()
     }
 
     /// Whether the record says which of its outputs are exports. In the later versions of the command line tool, a missing
     /// list means that they are not known.
     pub fn says_exports(&self) -> bool {
-        let has_list = || self.field("exportNames").is_some_and(Value::is_array);
+        let has_list = || self.export_names.get().is_some();
         self.version() == SAYS_EXPORTS || self.version() > SAYS_EXPORTS && has_list()
     }
 
     /// Returns the keys of `outputs` that are exports.
     pub fn export_names(&self) -> Vec<String> {
-        self.names("exportNames")
+        self.export_names.items().cloned().collect()
     }
 
     /// Only [`crate::references::export_state`] may call this.
     pub(crate) fn set_export_names(&mut self, names: &[String]) {
-        self.set_list("exportNames", names.iter().map(|name| json!(name)).collect());
+        self.export_names.set_items(names.iter().cloned());
     }
 
     /// Sets the outputs. Only [`crate::references::export_state`] may call this.
     pub(crate) fn set_published(&mut self, outputs: Map<String, Value>) {
-        self.set("outputs", Value::Object(outputs));
+        self.outputs.set(Some(Object(outputs)));
     }
 
     /// Returns the exports that a run has begun to take away, with their values. They cannot be imported.
     pub fn withdrawing(&self) -> Map<String, Value> {
-        self.field("withdrawing").and_then(Value::as_object).cloned().unwrap_or_default()
+        self.withdrawing.to_map()
     }
 
     /// Removes the field if there are no exports. Only [`crate::references::export_state`] may call this.
     pub(crate) fn set_withdrawing(&mut self, exports: Map<String, Value>) {
-        if exports.is_empty() {
-            self.unset("withdrawing");
-        } else {
-            self.set("withdrawing", Value::Object(exports));
-        }
+        self.withdrawing.set_map(exports);
     }
 
     /// Returns, by key, the notes about outputs with secrets that their text alone does not show
     /// ([`crate::secrets::placeholders`]).
     pub fn output_texts(&self) -> Map<String, Value> {
-        self.field("outputTexts").and_then(Value::as_object).cloned().unwrap_or_default()
+        self.output_texts.to_map()
     }
 
     /// Removes the field if there are no notes.
     pub(crate) fn set_output_texts(&mut self, texts: Map<String, Value>) {
-        if texts.is_empty() {
-            self.unset("outputTexts");
-        } else {
-            self.set("outputTexts", Value::Object(texts));
-        }
+        self.output_texts.set_map(texts);
     }
 
     /// Returns the earlier values of exports, each as a list, oldest first. Consumers may still hold them, so
     /// what they name is not deleted before a scan. They cannot be imported.
     pub fn superseded(&self) -> Map<String, Value> {
-        self.field("superseded").and_then(Value::as_object).cloned().unwrap_or_default()
+        self.superseded.to_map()
     }
 
     /// Removes the field if there are no values. Only [`crate::references::export_state`] may call this.
     pub(crate) fn set_superseded(&mut self, values: Map<String, Value>) {
-        if values.is_empty() {
-            self.unset("superseded");
-        } else {
-            self.set("superseded", Value::Object(values));
-        }
+        self.superseded.set_map(values);
     }
 
     /// Returns the names that a run of this stack is about to export.
     pub fn claims(&self) -> Vec<String> {
-        self.names("claims")
+        self.claims.items().cloned().collect()
     }
 
     /// Only [`crate::references::export_state`] may call this.
     pub(crate) fn set_claims(&mut self, names: &[String]) {
-        self.set_list("claims", names.iter().map(|name| json!(name)).collect());
+        self.claims.set_items(names.iter().cloned());
     }
 
     /// Returns the exports that stay only for the stacks which import them already. A root also has those of nested stacks.
     pub fn retired(&self) -> RetiredExports {
-        self.field("retired").and_then(|it| RetiredExports::deserialize(it).ok()).unwrap_or_default()
+        self.retired.cloned().unwrap_or_default()
     }
 
     pub(crate) fn set_retired(&mut self, exports: &RetiredExports) {
-        if exports.is_empty() {
-            self.unset("retired");
-        } else {
-            self.set("retired", json!(exports));
-        }
+        self.retired.set((!exports.is_empty()).then(|| exports.clone().into()));
     }
 
     /// Returns what a proxy stack may hold for this stack. Only the record of a root says so.
     pub fn proxy(&self) -> ProxySettings {
-        self.field("proxyStack").and_then(|it| ProxySettings::deserialize(it).ok()).unwrap_or_default()
+        self.proxy_stack.cloned().unwrap_or_default()
     }
 
     pub fn set_proxy(&mut self, settings: ProxySettings) {
-        if settings.has_any() {
-            self.set("proxyStack", json!(settings));
-        } else {
-            self.unset("proxyStack");
-        }
+        self.proxy_stack.set(settings.has_any().then(|| settings.into()));
     }
 
     /// Whether the value of an output contains a secret, or a mask in the place of one.
     pub fn is_secret_output(&self, name: &str) -> bool {
-        let Some(value) = self.field("outputs").and_then(|outputs| outputs.get(name)) else { return false };
-        let notes = self.output_texts().shift_remove(name).map(|note| json!({ "": note }));
+        let Some(value) = self.outputs.get().and_then(|outputs| outputs.get(name)) else { return false };
+        let notes = self.output_texts.get().and_then(|texts| texts.get(name)).map(|note| json!({ "": note }));
         let text = value.as_str().unwrap_or_default();
         !placeholders::lift(value, notes.as_ref()).secrets().is_empty()
             || notes.is_none() && (text.contains(MASK) || !dynamic_reference::find_all(text).is_empty())
-    }
-
-    fn names(&self, field: &str) -> Vec<String> {
-        self.list(field).iter().filter_map(|name| name.as_str().map(str::to_owned)).collect()
     }
 
     /// Returns what other stacks can import from this one, with the stored values. These are the outputs in
@@ -346,7 +309,13 @@ mod tests {
         let [import] = &good.reads::<Import>().unwrap()[..] else { panic!("one import") };
         assert_eq!(import.source_stack, "Net");
         assert!(good.reads::<OutputRead>().unwrap().is_empty());
-        for element in [json!(1), json!({"exportName": "Vpc"}), json!({"exportName": 1})] {
+        for element in [
+            json!(1),
+            json!(1.5),
+            json!(["a", "b", "c"]),
+            json!({"exportName": "Vpc"}),
+            json!({"exportName": 1}),
+        ] {
             let bad = record(&json!({"version": 9, "imports": [element]}));
             assert_eq!(bad.reads::<Import>().unwrap_err().code(), Code::InvalidState);
         }

@@ -1,286 +1,284 @@
 //! A row of a record: one resource, as it was deployed.
 
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use super::field::{Field, List, Object, convert, present};
+use super::metadata::{Attempted, Metadata, OwnMetadata, Part};
 use crate::json;
 use crate::resource_types::facts;
 use crate::schema;
 use crate::schema::{changed, does_harm_again};
-
-/// The field in which a row has the name of the stack.
-pub const STACK: &str = "stack";
-
-/// The field of a row whose resource or nested stack is not complete yet.
-const UNFINISHED: &str = "unfinished";
-const SETTLING: &str = "settling";
-/// The field of a row with the names of the properties that the next deploy sets again.
-const CHANGED_BY_HAND: &str = "changedByHand";
-/// The field of a row with the last call that has failed to update the resource, and the properties that it may have changed.
-const ATTEMPTED: &str = "attempted";
-const INCOMPLETE: &str = "incomplete";
-const DOUBTFUL: &str = "doubtful";
-const RANK: &str = "rank";
-
-/// A row of a record, borrowed for reading.
-#[derive(Clone, Copy, Debug)]
-pub struct RowView<'r>(pub(super) &'r Map<String, Value>);
+use crate::template::DeletionPolicy;
 
 /// A row of a record. It stands for one resource.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(try_from = "Value", into = "Value")]
+#[serde(rename_all = "camelCase")]
 pub struct Row {
-    pub(super) fields: Map<String, Value>,
+    physical_id: String,
+    resource_type: String,
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    properties: Option<Value>,
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    attributes: Option<Value>,
+    #[serde(default, skip_serializing_if = "Field::is_absent")]
+    dependencies: List<String>,
+    #[serde(default, skip_serializing_if = "Field::is_absent")]
+    pub(super) deletion_policy: Field<DeletionPolicy>,
+    #[serde(default, skip_serializing_if = "Field::is_absent")]
+    update_replace_policy: Field<DeletionPolicy>,
+    #[serde(default, skip_serializing_if = "Field::is_absent")]
+    provisioned_by: Field<ProvisionedBy>,
+    #[serde(default, skip_serializing_if = "Field::is_absent")]
+    metadata: Field<Box<Metadata>>,
+    #[serde(flatten)]
+    unknown: Object,
 }
 
-impl<'r> RowView<'r> {
-    /// Returns a text field, such as `provisionedBy`.
-    pub fn text(self, field: &str) -> Option<&'r str> {
-        self.0.get(field).and_then(Value::as_str)
-    }
-
-    pub fn physical_id(self) -> &'r str {
-        self.text("physicalId").unwrap_or_default()
-    }
-
-    pub fn resource_type(self) -> &'r str {
-        self.text("resourceType").unwrap_or_default()
-    }
-
-    /// Returns the properties that were last sent, in stored form.
-    pub fn properties(self) -> Option<&'r Value> {
-        self.0.get("properties")
-    }
-
-    pub fn attributes(self) -> Option<&'r Value> {
-        self.0.get("attributes")
-    }
-
-    /// Returns a field of `metadata.cdkd`. `docs/state-documents.md` lists them.
-    pub fn own(self, field: &str) -> Option<&'r Value> {
-        self.0.get("metadata")?.get("cdkd")?.get(field)
-    }
-
-    pub fn is_unfinished(self) -> bool {
-        self.own(UNFINISHED).is_some()
-    }
-
-    /// Returns the names of the properties that somebody has changed in AWS. The next deploy sets them again, whether or not the
-    /// template has changed.
-    pub fn changed_by_hand(self) -> impl Iterator<Item = &'r str> {
-        let names = self.own(CHANGED_BY_HAND).and_then(Value::as_array);
-        names.into_iter().flatten().filter_map(Value::as_str)
-    }
-
-    /// Returns the properties that a failed update may have changed, with the values that it should have set, in stored form. Those
-    /// that it should have removed are `null`. The next deploy sets these properties, whether or not its template has changed.
-    pub fn attempted(self) -> impl Iterator<Item = (&'r str, &'r Value)> {
-        let properties = self.own(ATTEMPTED).and_then(|failed| failed["properties"].as_object());
-        properties.into_iter().flatten().map(|(name, value)| (name.as_str(), value))
-    }
-
-    /// Returns the client token of the last call that has failed to update the resource, unless a later one has succeeded.
-    pub fn failed_call(self) -> Option<&'r str> {
-        self.own(ATTEMPTED)?["call"].as_str()
-    }
-
-    /// Returns the nonce of the last run that could not undo what a failed update may have changed.
-    pub fn failed_undo(self) -> Option<&'r str> {
-        self.own(ATTEMPTED)?["undo"].as_str()
-    }
-
-    /// Whether AWS may have other properties than those on record.
-    pub fn may_deviate(self) -> bool {
-        self.changed_by_hand().next().is_some() || self.attempted().next().is_some() || self.is_incomplete()
-    }
-
-    /// Whether an attachment, or some parts of an expanded resource, may not have the properties on record yet.
-    pub fn is_incomplete(self) -> bool {
-        self.own(INCOMPLETE).is_some()
-    }
-
-    /// Whether the resource may be gone, because its delete has failed or that of its parent may have taken it along.
-    pub fn is_doubtful(self) -> bool {
-        self.own(DOUBTFUL).is_some()
-    }
-
-    /// Returns the logical ids of the resources that this one was built on.
-    pub fn dependencies(self) -> impl Iterator<Item = &'r str> {
-        self.0.get("dependencies").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
-    }
-
-    /// Returns the identifier for Cloud Control. For an expanded type, this is the identifier of the first
-    /// part.
-    pub fn identifier(self) -> &'r str {
-        let parts = self.own("parts").and_then(Value::as_array);
-        let first = |parts: &'r Vec<Value>| parts.first().and_then(|part| part["identifier"].as_str());
-        parts.map_or(self.physical_id(), |parts| first(parts).unwrap_or_default())
-    }
-
-    /// Returns properties and attributes as one object. Attributes take precedence.
-    pub fn model(self) -> Value {
-        let mut model = self.properties().cloned().unwrap_or_else(|| json!({}));
-        if let (Some(map), Some(Value::Object(attributes))) = (model.as_object_mut(), self.attributes()) {
-            map.extend(attributes.clone());
-        }
-        model
-    }
+/// How a resource was created. This says in which form its physical id is on record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ProvisionedBy {
+    #[serde(rename = "cc-api")]
+    CloudControl,
+    #[serde(rename = "sdk")]
+    Sdk,
+    #[serde(untagged)]
+    Other(String),
 }
 
-impl From<Row> for Value {
-    fn from(row: Row) -> Self {
-        Self::Object(row.fields)
-    }
-}
-
-impl TryFrom<Value> for Row {
-    type Error = &'static str;
-
-    fn try_from(value: Value) -> Result<Self, &'static str> {
-        Self::from_value(&value).ok_or("a row of a record has `physicalId` and `resourceType`")
-    }
+/// Reads a policy. One that only another tool knows counts as `Retain`, so that nothing is lost through it.
+fn policy(field: &Field<DeletionPolicy>) -> Option<DeletionPolicy> {
+    field.get().copied().or(field.is_unreadable().then_some(DeletionPolicy::Retain))
 }
 
 impl Row {
-    /// Borrows the row for reading.
-    pub fn view(&self) -> RowView<'_> {
-        RowView(&self.fields)
-    }
-
     pub fn new(resource_type: &str, physical_id: &str) -> Self {
-        let mut fields = Map::new();
-        fields.insert("physicalId".into(), json!(physical_id));
-        fields.insert("resourceType".into(), json!(resource_type));
-        fields.insert("properties".into(), json!({}));
-        Self { fields }
-    }
-
-    /// Reads a row from a plan or a journal.
-    pub fn from_value(value: &Value) -> Option<Self> {
-        let fields = value.as_object()?;
-        (fields.get("physicalId")?.is_string() && fields.get("resourceType")?.is_string())
-            .then(|| Self { fields: fields.clone() })
-    }
-
-    pub fn to_value(&self) -> Value {
-        Value::Object(self.fields.clone())
-    }
-
-    pub fn into_fields(self) -> Map<String, Value> {
-        self.fields
-    }
-
-    pub fn text(&self, field: &str) -> Option<&str> {
-        self.view().text(field)
-    }
-
-    pub fn set_text(&mut self, field: &str, value: &str) {
-        self.fields.insert(field.to_owned(), json!(value));
-    }
-
-    pub fn physical_id(&self) -> &str {
-        self.view().physical_id()
-    }
-
-    pub fn set_physical_id(&mut self, physical_id: &str) {
-        self.fields.insert("physicalId".into(), json!(physical_id));
-    }
-
-    pub fn resource_type(&self) -> &str {
-        self.view().resource_type()
-    }
-
-    /// Returns the properties that were last sent, in stored form.
-    pub fn properties(&self) -> Value {
-        self.fields.get("properties").cloned().unwrap_or_else(|| json!({}))
-    }
-
-    pub fn set_properties(&mut self, properties: Value) {
-        self.fields.insert("properties".into(), properties);
-        // What another tool observed belonged to the old properties.
-        self.fields.shift_remove("observedProperties");
-    }
-
-    pub fn attributes(&self) -> Map<String, Value> {
-        self.fields.get("attributes").and_then(Value::as_object).cloned().unwrap_or_default()
-    }
-
-    pub fn set_attributes(&mut self, attributes: Map<String, Value>) {
-        if attributes.is_empty() {
-            self.fields.shift_remove("attributes");
-        } else {
-            self.fields.insert("attributes".into(), Value::Object(attributes));
+        Self {
+            physical_id: physical_id.to_owned(),
+            resource_type: resource_type.to_owned(),
+            properties: Some(json!({})),
+            attributes: None,
+            dependencies: Field::Absent,
+            deletion_policy: Field::Absent,
+            update_replace_policy: Field::Absent,
+            provisioned_by: Field::Absent,
+            metadata: Field::Absent,
+            unknown: Object::default(),
         }
     }
 
+    /// Reads a row from the document of a record.
+    pub fn from_value(value: &Value) -> Option<Self> {
+        convert(value)
+    }
+
+    pub fn to_value(&self) -> Value {
+        json!(self)
+    }
+
+    pub fn physical_id(&self) -> &str {
+        &self.physical_id
+    }
+
+    pub fn set_physical_id(&mut self, physical_id: &str) {
+        physical_id.clone_into(&mut self.physical_id);
+    }
+
+    pub fn resource_type(&self) -> &str {
+        &self.resource_type
+    }
+
+    /// Returns the properties that were last sent, in stored form.
+    pub fn properties(&self) -> &Value {
+        static NONE: LazyLock<Value> = LazyLock::new(|| json!({}));
+        self.properties.as_ref().unwrap_or(&NONE)
+    }
+
+    pub fn set_properties(&mut self, properties: Value) {
+        self.properties = Some(properties);
+        // What another tool observed belonged to the old properties.
+        self.unknown.shift_remove("observedProperties");
+    }
+
+    pub fn attributes(&self) -> Map<String, Value> {
+        self.stored_attributes().and_then(Value::as_object).cloned().unwrap_or_default()
+    }
+
+    /// Returns the attributes without copying them, if the row has any.
+    pub const fn stored_attributes(&self) -> Option<&Value> {
+        self.attributes.as_ref()
+    }
+
+    pub fn set_attributes(&mut self, attributes: Map<String, Value>) {
+        self.attributes = (!attributes.is_empty()).then_some(Value::Object(attributes));
+    }
+
+    /// Returns the logical ids of the resources that this one was built on.
     pub fn dependencies(&self) -> Vec<String> {
-        self.view().dependencies().map(str::to_owned).collect()
+        self.dependencies.items().cloned().collect()
+    }
+
+    /// Like [`Self::dependencies`], without copying them.
+    pub fn dependency_ids(&self) -> impl Iterator<Item = &str> {
+        self.dependencies.items().map(String::as_str)
     }
 
     /// Sets the dependencies, or removes the field if there are none.
     pub fn set_dependencies(&mut self, dependencies: &[String]) {
-        if dependencies.is_empty() {
-            self.fields.shift_remove("dependencies");
-        } else {
-            self.fields.insert("dependencies".into(), json!(dependencies));
+        self.dependencies.set_items(dependencies.iter().cloned());
+    }
+
+    /// Returns the `DeletionPolicy`, if the template had one.
+    pub fn deletion_policy(&self) -> Option<DeletionPolicy> {
+        policy(&self.deletion_policy)
+    }
+
+    pub fn set_deletion_policy(&mut self, policy: Option<DeletionPolicy>) {
+        self.deletion_policy.set(policy);
+    }
+
+    /// Returns the `UpdateReplacePolicy`, if the template had one.
+    pub fn update_replace_policy(&self) -> Option<DeletionPolicy> {
+        policy(&self.update_replace_policy)
+    }
+
+    pub fn set_update_replace_policy(&mut self, policy: Option<DeletionPolicy>) {
+        self.update_replace_policy.set(policy);
+    }
+
+    /// Rows before version 7 do not say how their resource was created.
+    pub const fn provisioned_by(&self) -> Option<&ProvisionedBy> {
+        self.provisioned_by.get()
+    }
+
+    pub fn is_by_cloud_control(&self) -> bool {
+        self.provisioned_by() == Some(&ProvisionedBy::CloudControl)
+    }
+
+    pub fn set_provisioned_by(&mut self, by: ProvisionedBy) {
+        self.provisioned_by.set(Some(by));
+    }
+
+    /// Returns `metadata.cdkd`.
+    pub(crate) fn own(&self) -> &OwnMetadata {
+        static NONE: LazyLock<OwnMetadata> = LazyLock::new(OwnMetadata::default);
+        self.metadata.get().and_then(|metadata| metadata.cdkd.get()).unwrap_or(&NONE)
+    }
+
+    /// Changes `metadata.cdkd`. A row does not get this field only to say nothing in it, because that would be a change.
+    pub(crate) fn change_own(&mut self, change: impl FnOnce(&mut OwnMetadata)) {
+        if let Some(own) = self.metadata.get_mut().and_then(|metadata| metadata.cdkd.get_mut()) {
+            return change(own);
+        }
+        let mut own = OwnMetadata::default();
+        change(&mut own);
+        if own != *self.own() {
+            self.metadata.change(|metadata| metadata.cdkd.set(Some(own)));
         }
     }
 
-    /// Returns `Delete`, `Retain`, `RetainExceptOnCreate` or `Snapshot`, if the template said so. `field` is
-    /// `deletionPolicy` or `updateReplacePolicy`.
-    pub fn policy(&self, field: &str) -> Option<&str> {
-        self.fields.get(field).and_then(Value::as_str)
+    /// Returns the name of the single-resource stack that has the resource.
+    pub fn stack(&self) -> Option<&str> {
+        self.own().stack.as_str()
     }
 
-    /// Sets or removes a policy. `field` is `deletionPolicy` or `updateReplacePolicy`.
-    pub fn set_policy(&mut self, field: &str, policy: Option<&str>) {
-        match policy {
-            Some(policy) => {
-                self.fields.insert(field.to_owned(), json!(policy));
-            }
-            None => {
-                self.fields.shift_remove(field);
-            }
+    pub fn set_stack(&mut self, stack: &str) {
+        self.change_own(|own| own.stack.set(Some(stack.to_owned())));
+    }
+
+    /// Returns the mark of the create, which is the tag `cdkd:token` of the resource.
+    pub fn token(&self) -> Option<&str> {
+        self.own().token.as_str()
+    }
+
+    pub fn set_token(&mut self, token: &str) {
+        self.change_own(|own| own.token.set(Some(token.to_owned())));
+    }
+
+    /// Returns the names of the properties that somebody has changed in AWS. The next deploy sets them again, whether or not the
+    /// template has changed.
+    pub fn changed_by_hand(&self) -> impl Iterator<Item = &str> {
+        self.own().changed_by_hand.items().map(String::as_str)
+    }
+
+    /// Returns the properties that a failed update may have changed, with the values that it should have set, in stored form. Those
+    /// that it should have removed are `null`. The next deploy sets these properties, whether or not its template has changed.
+    pub fn attempted(&self) -> impl Iterator<Item = (&str, &Value)> {
+        let properties = self.own().attempted.get().and_then(|failed| failed.properties.get());
+        properties.into_iter().flat_map(|it| it.iter()).map(|(name, value)| (name.as_str(), value))
+    }
+
+    /// Returns the client token of the last call that has failed to update the resource, unless a later one has succeeded.
+    pub fn failed_call(&self) -> Option<&str> {
+        self.own().attempted.get()?.call.as_str()
+    }
+
+    /// Returns the nonce of the last run that could not undo what a failed update may have changed.
+    pub fn failed_undo(&self) -> Option<&str> {
+        self.own().attempted.get()?.undo.as_str()
+    }
+
+    /// Whether AWS may have other properties than those on record.
+    pub fn may_deviate(&self) -> bool {
+        self.changed_by_hand().next().is_some() || self.attempted().next().is_some() || self.is_incomplete()
+    }
+
+    /// Whether an attachment, or some parts of an expanded resource, may not have the properties on record yet.
+    pub fn is_incomplete(&self) -> bool {
+        !self.own().incomplete.is_absent()
+    }
+
+    /// Whether the resource may be gone, because its delete has failed or that of its parent may have taken it along.
+    pub fn is_doubtful(&self) -> bool {
+        !self.own().doubtful.is_absent()
+    }
+
+    /// Returns the identifier for Cloud Control. For an expanded type, this is the identifier of the first
+    /// part.
+    pub fn identifier(&self) -> &str {
+        match &self.own().parts {
+            parts @ Field::Known(_) => parts.items().next().map_or("", |part| &part.identifier),
+            _ => self.physical_id(),
         }
     }
 
-    /// Returns a field of `metadata.cdkd`: see [`RowView::own`].
-    pub fn own(&self, field: &str) -> Option<&Value> {
-        self.view().own(field)
+    /// Returns properties and attributes as one object. Attributes take precedence.
+    pub fn model(&self) -> Value {
+        let mut model = self.properties().clone();
+        if let (Some(map), Some(Value::Object(attributes))) = (model.as_object_mut(), &self.attributes) {
+            map.extend(attributes.clone());
+        }
+        model
     }
 
     /// Whether the resource is on record although its create has not ended (rule P30), or whether the nested
     /// stack is, although not all of its resources exist.
     pub fn is_unfinished(&self) -> bool {
-        self.view().is_unfinished()
+        !self.own().unfinished.is_absent()
     }
 
     pub fn set_unfinished(&mut self) {
-        self.set_own(UNFINISHED, json!(true));
+        self.change_own(|own| own.unfinished.set(Some(true)));
     }
 
     /// Returns the token of the request with which Cloud Control still works on the resource, although the run
     /// that has created it does not wait for that (rule P31).
     pub fn settling(&self) -> Option<&str> {
-        self.own(SETTLING).and_then(Value::as_str)
+        self.own().settling.as_str()
     }
 
     pub fn set_settling(&mut self, request_token: Option<&str>) {
-        match request_token {
-            Some(token) => self.set_own(SETTLING, json!(token)),
-            None => self.unset_own(SETTLING),
-        }
+        self.change_own(|own| own.settling.set(request_token.map(str::to_owned)));
     }
 
-    /// Adds to the properties that the next deploy sets again: see [`RowView::changed_by_hand`].
+    /// Adds to the properties that the next deploy sets again: see [`Self::changed_by_hand`].
     pub fn add_changed_by_hand<'n>(&mut self, names: impl IntoIterator<Item = &'n str>) {
-        let mut all: BTreeSet<String> = self.view().changed_by_hand().map(str::to_owned).collect();
+        let mut all: BTreeSet<String> = self.changed_by_hand().map(str::to_owned).collect();
         all.extend(names.into_iter().map(str::to_owned));
-        if !all.is_empty() {
-            self.set_own(CHANGED_BY_HAND, json!(all));
-        }
+        self.change_own(|own| own.changed_by_hand.set_items(all));
     }
 
     /// Notes that a call has failed to make this row into `attempted`.
@@ -288,9 +286,9 @@ impl Row {
         let (before, desired) = (self.properties(), attempted.properties());
         let schema = schema::lookup(self.resource_type()).unwrap_or_default();
         let mut all: Map<String, Value> =
-            self.view().attempted().map(|(name, value)| (name.to_owned(), value.clone())).collect();
-        let changed = changed(&before, &desired);
-        if changed.is_empty() && self.view().failed_call().is_some() {
+            self.attempted().map(|(name, value)| (name.to_owned(), value.clone())).collect();
+        let changed = changed(before, desired);
+        if changed.is_empty() && self.failed_call().is_some() {
             // The call was only to undo the earlier one.
             return;
         }
@@ -299,147 +297,136 @@ impl Row {
             (name, value)
         }));
         if !all.is_empty() {
-            self.set_own(ATTEMPTED, json!({ "call": call, "properties": all }));
+            let (call, properties) = (Field::Known(call.to_owned()), Field::Known(Object(all)));
+            self.change_own(|own| {
+                own.attempted.set(Some(Attempted { call, properties, ..Attempted::default() }));
+            });
         }
     }
 
     /// Notes that the run with this nonce could not undo what a failed update may have changed.
     pub fn note_failed_undo(&mut self, nonce: &str) {
-        if let Some(mut attempted) = self.own(ATTEMPTED).cloned() {
-            attempted["undo"] = json!(nonce);
-            self.set_own(ATTEMPTED, attempted);
-        }
+        self.change_own(|own| {
+            if let Some(attempted) = own.attempted.get_mut() {
+                attempted.undo.set(Some(nonce.to_owned()));
+            }
+        });
     }
 
     /// Notes that the resource has the properties on record again.
     pub fn clear_deviations(&mut self) {
-        self.unset_own(CHANGED_BY_HAND);
-        self.unset_own(ATTEMPTED);
-        self.unset_own(INCOMPLETE);
+        self.change_own(|own| {
+            own.changed_by_hand.set(None);
+            own.attempted.set(None);
+            own.incomplete.set(None);
+        });
     }
 
-    /// See [`RowView::is_incomplete`].
+    /// See [`Self::is_incomplete`].
     pub fn set_incomplete(&mut self, is_so: bool) {
-        self.set_or_unset(INCOMPLETE, is_so.then_some(json!(true)));
+        self.change_own(|own| own.incomplete.set(is_so.then_some(true)));
     }
 
-    /// See [`RowView::is_doubtful`].
+    /// See [`Self::is_doubtful`].
     pub fn set_doubtful(&mut self, is_so: bool) {
-        self.set_or_unset(DOUBTFUL, is_so.then_some(json!(true)));
+        self.change_own(|own| own.doubtful.set(is_so.then_some(true)));
     }
 
     /// Of several rows that stand for one thing, the one with the highest rank has written it last.
     pub fn rank(&self) -> u64 {
-        self.own(RANK).and_then(Value::as_u64).unwrap_or(0)
+        self.own().rank.get().copied().unwrap_or(0)
     }
 
     pub fn set_rank(&mut self, rank: u64) {
-        self.set_or_unset(RANK, (rank > 0).then(|| json!(rank)));
+        self.change_own(|own| own.rank.set((rank > 0).then_some(rank)));
     }
 
     /// Returns the name of a resource whose template gives none.
     pub fn generated_name(&self) -> Option<String> {
         let property = schema::lookup(self.resource_type())?.name?.property;
-        let is_given = self.view().properties().is_some_and(|properties| !properties[&property].is_null());
-        self.view().attributes()?.get(&property).filter(|_| !is_given).and_then(json::scalar)
-    }
-
-    pub fn set_or_unset(&mut self, field: &str, value: Option<Value>) {
-        match value {
-            Some(value) => self.set_own(field, value),
-            None => self.unset_own(field),
-        }
-    }
-
-    pub fn set_own(&mut self, field: &str, value: Value) {
-        let metadata = self.fields.entry("metadata").or_insert_with(|| json!({}));
-        if !metadata.is_object() {
-            *metadata = json!({});
-        }
-        if let Some(metadata) = metadata.as_object_mut() {
-            let own = metadata.entry("cdkd").or_insert_with(|| json!({}));
-            if let Some(own) = own.as_object_mut() {
-                own.insert(field.to_owned(), value);
-            }
-        }
-    }
-
-    pub fn unset_own(&mut self, field: &str) {
-        let own = self.fields.get_mut("metadata").and_then(|metadata| metadata.get_mut("cdkd"));
-        if let Some(own) = own.and_then(Value::as_object_mut) {
-            own.shift_remove(field);
-        }
+        let is_given = !self.properties()[&property].is_null();
+        self.stored_attributes()?.get(&property).filter(|_| !is_given).and_then(json::scalar)
     }
 
     /// Returns 0 for the first physical resource of a logical id, and one more after each replacement.
     pub fn generation(&self) -> u64 {
-        self.own("generation").and_then(Value::as_u64).unwrap_or(0)
+        self.own().generation.get().copied().unwrap_or(0)
+    }
+
+    pub fn set_generation(&mut self, generation: u64) {
+        self.change_own(|own| own.generation.set(Some(generation)));
     }
 
     /// Returns the resources of Cloud Control behind this row, each with type and identifier: the resource
     /// itself, or the parts of an expanded type.
     pub fn cloud_control_resources(&self) -> Vec<(String, String)> {
-        let Some(parts) = self.own("parts").and_then(Value::as_array) else {
+        if !self.lists_parts() {
             return vec![(self.resource_type().to_owned(), self.physical_id().to_owned())];
-        };
-        parts
-            .iter()
-            .filter_map(|part| {
-                Some((part["type"].as_str()?.to_owned(), part["identifier"].as_str()?.to_owned()))
-            })
-            .collect()
+        }
+        self.own().parts.items().map(|part| (part.type_name.clone(), part.identifier.clone())).collect()
     }
 
-    /// Returns the parts that exist. If another tool has created the resource, the row does not list them.
-    fn parts(&self) -> Vec<Value> {
-        let parts = self.own("parts").and_then(Value::as_array).cloned();
-        parts.unwrap_or_else(|| {
-            let all = schema::expand(self.resource_type(), &self.properties()).into_iter().flatten();
-            let listed = all.filter_map(|part| {
-                Some(json!({ "key": part.key, "type": part.type_name, "identifier": part.identifier? }))
-            });
-            listed.collect()
-        })
+    /// Whether the row lists the parts that exist. It does not if another tool has created the resource.
+    pub fn lists_parts(&self) -> bool {
+        self.own().parts.get().is_some()
     }
 
-    /// Adds a part that exists to `metadata.cdkd.parts`, which has the form `[{key, type, identifier}]`.
+    /// Returns the parts that exist.
+    fn parts(&self) -> Vec<Part> {
+        if self.lists_parts() {
+            return self.own().parts.items().cloned().collect();
+        }
+        let all = schema::expand(self.resource_type(), self.properties()).into_iter().flatten();
+        all.filter_map(|part| Some(Part::new(&part.key, part.type_name, &part.identifier?))).collect()
+    }
+
+    /// Lists the parts that exist. An empty list says that there are none.
+    pub(crate) fn set_parts(&mut self, parts: Vec<Part>) {
+        self.change_own(|own| own.parts.set(Some(parts.into_iter().map(Field::Known).collect())));
+    }
+
+    /// Adds a part that exists.
     pub fn set_part(&mut self, key: &str, type_name: &str, identifier: &str) {
         let mut parts = self.parts();
-        parts.retain(|part| !(part["identifier"] == identifier && part["type"] == type_name));
-        parts.push(json!({ "key": key, "type": type_name, "identifier": identifier }));
-        self.set_own("parts", Value::Array(parts));
+        parts.retain(|part| !(part.identifier == identifier && part.type_name == type_name));
+        parts.push(Part::new(key, type_name, identifier));
+        self.set_parts(parts);
     }
 
     /// Removes a part that is gone.
     pub fn remove_part(&mut self, identifier: &str, type_name: &str) {
         let mut parts = self.parts();
-        parts.retain(|part| !(part["identifier"] == identifier && part["type"] == type_name));
-        self.set_own("parts", Value::Array(parts));
+        parts.retain(|part| !(part.identifier == identifier && part.type_name == type_name));
+        self.set_parts(parts);
     }
 
     /// Lists the parts that another version of the row has.
     pub fn copy_parts(&mut self, other: &Row) {
-        self.set_own("parts", Value::Array(other.parts()));
+        self.set_parts(other.parts());
     }
 
     /// Notes that a part may not have the properties on record, until it is [set](Self::set_part) again.
     pub fn set_stale(&mut self, identifier: &str) {
         let mut parts = self.parts();
-        for part in parts.iter_mut().filter(|part| part["identifier"] == identifier) {
-            part["stale"] = json!(true);
+        for part in parts.iter_mut().filter(|part| part.identifier == identifier) {
+            part.stale.set(Some(true));
         }
         if !parts.is_empty() {
-            self.set_own("parts", Value::Array(parts));
+            self.set_parts(parts);
         }
     }
 
     /// Whether the resource, or its part with this identifier, may not have the properties on record.
     pub fn is_stale(&self, identifier: &str) -> bool {
-        let Some(parts) = self.own("parts").and_then(Value::as_array) else {
-            return self.view().may_deviate();
-        };
-        self.view().changed_by_hand().next().is_some()
-            || parts.iter().any(|part| part["identifier"] == identifier && part["stale"] == true)
+        if !self.lists_parts() {
+            return self.may_deviate();
+        }
+        self.changed_by_hand().next().is_some()
+            || self
+                .own()
+                .parts
+                .items()
+                .any(|part| part.identifier == identifier && part.stale.get() == Some(&true))
     }
 
     /// Whether two rows of one logical id are versions of the same resource. An expanded one stays the same under another name.
@@ -450,13 +437,12 @@ impl Row {
 
     /// Whether a later row of the same logical id has another resource, also within the same single-resource stack.
     pub fn is_replaced_by(&self, later: &Row) -> bool {
-        !self.is_same_resource(later)
-            || later.own(STACK).is_some() && self.physical_id() != later.physical_id()
+        !self.is_same_resource(later) || later.stack().is_some() && self.physical_id() != later.physical_id()
     }
 
     /// Whether both have the same type and physical id.
     pub fn has_same_id(&self, other: &Row) -> bool {
-        let has_same_id = match (self.own(STACK), other.own(STACK)) {
+        let has_same_id = match (self.stack(), other.stack()) {
             // CloudFormation may have replaced the resource in its stack.
             (Some(stack), Some(other)) => stack == other,
             _ => self.physical_id() == other.physical_id(),
@@ -467,7 +453,7 @@ impl Row {
 
 /// Whether two rows of a logical id stand for the very same resource, so that neither replaces the other (rule P8).
 pub fn is_same(one: &Row, other: &Row) -> bool {
-    let scope = |row: &Row| facts(row.resource_type()).hidden_scope(&row.properties());
+    let scope = |row: &Row| facts(row.resource_type()).hidden_scope(row.properties());
     !schema::is_expanded(one.resource_type()) && one.has_same_id(other) && scope(one) == scope(other)
 }
 
@@ -494,10 +480,34 @@ mod tests {
     }
 
     #[test]
+    fn an_unknown_policy_retains_and_stays_on_record() {
+        let stored = json!({
+            "physicalId": "q", "resourceType": "AWS::SQS::Queue", "deletionPolicy": "Archive", "updateReplacePolicy": null,
+        });
+        let row = Row::from_value(&stored).unwrap();
+        assert_eq!(
+            (row.deletion_policy(), row.update_replace_policy()),
+            (Some(DeletionPolicy::Retain), None)
+        );
+        assert!(!crate::plan::is_deleted(&row));
+        assert_eq!(row.to_value(), stored);
+        let place = crate::state::Place { stack: "Other".parse().unwrap(), logical_id: "Q".into() };
+        assert_eq!(row.departed(&place).arrived(&place, &place).to_value()["deletionPolicy"], "Archive");
+    }
+
+    #[test]
+    fn removing_a_note_that_a_row_does_not_have_is_no_change() {
+        let mut row = Row::new("AWS::SQS::Queue", "q");
+        row.clear_deviations();
+        row.set_rank(0);
+        assert_eq!(row, Row::new("AWS::SQS::Queue", "q"));
+    }
+
+    #[test]
     fn an_expanded_row_names_its_parts() {
         let mut row = Row::new("AWS::IAM::Policy", "policy");
         assert_eq!(row.cloud_control_resources(), [("AWS::IAM::Policy".to_owned(), "policy".to_owned())]);
-        row.set_own("parts", json!([{"key": "r", "type": "AWS::IAM::RolePolicy", "identifier": "p|r"}]));
+        row.set_part("r", "AWS::IAM::RolePolicy", "p|r");
         assert_eq!(row.cloud_control_resources(), [("AWS::IAM::RolePolicy".to_owned(), "p|r".to_owned())]);
     }
 }

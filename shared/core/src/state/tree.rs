@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Map, Value, json};
+use indexmap::IndexMap;
 
 use super::{Deploy, PendingDelete, Record, Row};
 use crate::name::RecordKey;
@@ -58,7 +58,7 @@ pub fn path_of<'k>(root: &RecordKey, key: &'k RecordKey) -> Option<&'k str> {
 /// Returns the paths of the nested stacks that rows lead to: each has a row, and so has every stack around
 /// it. Parents come before their children.
 pub fn paths(record: &Record) -> Vec<String> {
-    let nested = |id: &str| record.row(id).is_some_and(|row| row.resource_type() == NESTED);
+    let nested = |id: &str| record.view(id).is_some_and(|row| row.resource_type() == NESTED);
     let mut paths: Vec<String> = record
         .rows()
         .filter(|(id, row)| row.resource_type() == NESTED && ancestors(id).all(nested))
@@ -81,7 +81,7 @@ pub fn merge(mut record: Record, nested: &BTreeMap<String, Record>) -> Record {
                 if row.resource_type() == NESTED {
                     next.push(id.clone());
                 }
-                record.put_row(&id, prefixed(row, &path));
+                record.put_row(&id, prefixed(row.clone(), &path));
             }
             for PendingDelete { logical_id, row } in child.pending_deletes() {
                 record.add_pending_delete(&PendingDelete {
@@ -98,14 +98,14 @@ pub fn merge(mut record: Record, nested: &BTreeMap<String, Record>) -> Record {
 /// Returns the record of the stack at a path: `own`, with the rows and pending deletes that `merged` has for
 /// this stack.
 pub fn extract(merged: &Record, path: &str, mut own: Record) -> Record {
-    let mut rows = Map::new();
+    let mut rows = IndexMap::new();
     for (id, row) in merged.rows() {
         let (at, logical_id) = parts(id);
         if at == path {
-            rows.insert(logical_id.to_owned(), stripped(row, path).to_value());
+            rows.insert(logical_id.to_owned(), stripped(row.clone(), path));
         }
     }
-    own.set("resources", Value::Object(rows));
+    own.resources.set(Some(rows));
     let waiting: Vec<PendingDelete> = merged
         .pending_deletes()
         .into_iter()
@@ -190,9 +190,9 @@ pub fn new_record(root: &RecordKey, path: &str, stack_id: &str) -> Record {
     let (parent, logical_id) = parts(path);
     let parent = key_of(root, parent);
     let mut record = Record::new(&key_of(root, path));
-    record.set("parentStack", json!(parent.stack.as_str()));
-    record.set("parentLogicalId", json!(logical_id));
-    record.set("parentRegion", json!(parent.region.as_str()));
+    record.parent_stack.set(Some(parent.stack.to_string()));
+    record.parent_logical_id.set(Some(logical_id.to_owned()));
+    record.parent_region.set(Some(parent.region.to_string()));
     record.set_deploy(&Deploy { stack_id: stack_id.to_owned(), ..Deploy::default() });
     record
 }
@@ -222,6 +222,8 @@ fn stripped(mut row: Row, path: &str) -> Row {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
 
     fn key(stack: &str) -> RecordKey {

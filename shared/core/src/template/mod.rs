@@ -154,7 +154,7 @@ pub struct Resource {
 }
 
 /// What happens to a resource that is removed from its stack or replaced.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum DeletionPolicy {
     Delete,
     Retain,
@@ -173,6 +173,11 @@ impl DeletionPolicy {
             Self::RetainExceptOnCreate => "RetainExceptOnCreate",
             Self::Snapshot => "Snapshot",
         }
+    }
+
+    /// Whether the resource stays in AWS as it is.
+    pub const fn retains(self) -> bool {
+        matches!(self, Self::Retain | Self::RetainExceptOnCreate)
     }
 
     /// Finds the policy that has this [name](Self::name).

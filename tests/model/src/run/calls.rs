@@ -37,7 +37,7 @@ impl Run {
             if before.as_ref().is_none_or(|row| version(row) != Some(wanted)) {
                 let mut row = Row::new(QUEUE, "");
                 row.set_properties(json!({ "VisibilityTimeout": wanted }));
-                let body = row.properties();
+                let body = row.properties().clone();
                 let mut then = vec![put(&id, row)];
                 let later = |row| Change::Later(PendingDelete { logical_id: id.clone(), row });
                 then.extend(before.map(later));
@@ -53,7 +53,7 @@ impl Run {
         row.set_properties(properties.clone());
         match before {
             None => Some(Self::call(&id, Operation::Create, properties, vec![put(&id, row)])),
-            Some(before) if schema::changed(&before.properties(), &properties).is_empty() => None,
+            Some(before) if schema::changed(before.properties(), &properties).is_empty() => None,
             Some(before) => {
                 let patch = json!([{ "op": "add", "path": "/Value", "value": value }]);
                 let mut request = Self::call(&id, Operation::Update, patch, vec![put(&id, row)]);
@@ -78,9 +78,9 @@ impl Run {
             (id == queue && (template.queue.is_some() || is_retired))
                 || (id == parameter && template.import.is_some())
         };
-        let unwanted = |(id, row): &(&str, Row)| !wanted(id) && row.resource_type() != NESTED;
+        let unwanted = |(id, row): &(&str, &Row)| !wanted(id) && row.resource_type() != NESTED;
         let row = record.rows().find(unwanted).map(|(id, row)| (id.to_owned(), row));
-        let row = row.map(|(id, row)| gone(&id, &row, Change::Remove { logical_id: id.clone() }));
+        let row = row.map(|(id, row)| gone(&id, row, Change::Remove { logical_id: id.clone() }));
         let (logical_id, identifier, then) = waiting.or(row)?;
         let mut request = Self::call(&logical_id, Operation::Delete, Value::Null, vec![then]);
         request.identifier = Some(identifier);

@@ -9,7 +9,7 @@ use crate::json::scalar;
 use crate::plan::shared_lists;
 use crate::resource_types::facts;
 use crate::schema::TypeSchema;
-use crate::state::RowView;
+use crate::state::Row;
 use crate::value::{MASK, Node};
 
 /// A value that is not what it was.
@@ -52,7 +52,7 @@ const KEYS: [&str; 12] = [
 ];
 
 /// Returns the properties of a row, with [`MASK`] in the place of each text that has a secret.
-pub fn deployed(row: RowView<'_>) -> Value {
+pub fn deployed(row: &Row) -> Value {
     masked(&row.lifted())
 }
 
@@ -636,6 +636,6 @@ mod tests {
     fn secrets_of_the_template_are_not_compared() {
         let mut row = Row::new("AWS::SQS::Queue", "q");
         row.set_properties(json!({"A": "x {{resolve:secretsmanager:s}}", "B": ["plain"]}));
-        assert_eq!(deployed(row.view()), json!({"A": "***", "B": ["plain"]}));
+        assert_eq!(deployed(&row), json!({"A": "***", "B": ["plain"]}));
     }
 }

@@ -21,7 +21,7 @@ pub fn without_other_resources(resource: &Resource, found: &mut Value, all: &[Re
 pub fn without_recorded(record: &Record, row: &Row, live: &Value) -> Value {
     let mut own = live.clone();
     let resources = |row: &Row| of_row("", row).unwrap_or_default();
-    let all: Vec<Resource> = record.rows().flat_map(|(_, row)| resources(&row)).collect();
+    let all: Vec<Resource> = record.rows().flat_map(|(_, row)| resources(row)).collect();
     if let Some(resource) = resources(row).first() {
         without_other_resources(resource, &mut own, &all);
     }

@@ -9,8 +9,8 @@ use crate::plan::{self, single_resource_stack};
 use crate::schema::{self, Handler};
 use crate::services;
 use crate::services::deletes::is_rule;
+use crate::state::Row;
 use crate::state::tree::NESTED;
-use crate::state::{Row, STACK};
 
 /// A resource of AWS that is to be compared with what was deployed.
 #[derive(Clone, Debug, PartialEq)]
@@ -75,9 +75,9 @@ pub fn of_row(logical_id: &str, row: &Row) -> Result<Vec<Resource>, &'static str
         type_name: type_name.to_owned(),
         identifier,
         deployed,
-        accepted: row.view().changed_by_hand().map(str::to_owned).collect(),
+        accepted: row.changed_by_hand().map(str::to_owned).collect(),
     };
-    let properties = single_resource_stack::without_attributes(type_name, deployed(row.view()));
+    let properties = single_resource_stack::without_attributes(type_name, deployed(row));
     if let Some(parts) = schema::expand(type_name, &properties) {
         let parts = parts
             .into_iter()
@@ -88,7 +88,7 @@ pub fn of_row(logical_id: &str, row: &Row) -> Result<Vec<Resource>, &'static str
     if !is_read && !services::is_only_way(type_name) {
         return Err("AWS does not let others read resources of this type");
     }
-    let identifier = match row.own(STACK) {
+    let identifier = match row.stack() {
         // `Ref` returns the identifier of all types that may be in such a stack although Cloud Control supports them.
         Some(_) => Some(row.physical_id().to_owned()),
         None => plan::identifiers(row).into_iter().next().map(|(_, identifier)| identifier),
@@ -124,7 +124,7 @@ mod tests {
         );
         let mut group = Row::new("AWS::AutoScaling::AutoScalingGroup", "group");
         group.set_properties(json!({"MinSize": 1, "UpdatePolicy": {}}));
-        group.set_own(STACK, json!("cdkd-resource-Web-Group"));
+        group.set_stack("cdkd-resource-Web-Group");
         let [group] = of_row("R", &group).unwrap().try_into().unwrap();
         assert_eq!((group.identifier.as_str(), group.deployed), ("group", json!({"MinSize": 1})));
         let mut queue = Row::new("AWS::SQS::Queue", "q");

@@ -167,7 +167,7 @@ fn resource(step: &Step, construct: Option<&String>) -> Value {
         row.insert("repoints".into(), json!(true));
     }
     let nothing = Value::Object(Map::new());
-    let before = step.before.as_ref().map(crate::state::Row::properties);
+    let before = step.before.as_ref().map(|row| row.properties().clone());
     let differences = match step.operation {
         Operation::Create => differences(&nothing, &step.desired),
         Operation::Update | Operation::Replace => {

@@ -97,7 +97,7 @@ enum Carrying {
     },
     Failing {
         error: Error,
-        left: Option<PendingDelete>,
+        left: Option<Box<PendingDelete>>,
     },
     Discarding(Error),
     /// AWS cannot delete the resource, and does not need to.
@@ -444,7 +444,7 @@ impl Carry {
         let error = failed_call(&self.slice.key, (*operation, logical_id, type_name), code, message);
         let entries =
             self.outcome(Outcome::Failed { code: code.to_owned(), message: message.to_owned() }, changes);
-        self.on(Carrying::Failing { error, left }, Effect::Append(entries))
+        self.on(Carrying::Failing { error, left: left.map(Box::new) }, Effect::Append(entries))
     }
 }
 
@@ -514,7 +514,7 @@ impl Machine for Carry {
             }
             (Carrying::PausingToSee { tries }, Reply::Done) => self.see(tries),
             (Carrying::Failing { error, left: Some(left) }, Reply::Done) => {
-                self.on(Carrying::Discarding(error), Effect::Discard(left))
+                self.on(Carrying::Discarding(error), Effect::Discard(*left))
             }
             (Carrying::Failing { error, .. } | Carrying::Discarding(error), reply) => {
                 let is_on_record = self.is_on_record || reply == Reply::Is(false);

@@ -10,7 +10,7 @@ use crate::protocol::step::Fault;
 use crate::resource_types::facts;
 use crate::schema;
 use crate::services::Operation;
-use crate::state::{self, PendingDelete, Row, STACK};
+use crate::state::{self, PendingDelete, ProvisionedBy, Row};
 
 /// Returns the changes of the record after a call has succeeded. They contain what only AWS knows: the
 /// identifier of the resource or part, and the attributes. If a replacement got the same physical id again,
@@ -26,7 +26,7 @@ pub fn completed(intent: &Intent, identifier: &str, attributes: Option<&Map<Stri
             let reference = attributes.shift_remove(single_resource_stack::REFERENCE);
             row.set_physical_id(reference.as_ref().and_then(Value::as_str).unwrap_or(identifier));
             row.set_attributes(attributes);
-            row.set_own(STACK, identifier.into());
+            row.set_stack(identifier);
         } else if intent.part.is_empty() {
             if let Some(attributes) = attributes {
                 row.set_attributes(attributes.clone());
@@ -51,7 +51,7 @@ fn physical_id(row: &Row, identifier: &str) -> String {
     let type_name = row.resource_type();
     // A name that `Ref` returns only without a certain property would not tell which resource it is.
     let is_reference = !schema::is_custom(type_name) && facts(type_name).reference_without.is_none();
-    if row.text("provisionedBy") == Some("sdk") && is_reference {
+    if row.provisioned_by() == Some(&ProvisionedBy::Sdk) && is_reference {
         schema::reference(type_name, identifier, &row.model())
     } else {
         identifier.to_owned()
@@ -76,16 +76,16 @@ pub fn remnant(intent: &Intent, named: Option<&str>, code: &str) -> Option<Pendi
     let mut row = row.unwrap_or_else(|| Row::new(&intent.type_name, ""));
     if !schema::is_custom(&intent.type_name) {
         // The attributes from which the identifier could be found out are not known.
-        row.set_text("provisionedBy", "cc-api");
+        row.set_provisioned_by(ProvisionedBy::CloudControl);
     }
     row.set_physical_id(identifier);
     let is_proven = is_made
         || intent.unused_name.as_ref().is_some_and(|name| identifier.contains(name))
         || schema::lookup(&intent.type_name)
-            .is_some_and(|schema| is_generated(&schema, identifier, &row.properties()));
+            .is_some_and(|schema| is_generated(&schema, identifier, row.properties()));
     if is_proven { Remnant::Proven } else { Remnant::Unproven }.note(&mut row);
     if intent.provider == Some(ProviderKind::SingleResourceStack) {
-        row.set_own(STACK, identifier.into());
+        row.set_stack(identifier);
     }
     Some(PendingDelete { logical_id: intent.logical_id.clone(), row })
 }
@@ -141,9 +141,9 @@ mod tests {
             }
         }
         let row = record.row("Queue").unwrap();
-        assert_eq!(row.properties(), json!({"A": 1, "B": 1, "C": 1}));
-        assert_eq!(row.view().attempted().collect::<Vec<_>>(), [("A", &json!(3)), ("C", &Value::Null)]);
-        assert_eq!(row.view().failed_call(), Some("t"));
+        assert_eq!(*row.properties(), json!({"A": 1, "B": 1, "C": 1}));
+        assert_eq!(row.attempted().collect::<Vec<_>>(), [("A", &json!(3)), ("C", &Value::Null)]);
+        assert_eq!(row.failed_call(), Some("t"));
 
         let update = update(json!({}));
         let part = Intent { part: "0".into(), ..update.clone() };

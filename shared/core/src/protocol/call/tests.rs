@@ -257,7 +257,7 @@ fn p30_a_resource_goes_on_record_as_soon_as_others_can_use_it() {
     let own = || model(mark(&token));
     let create = |generation: u64, script: Vec<Reply>| {
         let mut row = Row::new(BALANCER, "");
-        row.set_own("generation", generation.into());
+        row.set_generation(generation);
         let then = vec![Change::Put { logical_id: "Balancer".into(), row }];
         let request =
             Request { body: json!({}), ..Request::new(Operation::Create, "Balancer", BALANCER, then) };

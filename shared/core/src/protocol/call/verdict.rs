@@ -4,7 +4,6 @@ use serde_json::{Map, Value, json};
 
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
-use crate::plan::custom::ANSWERED;
 use crate::protocol::journal::{Change, Intent};
 use crate::resource_types::facts;
 use crate::schedule::is_throttled;
@@ -16,7 +15,7 @@ use crate::state::tree::{key_of, parts};
 pub(super) fn note_mark(then: &mut [Change], mark: &str) {
     for change in then {
         if let Change::Put { row, .. } = change {
-            row.set_own("token", json!(mark));
+            row.set_token(mark);
         }
     }
 }
@@ -25,7 +24,7 @@ pub(super) fn note_mark(then: &mut [Change], mark: &str) {
 pub(super) fn note_answer(then: &mut [Change], token: &str) {
     for change in then {
         if let Change::Put { row, .. } = change {
-            row.set_own(ANSWERED, json!(token));
+            row.change_own(|own| own.answered.set(Some(token.to_owned())));
         }
     }
 }

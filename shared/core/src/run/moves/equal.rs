@@ -223,7 +223,7 @@ impl Mover {
             // A rename within a stack has changed the dependencies on record too.
             moves.any(|it| it.from.logical_id == need || !it.crosses() && it.to.logical_id == need)
         };
-        is_bound && !holds_data(row.resource_type()) && row.view().dependencies().any(has_moved)
+        is_bound && !holds_data(row.resource_type()) && row.dependency_ids().any(has_moved)
     }
 
     fn pairs(
@@ -305,7 +305,7 @@ fn note(ambiguities: &mut Vec<Ambiguity>, Pair { found, source, .. }: &Pair<'_>)
 fn likeness((source, id, row): Leaver<'_>, new: &Newcomer) -> Option<Likeness> {
     let (type_name, before) = (row.resource_type(), row.properties());
     let (provisioner, schema) = plan::provisioner(type_name).ok()?;
-    if matches!(plan::verdict(provisioner, &schema, &before, &new.desired), RequiredChange::Replace { .. }) {
+    if matches!(plan::verdict(provisioner, &schema, before, &new.desired), RequiredChange::Replace { .. }) {
         return None;
     }
     let things = |properties: &Value| {
@@ -314,21 +314,21 @@ fn likeness((source, id, row): Leaver<'_>, new: &Newcomer) -> Option<Likeness> {
     if id == new.id && source.successor.as_ref() == Some(&new.key.stack) {
         return Some(Likeness::InRenamedStack);
     }
-    let named = things(&before);
+    let named = things(before);
     // A name that no update can change is the same by now, and so is the parent in which it is unique.
     let has_fixed_name = before["Name"].is_string()
         && schema.create_only.contains(&PropertyPath::new(["Name"]))
-        || !plan::fixed_identity(&schema, &before, &new.desired).is_empty();
+        || !plan::fixed_identity(&schema, before, &new.desired).is_empty();
     if has_fixed_name || !named.is_empty() && named == things(&new.desired) {
         return Some(Likeness::SameName);
     }
     // Each stack has its own copy of a handler, and another handler is no change of a custom resource.
-    let mut differing = changed(&before, &new.desired);
+    let mut differing = changed(before, &new.desired);
     differing.retain(|name| !schema::is_custom(type_name) || name != "ServiceToken");
     match differing.as_slice() {
         [] if parts(id).1 == parts(&new.id).1 => Some(Likeness::SameId),
         [] => Some(Likeness::Equal),
-        _ if companion(type_name).is_some_and(|it| it.has_same_target(&before, &new.desired)) => {
+        _ if companion(type_name).is_some_and(|it| it.has_same_target(before, &new.desired)) => {
             Some(Likeness::SameTarget)
         }
         [only] => schema

@@ -198,7 +198,7 @@ impl Mover {
     /// that a mapping file names together with a stack of the run.
     pub fn partners(&self) -> Vec<RecordKey> {
         let of = |stack: &MovingStack| {
-            let names: Vec<_> = stack.leavers().filter_map(|(_, row)| row.view().former_stack()).collect();
+            let names: Vec<_> = stack.leavers().filter_map(|(_, row)| row.former_stack()).collect();
             let region = stack.key.region.clone();
             names
                 .into_iter()
@@ -261,7 +261,7 @@ impl Mover {
             let strays =
                 stack.strays.iter().filter(|(id, row)| is_guarded(row.resource_type(), &stack.place(id)));
             errors.extend(strays.filter_map(|(id, row)| {
-                let (from, to) = (stack.place(id), row.view().destination()?);
+                let (from, to) = (stack.place(id), row.destination()?);
                 let hint = format!(
                     "deploy it together with its new stack, and list its move with `--moves FILE`, {}",
                     let_go(&from)
@@ -289,19 +289,19 @@ impl Mover {
         for stack in &self.stacks {
             // The new stack may be deployed already. The move is open for as long as the old one has not let go.
             let origin = |row: &Row| {
-                let former = row.view().former_stack()?;
+                let former = row.former_stack()?;
                 let departures = self.record_of(&former, &stack.key.region)?.departures();
                 let (left, _) = departures.into_iter().find(|(left, _)| left.row.has_same_id(row))?;
                 Some(Place { stack: former, logical_id: left.logical_id })
             };
             let back = stack.leavers().filter_map(|(id, row)| {
-                let from = row.view().arrival().map(|it| it.from).or_else(|| origin(&row))?;
+                let from = row.arrival().map(|it| it.from).or_else(|| origin(&row))?;
                 Some((id.to_owned(), from, row))
             });
             let on = stack.record.departures().into_iter().map(|(left, to)| (left.logical_id, to, left.row));
             for (id, to, row) in back.chain(on) {
                 let Some(target) = self.stack(&stack.key.region, &to) else { continue };
-                let is_due = row.view().destination().is_none()
+                let is_due = row.destination().is_none()
                     || !target.record.owns(&row) && !stack.wanted.contains_key(&id);
                 let is_taken = moves.iter().any(|it: &Move| it.to == to && it.region == stack.key.region);
                 if is_due
@@ -330,7 +330,7 @@ impl Mover {
         if row.resource_type() == NESTED {
             return Some("it is a nested stack; move the resources in it".to_owned());
         }
-        if single_resource_stack::known_name(row.resource_type(), &row.properties()).is_some() {
+        if single_resource_stack::known_name(row.resource_type(), row.properties()).is_some() {
             return Some("its instances know the name of its stack".to_owned());
         }
         if !is_settled(row) {
@@ -344,7 +344,7 @@ impl Mover {
         if let Some((other, _)) = source.record.rows().find(|(other, row)| shares(other, row)) {
             return Some(format!("`{other}` stands for the same thing in AWS"));
         }
-        let former = row.view().former_stack().filter(|former| *former != target.key.stack)?;
+        let former = row.former_stack().filter(|former| *former != target.key.stack)?;
         let is_unfinished = self.record_of(&former, &source.key.region)?.has_departure_of(row);
         is_unfinished.then(|| format!("its move from `{former}` is not finished"))
     }
@@ -379,7 +379,7 @@ fn pinned((path, template): (&str, &Template)) -> Vec<String> {
 
 /// Whether a row is known to be true.
 fn is_settled(row: &Row) -> bool {
-    !row.is_unfinished() && !row.view().is_doubtful()
+    !row.is_unfinished() && !row.is_doubtful()
 }
 
 fn describe((source, from): (&MovingStack, &str), (target, to): (&MovingStack, &str), row: &Row) -> Move {

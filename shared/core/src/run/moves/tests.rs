@@ -10,6 +10,7 @@ use crate::run::resolve::{DeployedTemplates, FoundRecords};
 use crate::run::review::{Names, Review};
 use crate::run::saved_plan::{Basis, SavedPlan, check_bases, digest_of_records, requested_id};
 use crate::run::stack::{BoundStack, StackInputs, placeholder_stack_id};
+use crate::state::ProvisionedBy;
 use crate::template::Lookups;
 
 fn account() -> Account {
@@ -32,7 +33,7 @@ fn stack(name: &str, deployed: &Value, wanted: &Value) -> UnplannedStack {
     for (id, resource) in deployed.as_object().unwrap() {
         let mut row = Row::new(resource["Type"].as_str().unwrap(), &id.to_lowercase());
         row.set_properties(resource["Properties"].clone());
-        row.set_text("provisionedBy", "cc-api");
+        row.set_provisioned_by(ProvisionedBy::CloudControl);
         record.put_row(id, row);
     }
     let (parameters, id) = (inputs.bind(&record).unwrap(), placeholder_stack_id(&account(), &inputs.key));

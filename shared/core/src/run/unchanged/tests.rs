@@ -7,7 +7,7 @@ use crate::references::imported::Imported;
 use crate::run::config::StackConfig;
 use crate::run::resolve::{DeployedTemplates, FoundRecords};
 use crate::run::stack::{BoundStack, StackInputs, placeholder_stack_id};
-use crate::state::{Record, Row};
+use crate::state::{ProvisionedBy, Record, Row};
 use crate::template::{Lookup, LookupResult, Lookups};
 
 /// A stack of a run, with its template and what it is deployed with.
@@ -82,7 +82,7 @@ impl Stack {
             json!({"TopicArn": arn, "DisplayName": properties["DisplayName"]}).as_object().unwrap().clone(),
         );
         row.set_properties(properties);
-        row.set_text("provisionedBy", "cc-api");
+        row.set_provisioned_by(ProvisionedBy::CloudControl);
         let mut records = StackRecords::new(stack.key(), BTreeMap::new());
         records.record.put_row("Topic", row);
         let evaluation = Evaluation::of(
