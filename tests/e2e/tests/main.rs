@@ -21,6 +21,7 @@ mod estate;
 mod faults;
 mod followers;
 mod foreign;
+mod foresight;
 mod garbage;
 mod greeter;
 mod images;

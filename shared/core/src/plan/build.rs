@@ -29,7 +29,7 @@ use crate::state::tree::{NESTED, is_inside, key_of, parts};
 use crate::state::{Record, Row};
 use crate::template::cloudformation_only::{self, ATTRIBUTES, TRANSFORM, WAIT_CONDITION};
 use crate::template::{
-    BoundParameters, DeletionPolicy, Imports, Lookups, PseudoParameters, Resource, RootStack, StackTree,
+    BoundParameters, DeletionPolicy, Doubt, Imports, Lookups, PseudoParameters, Resource, RootStack, StackTree,
     Template, ValueSources,
 };
 use crate::value::{Node, Reason, Secret};
@@ -100,7 +100,7 @@ pub fn build_recreating(
         Planner { tree, record, foresight: &foresight, imports, recreate, carried: RefCell::default() };
     let key = &tree.stack("")?.key;
     let mut applies: Vec<Step> = Vec::new();
-    let mut unchanged = 0;
+    let (mut unchanged, mut doubts) = (0, BTreeMap::new());
     let (mut errors, mut warnings) = (Vec::new(), Vec::new());
     for id in &order {
         let Some((stack, resource)) = tree.resource(id) else { continue };
@@ -119,7 +119,8 @@ pub fn build_recreating(
             Ok(Some(mut step)) => {
                 step.weight = weights.get(id).copied().unwrap_or(1);
                 step.needs = needs.get(id).cloned().unwrap_or_default();
-                foresight.note(&step);
+                foresight.note(&step, foresight.met.get());
+                doubts.extend(foresight.met.get().map(|doubt| (id.clone(), doubt)));
                 warnings.extend(warning_of_type(&step));
                 warnings.extend(warning_about_kept_values(&step));
                 applies.push(step);
@@ -149,6 +150,7 @@ pub fn build_recreating(
         applies,
         deletes,
         unchanged,
+        doubts,
         lookups: tree.lookups().into(),
         moved: record.arrivals().map(str::to_owned).collect(),
         ..Plan::new(key)
@@ -249,12 +251,12 @@ impl Planner<'_> {
         let of_resource = (resource.type_name.as_str(), &resource.properties);
         let same_type = self.record.view(id).filter(|row| row.resource_type() == resource.type_name);
         let provisioner = single_resource_stack::provisioner(carried.0, of_resource, same_type);
-        self.foresight.met_change.set(false);
+        self.foresight.met.set(None);
 
         let desired = self.tree.properties(id, self.known())?;
         check_names(schema, &desired)?;
         check_service_only(&resource.type_name, &desired)?;
-        let met_change = self.foresight.met_change.get();
+        let met_change = self.foresight.met.get().is_some();
         let tags = self.tree.tags(parts(id).0, self.known())?;
         let row = self.record.view(id);
         let unread = self.unread(&desired);
@@ -310,7 +312,9 @@ impl Planner<'_> {
             let needs_new =
                 |desired: &Value| may_need_replacement(provisioner, schema, row, &before, desired);
             let at_worst = || {
-                let Ok(worst) = self.foresight.at_worst(|| self.tree.properties(id, self.known())) else {
+                let Ok(worst) =
+                    self.foresight.doubting(Doubt::Remote, || self.tree.properties(id, self.known()))
+                else {
                     return true;
                 };
                 let mut worst = with_stack_tags(schema, worst.into_preview(), &tags);

@@ -3,14 +3,15 @@
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 
+use super::attributes::{Outlook, Update};
 use super::recorded::{attribute, can_be_read, pending, reference};
 use super::{Operation, Plan, Step};
 use crate::error::Result;
-use crate::resource_types::{facts, is_table_stream};
+use crate::resource_types::facts;
 use crate::schema::{self, PropertyPath, TypeSchema};
 use crate::state::Record;
 use crate::template::cloudformation_only::APPLICATION;
-use crate::template::{Imports, OutputRead, Resources};
+use crate::template::{Doubt, Imports, OutputRead, Resources};
 use crate::value::{Node, Piece, Reason, Text};
 
 /// What is known of a resource after its step.
@@ -29,10 +30,11 @@ pub(super) enum Fate {
 pub struct PlannedResources<'a> {
     record: &'a Record,
     fates: RefCell<HashMap<String, Fate>>,
-    /// Whether the evaluation has used a value that may change.
-    pub(super) met_change: Cell<bool>,
-    /// Whether such values count as unknown. Otherwise they count as unchanged.
-    assumes_change: Cell<bool>,
+    updates: RefCell<HashMap<String, Update>>,
+    /// The least doubt with which a value that the evaluation has used counts as unknown.
+    pub(super) met: Cell<Option<Doubt>>,
+    /// The doubt of the evaluation. Without one, all values that may change count as unchanged.
+    doubt: Cell<Option<Doubt>>,
 }
 
 impl<'a> PlannedResources<'a> {
@@ -40,8 +42,9 @@ impl<'a> PlannedResources<'a> {
         Self {
             record,
             fates: RefCell::default(),
-            met_change: Cell::new(false),
-            assumes_change: Cell::new(false),
+            updates: RefCell::default(),
+            met: Cell::default(),
+            doubt: Cell::default(),
         }
     }
 
@@ -49,30 +52,33 @@ impl<'a> PlannedResources<'a> {
     pub fn new(record: &'a Record, plan: &Plan) -> Self {
         let this = Self::nothing(record);
         for step in &plan.applies {
-            this.note(step);
+            this.note(step, plan.doubts.get(&step.id).copied());
         }
         this
     }
 
-    pub(super) fn note(&self, step: &Step) {
+    /// `doubt` is the least one with which a value counts as unknown that the step was planned with.
+    pub(super) fn note(&self, step: &Step, doubt: Option<Doubt>) {
+        let update = Update::of(step, doubt.unwrap_or(Doubt::Remote));
         let fate = match step.operation {
             Operation::Create | Operation::Adopt | Operation::Replace => Fate::New,
-            _ if step.may_replace || changes_arn(step) => Fate::MayBeReplaced,
+            _ if step.may_replace || update.as_ref().is_some_and(|it| it.changes_arn) => Fate::MayBeReplaced,
             Operation::Update | Operation::Check => Fate::MayChange,
             _ => Fate::Stays,
         };
         self.fates.borrow_mut().insert(step.logical_id.clone(), fate);
+        self.updates.borrow_mut().extend(update.map(|update| (step.logical_id.clone(), update)));
     }
 
     pub(super) fn fate(&self, logical_id: &str) -> Fate {
         self.fates.borrow().get(logical_id).copied().unwrap_or(Fate::Stays)
     }
 
-    /// Evaluates something as if every value that may change did change.
-    pub(crate) fn at_worst<T>(&self, evaluate: impl FnOnce() -> T) -> T {
-        self.assumes_change.set(true);
+    /// Evaluates something as if every value that this doubt covers did change.
+    pub(crate) fn doubting<T>(&self, doubt: Doubt, evaluate: impl FnOnce() -> T) -> T {
+        self.doubt.set(Some(doubt));
         let evaluated = evaluate();
-        self.assumes_change.set(false);
+        self.doubt.set(None);
         evaluated
     }
 
@@ -81,23 +87,39 @@ impl<'a> PlannedResources<'a> {
         PlannedImports { resources: self, imports }
     }
 
-    /// Notes whether a value of a resource may change, and returns whether it counts as unknown.
-    fn is_unknown(&self, fate: Fate, changes_in_place: impl FnOnce() -> bool) -> bool {
-        let may_change = fate == Fate::MayBeReplaced || fate == Fate::MayChange && changes_in_place();
-        self.met_change.set(self.met_change.get() || may_change);
-        may_change && self.assumes_change.get()
+    /// Notes that the evaluation uses a value which is unknown from a doubt on, and returns whether it counts as unknown.
+    fn is_unknown(&self, from: impl IntoIterator<Item = Doubt>) -> bool {
+        let Some(from) = from.into_iter().min() else { return false };
+        self.met.set(Some(self.met.get().map_or(from, |met| met.min(from))));
+        self.doubt.get() >= Some(from)
+    }
+}
+
+impl Fate {
+    /// Returns the least doubt with which even the identity of the resource counts as unknown.
+    fn doubt(self) -> Option<Doubt> {
+        (self == Self::MayBeReplaced).then_some(Doubt::Possible)
     }
 }
 
 impl Resources for PlannedResources<'_> {
     fn reference(&self, logical_id: &str) -> Node {
         let fate = self.fate(logical_id);
-        match self.record.view(logical_id).filter(|_| fate != Fate::New) {
-            Some(row) if !self.is_unknown(fate, || reference_may_change(row.resource_type())) => {
-                reference(row)
-            }
-            _ => pending(logical_id, None),
+        let Some(row) = self.record.view(logical_id).filter(|_| fate != Fate::New) else {
+            return pending(logical_id, None);
+        };
+        let in_place = self.updates.borrow().get(logical_id).and_then(|update| {
+            let type_name = row.resource_type();
+            let is_version = facts(type_name).versions.contains(&"Ref");
+            // An update may give a policy another name.
+            is_version
+                .then(|| update.of_any_change())
+                .or(schema::is_expanded(type_name).then_some(Doubt::Remote))
+        });
+        if self.is_unknown(in_place.into_iter().chain(fate.doubt())) {
+            return pending(logical_id, None);
         }
+        reference(row)
     }
 
     fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
@@ -111,10 +133,16 @@ impl Resources for PlannedResources<'_> {
             fate != Fate::Stays && may_come_with_update(row.resource_type(), name, &lacks)
         };
         if known.is_err() && (may_come() || can_be_read(row, name)) {
-            self.met_change.set(true);
+            self.is_unknown([Doubt::Likely]);
             return Ok(pending(logical_id, Some(name)));
         }
-        if self.is_unknown(fate, || !is_identity(row.resource_type(), name)) {
+        let outlook = self.updates.borrow().get(logical_id).map(|update| update.attribute(row, name));
+        let (known, in_place) = match outlook {
+            Some(Outlook::Becomes(value, doubt)) => (Ok(value), Some(doubt)),
+            Some(Outlook::Doubted(doubt)) => (known, Some(doubt)),
+            Some(Outlook::Stays) | None => (known, None),
+        };
+        if self.is_unknown(in_place.into_iter().chain(fate.doubt())) {
             return Ok(pending(logical_id, Some(name)));
         }
         known
@@ -127,8 +155,8 @@ struct PlannedImports<'a> {
 }
 
 impl PlannedImports<'_> {
-    fn foreseen(&self, value: Node, may_change: bool) -> Node {
-        if !self.resources.is_unknown(Fate::MayChange, || may_change) {
+    fn foreseen(&self, value: Node, doubt: Option<Doubt>) -> Node {
+        if !self.resources.is_unknown(doubt) {
             return value;
         }
         let mut text = Text::default();
@@ -139,11 +167,11 @@ impl PlannedImports<'_> {
 
 impl Imports for PlannedImports<'_> {
     fn import(&self, export: &str) -> Result<Node> {
-        Ok(self.foreseen(self.imports.import(export)?, self.imports.export_may_change(export)))
+        Ok(self.foreseen(self.imports.import(export)?, self.imports.export_doubt(export)))
     }
 
     fn output(&self, read: &OutputRead) -> Result<Node> {
-        Ok(self.foreseen(self.imports.output(read)?, self.imports.output_may_change(read)))
+        Ok(self.foreseen(self.imports.output(read)?, self.imports.output_doubt(read)))
     }
 }
 
@@ -164,35 +192,4 @@ fn may_come_with_update(type_name: &str, attribute: &str, lacks: &dyn Fn(&str) -
         schema.read_only.is_empty() || schema.read_only.iter().any(is_listed)
     };
     type_name == APPLICATION || schema::is_custom(type_name) || schema::lookup(type_name).is_some_and(is_told)
-}
-
-/// Whether an update changes a part of the ARN, such as the path of a user or the name of a repository.
-fn changes_arn(step: &Step) -> bool {
-    let Some(row) = step.before.as_ref().filter(|_| step.operation == Operation::Update) else {
-        return false;
-    };
-    let (before, attributes) = (row.properties(), row.attributes());
-    let arns = attributes.values().filter_map(|value| value.as_str()?.strip_prefix("arn:"));
-    let parts: Vec<&str> = arns.flat_map(|arn| arn.split([':', '/']).skip(4)).collect();
-    step.why
-        .iter()
-        .any(|name| name == "Path" || before[name].as_str().is_some_and(|old| parts.contains(&old)))
-}
-
-/// Whether an update in place may change what `Ref` returns: a version, or the name of a policy.
-fn reference_may_change(type_name: &str) -> bool {
-    facts(type_name).versions.contains(&"Ref") || schema::is_expanded(type_name)
-}
-
-/// Whether an attribute is part of the identity of a resource. An update in place never changes it.
-fn is_identity(type_name: &str, attribute: &str) -> bool {
-    let path = PropertyPath::new([attribute]);
-    let is_fixed = |schema: TypeSchema| {
-        let is_named_so =
-            schema.is_read_only(&path) && (attribute.ends_with("Arn") || attribute.ends_with("Id"));
-        is_named_so || schema.create_only.contains(&path) || schema.primary_identifier.contains(&path)
-    };
-    !is_table_stream(type_name, attribute)
-        && !facts(type_name).versions.contains(&attribute)
-        && schema::lookup(type_name).is_some_and(is_fixed)
 }

@@ -2,6 +2,7 @@
 //! their dependencies.
 
 mod adopt;
+mod attributes;
 mod build;
 pub mod companions;
 pub mod custom;
@@ -28,6 +29,8 @@ pub mod snapshots;
 mod tags;
 #[cfg(test)]
 mod tests;
+
+use std::collections::BTreeMap;
 
 pub use adopt::{HINT as ADOPT_HINT, adopt, adopt_existing, check_adoption};
 pub use build::{
@@ -60,7 +63,7 @@ use crate::plan::provider::ProviderKind;
 use crate::references::imported::Imported;
 use crate::references::proxy::ProxyPlan;
 use crate::state::{PendingDelete, Record, RetiredExports, Row};
-use crate::template::{Answers, BoundParameters, DeletionPolicy};
+use crate::template::{Answers, BoundParameters, DeletionPolicy, Doubt};
 
 /// The largest number of resources that a warning names.
 const TOLD: usize = 10;
@@ -223,6 +226,8 @@ pub struct Plan {
     pub deletes: Vec<Step>,
     /// The number of resources that stay as they are.
     pub unchanged: usize,
+    /// For each step that was planned with values which may still change, the least doubt that covers one. It is not stored.
+    pub doubts: BTreeMap<String, Doubt>,
     /// What the stack reads from other stacks, with the values.
     pub imports: Imported,
     /// The facts about the account that were looked up.
@@ -255,6 +260,7 @@ impl Plan {
             applies: Vec::new(),
             deletes: Vec::new(),
             unchanged: 0,
+            doubts: BTreeMap::new(),
             imports: Imported::default(),
             lookups: Answers::default(),
             publishes: false,

@@ -84,12 +84,12 @@ impl Planner<'_> {
         own: &[String],
         inside: bool,
     ) -> Result<Option<Step>> {
-        self.foresight.met_change.set(false);
+        self.foresight.met.set(None);
         let desired = self.tree.properties(id, self.known())?.preview();
         let outputs = self.tree.attributes(id, self.known())?;
         let known: Option<Map<String, Value>> =
             outputs.into_iter().map(|(name, value)| Some((name, value.stored().ok()?))).collect();
-        let may_change = inside || known.is_none() || self.foresight.met_change.get();
+        let may_change = inside || known.is_none() || self.foresight.met.get().is_some();
         // A nested stack that an earlier run began and did not finish still has to be created.
         let row = self.record.row(id).filter(|row| !row.is_unfinished());
         let (operation, why) = match &row {

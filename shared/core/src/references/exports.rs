@@ -5,7 +5,7 @@
 //! (`docs/decisions/outputs-and-exports-share-names.md`). [`listing`] alone decides which keys there are, so
 //! a plan shows exactly the rows that the deploy publishes (rule E3).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::{IndexMap, IndexSet};
 use serde_json::{Map, Value};
@@ -14,7 +14,7 @@ use super::identities::{Remaining, contains_name};
 use crate::error::{Code, Error, Result};
 use crate::secrets::placeholders;
 use crate::state::{Record, Row, tree};
-use crate::template::OutputValue;
+use crate::template::{Doubt, OutputValue};
 use crate::value::{Node, same};
 
 /// What a template publishes. Some values may not be known yet.
@@ -24,8 +24,8 @@ pub struct OutputRows {
     pub rows: IndexMap<String, OutputRow>,
     /// One warning for each export name that is skipped.
     pub warnings: Vec<String>,
-    /// The keys whose values are those of now, although a step may change them.
-    pub may_change: BTreeSet<String>,
+    /// The keys whose values are those of now, although a step may change them, each with the least doubt that covers it.
+    pub may_change: BTreeMap<String, Doubt>,
 }
 
 /// What is published under one key of `outputs`.
@@ -106,6 +106,19 @@ pub fn publish(outputs: &IndexMap<String, OutputValue>) -> Result<Published> {
 }
 
 impl OutputRows {
+    /// Returns the keys that have a value here, and none in a listing that was made with a doubt.
+    pub fn unknown_in<'r>(&'r self, doubting: &'r Self) -> impl Iterator<Item = &'r String> {
+        let is_known =
+            |listing: &Self, key: &str| listing.rows.get(key).is_some_and(|row| row.value.stored().is_ok());
+        self.rows.keys().filter(move |key| is_known(self, key) && !is_known(doubting, key))
+    }
+
+    /// Returns a value as a plan shows it.
+    pub fn preview(&self, key: &str) -> Option<Value> {
+        let value = self.rows.get(key)?.value.preview();
+        Some(if self.may_change.contains_key(key) { "(known after the deploy)".into() } else { value })
+    }
+
     /// Returns the names that are exported.
     pub fn export_names(&self) -> impl Iterator<Item = &str> {
         self.rows.iter().filter(|(_, line)| line.export).map(|(key, _)| key.as_str())
@@ -344,7 +357,8 @@ pub fn difference(
             // An earlier run may have replaced the resource, and ended before it published the new value.
             let replaced = references.of(name).find(|id| doomed.things.iter().any(|(old, _)| old == *id));
             let Some(id) = replaced.filter(|_| !same) else {
-                difference.changed.extend((!same).then(|| name.clone()));
+                let is_doubted = now.may_change.get(name) == Some(&Doubt::Likely);
+                difference.changed.extend((!same || is_doubted).then(|| name.clone()));
                 continue;
             };
             Why::Names(id.clone())

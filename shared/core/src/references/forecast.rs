@@ -13,6 +13,7 @@ use crate::error::{Code, Error, Result, nearest};
 use crate::name::{RecordKey, Region};
 use crate::secrets::placeholders;
 use crate::state::Record;
+use crate::template::Doubt;
 
 /// The stacks of a deploy, in the order in which they are planned.
 #[derive(Clone, Debug, Default)]
@@ -131,11 +132,16 @@ impl Forecast {
     }
 
     /// Returns the exports and outputs whose values may turn out to be others than the predicted ones, with their producers.
-    pub fn may_change(&self) -> BTreeSet<(RecordKey, String)> {
-        let mut all = BTreeSet::new();
+    pub fn may_change(&self) -> BTreeMap<(RecordKey, String), Doubt> {
+        let mut all = BTreeMap::new();
         for member in &self.stacks {
             if let Planned::Listing(listing) = &member.plan {
-                all.extend(listing.may_change.iter().map(|name| (member.key.clone(), name.clone())));
+                all.extend(
+                    listing
+                        .may_change
+                        .iter()
+                        .map(|(name, doubt)| ((member.key.clone(), name.clone()), *doubt)),
+                );
             }
         }
         all

@@ -12,7 +12,7 @@ use super::resolve::FoundValue;
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, Region, RoleArn, StackName};
 use crate::state::{CfnImport, Import, Record};
-use crate::template::{self, Imports, OutputRead};
+use crate::template::{self, Doubt, Imports, OutputRead};
 use crate::value::{Node, Piece, Reason, Text};
 
 /// The exports and outputs that a stack reads from other stacks, with their values and producers.
@@ -33,7 +33,7 @@ pub struct Imported {
     pub later_exports: BTreeMap<String, RecordKey>,
     pub later_outputs: IndexMap<OutputRead, RecordKey>,
     /// The exports and outputs, with their producers, that have a value now and may have another after the producer's deploy.
-    pub may_change: BTreeSet<(RecordKey, String)>,
+    pub may_change: BTreeMap<(RecordKey, String), Doubt>,
     /// Those of the exports that only stacks may import which do so already.
     pub retired: BTreeSet<String>,
 }
@@ -72,13 +72,12 @@ impl Imports for Imported {
         }
     }
 
-    fn export_may_change(&self, export: &str) -> bool {
-        let found = self.exports.get(export);
-        found.is_some_and(|found| self.may_change.contains(&(found.producer.clone(), export.to_owned())))
+    fn export_doubt(&self, export: &str) -> Option<Doubt> {
+        self.may_change.get(&(self.exports.get(export)?.producer.clone(), export.to_owned())).copied()
     }
 
-    fn output_may_change(&self, read: &OutputRead) -> bool {
-        self.may_change.contains(&(read.source.clone(), read.output.clone()))
+    fn output_doubt(&self, read: &OutputRead) -> Option<Doubt> {
+        self.may_change.get(&(read.source.clone(), read.output.clone())).copied()
     }
 }
 

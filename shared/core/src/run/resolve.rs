@@ -25,7 +25,8 @@ use crate::references::proxy::ProxyPlan;
 use crate::state::tree::{NESTED, id, key_of};
 use crate::state::{Record, RetiredExports};
 use crate::template::{
-    self, Answers, BoundParameters, Imports, OutputRead, Reads, Resources, StackTree, Template, ValueSources,
+    self, Answers, BoundParameters, Doubt, Imports, OutputRead, Reads, Resources, StackTree, Template,
+    ValueSources,
 };
 use crate::value::{Node, Piece, Reason, Text};
 
@@ -114,6 +115,7 @@ impl PlanDocument {
             applies: self.applies,
             deletes: self.deletes,
             unchanged: self.unchanged,
+            doubts: BTreeMap::new(),
             imports: self.imports,
             lookups: self.lookups,
             publishes: self.publishes,
@@ -370,7 +372,9 @@ impl UnplannedStack {
             let foreseen = plan::PlannedResources::new(&self.record, &plan);
             let known = ValueSources { resources: &foreseen, imports: &foreseen.with_imports(imported) };
             for (path, stack) in tree.stacks() {
-                let listing = exports::listing(&tree.outputs(path, known)?);
+                let mut listing = exports::listing(&tree.outputs(path, known)?);
+                let certain =
+                    find_doubts(&mut listing, |doubt| foreseen.doubting(doubt, || tree.outputs(path, known)));
                 let of = |template: &Template| {
                     listing.references(&template.output_references(&stack.conditions)).within(path)
                 };
@@ -390,12 +394,7 @@ impl UnplannedStack {
                     step.exports.extend(exports);
                 }
                 let mut changes = StackChanges::new(&before, listing, &references, &doomed, reads);
-                // Outputs that cannot be evaluated without the values that may change are not certain either.
-                let at_worst = foreseen.at_worst(|| tree.outputs(path, known));
-                changes.find_certain(
-                    &at_worst.map(|outputs| exports::listing(&outputs)).unwrap_or_default(),
-                    &plan,
-                );
+                changes.set_certain(certain, &plan);
                 parts.insert(path.to_owned(), changes);
             }
         }
@@ -452,7 +451,7 @@ impl UnplannedStack {
         for (path, part) in &planned.parts {
             let before = self.before(path).unwrap_or_else(|| Record::new(&key_of(self.key(), path)));
             let (outputs, exports) = (before.outputs(), before.importable());
-            let now = |name: &str| part.listing.rows.get(name).map(|line| line.value.preview());
+            let now = |name: &str| part.listing.preview(name);
             // An output is shown under its own name. The name under which it is exported is shown among the
             // exports.
             let own = |name: &str| part.listing.rows.get(name).is_none_or(|line| line.output == name);
@@ -487,6 +486,28 @@ impl UnplannedStack {
         }
         around
     }
+}
+
+/// Notes in a listing which values may change, and returns the keys of those that are known with every doubt. If the outputs cannot
+/// be evaluated with a doubt, it covers all of them.
+fn find_doubts(
+    listing: &mut OutputRows,
+    evaluate: impl Fn(Doubt) -> Result<IndexMap<String, template::OutputValue>>,
+) -> BTreeSet<String> {
+    let known = listing.rows.iter().filter(|(_, row)| row.value.stored().is_ok());
+    let mut certain: BTreeSet<String> = known.map(|(key, _)| key.clone()).collect();
+    for doubt in [Doubt::Remote, Doubt::Possible, Doubt::Likely] {
+        let doubting = evaluate(doubt).map(|outputs| exports::listing(&outputs)).unwrap_or_default();
+        let unknown: Vec<String> = listing.unknown_in(&doubting).cloned().collect();
+        if unknown.is_empty() {
+            break;
+        }
+        certain.retain(|key| !unknown.contains(key));
+        if doubt != Doubt::Remote {
+            listing.may_change.extend(unknown.into_iter().map(|key| (key, doubt)));
+        }
+    }
+    certain
 }
 
 /// Returns the record without the withdrawals of a run that died. These exports still count as exported, and
@@ -539,12 +560,9 @@ impl StackChanges {
         Self { listing, difference, reads, certain: BTreeSet::new() }
     }
 
-    /// `at_worst` is the listing in which all values are unknown that the plan may change.
-    fn find_certain(&mut self, at_worst: &OutputRows, plan: &Plan) {
-        let known = at_worst.rows.iter().filter(|(_, row)| row.value.stored().is_ok());
-        self.certain = known.map(|(name, _)| name.clone()).collect();
-        self.listing.may_change =
-            self.listing.rows.keys().filter(|name| !self.certain.contains(*name)).cloned().collect();
+    /// `undoubted` are the outputs and exports that are known with every doubt.
+    fn set_certain(&mut self, undoubted: BTreeSet<String>, plan: &Plan) {
+        self.certain = undoubted;
         let lost = self.difference.lost();
         let at_risk = plan.applies.iter().flat_map(|step| &step.exports);
         for name in lost.iter().map(|lost| &lost.name).chain(&self.difference.changed).chain(at_risk) {

@@ -47,6 +47,17 @@ impl fmt::Display for OutputRead {
     }
 }
 
+/// Which of the values that a run may change count as unknown (rule E47). Each doubt covers those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Doubt {
+    /// What an update in place may well change, such as the answer of a custom resource.
+    Likely,
+    /// What changes only if an update turns out to be a replacement.
+    Possible,
+    /// What is expected to stay, such as the address of a database.
+    Remote,
+}
+
 /// Provides values of other stacks. Callers implement it with the records that they have read.
 ///
 /// Evaluation uses each value as it is, because only the caller knows whether text of the form
@@ -58,14 +69,14 @@ pub trait Imports {
     /// Returns the value of an output.
     fn output(&self, read: &OutputRead) -> Result<Node>;
 
-    /// Whether an earlier stack of the run may still change the value of an export.
-    fn export_may_change(&self, _export: &str) -> bool {
-        false
+    /// Returns the least doubt with which an export counts as unknown, if an earlier stack of the run may still change it.
+    fn export_doubt(&self, _export: &str) -> Option<Doubt> {
+        None
     }
 
-    /// Whether an earlier stack of the run may still change the value of an output.
-    fn output_may_change(&self, _read: &OutputRead) -> bool {
-        false
+    /// Returns the same for an output.
+    fn output_doubt(&self, _read: &OutputRead) -> Option<Doubt> {
+        None
     }
 }
 

@@ -126,7 +126,10 @@ fn a_stack_is_unchanged_only_if_no_step_of_the_run_can_change_what_it_imports() 
     ];
     assert_eq!(unchanged(&app, |same| same), ["A", "OfArn", "OfDisplay", "Third", "Apart"]);
     // An update keeps the ARN, but may change other attributes. A replacement changes all, but `OfDisplay` is only updated.
-    assert_eq!(unchanged(&app, only("A", |it| it.with("TracingConfig", "Active"))), ["OfArn", "Apart"]);
+    assert_eq!(
+        unchanged(&app, only("A", |it| it.with("TracingConfig", "Active"))),
+        ["OfArn", "Third", "Apart"]
+    );
     assert_eq!(unchanged(&app, only("A", |it| it.with("TopicName", "other"))), ["Third", "Apart"]);
     assert_eq!(
         unchanged(&app, only("Third", |it| it.with("TopicName", "other"))),
@@ -135,7 +138,7 @@ fn a_stack_is_unchanged_only_if_no_step_of_the_run_can_change_what_it_imports() 
 }
 
 #[test]
-fn a_plan_shows_what_may_change_with_an_earlier_stack() {
+fn e47_a_consumer_is_planned_with_what_follows_a_property() {
     let mut named = stack("Named", None);
     named.template["Resources"]["Topic"]["Properties"]["TopicName"] =
         json!({"Fn::ImportValue": "A-DisplayName"});
@@ -145,13 +148,16 @@ fn a_plan_shows_what_may_change_with_an_earlier_stack() {
         stack("OfDisplay", Some("A-DisplayName")),
         named,
     ];
-    let (mut deployed, mut forecast) = (Forecast::default(), Forecast::default());
-    let steps = app.map(|old| {
-        let new = only("A", |it| it.with("TracingConfig", "Active"))(old.clone());
-        let (_, planned) = new.plan((Some(old.deploy(&mut deployed)), &old.template), &mut forecast);
-        planned.plan.applies.first().map(|step| (step.operation.name(), step.may_replace))
-    });
-    assert_eq!(steps, [Some(("update", false)), None, Some(("check", false)), Some(("check", true))]);
+    let steps = |property: &'static str| {
+        let (mut deployed, mut forecast) = (Forecast::default(), Forecast::default());
+        app.clone().map(|old| {
+            let new = only("A", |it| it.with(property, "Active"))(old.clone());
+            let (_, planned) = new.plan((Some(old.deploy(&mut deployed)), &old.template), &mut forecast);
+            planned.plan.applies.first().map(|step| step.operation.name())
+        })
+    };
+    assert_eq!(steps("TracingConfig"), [Some("update"), None, None, None]);
+    assert_eq!(steps("DisplayName"), [Some("update"), None, Some("update"), Some("replace")]);
 }
 
 #[test]

@@ -1,0 +1,182 @@
+//! Says what an update in place does to an attribute of its resource (rule E47).
+
+use serde_json::Value;
+
+use super::{Operation, Step};
+use crate::json;
+use crate::resource_types::{facts, is_table_stream};
+use crate::schema::{self, PropertyPath, TypeSchema};
+use crate::state::Row;
+use crate::template::Doubt;
+use crate::value::{MASK, Node, same};
+
+/// The endings of attributes that say where a resource is, or what it is called.
+const LOCATORS: &[&str] = &[
+    "ARN",
+    "Address",
+    "Arn",
+    "CidrBlock",
+    "Endpoint",
+    "ID",
+    "Id",
+    "Identifier",
+    "Ip",
+    "Name",
+    "Port",
+    "URL",
+    "Uri",
+    "Url",
+    "Zone",
+];
+/// Words in the names of attributes that may change with any update.
+const VOLATILE: &[&str] = &["Current", "Latest", "Public", "Version"];
+
+/// What a plan knows of an update in place, or of a check.
+#[derive(Clone, Debug)]
+pub(super) struct Update {
+    /// The desired properties. Unknown parts are replaced by their reason in parentheses.
+    desired: Value,
+    /// The properties that get another value.
+    changed: Vec<String>,
+    /// The least doubt with which the desired properties count as unknown.
+    doubt: Doubt,
+    pub changes_arn: bool,
+}
+
+/// What is known of an attribute after an update.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Outlook {
+    /// The attribute is part of the identity of the resource.
+    Stays,
+    /// The attribute is unknown with this doubt. With less, it has the value on record.
+    Doubted(Doubt),
+    /// The attribute repeats a property, which gets this value unless it is doubted.
+    Becomes(Node, Doubt),
+}
+
+impl Update {
+    /// `doubt` is the least one with which a value counts as unknown that the step was planned with.
+    pub fn of(step: &Step, doubt: Doubt) -> Option<Self> {
+        let is_in_place = matches!(step.operation, Operation::Update | Operation::Check);
+        is_in_place.then(|| Self {
+            desired: step.desired.clone(),
+            changed: step.why.clone(),
+            doubt,
+            changes_arn: changes_arn(step),
+        })
+    }
+
+    /// Returns the least doubt with which a value counts as unknown that every change renews, such as a version.
+    pub fn of_any_change(&self) -> Doubt {
+        if self.changed.is_empty() { self.doubt } else { self.doubt.min(Doubt::Likely) }
+    }
+
+    pub fn attribute(&self, row: &Row, name: &str) -> Outlook {
+        let (type_name, before) = (row.resource_type(), row.properties());
+        let value = row.stored_attributes().and_then(|attributes| schema::attribute(type_name, attributes, name));
+        let text = value.and_then(json::scalar).unwrap_or_default();
+        let is_unpredictable = schema::is_custom(type_name)
+            || is_table_stream(type_name, name)
+            || facts(type_name).versions.contains(&name)
+            || self.changes_arn && text.starts_with("arn:");
+        if is_unpredictable {
+            return Outlook::Doubted(self.of_any_change());
+        }
+        if is_identity(type_name, name) {
+            return Outlook::Stays;
+        }
+        if before.get(name).is_some_and(|property| value.is_none_or(|value| same(value, property))) {
+            return match self.desired.get(name) {
+                _ if self.changed.iter().all(|changed| changed != name) => Outlook::Doubted(self.doubt),
+                Some(desired) if is_plain(desired) => Outlook::Becomes(Node::literal(desired), self.doubt),
+                _ => Outlook::Doubted(Doubt::Likely),
+            };
+        }
+        let last = name.rsplit('.').next().unwrap_or(name);
+        let is_made_from = |property: &String| {
+            let old = json::scalar(&before[property]);
+            last.ends_with(property.as_str())
+                || old.is_some_and(|old| text.split([':', '/', '.']).any(|part| part == old))
+        };
+        let is_locator = LOCATORS.iter().any(|ending| last.ends_with(ending))
+            && !VOLATILE.iter().any(|word| name.contains(word));
+        let stays = is_locator && !self.changed.iter().any(is_made_from);
+        Outlook::Doubted(if stays { Doubt::Remote } else { self.of_any_change() })
+    }
+}
+
+/// Whether a desired value is a scalar that contains neither a secret nor something unknown.
+fn is_plain(desired: &Value) -> bool {
+    json::scalar(desired)
+        .is_some_and(|text| !["(", "{{resolve:", MASK].iter().any(|mark| text.contains(mark)))
+}
+
+/// Whether an update changes a part of the ARN, such as the path of a user or the name of a repository.
+fn changes_arn(step: &Step) -> bool {
+    let Some(row) = step.before.as_ref().filter(|_| step.operation == Operation::Update) else {
+        return false;
+    };
+    let (before, attributes) = (row.properties(), row.attributes());
+    let arns = attributes.values().filter_map(|value| value.as_str()?.strip_prefix("arn:"));
+    let parts: Vec<&str> = arns.flat_map(|arn| arn.split([':', '/']).skip(4)).collect();
+    step.why
+        .iter()
+        .any(|name| name == "Path" || before[name].as_str().is_some_and(|old| parts.contains(&old)))
+}
+
+/// Whether an attribute is part of the identity of a resource. An update in place never changes it.
+fn is_identity(type_name: &str, attribute: &str) -> bool {
+    let path = PropertyPath::new([attribute]);
+    let is_fixed = |schema: TypeSchema| {
+        let is_named_so =
+            schema.is_read_only(&path) && (attribute.ends_with("Arn") || attribute.ends_with("Id"));
+        is_named_so || schema.create_only.contains(&path) || schema.primary_identifier.contains(&path)
+    };
+    !is_table_stream(type_name, attribute)
+        && !facts(type_name).versions.contains(&attribute)
+        && schema::lookup(type_name).is_some_and(is_fixed)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::Outlook::{Becomes, Doubted, Stays};
+    use super::*;
+    use crate::template::Doubt::{Likely, Possible, Remote};
+
+    #[test]
+    fn e47_an_attribute_stays_or_follows_a_property_or_is_unknown() {
+        let (parameter, database) = ("AWS::SSM::Parameter", "AWS::RDS::DBInstance");
+        let before = json!({"Value": "one", "Description": "a", "Port": "5432"});
+        let attributes = json!({"Endpoint": {"Address": "db.example", "Port": "5432"}, "PublicIp": "192.0.2.1", "Answer": "x"});
+        let described = Some(("Description", "b"));
+        let table = [
+            ("AWS::SQS::Queue", "Arn", described, Remote, Stays),
+            (parameter, "Value", described, Remote, Doubted(Remote)),
+            (parameter, "Value", None, Likely, Doubted(Likely)),
+            (parameter, "Value", Some(("Value", "two")), Remote, Becomes(Node::text("two"), Remote)),
+            (parameter, "Value", Some(("Value", "(known after `Queue`)")), Remote, Doubted(Likely)),
+            (parameter, "Value", Some(("Value", "{{resolve:ssm-secure:/p}}")), Remote, Doubted(Likely)),
+            (database, "Endpoint.Address", Some(("Port", "5433")), Remote, Doubted(Remote)),
+            (database, "Endpoint.Port", described, Remote, Doubted(Remote)),
+            (database, "Endpoint.Port", Some(("Port", "5433")), Remote, Doubted(Likely)),
+            ("AWS::EC2::Instance", "PublicIp", described, Remote, Doubted(Likely)),
+            ("AWS::DynamoDB::Table", "StreamArn", described, Remote, Doubted(Likely)),
+            ("Custom::Any", "Answer", described, Remote, Doubted(Likely)),
+            ("Custom::Any", "Answer", None, Possible, Doubted(Possible)),
+        ];
+        for (type_name, name, change, doubt, expected) in table {
+            let (mut row, mut desired) = (Row::new(type_name, "id"), before.clone());
+            row.set_properties(before.clone());
+            row.set_attributes(attributes.as_object().unwrap().clone());
+            let mut changed = Vec::new();
+            if let Some((property, value)) = change {
+                desired[property] = json!(value);
+                changed.push(property.to_owned());
+            }
+            let found = Update { desired, changed, doubt, changes_arn: false }.attribute(&row, name);
+            assert_eq!(found, expected, "{type_name}.{name} after {change:?}");
+        }
+    }
+}
