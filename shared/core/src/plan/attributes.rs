@@ -73,7 +73,8 @@ impl Update {
 
     pub fn attribute(&self, row: &Row, name: &str) -> Outlook {
         let (type_name, before) = (row.resource_type(), row.properties());
-        let value = row.stored_attributes().and_then(|attributes| schema::attribute(type_name, attributes, name));
+        let value =
+            row.stored_attributes().and_then(|attributes| schema::attribute(type_name, attributes, name));
         let text = value.and_then(json::scalar).unwrap_or_default();
         let is_unpredictable = schema::is_custom(type_name)
             || is_table_stream(type_name, name)

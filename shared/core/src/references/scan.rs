@@ -263,7 +263,19 @@ pub fn together(mut errors: Vec<Error>) -> Result<()> {
     let Some(first) = errors.first() else { return Ok(()) };
     let mut whole = Error::new(first.code(), abridged(&messages, 20, "; "));
     if let Some(hint) = first.hint_text() {
-        whole = whole.hint(hint);
+        // The command in the hint has to clear the way for all stacks.
+        let commands = |errors: &[Error]| {
+            let listed =
+                errors.iter().filter_map(|error| error.details().get("consumers")?.as_array()).flatten();
+            let keys =
+                listed.filter_map(|it| RecordKey::parse(it["stack"].as_str()?, it["region"].as_str()?).ok());
+            destroy_commands(keys.collect::<Vec<_>>().iter())
+        };
+        let destroys =
+            |error: &&Error| error.hint_text().is_some_and(|hint| hint.contains("`cdkdctl destroy "));
+        let own = commands(std::slice::from_ref(first));
+        let all = commands(&errors.iter().filter(destroys).cloned().collect::<Vec<_>>());
+        whole = whole.hint(if own.is_empty() { hint.to_owned() } else { hint.replace(&own, &all) });
     }
     let lists = |field: &str| -> Vec<serde_json::Value> {
         let lists = errors.iter().filter_map(|error| error.details().get(field)?.as_array());
@@ -578,6 +590,11 @@ mod tests {
         assert_eq!(both.code(), Code::StackHasActiveImportsError);
         assert_eq!(both.message(), format!("{}; {}", p.message(), q.message()));
         assert_eq!(both.details()["consumers"].as_array().unwrap().len(), 2);
+        let other =
+            Scan { consumers: vec![Consumer { key: key("Other"), export: "Z".into() }], ..Scan::default() };
+        let three =
+            together(vec![both, refuse(&key("R"), &other, Intent::Destroy).unwrap_err()]).unwrap_err();
+        assert!(three.hint_text().unwrap().contains(" Other --region"), "{three:?}");
         let passing = Error::new(Code::Throttled, "slow down");
         assert_eq!(together(vec![p, passing.clone()]), Err(passing));
     }
