@@ -1686,6 +1686,7 @@ Resources:
                   - !GetAtt SaveStateFunction.Arn
                   - !GetAtt ResolveFunction.Arn
                   - !GetAtt ProvisionFunction.Arn
+                  - !GetAtt StrongRefScanFunction.Arn
                   - !GetAtt DriftFunction.Arn
                   - !GetAtt ScrubFunction.Arn
               # The state machines cdkd-drift and cdkd-scrub examine each batch of stacks in an execution of its own.
@@ -1722,6 +1723,7 @@ Resources:
         SaveStateFunction: !GetAtt SaveStateFunction.Arn
         ResolveFunction: !GetAtt ResolveFunction.Arn
         ProvisionFunction: !GetAtt ProvisionFunction.Arn
+        StrongRefScanFunction: !GetAtt StrongRefScanFunction.Arn
 
   # Whoever may only start cdkd-plan changes nothing: its role cannot invoke a function that locks, publishes or provisions.
   PlanMachineRole:
@@ -1780,6 +1782,7 @@ Resources:
         SaveStateFunction: !GetAtt SaveStateFunction.Arn
         ResolveFunction: !GetAtt ResolveFunction.Arn
         ProvisionFunction: !GetAtt ProvisionFunction.Arn
+        StrongRefScanFunction: !GetAtt StrongRefScanFunction.Arn
 
   DriftMachine:
     Type: AWS::StepFunctions::StateMachine
@@ -2711,6 +2714,11 @@ Resources:
                 Resource: !Sub
                   - arn:${AWS::Partition}:s3:::${Bucket}/${StatePrefix}/_index/*/references.json
                   - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
+              # As a step of a run, it reads the plan.
+              - Sid: Runs
+                Effect: Allow
+                Action: s3:GetObject
+                Resource: !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}/runs/*"
               # Stores answers that are too large for a response of Lambda.
               - Sid: Answers
                 Effect: Allow
@@ -2721,7 +2729,7 @@ Resources:
     Type: AWS::Lambda::Function
     Properties:
       FunctionName: cdkd-strong-ref-scan
-      Description: Lists the stacks that import from a stack
+      Description: Finds the stacks that import from a stack or hold its resources
       Runtime: provided.al2023
       Handler: strong-ref-scan
       Architectures: [!Ref Architecture]

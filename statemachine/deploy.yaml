@@ -93,7 +93,8 @@ steps:
   choose: {$input.moves: Move resources, $count($rows) > 0: Release unchanged stacks, else: Deploy stacks}
 - Move resources: Gives resources their new logical ids and stacks; only the records change
   call: resolve move
-  Next: Deploy stacks
+- Is any follower left alone?: It holds no old value
+  choose: {$count($rows) > 0: Release unchanged stacks, else: Deploy stacks}
 - Release unchanged stacks: They skip all later steps, and other runs may have them
   call: save-state release
   payload: {run: $run, stacks: "[$stacks[id in $applied].ref]"}
@@ -112,7 +113,7 @@ steps:
   - Not started
   - Resolve: Compares the template with the record and plans the steps
     call: resolve
-    Assign: {deletes: $answer.deletes, cleanUpLater: $answer.held}
+    Assign: {deletes: $answer.deletes, cleanUpLater: $answer.held, scans: $answer.scan = true}
     Output: $answer
   - Anything to change?: Creates and updates first, then deletes
     choose:
@@ -132,11 +133,17 @@ steps:
   - Publish: "Makes outputs and exports visible: from here on nothing is rolled back"
     call: save-state publish
   - Does the run still use it?: What other stacks of the run still import is deleted when they are through
-    choose: {$cleanUpLater: Applied, $deletes > 0: Clean up at once, else: Commit at once}
+    choose:
+      $cleanUpLater: Applied
+      $deletes > 0 and $scans: Scan references at once
+      $deletes > 0: Clean up at once
+      else: Commit at once
   - Applied: Consumers may start; deletes and commit follow when they are through
     result: {ref: $item.ref, succeeded: true, applied: $item.id, held: $item.id}
 
   - on error: Abort clean-up at once
+  - Scan references at once: Refuses to delete what another stack holds
+    call: strong-ref-scan
   - Clean up at once: Deletes what the template no longer has
     call: provision cleanUp
     until: Cleaned up at once?
@@ -168,13 +175,15 @@ steps:
     choose:
       $not($input.cleaned): {Assign: {item: $input}, Next: Commit}
       $count($input.after) > 0: {Assign: {item: $input}, Next: Wait for consumers}
-      else: Clean up
+      else: Scan references
     Assign: {item: $input}
   - Wait for consumers: {like: Wait for its turn}
   - Are its consumers cleaned up?: Otherwise they may still use what it would delete
-    choose: {$input.go: Clean up, else: Commit}
+    choose: {$input.go: Scan references, else: Commit}
     Assign: {item: "$merge([$item, {'cleaned': false}])"}
-  - Clean up: Scans for consumers again, then deletes
+  - Scan references: Refuses to delete what another stack holds
+    call: strong-ref-scan
+  - Clean up: Withdraws the exports that were held, scans for their consumers, then deletes
     call: provision cleanUp
     until: Cleaned up?
   - Commit: Saves the record and unlocks the stack

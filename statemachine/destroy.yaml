@@ -38,6 +38,8 @@ steps:
   - Not started
   - Resolve: Plans the deletes, consumers before producers
     call: resolve
+  - Scan references: Refuses to delete what another stack holds
+    call: strong-ref-scan
   - Clean up: Deletes the resources; what the stack retains leaves only the record
     call: provision cleanUp
     until: Cleaned up?

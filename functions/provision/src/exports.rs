@@ -42,11 +42,12 @@ impl Exports<'_> {
         documents.write_of(stack, &Released { execution: run.execution.clone() }).await.map(drop)
     }
 
-    /// Withdraws the exports that name the resource of a step. Fails while a stack outside of the run imports one.
+    /// Withdraws the exports that name the resource of a step. Fails while a stack outside of the run holds it.
     pub async fn withdraw_replaced(&self, step: &Step, neighbours: &[RecordKey]) -> Result<()> {
         let key = &self.session.key;
         let inside = neighbours.iter().chain([key]).cloned().collect();
-        self.withdraw(&step.exports, clean_up::release_replaced(key, step), inside).await?;
+        let intent = clean_up::release_replaced(key, step, &self.record.borrow());
+        self.withdraw(&step.exports, intent, inside).await?;
         Box::pin(self.retract(&step.exports)).await
     }
 

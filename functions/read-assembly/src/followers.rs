@@ -19,7 +19,7 @@ pub(crate) async fn add(invocation: &Invocation, selection: &mut Selection) -> R
     let mut last: BTreeSet<RecordKey> = selection.stacks.iter().map(SelectedStack::key).collect();
     let (view, mut producers) = (View::new(invocation), Producers::default());
     for region in last.iter().map(|key| &key.region).collect::<BTreeSet<_>>() {
-        producers.add(view.extracts_of(region).await?.iter());
+        producers.add(view.extracts_of(region).await?.iter(), &selection.stacks);
     }
     let (mut seen, mut followers, mut repeated) = (last.clone(), Vec::new(), Repeated::new());
     while !last.is_empty() {

@@ -9,14 +9,17 @@ use cdkd_aws::store::protocol::{EffectHandler, drive};
 use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::RecordKey;
+use cdkd_core::plan::Retained;
 use cdkd_core::protocol::handshake::{Handshake, HandshakeResult, StackIntent};
 use cdkd_core::protocol::step::{Draft, Effect, Reply};
 use cdkd_core::references::export_state::ReleasedExports;
+use cdkd_core::references::holders::How;
 use cdkd_core::references::imports::Fate;
 use cdkd_core::references::proxy;
-use cdkd_core::references::scan::{self, Intent as Scanned, Scan};
+use cdkd_core::references::scan::{self, Consumer, Intent as Scanned, Scan};
 use cdkd_core::run::begin::Begun;
 use cdkd_core::run::intent::{begin_nested, destroy_intent, remove_empty_nested, take_back, withdraw_all};
+use cdkd_core::run::prepare::held;
 use cdkd_core::run::resolve::Planned;
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::state::Record;
@@ -27,14 +30,32 @@ use tokio::sync::Mutex;
 /// the run is refused before it has changed a record.
 pub(crate) async fn check_consumers_early(invocation: &Invocation, planned: &Planned) -> Result<()> {
     check_importers(invocation, planned).await?;
-    let lost = planned.difference().lost();
-    if lost.is_empty() {
-        return Ok(());
+    check_consumers(&View::new(invocation), planned, |_| false, |_| false).await.map(drop)
+}
+
+/// Refuses a plan that takes a name or a resource away from other stacks. Those `inside` the run get their turn first, unless they
+/// keep a retired export. Returns the exports that have to stay for them until the clean-up.
+pub(crate) async fn check_consumers(
+    view: &View<'_>,
+    planned: &Planned,
+    inside: impl Fn(&Consumer) -> bool,
+    is_retired: impl Fn(&Consumer) -> bool,
+) -> Result<Vec<String>> {
+    let (key, difference) = (&planned.plan.key, planned.difference());
+    let (lost, mut exports) = (difference.lost(), Vec::new());
+    let names: Vec<String> =
+        lost.iter().filter(|it| it.affects_all_importers()).map(|it| it.name.clone()).collect();
+    if !names.is_empty() {
+        let found = view.consumers(key, Some(&names)).await?;
+        exports = held(&difference, &found, &inside);
+        scan::refuse(key, &found.without(&inside), Scanned::Withdraw(&lost))?;
     }
-    let key = &planned.plan.key;
-    let names: Vec<String> = lost.iter().map(|withdrawal| withdrawal.name.clone()).collect();
-    let found = View::new(invocation).consumers(key, Some(&names)).await?;
-    scan::refuse(key, &found, Scanned::Withdraw(&lost))
+    if !planned.removed.is_empty() {
+        let mut found = view.holders(key, &planned.removed).await?;
+        found.take(|it| inside(&it.consumer) && !(it.how == How::Exports && is_retired(&it.consumer)));
+        found.refuse(key)?;
+    }
+    Ok(exports)
 }
 
 /// Returns the stacks of CloudFormation that import what has to leave the proxy stack.
@@ -90,8 +111,8 @@ impl<'a> Participant<'a> {
     }
 
     /// Returns the intent of a stack that is destroyed.
-    pub fn destroy_intent(&self) -> StackIntent {
-        destroy_intent(&self.session.key, self.found.values())
+    pub fn destroy_intent(&self, retained: &Retained<'_>) -> StackIntent {
+        destroy_intent(&self.session.key, &self.found, retained)
     }
 
     async fn write(&self) -> Result<Reply> {

@@ -129,6 +129,7 @@ async fn destroy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result
     )?;
     let record = found.root.unwrap_or_else(|| Record::new(&key));
     let mut plan = plan::destroy(&key, &record, &config.destroy()?.retained())?;
+    plan::Exposure::of(found.nested.values().chain([&record])).mark(&mut plan.deletes);
     plan.warnings.extend(prepared.of(&key).warnings);
     invocation.routing(&key, Some(&config)).name_providers(&mut plan);
     write(invocation, run, stack, PlanDocument::new(&run.execution, plan, None)).await
@@ -172,10 +173,14 @@ async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<
             intent::run_handshake(invocation, run, &stack, &planned, (stacks, released)).await?;
         planned.plan.warnings.extend(looked.warnings);
         planned.plan.replaced = looked.replaced;
+        if let Some(untraced) = looked.untraced {
+            planned.plan.untraced = untraced;
+        }
     }
     if config.stacks().len() > 1 {
         // If a resource turns out to be replaced, the old one has to stay until the other stacks of the run are deployed.
-        planned.plan.replaced.extend(planned.plan.applies.iter().flat_map(|step| step.exports.clone()));
+        let at_risk = planned.plan.applies.iter().filter(|step| step.may_be_held());
+        planned.plan.replaced.extend(at_risk.map(|step| step.id.clone()));
     }
     write(invocation, run, &stack, planned.document(&run.execution)).await
 }

@@ -6,6 +6,7 @@ use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::input::moves::MoveResources;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Plan;
+use cdkd_core::references::export_state::ReleasedExports;
 use cdkd_core::resource_types::facts;
 use cdkd_core::run::begin::note_deploy;
 use cdkd_core::run::destroy::{former_stacks, unfinished_move};
@@ -30,6 +31,13 @@ pub(crate) struct Moves {
     pub ambiguities: Vec<Ambiguity>,
     pub refusals: Vec<Error>,
     pub unmade: UnmadeEntries,
+}
+
+impl Moves {
+    /// Whether a resource leaves a stack or enters it.
+    pub fn involve(&self, key: &RecordKey) -> bool {
+        self.decided.iter().any(|it| it.leaves(key) || it.enters(key))
+    }
 }
 
 /// Decides the moves, and gives the stacks the records that they will have afterwards.
@@ -117,7 +125,8 @@ async fn newcomers(
     mover: &Mover,
 ) -> Result<Vec<Newcomer>> {
     let mut forecast = forecast(stacks)?;
-    let (released, mut newcomers) = (forecast.released(), Vec::new());
+    // An export that the templates no longer have may be retired. The final plans refuse imports of those that go.
+    let (released, mut newcomers) = (ReleasedExports::new(), Vec::new());
     for stack in stacks {
         let imported = view.import(stack.key(), &stack.reads(), &forecast, &released).await?;
         let evaluate = || mover.evaluate(stack, &imported);
@@ -134,7 +143,7 @@ async fn newcomers(
 /// Returns the plans of the stacks that can be planned. The final plans report what is wrong with the others.
 async fn plans(invocation: &Invocation, view: &View<'_>, stacks: &[UnplannedStack]) -> Result<Vec<Plan>> {
     let mut forecast = forecast(stacks)?;
-    let (released, mut plans) = (forecast.released(), Vec::new());
+    let (released, mut plans) = (ReleasedExports::new(), Vec::new());
     for stack in stacks {
         let imported = view.import(stack.key(), &stack.reads(), &forecast, &released).await?;
         match read::plan(invocation, stack, &imported).await {

@@ -9,11 +9,11 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::plan::show;
 use cdkd_core::references::export_state::{ReleasedExports, lock_of};
 use cdkd_core::references::forecast::Forecast;
-use cdkd_core::references::scan::{self, Consumer, Intent as Scanned};
+use cdkd_core::references::scan::Consumer;
 use cdkd_core::run::config::RunConfig;
 use cdkd_core::run::moves::Move;
 use cdkd_core::run::order::id;
-use cdkd_core::run::prepare::{PreparedStack, held};
+use cdkd_core::run::prepare::PreparedStack;
 use cdkd_core::run::resolve::{Planned, UnplannedStack};
 use cdkd_core::run::review::{Names, Review, is_downstream};
 use cdkd_core::run::saved_plan::{Basis, check_bases, digest_of_records};
@@ -23,7 +23,7 @@ use cdkd_core::state::tree::key_of;
 use cdkd_core::{Error, Result};
 use serde_json::{Value, json};
 
-use crate::intent::{check_importers, importers};
+use crate::intent::{check_consumers, check_importers, importers};
 use crate::moves::{self, Moves};
 use crate::{each, read, retire};
 
@@ -95,8 +95,7 @@ impl<'a> RunPlans<'a> {
                 Err(error) => Err(error),
             };
             match &plan {
-                // No stack skips its steps in a run with moves.
-                Ok(plan) if moves.decided.is_empty() && certainty.leave_alone(&stack, plan) => {
+                Ok(plan) if !moves.involve(stack.key()) && certainty.leave_alone(&stack, plan) => {
                     left_alone.push(stack.key().clone());
                     continue;
                 }
@@ -203,7 +202,7 @@ impl<'a> RunPlans<'a> {
         let records = self
             .invocation
             .other_records()
-            .read_all(others.filter(|other| lock_of(other) != *key).collect())
+            .read_all(others.filter(|other| !self.keys.contains(&lock_of(other))).collect())
             .await;
         let readers = records
             .iter()
@@ -218,25 +217,21 @@ impl<'a> RunPlans<'a> {
     /// stacks of the run are deployed. Returns every reason to refuse the stack, the most important one
     /// first.
     async fn look(&self, planned: &Planned) -> (PreparedStack, Vec<Error>) {
-        let (key, difference) = (&planned.plan.key, planned.difference());
+        let key = &planned.plan.key;
         let (mut of, mut errors) = (PreparedStack::default(), Vec::new());
         for (path, part) in &planned.parts {
             let claims = &part.difference.claims;
             errors.extend(self.view.check_claims(&key_of(key, path), claims, &self.released).await.err());
         }
         errors.extend(check_importers(self.invocation, planned).await.err());
-        let lost = difference.lost();
-        if lost.is_empty() {
-            return (of, errors);
-        }
-        let names: Vec<String> = lost.iter().map(|withdrawal| withdrawal.name.clone()).collect();
-        match self.view.consumers(key, Some(&names)).await {
-            Ok(found) => {
-                // A consumer that is a stack of the run, or nested in one, is deployed in the same run.
-                let inside = |consumer: &Consumer| self.keys.contains(&lock_of(&consumer.key));
-                of.held = held(&difference, &found, inside);
-                errors.extend(scan::refuse(key, &found.without(inside), Scanned::Withdraw(&lost)).err());
-            }
+        // A consumer that is a stack of the run, or nested in one, is deployed in the same run.
+        let inside = |consumer: &Consumer| self.keys.contains(&lock_of(&consumer.key));
+        let is_retired = |consumer: &Consumer| {
+            let mut stacks = self.stacks.iter().map(|(stack, _)| stack);
+            stacks.any(|it| *it.key() == lock_of(&consumer.key) && it.retire.contains_key(&consumer.export))
+        };
+        match check_consumers(&self.view, planned, inside, is_retired).await {
+            Ok(held) => of.held = held,
             Err(error) => errors.push(error),
         }
         (of, errors)

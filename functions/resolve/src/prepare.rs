@@ -106,15 +106,15 @@ pub(crate) async fn find_unchanged(
     stacks: &[StackRef],
 ) -> UnchangedStacks {
     let mut unchanged = UnchangedStacks { execution: run.execution.clone(), stacks: Vec::new() };
-    // The plans were made from records that have the moves only in memory.
-    if !plans.moves.decided.is_empty() {
-        return unchanged;
-    }
     let rows = plans
         .left_alone
         .iter()
         .map(|key| (StackSummary::new(key, Outcome::Unchanged), StackReport::default()));
     unchanged.stacks.extend(rows);
+    // The plans were made from records that have the moves only in memory.
+    if !plans.moves.decided.is_empty() {
+        return unchanged;
+    }
     let stacks: Vec<&StackRef> =
         stacks.iter().filter(|stack| !plans.left_alone.contains(&stack.key())).collect();
     let mut certainty = Certainty::new(&stacks.iter().map(|stack| stack.key()).collect::<Vec<_>>());
@@ -159,7 +159,7 @@ pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stacks: &[StackR
         let entered: Vec<_> = sessions.iter().zip(stacks).collect();
         let participants =
             Error::collect(each(&entered, |(session, stack)| Participant::open(session, stack, None)).await)?;
-        let mut parts: Vec<_> = participants.iter().map(Participant::destroy_intent).collect();
+        let mut parts: Vec<_> = participants.iter().map(|it| it.destroy_intent(&task.retained())).collect();
         for part in parts.iter_mut().filter(|_| task.hand_over) {
             part.takes = ExportLoss::Nothing;
         }

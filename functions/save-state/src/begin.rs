@@ -12,18 +12,23 @@ use cdkd_core::error::{Cause, nearest};
 use cdkd_core::input::options::Patience;
 use cdkd_core::lifecycle::needs_recovery;
 use cdkd_core::name::{LogicalId, RecordKey, Region, StackName};
+use cdkd_core::plan::Retained;
+use cdkd_core::protocol::handshake::{ExportLoss, StackIntent};
 use cdkd_core::protocol::journal::{Change, Journal};
-use cdkd_core::references::export_state::{self, lock_of};
+use cdkd_core::references::export_state::lock_of;
 use cdkd_core::references::extract::RecordReferences;
+use cdkd_core::references::holders;
 use cdkd_core::references::{proxy, scan};
 use cdkd_core::run::begin::Begun;
 use cdkd_core::run::config::{DestroyTask, RunConfig, StackOfLevel, Task};
+use cdkd_core::run::intent::destroy_intent;
 use cdkd_core::run::line::Place;
 use cdkd_core::run::order::{self, Needs, Reads, Uses};
 use cdkd_core::run::stack::new_stack_id;
 use cdkd_core::run::{Run, RunOperation, StackRef};
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::NESTED;
+use cdkd_core::state::tree::path_of;
 use cdkd_core::{Code, Error, Kind, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -279,7 +284,8 @@ async fn lay_out(invocation: &Invocation, run: &Run, input: DestroyInput) -> Res
     check_retain(invocation, &keys, &records, &input.retain).await?;
     let scanned = async {
         if !input.hand_over {
-            refuse(invocation, &estate, &keys, &records).await?;
+            let retained = Retained { listed: &input.retain, all: input.retain_all };
+            refuse(invocation, &estate, &keys, &records, &retained).await?;
         }
         // A stack that is only forgotten leaves its proxy stack as it is.
         if input.retain_all { Ok(()) } else { refuse_for_importers(invocation, &keys, &records).await }
@@ -454,6 +460,7 @@ async fn refuse(
     estate: &Estate,
     keys: &[RecordKey],
     records: &BTreeMap<RecordKey, Result<Record>>,
+    retained: &Retained<'_>,
 ) -> Result<()> {
     let inside = |key: &RecordKey| keys.contains(&lock_of(key));
     for key in keys {
@@ -461,13 +468,18 @@ async fn refuse(
             return Err(error.clone());
         }
     }
-    // Nobody can import from a stack without exports, so the other stacks do not matter (rule E38).
-    let has_exports = |key: &&RecordKey| {
-        let mut own = records.iter().filter(|(one, _)| lock_of(one) == **key);
-        own.any(|(_, record)| record.as_ref().map_or(true, export_state::has_exports))
+    let intent_of = |key: &RecordKey| {
+        let own = records.iter().filter(|(one, _)| lock_of(one) == *key);
+        let own = own.map(|(one, record)| {
+            Some((path_of(key, one).unwrap_or_default().to_owned(), record.clone().ok()?))
+        });
+        let whole = own.clone().all(|record| record.is_some());
+        let intent = destroy_intent(key, &own.flatten().collect(), retained);
+        // Nobody can have anything from a stack without exports and exposed resources, so the other stacks do not matter (rule E38).
+        (!whole || intent.takes == ExportLoss::All || !intent.removed.is_empty()).then_some(intent)
     };
-    let producers: Vec<&RecordKey> = keys.iter().filter(has_exports).collect();
-    let Some(first) = producers.first() else { return Ok(()) };
+    let producers: Vec<StackIntent> = keys.iter().filter_map(intent_of).collect();
+    let Some(StackIntent { key: first, .. }) = producers.first() else { return Ok(()) };
     // If a stack of the run is locked, `begin` will fail to lock it.
     let outside: Vec<&RecordKey> = estate.locks.iter().filter(|key| !inside(key)).collect();
     let locks = each(&outside, |key| invocation.records().read_lock(key)).await;
@@ -483,15 +495,24 @@ async fn refuse(
         .collect();
     let view = View::over(invocation, estate);
     let others = view.all_extracts().await?;
-    let mut scans = BTreeMap::new();
-    for key in producers {
+    let all = || {
         let others = others.iter().flat_map(|region| region.iter()).filter(|(key, _)| !inside(key));
-        let records = own.iter().map(|(key, extract)| (*key, extract.as_ref()));
-        let mut found = scan::consumers(key, None, others.chain(records))?;
-        found.consumers.retain(|consumer| !inside(&consumer.key));
-        scans.insert(key.clone(), found);
+        others.chain(own.iter().map(|(key, extract)| (*key, extract.as_ref())))
+    };
+    let (mut scans, mut held) = (BTreeMap::new(), Vec::new());
+    for StackIntent { key, removed, .. } in &producers {
+        scans.insert(
+            key.clone(),
+            scan::consumers(key, None, all())?.without(|consumer| inside(&consumer.key)),
+        );
+        if !removed.is_empty() {
+            let mut found = holders::find(key, removed, all())?;
+            found.take(|holder| inside(&holder.consumer.key));
+            held.extend(found.refuse(key).err());
+        }
     }
-    scan::refuse_destroy(&scans)
+    scan::refuse_destroy(&scans)?;
+    scan::together(held)
 }
 
 /// Refuses what stacks of CloudFormation forbid that import from the proxy stacks.

@@ -1,18 +1,22 @@
-//! `cdkd-strong-ref-scan` says who imports from a stack, for people and pipelines that want to remove it. It
-//! also returns the graph of all references.
+//! `cdkd-strong-ref-scan` is the [step](step) of a run that lets no clean-up delete what another stack holds.
 //!
-//! The answer is what a destroy, or a deploy that drops exports, would say now. It changes no stack and
-//! protects none: the run itself scans again, after it has recorded its intent. If the scan had to read many
+//! It also tells people and pipelines who has values of a stack, and returns the graph of all references. Such an answer is what a
+//! destroy, or a deploy that drops exports, would say now. It changes no stack and protects none. If a scan had to read many
 //! records, it keeps what they say in `references.json`.
+
+mod step;
 
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::references::View;
 use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::name::RecordKey;
+use cdkd_core::plan::Retained;
 use cdkd_core::references::picture::{self, Format};
 use cdkd_core::references::proxy;
 use cdkd_core::references::scan::{Intent, refuse, together};
+use cdkd_core::run::intent::destroy_intent;
 use cdkd_core::state::Record;
+use cdkd_core::state::tree::extract;
 use cdkd_core::{Code, Error, Result};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -40,6 +44,9 @@ enum Graph {
 /// `dot`, `mermaid` and `html`. Instead of an answer that is too large, returns its place in the runs bucket
 /// as `{answer, bucket}`.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
+    if payload.get("run").is_some() {
+        return step::handle(payload, &invocation).await;
+    }
     let warnings = check_fields(&payload, &forms::SCAN)?;
     let payload: Payload = serde_json::from_value(payload).map_err(|_| {
         Error::new(Code::InvalidInput, "the payload of strong-ref-scan names neither a stack nor an action").hint(
@@ -57,7 +64,8 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 }
 
 async fn scan(producer: &RecordKey, exports: Option<&[String]>, invocation: &Invocation) -> Result<Value> {
-    let found = invocation.scan_consumers(producer, exports).await?;
+    let view = View::new(invocation);
+    let found = view.consumers(producer, exports).await?;
     let documents = invocation.other_records().tree(producer, &[]).await?;
     let root = documents.merged();
     let records: Vec<&Record> = root.iter().chain(documents.nested().map(|(_, record)| record)).collect();
@@ -66,6 +74,12 @@ async fn scan(producer: &RecordKey, exports: Option<&[String]>, invocation: &Inv
     let importers = invocation.cloudformation_importers(producer, names).await?;
     let of_cdkd = refuse(producer, &found, exports.map_or(Intent::Destroy, |_| Intent::Withdraw(&[])));
     together([of_cdkd, proxy::refuse(producer, &importers)].into_iter().filter_map(Result::err).collect())?;
+    if let (Some(root), None) = (&root, exports) {
+        let nested = documents.nested().map(|(path, record)| (path.to_owned(), record.clone()));
+        let own = nested.chain([(String::new(), extract(root, "", root.clone()))]).collect();
+        let removed = destroy_intent(producer, &own, &Retained::default()).removed;
+        view.holders(producer, &removed).await?.refuse(producer)?;
+    }
     let mut warnings = unknown(producer, exports, &records);
     warnings.extend(found.warning(producer));
     Ok(json!({ "consumers": [], "warnings": warnings }))

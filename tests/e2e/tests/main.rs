@@ -24,6 +24,7 @@ mod foreign;
 mod foresight;
 mod garbage;
 mod greeter;
+mod holders;
 mod images;
 mod index;
 mod inputs;

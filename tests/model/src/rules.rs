@@ -40,7 +40,7 @@ pub enum Rule {
     /// Exports that were held for other stacks of the run are withdrawn, and a scan follows, before anything
     /// is deleted (E22).
     HeldWithdrawn,
-    /// The record keeps earlier values of exports that consumers may still use (E24).
+    /// The record keeps earlier values of exports that consumers hold without knowing what they name (E48).
     Superseded,
     /// A call is in the journal before it is sent (P1).
     IntentFirst,

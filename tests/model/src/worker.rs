@@ -5,6 +5,7 @@ use cdkd_core::protocol::fence::Lease;
 use cdkd_core::protocol::step::{Draft, Effect, Machine, Next, Reply, Seen};
 use cdkd_core::references::export_state::conflicts;
 use cdkd_core::references::extract::RecordReferences;
+use cdkd_core::references::holders::Holders;
 use cdkd_core::references::scan;
 use cdkd_core::state::Record;
 use cdkd_core::state::lock::Holder;
@@ -156,6 +157,8 @@ where
                 let records = extracts.iter().map(|(key, it)| (*key, it));
                 conflicts(&own, &names, &released, records).map_or_else(Reply::Failed, |()| Reply::Done)
             }
+            // The stacks of these scenes have no resources.
+            Effect::FindHolders { .. } => Reply::Holders(Holders::default()),
             // The scan reads one record at a time, so a change in between is seen or missed, as in S3.
             Effect::Scan { producer, exports } => {
                 let Some(Reading { listed, read }) = &mut self.scan else {

@@ -11,6 +11,7 @@ use cdkd_core::references::export_state::{ReleasedExports, claim, publish, withd
 use cdkd_core::references::exports::{Published, Why, Withdrawal};
 use cdkd_core::references::imported::Source;
 use cdkd_core::references::imports::{Reads, Save, record_imports};
+use cdkd_core::references::removed::RemovedResources;
 use cdkd_core::state::lock::Lock;
 use cdkd_core::state::{Import, Record};
 use cdkd_core::{Code, Result};
@@ -341,7 +342,13 @@ fn goes(record: &mut Record) {
 }
 
 fn part(stack: &str, takes: ExportLoss) -> StackIntent {
-    StackIntent { key: key(stack), sources: Vec::new(), claims: Vec::new(), takes }
+    StackIntent {
+        key: key(stack),
+        sources: Vec::new(),
+        claims: Vec::new(),
+        takes,
+        removed: RemovedResources::default(),
+    }
 }
 
 fn takes(lost: Vec<Withdrawal>) -> ExportLoss {

@@ -18,8 +18,10 @@ use cdkd_core::protocol::step::{Effect, Reply};
 use cdkd_core::references::export_state::{self, ReleasedExports};
 use cdkd_core::references::extract::{self, RecordReferences};
 use cdkd_core::references::forecast::{Ahead, Forecast};
+use cdkd_core::references::holders::{self, Holders};
 use cdkd_core::references::imported::{Foreign, Imported};
 use cdkd_core::references::index::{self, Index};
+use cdkd_core::references::removed::RemovedResources;
 use cdkd_core::references::resolve::{self, Resolver};
 use cdkd_core::references::scan::{self, Scan};
 use cdkd_core::run::Run;
@@ -79,6 +81,10 @@ impl EffectHandler for EstateEffects<'_> {
                 Effect::Scan { producer, exports } => {
                     let _turn = self.turn.lock().await;
                     Reply::Scanned(self.view.consumers(&producer, exports.as_deref()).await?)
+                }
+                Effect::FindHolders { producer, removed } => {
+                    let _turn = self.turn.lock().await;
+                    Reply::Holders(self.view.holders(&producer, &removed).await?)
                 }
                 other => return Err(unknown(&other)),
             })
@@ -503,6 +509,18 @@ impl<'a> View<'a> {
 
     /// Searches all records for consumers of a stack, or only of some of its exports (rules E21, E35).
     pub async fn consumers(&self, producer: &RecordKey, exports: Option<&[String]>) -> Result<Scan> {
+        let records = self.scanned(producer).await?;
+        scan::consumers(producer, exports, records.iter().flat_map(|region| region.iter()))
+    }
+
+    /// Searches all records for the stacks that hold one of the resources which a stack removes (rule E48).
+    pub async fn holders(&self, producer: &RecordKey, removed: &RemovedResources) -> Result<Holders> {
+        let records = self.scanned(producer).await?;
+        holders::find(producer, removed, records.iter().flat_map(|region| region.iter()))
+    }
+
+    /// Returns what all records say, unless another tool may be about to change one.
+    async fn scanned(&self, producer: &RecordKey) -> Result<Vec<Rc<RegionReferences>>> {
         let estate = self.estate().await?;
         // Locks are read before records. If another tool has released its lock by then, its record is already
         // written.
@@ -524,8 +542,7 @@ impl<'a> View<'a> {
             })
             .collect();
         scan::look_at_locks(producer, held, settings::now())?;
-        let records = self.all_extracts().await?;
-        scan::consumers(producer, exports, records.iter().flat_map(|region| region.iter()))
+        self.all_extracts().await
     }
 
     /// Refuses names that another stack of the region exports (rule E4).

@@ -476,6 +476,7 @@ impl AssemblyReader {
             template_url: artifact.template_url,
             dependencies: to_deploy.dependencies,
             abroad: to_deploy.abroad,
+            exports: to_deploy.exports,
             asset_manifests,
             legacy_assets: metadata.legacy_assets,
             constructs,

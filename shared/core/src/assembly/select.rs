@@ -41,6 +41,7 @@ pub struct StackToDeploy {
     pub dependencies: Vec<RecordKey>,
     /// The stacks of other accounts on which it depends or whose outputs it reads, as indices.
     pub abroad: Vec<usize>,
+    pub exports: BTreeSet<String>,
 }
 
 /// Selects the stacks of a run in two steps. First it follows the dependencies that the manifests declare.
@@ -201,6 +202,7 @@ impl StackSelector {
                 included_as_dependency,
                 dependencies,
                 abroad: self.abroad(*index, stack),
+                exports: self.links.get(index).map(|links| links.exports.clone()).unwrap_or_default(),
             }))
         };
         order.levels.iter().flatten().filter_map(to_deploy).collect()

@@ -65,6 +65,8 @@ pub struct SelectedStack {
     pub dependencies: Vec<RecordKey>,
     /// The stacks of other accounts on which it depends, as indices in the assembly.
     pub abroad: Vec<usize>,
+    /// The names that the stack and its nested stacks export, as far as the templates tell.
+    pub exports: BTreeSet<String>,
     pub asset_manifests: Vec<AssetManifest>,
     /// The constructs that have assets of the legacy synthesizer.
     pub legacy_assets: Vec<String>,

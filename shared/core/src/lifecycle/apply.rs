@@ -181,7 +181,7 @@ impl Deploy<'_> {
                 .hint(hint)
                 .detail("logicalId", step.logical_id.as_str()));
         }
-        if step.exports.is_empty() || !self.engine.keeps(Safeguard::ScanBeforeReplacement) {
+        if !step.may_be_held() || !self.engine.keeps(Safeguard::ScanBeforeReplacement) {
             return Ok(());
         }
         self.engine.host.withdraw_exports(step).await
@@ -292,7 +292,7 @@ impl Deploy<'_> {
             has_new_permissions: self.new_permissions.contains(logical_id),
             has_new_dependencies: self.new_dependencies.contains(logical_id),
             wait: if self.settle_later.contains(logical_id) { Wait::Usable } else { Wait::Settled },
-            may_be_imported: !step.exports.is_empty(),
+            may_be_imported: step.may_be_held(),
             restores: None,
         }))
     }

@@ -29,8 +29,8 @@ use crate::state::tree::{NESTED, is_inside, key_of, parts};
 use crate::state::{Record, Row};
 use crate::template::cloudformation_only::{self, ATTRIBUTES, TRANSFORM, WAIT_CONDITION};
 use crate::template::{
-    BoundParameters, DeletionPolicy, Doubt, Imports, Lookups, PseudoParameters, Resource, RootStack, StackTree,
-    Template, ValueSources,
+    BoundParameters, DeletionPolicy, Doubt, Imports, Lookups, PseudoParameters, Resource, RootStack,
+    StackTree, Template, ValueSources,
 };
 use crate::value::{Node, Reason, Secret};
 
@@ -400,6 +400,7 @@ impl Planner<'_> {
             may_replace: false,
             provider: None,
             exports: Vec::new(),
+            is_exposed: false,
         })
     }
 }
@@ -776,6 +777,7 @@ pub(super) fn deletes_but(
             may_replace: false,
             provider: None,
             exports: Vec::new(),
+            is_exposed: false,
             // Dependents go first.
             needs: needs
                 .iter()

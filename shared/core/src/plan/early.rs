@@ -101,6 +101,7 @@ mod tests {
             may_replace: false,
             provider: None,
             exports: Vec::new(),
+            is_exposed: false,
         }
     }
 

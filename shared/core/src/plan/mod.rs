@@ -18,6 +18,7 @@ mod nested;
 mod order;
 pub mod ownership;
 mod permissions;
+pub mod provenance;
 pub mod provider;
 mod recorded;
 mod release;
@@ -53,6 +54,7 @@ pub use recorded::{Recorded, identifiers, located, unread_attributes};
 pub use release::{
     Deployed, HandBack, ImportedResource, InlinePolicy, MovedResource, copied_policies, release,
 };
+pub use removed::{Exposure, fingerprints};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 pub use tags::{changes_tags, is_marked, keep_tags_of_others, mark, tag, with_stack_tags};
@@ -60,9 +62,10 @@ pub use tags::{changes_tags, is_marked, keep_tags_of_others, mark, tag, with_sta
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::plan::provider::ProviderKind;
+use crate::references::holders::UntracedValue;
 use crate::references::imported::Imported;
 use crate::references::proxy::ProxyPlan;
-use crate::state::{PendingDelete, Record, RetiredExports, Row};
+use crate::state::{PendingDelete, Provenances, Record, RetiredExports, Row};
 use crate::template::{Answers, BoundParameters, DeletionPolicy, Doubt};
 
 /// The largest number of resources that a warning names.
@@ -172,6 +175,9 @@ pub struct Step {
     /// The exports that name a resource which may be replaced. They are withdrawn before it is (rule E24).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub exports: Vec<String>,
+    /// Whether the step may delete a resource that other stacks may hold (rule E48).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_exposed: bool,
 }
 
 /// Reads the policy of a step. Plans of earlier releases may have one that only another tool knows, which retains.
@@ -238,9 +244,12 @@ pub struct Plan {
     pub kept: Vec<String>,
     /// The exports that stay until the clean-up, because stacks that this run deploys later import them.
     pub held: Vec<String>,
-    /// The exports that get a new value while other stacks of the run still use the old one, which names a
-    /// resource that is to be deleted.
+    /// The exports and steps through which other stacks of the run may hold a resource that is to be deleted, until they are deployed.
     pub replaced: Vec<String>,
+    /// The values of exports that stay on record when they change.
+    pub untraced: Vec<UntracedValue>,
+    /// Where the values on record seem to come from, if the record does not say.
+    pub inferred: Provenances,
     /// The ids of the resources that were moved here, by this run or by one that has not succeeded.
     pub moved: Vec<String>,
     /// What happens to the proxy stack, if the stack has one or gets one.
@@ -267,6 +276,8 @@ impl Plan {
             kept: Vec::new(),
             held: Vec::new(),
             replaced: Vec::new(),
+            untraced: Vec::new(),
+            inferred: Provenances::new(),
             moved: Vec::new(),
             proxy: None,
             retired: RetiredExports::new(),
@@ -354,6 +365,11 @@ impl Step {
     pub fn removes(&self) -> bool {
         self.may_replace
             || matches!(self.operation, Operation::Delete | Operation::Replace | Operation::Retain)
+    }
+
+    /// Whether other stacks have to be looked at before the step replaces its resource.
+    pub fn may_be_held(&self) -> bool {
+        self.may_replace && self.is_exposed || !self.exports.is_empty()
     }
 
     /// Whether the step takes a resource off the record that has left for another stack.

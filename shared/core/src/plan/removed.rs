@@ -1,28 +1,104 @@
-//! Tells which resources the steps of a plan remove, so that the exports which name them are withdrawn.
+//! Tells which resources the steps of a plan remove, and which of them other stacks may hold.
 
 use std::collections::BTreeSet;
 
+use super::provenance::fingerprint;
 use super::{Operation, Step};
-use crate::references::exports::{References, RemovedResources};
-use crate::state::Record;
+use crate::references::exports::References;
+use crate::references::origins;
+use crate::references::removed::RemovedResources;
+use crate::state::{Record, Row};
+
+/// The resources of a stack tree that others may hold. No other stack has to be looked at before the rest goes (rule E38).
+#[derive(Clone, Debug, Default)]
+pub struct Exposure {
+    /// Whether a record has exports without saying what they come from.
+    is_unknown: bool,
+    fingerprints: BTreeSet<String>,
+}
+
+impl Exposure {
+    /// `records` are those of a stack and of its nested stacks.
+    pub fn of<'r>(records: impl IntoIterator<Item = &'r Record>) -> Self {
+        let mut exposure = Self::default();
+        for record in records {
+            exposure.is_unknown |= origins::lacks_any(record);
+            exposure.fingerprints.extend(record.exposed());
+            let named = record.origins().into_values().flatten().flat_map(|provenance| provenance.resources);
+            exposure.fingerprints.extend(named.filter(|(_, chain)| chain.is_empty()).map(|(own, _)| own));
+        }
+        exposure
+    }
+
+    pub fn covers(&self, row: &Row) -> bool {
+        self.is_unknown
+            || row.former_stack().is_some()
+            || !self.fingerprints.is_empty() && self.fingerprints.contains(&fingerprint(row))
+    }
+
+    /// Sets [`Step::is_exposed`].
+    pub fn mark<'s>(&self, steps: impl IntoIterator<Item = &'s mut Step>) {
+        for step in steps {
+            let may_delete = deletes(step) || step.may_replace && !step.retains();
+            step.is_exposed = may_delete && step.before.as_ref().is_some_and(|row| self.covers(row));
+        }
+    }
+
+    /// Returns the fingerprints to keep on the record of the root. If they were not known, all of its resources count.
+    pub fn into_fingerprints(mut self, record: &Record) -> BTreeSet<String> {
+        if self.is_unknown {
+            self.fingerprints.extend(fingerprints(record));
+        }
+        self.fingerprints
+    }
+}
+
+/// Returns the fingerprints of all resources on record, also of those that are to be deleted.
+pub fn fingerprints(record: &Record) -> impl Iterator<Item = String> {
+    record.rows().chain(record.pending_rows()).map(|(_, row)| fingerprint(row))
+}
+
+/// Whether a step is certain to delete the resource that it has found. Values that name a retained one stay valid.
+fn deletes(step: &Step) -> bool {
+    step.operation == Operation::Delete || step.operation == Operation::Replace && !step.retains()
+}
 
 impl RemovedResources {
-    /// Collects the resources from the steps of a plan for this record. Retained ones are left out, because
-    /// values that name them stay valid.
+    /// Collects the resources that the steps of a plan for this record are certain to delete.
     pub fn of<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
+        Self::of_steps(steps.into_iter().filter(|step| deletes(step)), record)
+    }
+
+    /// Collects those of them that other stacks may hold.
+    pub fn exposed<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
+        Self::of(steps.into_iter().filter(|step| step.is_exposed), record)
+    }
+
+    /// Collects the resources that steps have found, as if these deleted them.
+    pub fn of_steps<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
         let (mut ids, mut removed) = (BTreeSet::new(), Vec::new());
-        let gone = steps.into_iter().filter(|step| {
-            step.operation == Operation::Delete || step.operation == Operation::Replace && !step.retains()
-        });
-        for step in gone {
+        for step in steps {
             let Some(row) = &step.before else { continue };
             // If an earlier resource still has to be deleted, its row may belong to a newer one by now.
-            if record.row(&step.logical_id).is_some_and(|current| current.is_same_resource(row)) {
+            if record.view(&step.logical_id).is_some_and(|current| !row.is_replaced_by(current)) {
                 ids.insert(step.logical_id.clone());
             }
-            removed.push((step.logical_id.clone(), row.clone()));
+            removed.push((step.logical_id.as_str(), fingerprint(row), row));
         }
-        Self::new(record, ids, removed)
+        // What another row stands for too is handed over to it, and stays.
+        let types: BTreeSet<&str> = removed.iter().map(|(.., row)| row.resource_type()).collect();
+        let staying =
+            record.rows().filter(|(id, row)| !ids.contains(*id) && types.contains(row.resource_type()));
+        let staying: BTreeSet<String> = staying.map(|(_, row)| fingerprint(row)).collect();
+        removed.retain(|(_, fingerprint, _)| !staying.contains(fingerprint));
+        Self::new(record, ids, &removed)
+    }
+
+    /// Collects all resources of a record.
+    pub fn all(record: &Record) -> Self {
+        let all: Vec<_> =
+            record.rows().chain(record.pending_rows()).map(|(id, row)| (id, fingerprint(row), row)).collect();
+        Self::new(record, record.ids().map(str::to_owned).collect(), &all)
     }
 
     /// Returns the exports on record that would be lost if the step of a resource replaced it.
@@ -30,13 +106,12 @@ impl RemovedResources {
         let Some(row) = step.before.as_ref().filter(|_| step.may_replace && !step.retains()) else {
             return Vec::new();
         };
-        let id = step.logical_id.clone();
-        let doomed = Self::new(before, [id.clone()].into(), vec![(id, row.clone())]);
-        let named = before
-            .importable()
-            .into_iter()
-            .filter(|(name, value)| doomed.named(value, references.of(name)).is_some());
-        // The expression of an earlier value is not known any more, so any of them may name the resource.
-        named.chain(before.superseded()).map(|(name, _)| name).collect()
+        let id = step.logical_id.as_str();
+        let (doomed, known) =
+            (Self::new(before, [id.to_owned()].into(), &[(id, fingerprint(row), row)]), before.origins());
+        let named = before.importable().into_iter().filter(|(name, value)| {
+            doomed.named((value, origins::find(&known, name, value)), references.of(name)).is_some()
+        });
+        named.map(|(name, _)| name).collect()
     }
 }

@@ -9,7 +9,9 @@ use crate::error::{Error, Kind, Result};
 use crate::name::RecordKey;
 use crate::references::export_state::{Producer, ReleasedExports, check_producer_lock, lock_of, look};
 use crate::references::exports::{Why, Withdrawal};
+use crate::references::holders::{Holders, UntracedValue};
 use crate::references::imported::Source;
+use crate::references::removed::RemovedResources;
 use crate::references::scan::{self, Consumer, Scan, refuse_destroy};
 
 /// What a stack of the run is about to do that concerns other stacks.
@@ -21,6 +23,8 @@ pub struct StackIntent {
     /// The names that the stack and those nested in it are about to export for the first time, by record.
     pub claims: Vec<(RecordKey, Vec<String>)>,
     pub takes: ExportLoss,
+    /// The resources that go, and that other stacks may hold.
+    pub removed: RemovedResources,
 }
 
 /// What a stack takes away from its consumers.
@@ -31,7 +35,7 @@ pub enum ExportLoss {
     /// The stack is destroyed, and it has nothing that others could import (rule E38).
     Nothing,
     Some {
-        /// The exports that consumers lose. The run is refused if a stack outside of it imports one.
+        /// The exports that consumers lose. The run is refused if a stack outside of it imports a name that goes.
         lost: Vec<Withdrawal>,
         /// The exports that get another value, while whatever the old value names stays. Their consumers are
         /// named in a warning (rule E18).
@@ -43,8 +47,10 @@ pub enum ExportLoss {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HandshakeResult {
     pub warnings: Vec<String>,
-    /// The exports whose old values other stacks of the run use until they are deployed themselves.
+    /// The exports through which other stacks of the run hold a removed resource until they are deployed themselves.
     pub replaced: Vec<String>,
+    /// The values to remember, if the handshake has looked for them.
+    pub untraced: Option<Vec<UntracedValue>>,
 }
 
 /// The machine for the handshake of one stack that is deployed, or of several that are destroyed together.
@@ -80,6 +86,7 @@ enum Asked {
     All,
     Lost,
     Changed,
+    Holders,
 }
 
 impl Handshake {
@@ -189,17 +196,27 @@ impl Handshake {
                 asked.push((at, what));
                 effects.push(Effect::Scan { producer: part.key.clone(), exports });
             };
+            let mut changes_values = false;
             match &part.takes {
                 ExportLoss::All => ask(Asked::All, None),
                 ExportLoss::Nothing => {}
                 ExportLoss::Some { lost, changed } => {
+                    changes_values = !(lost.is_empty() && changed.is_empty());
+                    let names = lost.iter().filter(|it| it.affects_all_importers()).map(|it| it.name.clone());
                     if !lost.is_empty() {
-                        ask(Asked::Lost, Some(lost.iter().map(|lost| lost.name.clone()).collect()));
+                        ask(Asked::Lost, Some(names.collect()));
                     }
                     if !changed.is_empty() {
                         ask(Asked::Changed, Some(changed.clone()));
                     }
                 }
+            }
+            if changes_values || !part.removed.is_empty() {
+                asked.push((at, Asked::Holders));
+                effects.push(Effect::FindHolders {
+                    producer: part.key.clone(),
+                    removed: part.removed.clone().into(),
+                });
             }
         }
         self.on(Doing::Scanning(asked), effects, now)
@@ -208,16 +225,26 @@ impl Handshake {
     fn scanned(&self, asked: &[(usize, Asked)], replies: Vec<Reply>) -> Result<Vec<HandshakeResult>> {
         let mut looked = vec![HandshakeResult::default(); self.parts.len()];
         let mut destroyed: BTreeMap<RecordKey, Scan> = BTreeMap::new();
+        let mut held: Vec<(&RecordKey, Holders)> = Vec::new();
         for ((at, what), reply) in asked.iter().zip(all(replies)?) {
-            let (Reply::Scanned(found), Some(part), Some(told)) =
-                (reply, self.parts.get(*at), looked.get_mut(*at))
-            else {
+            let (Some(part), Some(told)) = (self.parts.get(*at), looked.get_mut(*at)) else {
                 return Err(out_of_step());
+            };
+            let found = match reply {
+                Reply::Scanned(found) => found,
+                Reply::Holders(mut found) => {
+                    let inside = found.take(|holder| self.is_inside(&holder.consumer));
+                    told.replaced = inside.into_iter().map(|holder| holder.consumer.export).collect();
+                    told.untraced = Some(found.untraced.iter().cloned().collect());
+                    held.push((&part.key, found));
+                    continue;
+                }
+                _ => return Err(out_of_step()),
             };
             match (what, &part.takes) {
                 (Asked::Lost, ExportLoss::Some { lost, .. }) => {
                     told.warnings.extend(found.warning(&part.key));
-                    told.replaced = self.lose(&part.key, lost, found)?;
+                    self.lose(&part.key, lost, found)?;
                 }
                 (Asked::Changed, _) => {
                     let found = found.without(|consumer| self.is_inside(consumer));
@@ -235,28 +262,16 @@ impl Handshake {
             }
         }
         refuse_destroy(&destroyed)?;
+        scan::together(held.iter().filter_map(|(key, found)| found.refuse(key).err()).collect())?;
         Ok(looked)
     }
 
-    /// Refuses the run if a consumer loses an export. A stack of the run may import an export that gets a new
-    /// value, because the old value stays until that stack is deployed. The names of such exports are
-    /// returned. An export that goes for good while a stack of the run imports it is held until the clean-up
-    /// and is not in `lost`.
-    fn lose(&self, key: &RecordKey, lost: &[Withdrawal], found: Scan) -> Result<Vec<String>> {
-        let gone: BTreeSet<&str> = lost
-            .iter()
-            .filter(|withdrawal| withdrawal.why == Why::NotExported)
-            .map(|withdrawal| withdrawal.name.as_str())
-            .collect();
-        let passes =
-            |consumer: &Consumer| self.is_inside(consumer) && !gone.contains(consumer.export.as_str());
-        let new_value = |name: &String| {
-            let replaced = |why: &Why| !matches!(why, Why::NotExported | Why::Changes);
-            lost.iter().any(|lost| lost.name == *name && replaced(&lost.why))
-        };
-        let replaced = found.exports_within(passes).into_iter().filter(new_value).collect();
-        scan::refuse(key, &found.without(passes), scan::Intent::Withdraw(lost))?;
-        Ok(replaced)
+    /// Refuses the run if a consumer loses an export. A stack of the run may import one that gets a new value. An export that
+    /// goes for good while a stack of the run imports it is held until the clean-up, and is not in `lost`.
+    fn lose(&self, key: &RecordKey, lost: &[Withdrawal], found: Scan) -> Result<()> {
+        let is_gone = |name: &str| lost.iter().any(|it| it.name == name && it.why == Why::NotExported);
+        let passes = |consumer: &Consumer| self.is_inside(consumer) && !is_gone(&consumer.export);
+        scan::refuse(key, &found.without(passes), scan::Intent::Withdraw(lost))
     }
 
     fn is_inside(&self, consumer: &Consumer) -> bool {

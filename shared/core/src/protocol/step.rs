@@ -11,6 +11,8 @@ use super::journal::{Entry, Intent, Journal};
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::references::export_state::ReleasedExports;
+use crate::references::holders::Holders;
+use crate::references::removed::RemovedResources;
 use crate::references::scan::Scan;
 use crate::state::lock::{Liveness, Lock};
 use crate::state::{PendingDelete, Record};
@@ -84,6 +86,8 @@ pub enum Effect {
     /// then the records. This does not happen at a single moment, but it sees all that was written before it
     /// began. The answer is [`Reply::Scanned`].
     Scan { producer: RecordKey, exports: Option<Vec<String>> },
+    /// Looks for the stacks that hold resources, in the same way. The answer is [`Reply::Holders`].
+    FindHolders { producer: RecordKey, removed: Box<RemovedResources> },
     /// Stores entries in the journal ([`super::fence::Append`]), then applies their changes to the record in
     /// memory. The answer is [`Reply::Done`].
     Append(Vec<Entry>),
@@ -140,6 +144,7 @@ pub enum Reply {
     },
     Record(Seen),
     Scanned(Scan),
+    Holders(Holders),
     Answer(Answer<Progress>),
     Found(Answer<Option<Progress>>),
     /// The properties of the resource, or `None` if it does not exist.

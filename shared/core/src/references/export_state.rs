@@ -12,6 +12,7 @@ use serde_json::{Map, Value};
 
 use super::exports::Published;
 use super::extract::RecordReferences;
+use super::holders::UntracedValue;
 use super::{abridged, quoted};
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, StackName};
@@ -106,15 +107,14 @@ pub fn undo(record: &mut Record, found: Option<&Record>, earlier: &[String]) {
     }
 }
 
-/// Remembers the old values of exports that this run has withdrawn and is about to publish anew. Consumers in
-/// the same run use the old values until they are deployed themselves, and what these values name is deleted
-/// only after that. If the run does not get that far, the next one has to know them (rule E24).
-pub fn remember_old_values<'n>(record: &mut Record, names: impl IntoIterator<Item = &'n str>) {
-    let withdrawing = record.withdrawing();
+/// Remembers the values that a deploy is about to change or remove, if consumers hold them without knowing what they name
+/// (rule E48).
+pub fn remember_old_values(record: &mut Record, published: &Published, untraced: &[UntracedValue]) {
     let mut superseded = record.superseded();
-    for name in names {
-        if let Some(value) = withdrawing.get(name) {
-            remember(&mut superseded, name, value);
+    for (name, value) in record.importable().into_iter().chain(record.withdrawing()) {
+        let stays = published.outputs.get(&name).is_some_and(|new| same(new, &value));
+        if !stays && untraced.iter().any(|held| held.is(&name, &value)) {
+            remember(&mut superseded, &name, &value);
         }
     }
     record.set_superseded(superseded);
@@ -129,9 +129,18 @@ fn remember(superseded: &mut Map<String, Value>, name: &str, value: &Value) {
     }
 }
 
-/// Forgets the earlier values of exports, once nothing that they could name is left to delete.
-pub fn forget_superseded(record: &mut Record) {
-    record.set_superseded(Map::new());
+/// Forgets the earlier values of exports, except those that consumers hold without knowing what they name.
+pub fn forget_superseded(record: &mut Record, untraced: &[UntracedValue]) {
+    let (mut superseded, current) = (Map::new(), record.importable());
+    for (name, values) in record.superseded() {
+        for value in values.as_array().into_iter().flatten().filter(|value| current.get(&name) != Some(value))
+        {
+            if untraced.iter().any(|held| held.is(&name, value)) {
+                remember(&mut superseded, &name, value);
+            }
+        }
+    }
+    record.set_superseded(superseded);
 }
 
 /// Makes the outputs and exports of a deploy visible to other stacks, and clears what was claimed or withdrawn.
@@ -418,27 +427,28 @@ mod tests {
         assert!(record.says_the_same(&same));
         withdraw(&mut record, ["Old"]);
         publish(&mut record, &now, []);
-        forget_superseded(&mut record);
+        forget_superseded(&mut record, &[]);
         assert_eq!(record.export_names(), ["New", "Kept"]);
         assert!(record.withdrawing().is_empty() && record.superseded().is_empty());
     }
 
     #[test]
-    fn e24_a_value_that_consumers_of_the_run_hold_is_remembered() {
+    fn e48_a_value_that_consumers_cannot_trace_is_remembered() {
+        let untraced = [UntracedValue { export: "X".into(), value: None }];
         let mut record = producer("P", &["X", "Y"]);
         let now = published(json!({"X": "new", "Y": "new"}), &["X", "Y"]);
         withdraw(&mut record, ["X", "Y"]);
-        remember_old_values(&mut record, ["X"]);
+        remember_old_values(&mut record, &now, &untraced);
         publish(&mut record, &now, []);
-        // A second try finds nothing withdrawn, so it does not take the new value for an old one.
-        remember_old_values(&mut record, ["X"]);
+        // A second try does not take the new value for an old one.
+        remember_old_values(&mut record, &now, &untraced);
         publish(&mut record, &now, []);
         assert_eq!(record.export("X"), Some(json!("new")));
         assert_eq!(record.superseded(), *json!({"X": ["value-of-X"]}).as_object().unwrap());
         // If the next run replaces the value again, both values are remembered, even if that run is refused.
         withdraw(&mut record, ["X"]);
         assert_eq!(record.export("X"), None);
-        remember_old_values(&mut record, ["X"]);
+        remember_old_values(&mut record, &Published::default(), &untraced);
         assert_eq!(record.superseded()["X"], json!(["value-of-X", "new"]));
     }
 

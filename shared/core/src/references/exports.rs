@@ -10,10 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use indexmap::{IndexMap, IndexSet};
 use serde_json::{Map, Value};
 
-use super::identities::{Remaining, contains_name};
+use super::origins;
+use super::removed::RemovedResources;
 use crate::error::{Code, Error, Result};
 use crate::secrets::placeholders;
-use crate::state::{Record, Row, tree};
+use crate::state::{Provenances, Record, tree};
 use crate::template::{Doubt, OutputValue};
 use crate::value::{Node, same};
 
@@ -49,6 +50,8 @@ pub struct Published {
     /// Notes about the secrets in the values, by key, if the values alone do not show them
     /// ([`crate::secrets::placeholders::SecretNotes`]).
     pub texts: Map<String, Value>,
+    /// Where the values of the exports come from.
+    pub origins: Provenances,
     pub warnings: Vec<String>,
 }
 
@@ -180,61 +183,6 @@ impl References {
     }
 }
 
-/// The resources that a plan replaces or deletes.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct RemovedResources {
-    /// The logical ids of rows whose resource is replaced or deleted.
-    ids: BTreeSet<String>,
-    /// The resources of those rows, and earlier ones that still have to be deleted: their logical ids, and the texts that
-    /// identify them.
-    things: Vec<(String, Vec<String>)>,
-}
-
-impl RemovedResources {
-    /// `ids` are the rows of the record whose resources go, and `removed` all resources that go.
-    pub(crate) fn new(record: &Record, ids: BTreeSet<String>, removed: Vec<(String, Row)>) -> Self {
-        if removed.is_empty() {
-            return Self::default();
-        }
-        let remaining = Remaining::new(record, |id| ids.contains(id));
-        Self { things: removed.into_iter().map(|(id, row)| (id, remaining.identities(&row))).collect(), ids }
-    }
-
-    /// Returns the logical id of any one of the resources.
-    fn any(&self) -> Option<&str> {
-        self.things.first().map(|(id, _)| id.as_str())
-    }
-
-    /// Collects all resources of a record, for a destroy.
-    pub fn all(record: &Record) -> Self {
-        let rows: Vec<_> = record.rows().map(|(id, row)| (id.to_owned(), row.clone())).collect();
-        let ids = rows.iter().map(|(id, _)| id.clone()).collect();
-        let pending = record.pending_deletes().into_iter().map(|pending| (pending.logical_id, pending.row));
-        Self::new(record, ids, rows.into_iter().chain(pending).collect())
-    }
-
-    /// Returns the logical id of one of these resources that a stored value names. First the references of the
-    /// value's expression are compared. If another tool has deployed the stack, they may not be known, so the
-    /// value is also searched for the physical ids and attributes on record.
-    pub(crate) fn named<'d>(
-        &'d self,
-        value: &Value,
-        mut references: impl Iterator<Item = &'d String>,
-    ) -> Option<&'d str> {
-        if let Some(id) = references.find(|id| self.ids.contains(*id)) {
-            return Some(id);
-        }
-        self.found_in(value.as_str()?).next()
-    }
-
-    /// Returns the logical ids of those resources whose physical ids or attributes a text contains.
-    pub(crate) fn found_in<'d>(&'d self, text: &str) -> impl Iterator<Item = &'d str> {
-        let things = self.things.iter();
-        let found = things.filter(move |(_, identities)| identities.iter().any(|it| contains_name(text, it)));
-        found.map(|(id, _)| id.as_str())
-    }
-}
-
 /// How a deploy changes the exports on record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Difference {
@@ -242,15 +190,12 @@ pub struct Difference {
     pub added: Vec<String>,
     /// The names that stay exported, with another value or with one that is not known yet.
     pub changed: Vec<String>,
-    /// The exports that consumers lose. A consumer outside the run prevents the deploy.
+    /// The exports that go, or name a resource that goes. Nobody can begin to import them during the run.
     pub withdrawn: Vec<Withdrawal>,
     /// Outputs that stay but are not exported, although others could import them because the record is below
     /// version 9. A scan looks for their consumers, which would lose the name. The outputs stay on record,
     /// because the resources that they name stay and others can still read them (rule L8).
     pub demoted: Vec<Withdrawal>,
-    /// Exports with earlier values that consumers may still have, if these could name a resource that is replaced or
-    /// deleted. A scan looks for the consumers. Nothing leaves the record, because earlier values cannot be imported.
-    pub lingering: Vec<Withdrawal>,
     /// The names in `changed`, if `onExportChange` forbids to change what stacks outside of the run import.
     pub forbidden_changes: Vec<Withdrawal>,
     /// The exported names that the stack does not own yet. It claims them before it provisions (rule E4).
@@ -264,6 +209,13 @@ pub struct Withdrawal {
     pub why: Why,
 }
 
+impl Withdrawal {
+    /// Whether every stack that imports the name is affected, and not only [those that hold a resource](super::holders).
+    pub const fn affects_all_importers(&self) -> bool {
+        !matches!(self.why, Why::Names(_))
+    }
+}
+
 /// The reason why an export is taken away.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Why {
@@ -271,8 +223,6 @@ pub enum Why {
     NotExported,
     /// Its value names the resource with this logical id, which is replaced or deleted (rule E24).
     Names(String),
-    /// An earlier value names the resource with this logical id, or may name it.
-    Named(String),
     /// Its value changes, and the run has the option `onExportChange: refuse`.
     Changes,
 }
@@ -284,15 +234,13 @@ impl Difference {
         self.changed.extend_from_slice(&other.changed);
         self.withdrawn.extend_from_slice(&other.withdrawn);
         self.demoted.extend_from_slice(&other.demoted);
-        self.lingering.extend_from_slice(&other.lingering);
         self.forbidden_changes.extend_from_slice(&other.forbidden_changes);
         self.claims.extend_from_slice(&other.claims);
     }
 
     /// Returns what consumers lose, whether or not it leaves the record now. A scan looks for them.
     pub fn lost(&self) -> Vec<Withdrawal> {
-        let lost = self.withdrawn.iter().chain(&self.demoted).chain(&self.lingering);
-        lost.chain(&self.forbidden_changes).cloned().collect()
+        self.withdrawn.iter().chain(&self.demoted).chain(&self.forbidden_changes).cloned().collect()
     }
 
     /// Treats a changed value like one that consumers lose (rule T20).
@@ -322,7 +270,7 @@ pub fn difference(
     references: &References,
     doomed: &RemovedResources,
 ) -> Difference {
-    let exported = before.importable();
+    let (exported, origins) = (before.importable(), before.origins());
     // This lacks what a dead run was withdrawing. The name is claimed anew if the template still has it.
     let owned: BTreeSet<String> =
         if before.says_exports() { before.export_names().into_iter().collect() } else { BTreeSet::new() };
@@ -337,16 +285,15 @@ pub fn difference(
         }
     }
     for (name, value) in &exported {
+        let resource = doomed.named((value, origins::find(&origins, name, value)), references.of(name));
         let why = if !names.contains(name.as_str()) {
-            let stays = !before.says_exports()
-                && now.rows.contains_key(name)
-                && doomed.named(value, references.of(name)).is_none();
+            let stays = !before.says_exports() && now.rows.contains_key(name) && resource.is_none();
             if stays {
                 difference.demoted.push(Withdrawal { name: name.clone(), why: Why::NotExported });
                 continue;
             }
             Why::NotExported
-        } else if let Some(id) = doomed.named(value, references.of(name)) {
+        } else if let Some(id) = resource {
             Why::Names(id.to_owned())
         } else {
             let same = now
@@ -355,7 +302,8 @@ pub fn difference(
                 .and_then(|line| line.value.stored().ok())
                 .is_some_and(|stored| same(&stored, value));
             // An earlier run may have replaced the resource, and ended before it published the new value.
-            let replaced = references.of(name).find(|id| doomed.things.iter().any(|(old, _)| old == *id));
+            let replaced = references.of(name).find(|id| doomed.logical_ids().any(|old| old == *id));
+            let replaced = replaced.filter(|_| origins::find(&origins, name, value).is_none());
             let Some(id) = replaced.filter(|_| !same) else {
                 let is_doubted = now.may_change.get(name) == Some(&Doubt::Likely);
                 difference.changed.extend((!same || is_doubted).then(|| name.clone()));
@@ -365,16 +313,6 @@ pub fn difference(
         };
         difference.withdrawn.push(Withdrawal { name: name.clone(), why });
     }
-    if let Some(any) = doomed.any() {
-        let withdrawn = difference.withdrawn_names();
-        let left = before.superseded().into_iter().filter(|(name, _)| !withdrawn.contains(name));
-        difference.lingering.extend(left.map(|(name, values)| {
-            let mut values = values.as_array().into_iter().flatten();
-            // The expression of an earlier value is not known any more, so any value may name a doomed resource.
-            let id = values.find_map(|value| doomed.named(value, std::iter::empty())).unwrap_or(any);
-            Withdrawal { name, why: Why::Named(id.to_owned()) }
-        }));
-    }
     difference
 }
 
@@ -383,7 +321,8 @@ mod tests {
     use super::super::testing::{producer, record, record_of};
     use super::*;
     use crate::plan::{Operation, Phase, Provisioner, Recorded, Step};
-    use crate::state::PendingDelete;
+    use crate::references::contains_name;
+    use crate::state::{PendingDelete, Row};
     use crate::template::DeletionPolicy;
     use crate::template::{self, NoImports, ParameterSources, PseudoParameters, Scope, Template};
     use serde_json::json;
@@ -635,6 +574,7 @@ mod tests {
             may_replace: false,
             provider: None,
             exports: Vec::new(),
+            is_exposed: false,
         }
     }
 
@@ -708,34 +648,6 @@ mod tests {
         assert_eq!(found.withdrawn_names(), ["Old"]);
         let found = difference(&before, &listing(&outputs), &references, &RemovedResources::all(&before));
         assert_eq!(found.withdrawn_names(), ["New", "Old"]);
-    }
-
-    #[test]
-    fn e24_an_earlier_value_that_some_may_hold_is_scanned_for_before_anything_goes() {
-        let old = Row::new("AWS::SQS::Queue", "https://sqs/old");
-        let mut before = record(
-            "P",
-            json!({
-                "outputs": {"X": "https://sqs/new"}, "exportNames": ["X"],
-                "superseded": {"X": ["older", "https://sqs/old"], "Gone": ["g"]},
-            }),
-        );
-        before.put_row("Queue", Row::new("AWS::SQS::Queue", "https://sqs/new"));
-        before.add_pending_delete(&PendingDelete { logical_id: "Queue".into(), row: old.clone() });
-        let template = json!({"O": {"Value": {"Ref": "Queue"}, "Export": {"Name": "X"}}});
-        let (outputs, references) = evaluated(&before, &template).unwrap();
-        let of = |doomed: &RemovedResources| difference(&before, &listing(&outputs), &references, doomed);
-        // If nothing is deleted, nobody loses anything.
-        assert_eq!(of(&RemovedResources::default()).lost(), []);
-        // If the old queue is deleted, the new value can still be imported.
-        let found = of(&RemovedResources::of([&step(Operation::Delete, "Queue", &old)], &before));
-        assert_eq!(found.withdrawn, []);
-        // `Gone` is no longer exported. It is listed as well, because nobody knows what its earlier value named.
-        let named = |name: &str| Withdrawal { name: name.into(), why: Why::Named("Queue".into()) };
-        assert_eq!(found.lost(), [named("X"), named("Gone")]);
-        // If the new queue is deleted too, one reason for `X` is enough.
-        let found = of(&RemovedResources::all(&before));
-        assert_eq!((found.withdrawn_names(), found.lost().len()), (vec!["X".to_owned()], 2));
     }
 
     #[test]

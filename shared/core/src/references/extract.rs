@@ -14,10 +14,10 @@ use sha2::{Digest as _, Sha256};
 use super::imports::Reads;
 use crate::error::Result;
 use crate::name::{RecordKey, Region, StackName};
-use crate::state::{Record, RetiredExports};
+use crate::state::{Provenances, Record, RetiredExports};
 
-/// The version of [`RecordReferences::of`]. Increase it whenever that function returns something else for the
-/// same record.
+/// The version of [`RecordReferences::of`]. Increase it whenever an earlier extract of a record would let a run take
+/// away more than a new one.
 pub const EXTRACTOR: u64 = 1;
 
 /// Returns the key of the extracts in the state bucket: `{prefix}/_index/{region}/references.json`.
@@ -53,6 +53,15 @@ pub struct RecordReferences {
     /// The exports of which consumers may still have an earlier value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub superseded: Vec<String>,
+    /// The values of `withdrawing`.
+    #[serde(default, skip_serializing_if = "Map::is_empty")]
+    pub withdrawn: Map<String, Value>,
+    /// The lists of the values of `superseded`.
+    #[serde(default, skip_serializing_if = "Map::is_empty")]
+    pub earlier: Map<String, Value>,
+    /// Where the values come from.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub origins: Provenances,
     /// The other names that the stack owns: exports without an output.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub others: Vec<String>,
@@ -98,6 +107,9 @@ impl RecordReferences {
             withdrawing,
             claims,
             superseded: record.superseded().keys().cloned().collect(),
+            withdrawn: record.withdrawing(),
+            earlier: record.superseded(),
+            origins: record.origins(),
             others,
             has_proxy: record.proxy().has_any(),
             built_on: built_on

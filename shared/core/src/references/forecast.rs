@@ -5,14 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::abridged;
 use super::export_state::{ReleasedExports, is_within};
 use super::exports::{OutputRow, OutputRows};
 use super::resolve::FoundValue;
+use super::{abridged, origins};
 use crate::error::{Code, Error, Result, nearest};
 use crate::name::{RecordKey, Region};
 use crate::secrets::placeholders;
-use crate::state::Record;
+use crate::state::{Provenances, Record};
 use crate::template::Doubt;
 
 /// The stacks of a deploy, in the order in which they are planned.
@@ -27,6 +27,8 @@ struct Member {
     /// The names that the stack will export.
     names: BTreeSet<String>,
     released: BTreeSet<String>,
+    /// Where the values on record come from.
+    origins: Provenances,
     plan: Planned,
 }
 
@@ -40,6 +42,7 @@ enum Planned {
 
 /// What is known about an export or output that a stack of the run will publish.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "it is taken apart at once")]
 pub enum Ahead {
     Value(FoundValue),
     /// The value is known after the deploy of this stack.
@@ -60,7 +63,8 @@ impl Forecast {
             .map(|record| record.importable().into_iter().map(|(name, _)| name).collect())
             .unwrap_or_default();
         let released = exported.difference(&names).cloned().collect();
-        self.stacks.push(Member { key: key.clone(), names, released, plan: Planned::NotYet });
+        let origins = before.map(Record::origins).unwrap_or_default();
+        self.stacks.push(Member { key: key.clone(), names, released, origins, plan: Planned::NotYet });
     }
 
     /// Sets what a stack will publish.
@@ -157,7 +161,7 @@ impl Forecast {
             Planned::NotYet => None,
             Planned::Failed => Some(Ahead::After(member.key.clone())),
             Planned::Listing(listing) => {
-                listing.rows.get(name).filter(|line| line.export).map(|line| ahead(&member.key, line))
+                listing.rows.get(name).filter(|line| line.export).map(|line| ahead(member, name, line))
             }
         }
     }
@@ -178,7 +182,7 @@ impl Forecast {
             Planned::Listing(listing) => listing,
         };
         if let Some(line) = listing.rows.get(name) {
-            return Ok(Some(ahead(&member.key, line)));
+            return Ok(Some(ahead(member, name, line)));
         }
         let names: Vec<String> = listing.rows.keys().map(|name| format!("`{name}`")).collect();
         let has = if names.is_empty() { "none".to_owned() } else { abridged(&names, 50, ", ") };
@@ -196,10 +200,11 @@ impl Forecast {
     }
 }
 
-fn ahead(key: &RecordKey, line: &OutputRow) -> Ahead {
+fn ahead(Member { key, origins, .. }: &Member, name: &str, line: &OutputRow) -> Ahead {
     match line.value.stored() {
         Ok(value) => Ahead::Value(FoundValue {
             producer: key.clone(),
+            provenance: origins::find(origins, name, &value).cloned(),
             value,
             text: placeholders::note(&line.value),
             patch: false,
@@ -248,7 +253,8 @@ mod tests {
         // `P2` is not planned yet, so the records decide.
         assert_eq!(run.export(&key("C"), "X"), None);
         run.plan(&key("P2"), &listing(&["X=x"]));
-        let value = FoundValue { producer: key("P2"), value: json!("x"), text: None, patch: false };
+        let value =
+            FoundValue { producer: key("P2"), value: json!("x"), text: None, provenance: None, patch: false };
         assert_eq!(run.export(&key("C"), "X"), Some(Ahead::Value(value)));
         // Two stacks may also swap their exports.
         let swap = forecast(&[("P1", &["X"], &["Y=y"]), ("P2", &["Y"], &["X=x"])]);
@@ -303,7 +309,8 @@ mod tests {
         let far = RecordKey::parse("C", "eu-west-1").unwrap();
         assert_eq!(run.output(&far, &key("P"), "o").unwrap(), None);
         run.plan(&key("P"), &listing(&rows));
-        let value = FoundValue { producer: key("P"), value: json!("v"), text: None, patch: false };
+        let value =
+            FoundValue { producer: key("P"), value: json!("v"), text: None, provenance: None, patch: false };
         assert_eq!(run.output(&far, &key("P"), "o").unwrap(), Some(Ahead::Value(value)));
         assert_eq!(run.output(&far, &key("P"), "X").unwrap(), Some(Ahead::After(key("P"))));
         assert_eq!(run.output(&far, &key("Q"), "o").unwrap(), None);

@@ -9,9 +9,9 @@ use serde_json::{Map, Value};
 use super::extract::digest;
 use super::imports::Reads;
 use super::resolve::FoundValue;
-use crate::error::{Code, Error, Result};
+use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::name::{RecordKey, Region, RoleArn, StackName};
-use crate::state::{CfnImport, Import, Record};
+use crate::state::{CfnImport, Import, Provenance, Record};
 use crate::template::{self, Doubt, Imports, OutputRead};
 use crate::value::{Node, Piece, Reason, Text};
 
@@ -119,7 +119,11 @@ impl Imported {
     pub fn of(&self, read: &template::Reads, account: &str) -> Reads {
         let exports = self.exports.iter().filter(|(name, _)| read.exports.contains_key(*name));
         let foreign = self.foreign_exports.iter().filter(|(name, _)| read.exports.contains_key(*name));
+        let held = |(name, places): (&String, &Vec<TemplateLocation>)| {
+            Some((name.clone(), vec![Provenance { users: users(places), ..self.provenance(name)? }]))
+        };
         Reads {
+            holds: read.exports.iter().filter_map(held).collect(),
             imports: exports.map(|(name, found)| found.import(name)).collect(),
             output_reads: self
                 .outputs
@@ -140,6 +144,16 @@ impl Imported {
         }
     }
 
+    /// Returns where the value of an import comes from.
+    pub fn provenance(&self, export: &str) -> Option<Provenance> {
+        let foreign = || {
+            self.foreign_exports
+                .get(export)
+                .map(|it| Provenance::unknown(Some(digest(&it.value.as_str().into()))))
+        };
+        self.exports.get(export).map(FoundValue::passed_on).or_else(foreign)
+    }
+
     /// Returns the digests of the imported values, for the exports that the record lists as imports.
     pub fn built_on(&self, record: &Record) -> Map<String, Value> {
         let imports = record.reads::<Import>().unwrap_or_default();
@@ -149,6 +163,15 @@ impl Imported {
         });
         digests.collect()
     }
+}
+
+/// Returns the logical ids of the resources at these places. They are not known if an output of a nested stack passes the value on.
+fn users(places: &[TemplateLocation]) -> Option<BTreeSet<String>> {
+    let is_passed_on = |place: &TemplateLocation| {
+        place.logical_id.is_none() && place.stack.as_ref().is_some_and(|it| it.contains('~'))
+    };
+    (!places.iter().any(is_passed_on))
+        .then(|| places.iter().filter_map(|place| place.logical_id.clone()).collect())
 }
 
 /// The serialized form: `{exports, outputs, cloudFormation?}`. Values are in stored form.
@@ -169,6 +192,8 @@ struct FoundRow {
     value: Value,
     /// The record's note about the secrets in the value. It is null if the value alone shows them.
     text: Option<Value>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    provenance: Option<Provenance>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -200,14 +225,14 @@ enum ForeignRow {
 impl From<FoundValue> for FoundRow {
     fn from(found: FoundValue) -> Self {
         let RecordKey { stack, region } = found.producer;
-        Self { stack, region, value: found.value, text: found.text }
+        Self { stack, region, value: found.value, text: found.text, provenance: found.provenance }
     }
 }
 
 impl From<FoundRow> for FoundValue {
     fn from(row: FoundRow) -> Self {
         let producer = RecordKey::new(row.stack, row.region);
-        Self { producer, value: row.value, text: row.text, patch: false }
+        Self { producer, value: row.value, text: row.text, provenance: row.provenance, patch: false }
     }
 }
 
@@ -278,8 +303,13 @@ mod tests {
 
     #[test]
     fn what_a_plan_keeps_of_imports_is_read_back() {
-        let found =
-            |value: Value, text: Option<Value>| FoundValue { producer: key("P"), value, text, patch: false };
+        let found = |value: Value, text: Option<Value>| FoundValue {
+            producer: key("P"),
+            value,
+            text,
+            provenance: None,
+            patch: false,
+        };
         let read = |output: &str, role: Option<&str>| OutputRead {
             source: key("P"),
             output: output.into(),
@@ -319,8 +349,13 @@ mod tests {
 
     #[test]
     fn what_the_record_is_to_say_is_what_the_template_reads() {
-        let found =
-            |stack: &str| FoundValue { producer: key(stack), value: json!("v"), text: None, patch: false };
+        let found = |stack: &str| FoundValue {
+            producer: key(stack),
+            value: json!("v"),
+            text: None,
+            provenance: None,
+            patch: false,
+        };
         let imported = Imported {
             exports: [("X".to_owned(), found("P")), ("Y".to_owned(), found("P"))].into(),
             etags: [(key("P"), "e".to_owned())].into(),

@@ -3,13 +3,14 @@
 //! An entry stays as long as a resource may still use the value. With an entry too many, a destroy is refused
 //! that would be safe. With one too few, a producer is deleted under a live consumer (rule E5).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::holds;
 use crate::error::Result;
-use crate::state::{CfnImport, Entry, Import, OutputRead, Record};
+use crate::state::{CfnImport, Entry, Import, OutputRead, Provenances, Record};
 
 /// What a stack reads from other stacks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,6 +22,9 @@ pub struct Reads {
     pub output_reads: BTreeSet<OutputRead>,
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub cfn_imports: BTreeSet<CfnImport>,
+    /// The imported values, as far as they are known.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub holds: Provenances,
 }
 
 impl Reads {
@@ -33,6 +37,7 @@ impl Reads {
             imports: record.reads()?.into_iter().collect(),
             output_reads: record.reads()?.into_iter().collect(),
             cfn_imports: record.reads()?.into_iter().collect(),
+            holds: holds::of(record),
         })
     }
 }
@@ -43,6 +48,9 @@ pub enum Save<'a> {
     /// Any save except those below: before provisioning, between the invocations of `provision`, after a
     /// failure, or after a rollback.
     Midway,
+    /// A save after all resources of the template have their values. `leftovers` are the ids of the resources through which others
+    /// may still have earlier ones.
+    Applied { leftovers: &'a BTreeSet<String> },
     /// The last save of a successful run. `wanted` are the logical ids of its template. If the record has any
     /// other resource, or one that still has to be deleted, resources of an earlier template are left.
     Success { wanted: &'a BTreeSet<String> },
@@ -68,23 +76,27 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Fate 
             restore::<Import>(record, found);
             restore::<OutputRead>(record, found);
             restore::<CfnImport>(record, found);
+            record.set_holds(found.holds());
         }
         Save::Undone { found: None } if record.is_empty() => return Fate::Delete,
         // Some resources of the first deploy are left. The imports with which they were created must stay.
-        Save::Undone { found: None } | Save::Midway => unite(record, now, false),
+        Save::Undone { found: None } | Save::Midway => unite(record, now, None, false),
+        Save::Applied { leftovers } => unite(record, now, Some(leftovers), false),
         Save::Success { wanted } => {
             let nothing_left = record.pending_deletes().is_empty()
                 && record.rows().all(|(logical_id, _)| wanted.contains(logical_id));
-            unite(record, now, nothing_left);
+            unite(record, now, nothing_left.then_some(&BTreeSet::new()), nothing_left);
         }
     }
     Fate::Save
 }
 
-fn unite(record: &mut Record, now: &Reads, replace: bool) {
+fn unite(record: &mut Record, now: &Reads, leftovers: Option<&BTreeSet<String>>, replace: bool) {
+    let held = holds::with(record, now, leftovers);
     merge(record, &now.imports, replace);
     merge(record, &now.output_reads, replace);
     merge(record, &now.cfn_imports, replace);
+    holds::set(record, held);
 }
 
 /// Adds `now` to a list, or replaces the list by it. Known entries keep their place and the fields that this

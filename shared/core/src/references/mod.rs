@@ -6,6 +6,9 @@
 //! [`resolve`] finds the values, and [`imports`] writes the imports into the record. The
 //! [handshake](crate::protocol::handshake) does the steps of both sides in a safe order.
 //!
+//! A value knows the resources that it comes from: [`origins`] keeps them in the producer's record, and [`holds`] in the
+//! consumer's. With these, [`holders`] finds the stacks that hold a [`removed`] resource, wherever it is by now.
+//!
 //! [`extract`] reduces a record to its references, for code that reads many records. [`index`] gives a hint
 //! where an export is. [`picture`] shows all references to people. [`proxy`] lets CloudFormation take part.
 //!
@@ -15,14 +18,20 @@ pub mod export_state;
 pub mod exports;
 pub mod extract;
 pub mod forecast;
+pub mod holders;
+pub mod holds;
 mod identities;
 pub mod imported;
 pub mod imports;
 pub mod index;
+pub mod origins;
 pub mod picture;
 pub mod proxy;
+pub mod removed;
 pub mod resolve;
 pub mod scan;
+
+pub(crate) use identities::contains_name;
 
 /// Puts names in backticks and joins them, for messages.
 fn quoted<'a>(names: impl IntoIterator<Item = &'a str>) -> String {

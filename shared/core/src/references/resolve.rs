@@ -10,13 +10,13 @@ use indexmap::IndexMap;
 use serde_json::{Value, json};
 
 use super::export_state::ReleasedExports;
-use super::extract::RecordReferences;
+use super::extract::{RecordReferences, digest};
 use super::index::{Index, precedence};
-use super::quoted;
+use super::{origins, quoted};
 use crate::error::{Code, Error, Result, nearest};
 use crate::name::RecordKey;
 use crate::secrets::placeholders;
-use crate::state::{Import, Record};
+use crate::state::{Import, Provenance, Record};
 use crate::value::{MASK, Node, Piece, Text};
 
 /// An export or an output that was found.
@@ -27,6 +27,8 @@ pub struct FoundValue {
     pub value: Value,
     /// The record's note about the secrets in the value. There is none if the value alone shows them.
     pub text: Option<Value>,
+    /// Where the value comes from, if the record says so.
+    pub provenance: Option<Provenance>,
     /// Whether the index lacks this value and has to be corrected.
     pub patch: bool,
 }
@@ -44,7 +46,16 @@ impl FoundValue {
     /// Combines the value of the output `name` with the note that the producer's record has about it.
     fn on_record(producer: &RecordKey, record: &Record, name: &str, value: Value, patch: bool) -> Self {
         let text = record.output_texts().shift_remove(name);
-        Self { producer: producer.clone(), value, text, patch }
+        let provenance = origins::find(&record.origins(), name, &value).cloned();
+        Self { producer: producer.clone(), value, text, provenance, patch }
+    }
+
+    /// Returns where the value comes from, as a consumer sees it.
+    pub fn passed_on(&self) -> Provenance {
+        let mut provenance =
+            self.provenance.clone().unwrap_or_else(|| Provenance::unknown(Some(digest(&self.value))));
+        provenance.resources.values_mut().for_each(|chain| chain.insert(0, self.producer.stack.to_string()));
+        provenance
     }
 
     /// Returns the value for a consumer. `name` is that of the output or export, for errors.
@@ -223,7 +234,14 @@ impl Resolver {
                 let rank = precedence(key, record.says_exports);
                 if misses.contains(name) && found.get(name).is_none_or(|(best, _)| rank < *best) {
                     let text = record.texts.get(name).cloned();
-                    let one = FoundValue { producer: key.clone(), value: value.clone(), text, patch: true };
+                    let provenance = origins::find(&record.origins, name, value).cloned();
+                    let one = FoundValue {
+                        producer: key.clone(),
+                        value: value.clone(),
+                        text,
+                        provenance,
+                        patch: true,
+                    };
                     self.retired.extend(record.retired.contains_key(name).then(|| name.clone()));
                     found.insert(name.clone(), (rank, one));
                 }
@@ -570,12 +588,14 @@ mod tests {
     fn s6_a_token_is_a_secret_again_of_the_producers_region() {
         let far = RecordKey::parse("P", "eu-west-1").unwrap();
         let value = json!("pw={{resolve:secretsmanager:s}}");
-        let found = FoundValue { producer: far, value: value.clone(), text: None, patch: false };
+        let found =
+            FoundValue { producer: far, value: value.clone(), text: None, provenance: None, patch: false };
         let node = found.node("X").unwrap();
         let [secret] = node.secrets()[..] else { panic!("one secret") };
         assert_eq!(secret.region.as_deref(), Some("eu-west-1"));
         assert_eq!(node.stored().unwrap(), value);
-        let number = FoundValue { producer: key("P"), value: json!(0), text: None, patch: false };
+        let number =
+            FoundValue { producer: key("P"), value: json!(0), text: None, provenance: None, patch: false };
         assert_eq!(number.node("X").unwrap(), Node::literal(&json!(0)));
     }
 
@@ -613,7 +633,13 @@ mod tests {
 
     #[test]
     fn g6_a_masked_output_is_refused_unless_its_resource_knows_it() {
-        let masked = FoundValue { producer: key("P"), value: json!("x ***"), text: None, patch: false };
+        let masked = FoundValue {
+            producer: key("P"),
+            value: json!("x ***"),
+            text: None,
+            provenance: None,
+            patch: false,
+        };
         let error = masked.node("X").unwrap_err();
         assert_eq!(error.code(), Code::IntrinsicResolutionRefusalError);
         assert!(error.message().contains("output `X` of P (us-east-1)"), "{error}");

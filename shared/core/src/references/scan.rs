@@ -19,7 +19,7 @@ use crate::state::lock::{Lock, SKEW};
 use crate::value::MASK;
 
 /// How many consumers an error names at most, because Step Functions passes on no more than 256 KB.
-const NAMED: usize = 200;
+pub(super) const NAMED: usize = 200;
 
 /// A stack that imports an export.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -95,7 +95,7 @@ pub fn consumers<'r>(
 }
 
 /// Whether the command line tool has hidden a name because a secret went into it. It may then stand for any name.
-fn is_redacted(name: &str) -> bool {
+pub(super) fn is_redacted(name: &str) -> bool {
     name.contains(MASK) || name.contains("{{resolve:")
 }
 
@@ -164,19 +164,7 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
         .map(|(key, exports)| format!("{key} imports {}", quoted(exports.iter().copied())))
         .collect();
     let list = abridged(&list, NAMED, "; ");
-    let regions: BTreeSet<&str> = consumers.keys().map(|key| key.region.as_str()).collect();
-    let command = |region: &str| {
-        let here = consumers.keys().filter(|key| key.region.as_str() == region);
-        // A nested stack goes only with its root.
-        let stacks: BTreeSet<String> = here.map(|key| key.stack.root().to_string()).collect();
-        let named: Vec<&str> = stacks.iter().take(10).map(String::as_str).collect();
-        let command = format!("`cdkdctl destroy {} --region {region}`", named.join(" "));
-        match stacks.len() - named.len() {
-            0 => command,
-            more => format!("{command} and {more} more"),
-        }
-    };
-    let commands = regions.into_iter().map(command).collect::<Vec<_>>().join(" and ");
+    let commands = destroy_commands(consumers.keys().copied());
     let message = match intent {
         Intent::Destroy => format!("{producer} cannot be destroyed while others import from it: {list}"),
         Intent::Withdraw(withdrawals) => {
@@ -188,10 +176,6 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
                     Why::Names(id) => {
                         format!("`{}` names `{id}`, which is replaced or deleted", gone.name)
                     }
-                    Why::Named(id) => format!(
-                        "`{}` had a value before that names `{id}`, which is to be deleted; some may hold it still",
-                        gone.name
-                    ),
                     Why::Changes => format!(
                         "the value of `{}` changes, which `onExportChange` of this run forbids",
                         gone.name
@@ -223,6 +207,24 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
     }
     hint.push_str(". There is no way to force it; `Fn::GetStackOutput` reads without protecting");
     Err(refusal(producer, scan, message).hint(hint))
+}
+
+/// Returns the commands that destroy stacks, one for each region.
+pub(super) fn destroy_commands<'k>(stacks: impl Iterator<Item = &'k RecordKey>) -> String {
+    let mut regions: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+    for key in stacks {
+        // A nested stack goes only with its root.
+        regions.entry(key.region.as_str()).or_default().insert(key.stack.root().to_string());
+    }
+    let command = |(region, stacks): (&&str, &BTreeSet<String>)| {
+        let named: Vec<&str> = stacks.iter().take(10).map(String::as_str).collect();
+        let command = format!("`cdkdctl destroy {} --region {region}`", named.join(" "));
+        match stacks.len() - named.len() {
+            0 => command,
+            more => format!("{command} and {more} more"),
+        }
+    };
+    regions.iter().map(command).collect::<Vec<_>>().join(" and ")
 }
 
 /// Whether the consumers keep all exports, and the run refuses only to change their values (`onExportChange`).
@@ -313,7 +315,7 @@ pub fn look_at_locks<'r>(
     Ok(())
 }
 
-fn incomplete(producer: &RecordKey, key: &RecordKey, why: &str) -> Error {
+pub(super) fn incomplete(producer: &RecordKey, key: &RecordKey, why: &str) -> Error {
     Error::new(
         Code::StrongReferenceScanIncomplete,
         format!("whether {key} imports from {producer} cannot be told: {why}"),
@@ -437,7 +439,7 @@ mod tests {
                 "`onExportChange`",
             ),
             (
-                vec![withdrawal("X", Why::Changes), withdrawal("X", Why::Named("Q".into()))],
+                vec![withdrawal("X", Why::Changes), withdrawal("X", Why::Names("Q".into()))],
                 "P (us-east-1) cannot take away",
                 "no way to force",
             ),

@@ -10,10 +10,12 @@ use super::abort::UnfinishedState;
 use super::document;
 use crate::error::{Code, Error, Kind, Result};
 use crate::name::RecordKey;
-use crate::plan::Step;
+use crate::plan::{Plan, Step};
 use crate::protocol::handshake::{ExportLoss, StackIntent};
 use crate::references::export_state;
 use crate::references::exports::{Why, Withdrawal};
+use crate::references::removed::RemovedResources;
+use crate::state::Record;
 use crate::state::stack_records::StackRecords;
 
 /// The document `released.json` of a stack. It says that the held exports are withdrawn and nobody imports
@@ -28,21 +30,35 @@ document!(Released, "released.json", execution);
 /// Returns the intent to take away held exports, for the handshake with other stacks. In this handshake, the
 /// stacks of the run count like all others.
 pub fn release(key: &RecordKey, held: &[String]) -> StackIntent {
-    withdrawal(key, held, &Why::NotExported)
+    withdrawal(key, held, &Why::NotExported, RemovedResources::default())
 }
 
 /// Returns the intent to take away the exports that name a resource, because its step turns out to replace it.
-pub fn release_replaced(key: &RecordKey, step: &Step) -> StackIntent {
-    withdrawal(key, &step.exports, &Why::Names(step.logical_id.clone()))
+pub fn release_replaced(key: &RecordKey, step: &Step, record: &Record) -> StackIntent {
+    let removed = RemovedResources::of_steps([step], record);
+    withdrawal(key, &step.exports, &Why::Names(step.logical_id.clone()), removed)
 }
 
-fn withdrawal(key: &RecordKey, names: &[String], why: &Why) -> StackIntent {
-    let gone = names.iter().map(|name| Withdrawal { name: name.clone(), why: why.clone() });
+/// Returns the resources that other stacks may hold, and that the clean-up of a plan is about to delete. `record` says which updates
+/// have turned out to be replacements.
+pub fn exposed_deletes(plan: &Plan, record: &Record) -> RemovedResources {
+    let is_waiting = |step: &&Step| {
+        step.before.as_ref().is_some_and(|old| {
+            record.pending_rows().any(|(id, row)| id == step.logical_id && row.is_same_resource(old))
+        })
+    };
+    let steps = plan.applies.iter().filter(is_waiting).chain(&plan.deletes);
+    RemovedResources::of_steps(steps.filter(|step| step.is_exposed), record)
+}
+
+fn withdrawal(key: &RecordKey, names: &[String], why: &Why, removed: RemovedResources) -> StackIntent {
+    let lost: Vec<_> = names.iter().map(|name| Withdrawal { name: name.clone(), why: why.clone() }).collect();
     StackIntent {
         key: key.clone(),
         sources: Vec::new(),
         claims: Vec::new(),
-        takes: ExportLoss::Some { lost: gone.collect(), changed: Vec::new() },
+        removed: removed.named_by(&lost),
+        takes: ExportLoss::Some { lost, changed: Vec::new() },
     }
 }
 

@@ -16,7 +16,7 @@ use crate::state::stack_records::StackRecords;
 pub fn commit(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, cleaned: bool) -> bool {
     let held: &[String] = if cleaned { &[] } else { &plan.held };
     let exports_left = record_outputs(records, plan, evaluation, held);
-    record_reads(records, evaluation, cleaned && !evaluation.left_over);
+    record_reads(records, plan, evaluation, cleaned && !evaluation.left_over);
     record_deploy(records, plan, evaluation, true);
     records.record.finish_arrivals();
     evaluation.left_over || exports_left
@@ -109,9 +109,8 @@ mod tests {
         // Columns: whether the clean-up has taken place, and whether resources are left over. Then the
         // expected exports, imports, earlier values, and the returned value.
         let table = [
-            (true, false, "X", "New", json!({}), false),
-            // The resources that are left may be built on earlier imports, and earlier values of exports may
-            // name them.
+            (true, false, "X", "New", json!({"X": ["old"]}), false),
+            // The resources that are left may be built on earlier imports.
             (true, true, "X", "Old New", json!({"X": ["old"]}), true),
             (false, false, "Held X", "Old New", json!({"X": ["old"]}), true),
             (false, true, "Held X", "Old New", json!({"X": ["old"]}), true),
@@ -156,6 +155,7 @@ mod tests {
             may_replace: false,
             provider: None,
             exports: Vec::new(),
+            is_exposed: false,
         }
     }
 

@@ -30,7 +30,8 @@ const OF_STACKS: [(&str, &str); 2] = [("supersededResources", UNFINISHED), ("pen
 
 /// The fields that only the tool keeps true.
 const STALE_IN_ROWS: [&str; 3] = ["referenceProvenance", "nameGeneration", "nameGenerationHigh"];
-const STALE_IN_STACKS: [&str; 6] = [
+const STALE_IN_STACKS: [&str; 7] = [
+    "holds",
     "conditionVerdicts",
     "outputReferenceProvenance",
     "retiredNameGenerations",

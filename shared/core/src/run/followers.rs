@@ -4,28 +4,59 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::resolve::{Planned, UnplannedStack};
+use crate::assembly::SelectedStack;
 use crate::error::{Code, Error, Result};
-use crate::name::RecordKey;
+use crate::name::{RecordKey, Region};
 use crate::plan::Operation;
 use crate::references::export_state::lock_of;
 use crate::references::extract::RecordReferences;
+use crate::references::imports::Reads;
+use crate::state::Provenance;
 
-/// For each stack, the other stacks from which it imports on record. A nested stack counts as its root.
+/// For each stack, the other stacks from which it has values on record. A nested stack counts as its root.
 #[derive(Clone, Debug, Default)]
 pub struct Producers(pub BTreeMap<RecordKey, BTreeSet<RecordKey>>);
 
 impl Producers {
-    /// Records that cannot be read are ignored, because the scan for consumers refuses what they might forbid.
+    /// Adds the records of a region. Those that cannot be read are ignored, because the scan for consumers refuses what they might
+    /// forbid. `selected` are the stacks of the run, which may export a name for the first time.
     pub fn add<'r>(
         &mut self,
         records: impl IntoIterator<Item = (&'r RecordKey, Result<&'r RecordReferences, &'r Error>)>,
+        selected: &[SelectedStack],
     ) {
-        for (key, record) in records {
-            let imports = record.iter().flat_map(|record| &record.reads).flat_map(|reads| &reads.imports);
-            let sources = imports.filter_map(|it| RecordKey::parse(&it.source_stack, &it.source_region).ok());
+        let records: Vec<_> =
+            records.into_iter().filter_map(|(key, record)| Some((key, record.ok()?))).collect();
+        let mut exporters: BTreeMap<(&Region, &str), Vec<RecordKey>> = BTreeMap::new();
+        for (key, record) in records.iter().filter(|(_, record)| record.says_exports) {
+            for name in record.exports.keys().chain(&record.withdrawing) {
+                exporters.entry((&key.region, name)).or_default().push((*key).clone());
+            }
+        }
+        for stack in selected {
+            for name in &stack.exports {
+                exporters.entry((&stack.region, name)).or_default().push(stack.key());
+            }
+        }
+        for (key, reads) in
+            records.iter().filter_map(|(key, record)| Some((*key, record.reads.as_ref().ok()?)))
+        {
+            let sources =
+                reads.imports.iter().map(|it| (it.source_stack.as_str(), it.source_region.as_str()));
+            let chains = reads.holds.values().flatten().flat_map(|held| held.resources.values()).flatten();
+            let sources = sources.chain(chains.map(|stack| (stack.as_str(), key.region.as_str())));
+            let sources = sources.filter_map(|(stack, region)| RecordKey::parse(stack, region).ok());
+            let names = reads
+                .imports
+                .iter()
+                .map(|it| &it.export_name)
+                .chain(reads.cfn_imports.iter().map(|it| &it.export_name));
+            let owners =
+                names.filter_map(|name| exporters.get(&(&key.region, name.as_str()))).flatten().cloned();
             let root = lock_of(key);
-            let sources: Vec<RecordKey> = sources.map(|it| lock_of(&it)).filter(|it| *it != root).collect();
-            self.0.entry(root).or_default().extend(sources);
+            let all: Vec<RecordKey> =
+                sources.chain(owners).map(|it| lock_of(&it)).filter(|it| *it != root).collect();
+            self.0.entry(root).or_default().extend(all);
         }
     }
 
@@ -43,16 +74,23 @@ impl UnplannedStack {
         self.stack.inputs.config.follows
     }
 
-    /// Whether the last deploy of the stack has used the values that the plan imports.
+    /// Whether the stack holds only the values that the plan imports, and has them from the same stacks.
     pub fn holds_current_values(&self, planned: &Planned) -> bool {
-        self.records().all(|(_, record)| {
-            let before = record.deploy().unwrap_or_default().built_on;
-            planned
-                .plan
-                .imports
-                .built_on(record)
-                .iter()
-                .all(|(name, digest)| before.get(name) == Some(digest))
+        self.records().all(|(path, record)| {
+            let (Ok(before), Some(part)) = (Reads::of(record), planned.parts.get(path)) else { return false };
+            part.reads.imports.iter().all(|import| {
+                let name = &import.export_name;
+                let now = part.reads.holds.get(name).and_then(|values| values.first());
+                let is_current = |held: &Provenance| {
+                    now.is_some_and(|now| {
+                        held.value == now.value
+                            && held.resources.keys().all(|it| now.resources.contains_key(it))
+                    })
+                };
+                (before.imports.contains(import)
+                    || before.cfn_imports.iter().any(|it| it.export_name == *name))
+                    && before.holds.get(name).is_some_and(|values| values.iter().all(is_current))
+            })
         })
     }
 
@@ -83,7 +121,7 @@ mod tests {
         let records =
             imports.map(|(name, import)| (key(name), RecordReferences::of(&consumer(name, &[import]))));
         let mut producers = Producers::default();
-        producers.add(records.iter().map(|(key, record)| (key, Ok(record))));
+        producers.add(records.iter().map(|(key, record)| (key, Ok(record))), &[]);
         assert_eq!(producers.consumers_of(&[key("Net")].into()).collect::<Vec<_>>(), [&key("Web")]);
     }
 }

@@ -9,11 +9,12 @@ use std::collections::BTreeMap;
 use super::begin::{Begun, note_deploy};
 use super::resolve::Planned;
 use crate::name::RecordKey;
-use crate::plan::Plan;
+use crate::plan::{self, Exposure, Plan, Retained};
 use crate::protocol::handshake::{ExportLoss, StackIntent};
 use crate::protocol::journal::Change;
 use crate::references::export_state;
 use crate::references::imports::{Fate, Reads, Save, record_imports};
+use crate::references::removed::RemovedResources;
 use crate::state::Record;
 use crate::state::stack_records::StackRecords;
 use crate::state::tree::{self, key_of, parts};
@@ -30,6 +31,7 @@ impl Planned {
             sources: self.plan.imports.sources(),
             claims: claims.collect(),
             takes: ExportLoss::Some { lost: difference.lost(), changed: difference.changed },
+            removed: self.removed.clone(),
         }
     }
 
@@ -66,12 +68,25 @@ pub fn withdraw_all(records: &mut StackRecords) {
     }
 }
 
-/// Returns the intent of a destroy for the handshake with other stacks. `records` are those of the stack and of
-/// its nested stacks.
-pub fn destroy_intent<'r>(key: &RecordKey, records: impl IntoIterator<Item = &'r Record>) -> StackIntent {
-    let importable = records.into_iter().any(export_state::has_exports);
+/// Returns the intent of a destroy for the handshake with other stacks. `records` are those of the stack and of its nested stacks,
+/// by path.
+pub fn destroy_intent(
+    key: &RecordKey,
+    records: &BTreeMap<String, Record>,
+    retained: &Retained<'_>,
+) -> StackIntent {
+    let importable = records.values().any(export_state::has_exports);
     let takes = if importable { ExportLoss::All } else { ExportLoss::Nothing };
-    StackIntent { key: key.clone(), sources: Vec::new(), claims: Vec::new(), takes }
+    let (exposure, mut removed) = (Exposure::of(records.values()), RemovedResources::default());
+    if records.values().flat_map(|it| it.rows().chain(it.pending_rows())).any(|(_, row)| exposure.covers(row))
+    {
+        let record = StackRecords::new(key, records.clone()).record;
+        // A destroy that cannot be planned deletes nothing, and says why in its own step.
+        let mut deletes = plan::destroy(key, &record, retained).map(|plan| plan.deletes).unwrap_or_default();
+        exposure.mark(&mut deletes);
+        removed = RemovedResources::exposed(&deletes, &record);
+    }
+    StackIntent { key: key.clone(), sources: Vec::new(), claims: Vec::new(), takes, removed }
 }
 
 /// Returns the changes that take the nested stacks of [`begin_nested`] off the record again. They come before
@@ -127,6 +142,7 @@ mod tests {
             ..StackChanges::default()
         };
         Planned {
+            removed: RemovedResources::default(),
             plan: Plan { nested: [("N".to_owned(), "arn:n".to_owned())].into(), ..Plan::new(&key("P")) },
             parts: [(String::new(), changes(&["X"], &["New"])), ("N".to_owned(), changes(&[], &["Inner"]))]
                 .into(),
@@ -197,7 +213,12 @@ mod tests {
             (&nested, ExportLoss::All),
         ];
         for (records, expected) in table {
-            assert_eq!(destroy_intent(&key("P"), records).takes, expected, "{records:?}");
+            let records = ["", "N"].map(str::to_owned).into_iter().zip(records.iter().cloned()).collect();
+            assert_eq!(
+                destroy_intent(&key("P"), &records, &Retained::default()).takes,
+                expected,
+                "{records:?}"
+            );
         }
     }
 

@@ -4,11 +4,13 @@
 //! The references in templates may differ. They decide the order in which a deploy creates and updates, which
 //! is the order of the assembly.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::name::RecordKey;
+use crate::plan::provenance::fingerprint;
 use crate::references::export_state::lock_of;
-use crate::state::{Import, OutputRead, Record};
+use crate::references::holds;
+use crate::state::{CfnImport, Import, OutputRead, Record};
 
 /// Returns the id of a stack within a run: `name/region`.
 pub fn id(key: &RecordKey) -> String {
@@ -48,7 +50,7 @@ impl Uses {
     /// Records of stacks outside the run are ignored. So are records that do not say what they import (rule E35)
     /// and entries that cannot be read, because the scan for consumers protects the producers, not this order.
     ///
-    /// References are added in the order of the keys, imports before output reads. One that would close a
+    /// References are added in the order of the keys: imports, then resources that are held in other ways, then output reads. One that would close a
     /// circle is ignored.
     pub fn on_record<'r>(
         stacks: impl IntoIterator<Item = RecordKey>,
@@ -60,8 +62,10 @@ impl Uses {
         let place = |key: &RecordKey| stacks.binary_search(&lock_of(key)).ok();
         let source = |stack: &str, region: &str| place(&RecordKey::parse(stack, region).ok()?);
         let (mut strong, mut weak) = (BTreeSet::new(), BTreeSet::new());
-        for (key, record) in records {
-            let Some(user) = place(key) else { continue };
+        let records: Vec<(usize, &Record)> =
+            records.into_iter().filter_map(|(key, record)| Some((place(key)?, record))).collect();
+        let held = holders_and_owners(&stacks, &records);
+        for (user, record) in records {
             let imports = record.reads::<Import>().unwrap_or_default();
             strong.extend(
                 imports
@@ -80,7 +84,7 @@ impl Uses {
         let empty = vec![BTreeSet::new(); stacks.len()];
         let mut uses =
             Self { producers: empty.clone(), users: empty.clone(), reach: empty, ranks: Vec::new(), stacks };
-        for (user, producer) in strong.into_iter().chain(weak) {
+        for (user, producer) in strong.into_iter().chain(held).chain(weak) {
             if !uses.reaches(producer, user) {
                 uses.add(user, producer);
             }
@@ -163,6 +167,34 @@ impl Uses {
         }
         ranks
     }
+}
+
+/// Returns the positions of the stacks that hold a resource, each with that of its owner. The value may have come through other
+/// stacks, or from CloudFormation, and the resource may have moved since.
+fn holders_and_owners(stacks: &[RecordKey], records: &[(usize, &Record)]) -> BTreeSet<(usize, usize)> {
+    let region = |at: usize| stacks.get(at).map(|key| &key.region);
+    let (mut owners, mut exporters) = (BTreeMap::new(), BTreeMap::new());
+    for &(at, record) in records {
+        let moved = record
+            .rows()
+            .chain(record.pending_rows())
+            .filter(|(_, row)| row.former_stack().is_some() && row.destination().is_none());
+        for own in record.exposed() {
+            owners.entry((region(at), own)).or_insert(at);
+        }
+        owners.extend(moved.map(|(_, row)| ((region(at), fingerprint(row)), at)));
+        exporters.extend(record.owned_names().into_iter().map(|name| ((region(at), name), at)));
+    }
+    let mut pairs = BTreeSet::new();
+    for &(at, record) in records {
+        let values = holds::of(record).into_values().chain(record.origins().into_values()).flatten();
+        let of_resources =
+            values.flat_map(|it| it.resources).filter_map(|(it, _)| owners.get(&(region(at), it)));
+        let names = record.reads::<CfnImport>().unwrap_or_default().into_iter();
+        let of_names = names.filter_map(|it| exporters.get(&(region(at), it.export_name)));
+        pairs.extend(of_resources.chain(of_names).map(|owner| (at, *owner)));
+    }
+    pairs
 }
 
 fn insert(sets: &mut [BTreeSet<usize>], at: usize, value: usize) {

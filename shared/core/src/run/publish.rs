@@ -12,12 +12,15 @@ use super::begin::stack_id_of;
 use super::stack::BoundStack;
 use crate::error::Result;
 use crate::name::RecordKey;
-use crate::plan::{Plan, Recorded, is_wanted_in};
-use crate::references::export_state;
+use crate::plan::provenance::{Tracer, fingerprint};
+use crate::plan::{Exposure, Plan, Recorded, Step, fingerprints, is_wanted_in};
 use crate::references::exports::{self, Published};
 use crate::references::imports::{Reads, Save, record_imports};
+use crate::references::{export_state, origins};
+use crate::schedule::reachable;
 use crate::state::stack_records::StackRecords;
-use crate::state::{Deploy, Record};
+use crate::state::tree::{ancestors, parts};
+use crate::state::{Deploy, Provenances, Record, Row};
 use crate::template::{StackTree, ValueSources};
 
 /// The results of evaluating the templates of a stack with its resources on record.
@@ -27,6 +30,10 @@ pub struct Evaluation {
     pub stacks: BTreeMap<String, StackEvaluation>,
     /// Whether there are resources on record that the template no longer has, or pending deletes.
     pub left_over: bool,
+    /// The ids of these resources, of the nested stacks around them, and of all that they were built on.
+    leftovers: BTreeSet<String>,
+    /// The fingerprints of the resources that the deploy has taken over, and that other stacks may hold from before.
+    adopted: BTreeSet<String>,
 }
 
 /// The results for one stack of the tree.
@@ -46,8 +53,14 @@ impl Evaluation {
         record: &Record,
         wanted: impl Fn(&str) -> bool,
     ) -> Self {
-        let left_over = !record.pending_deletes().is_empty() || record.rows().any(|(id, _)| !wanted(id));
-        Self { stacks, left_over }
+        let left = record.rows().filter(|(id, _)| !wanted(id)).chain(record.pending_rows());
+        let first = left.flat_map(|(id, row)| row.dependency_ids().chain([id])).map(str::to_owned);
+        let sources = |id: &String| {
+            let needs = record.view(id).into_iter().flat_map(Row::dependency_ids);
+            needs.chain(ancestors(id)).map(str::to_owned).collect()
+        };
+        let leftovers: BTreeSet<String> = reachable(first, sources).into_iter().collect();
+        Self { stacks, left_over: !leftovers.is_empty(), leftovers, adopted: BTreeSet::new() }
     }
 
     /// Evaluates outputs, parameters and tags. `record` has the rows of the whole tree, and `stack_id` is for
@@ -75,14 +88,19 @@ impl Evaluation {
                 ..Deploy::default()
             };
             let reads = tree.reads(path, ValueSources::nothing())?;
+            let outputs = tree.outputs(path, known)?;
+            let origins =
+                Tracer { tree, record, imports: &plan.imports }.origins(path, &exports::listing(&outputs));
             let evaluated = StackEvaluation {
-                published: exports::publish(&tree.outputs(path, known)?)?,
+                published: Published { origins, ..exports::publish(&outputs)? },
                 reads: plan.imports.of(&reads, &stack.pseudo.account),
                 deploy,
             };
             stacks.insert(path.to_owned(), evaluated);
         }
-        Ok(Self::new(stacks, record, |id| is_wanted_in(tree, id)))
+        let adopted =
+            bound.inputs.config.existing.keys().filter_map(|id| record.view(id)).map(fingerprint).collect();
+        Ok(Self { adopted, ..Self::new(stacks, record, |id| is_wanted_in(tree, id)) })
     }
 
     /// Returns the warnings about the outputs.
@@ -94,7 +112,7 @@ impl Evaluation {
 /// Updates the records after the apply. The new outputs become visible, and held exports stay.
 pub fn publish(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation) {
     record_outputs(records, plan, evaluation, &plan.held);
-    record_reads(records, evaluation, false);
+    record_reads(records, plan, evaluation, false);
     record_deploy(records, plan, evaluation, false);
 }
 
@@ -120,11 +138,14 @@ pub(super) fn record_outputs(
     let nothing = Published::default();
     let keys: BTreeMap<String, RecordKey> =
         records.own().map(|(path, _)| (path.to_owned(), records.key_of(path))).collect();
+    let mut exposed =
+        Exposure::of(records.own().map(|(_, record)| record)).into_fingerprints(&records.record);
     let mut left = false;
     for (path, record) in records.own_mut() {
         let published = evaluation.stacks.get(path).map_or(&nothing, |stack| &stack.published);
-        export_state::remember_old_values(record, plan.replaced.iter().map(String::as_str));
+        export_state::remember_old_values(record, published, &plan.untraced);
         export_state::publish(record, published, held.iter().chain(plan.retired.keys()).map(String::as_str));
+        origins::update(record, &published.origins, &plan.inferred);
         let retired =
             plan.retired.iter().filter(|(name, _)| path.is_empty() || record.export(name).is_some());
         let retired = retired.map(|(name, ids)| (name.clone(), ids.clone())).collect();
@@ -134,21 +155,31 @@ pub(super) fn record_outputs(
         }
         left |= record.importable().keys().any(|name| !published.export_names.contains(name));
     }
+    exposed.extend(Exposure::of(records.own().map(|(_, record)| record)).into_fingerprints(&records.record));
+    exposed.extend(evaluation.adopted.iter().cloned());
+    if !exposed.is_empty() && plan.steps().any(Step::removes) {
+        exposed = &exposed & &fingerprints(&records.record).collect();
+    }
+    records.record.set_exposed(exposed);
     left
 }
 
 /// Writes to the records what the stacks import. `complete` says that nothing is left that could be built on
-/// earlier imports. Then only what the templates read now stays, and earlier values of exports are forgotten.
-pub(super) fn record_reads(records: &mut StackRecords, evaluation: &Evaluation, complete: bool) {
+/// earlier imports. Then only what the templates read now stays. Earlier values of exports that nobody needs are forgotten.
+pub(super) fn record_reads(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, complete: bool) {
     let nothing = Reads::default();
     for (path, record) in records.own_mut() {
         let reads = evaluation.stacks.get(path).map_or(&nothing, |stack| &stack.reads);
         let rows: BTreeSet<String> = record.rows().map(|(id, _)| id.to_owned()).collect();
-        let save = if complete { Save::Success { wanted: &rows } } else { Save::Midway };
+        let own = evaluation.leftovers.iter().map(|id| parts(id)).filter(|(at, _)| *at == path);
+        // A nested stack may pass a value on to leftovers elsewhere in the tree, which the empty id stands for.
+        let leftovers =
+            own.map(|(_, id)| id).chain(evaluation.left_over.then_some("")).map(str::to_owned).collect();
+        let save =
+            if complete { Save::Success { wanted: &rows } } else { Save::Applied { leftovers: &leftovers } };
         record_imports(record, reads, save);
-        if complete {
-            export_state::forget_superseded(record);
-        }
+        export_state::forget_superseded(record, &plan.untraced);
+        origins::update(record, &Provenances::new(), &Provenances::new());
     }
 }
 
@@ -197,12 +228,16 @@ pub(super) mod testing {
             reads: Reads { imports: imports.iter().map(|name| import(name)).collect(), ..Reads::default() },
             deploy: Deploy { stack_id: "id".into(), ..Deploy::default() },
         };
-        Evaluation { stacks: [(String::new(), stack)].into(), left_over }
+        Evaluation { stacks: [(String::new(), stack)].into(), left_over, ..Evaluation::default() }
     }
 
     pub fn plan(held: &[&str], replaced: &[&str]) -> Plan {
         let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-        Plan { held: owned(held), replaced: owned(replaced), ..Plan::new(&key("P")) }
+        let untraced = replaced.iter().map(|name| crate::references::holders::UntracedValue {
+            export: (*name).to_owned(),
+            value: None,
+        });
+        Plan { held: owned(held), untraced: untraced.collect(), ..Plan::new(&key("P")) }
     }
 
     pub fn records(record: Record) -> StackRecords {
@@ -254,7 +289,7 @@ mod tests {
         publish(&mut records, &plan(&[], &[]), &evaluation(&[], &["New"], false));
         assert_eq!(imports(&records), "Old New");
         let deploy = records.record.deploy().unwrap();
-        assert!(!deploy.deployed && deploy.built_on.contains_key("Old"));
+        assert!(!deploy.deployed && deploy.built_on.is_empty(), "no resource is left that has the old value");
     }
 
     #[test]

@@ -15,15 +15,17 @@ use crate::assembly::description::AdoptedStack;
 use crate::error::Result;
 use crate::input::options::OnExportChange;
 use crate::name::{Account, RecordKey, Region, StackName};
-use crate::plan::{self, Counts, Plan, Step, show};
+use crate::plan::{self, Counts, Exposure, Plan, Step, show};
 use crate::protocol::routing::Routing;
 use crate::references::export_state::{self, ReleasedExports};
-use crate::references::exports::{self, Difference, OutputRows, References, RemovedResources, Why};
+use crate::references::exports::{self, Difference, OutputRows, References, Why};
+use crate::references::holders::UntracedValue;
 use crate::references::imported::Imported;
 use crate::references::imports;
 use crate::references::proxy::ProxyPlan;
+use crate::references::removed::RemovedResources;
 use crate::state::tree::{NESTED, id, key_of};
-use crate::state::{Record, RetiredExports};
+use crate::state::{Provenances, Record, RetiredExports};
 use crate::template::{
     self, Answers, BoundParameters, Doubt, Imports, OutputRead, Reads, Resources, StackTree, Template,
     ValueSources,
@@ -52,6 +54,10 @@ pub struct PlanDocument {
     pub kept: Vec<String>,
     pub held: Vec<String>,
     pub replaced: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub untraced: Vec<UntracedValue>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub inferred: Provenances,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moved: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -98,6 +104,8 @@ impl PlanDocument {
             kept: plan.kept,
             held: plan.held,
             replaced: plan.replaced,
+            untraced: plan.untraced,
+            inferred: plan.inferred,
             moved: plan.moved,
             proxy: plan.proxy,
             retired: plan.retired,
@@ -122,6 +130,8 @@ impl PlanDocument {
             kept: self.kept,
             held: self.held,
             replaced: self.replaced,
+            untraced: self.untraced,
+            inferred: self.inferred,
             moved: self.moved,
             proxy: self.proxy,
             retired: self.retired,
@@ -140,6 +150,9 @@ pub struct Resolved {
     /// Whether other stacks of the run still use what this one takes away. Then its deletes wait until those
     /// are deployed.
     pub held: bool,
+    /// Whether the clean-up may delete a resource that other stacks may hold, so that `strong-ref-scan` has to come before it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub scan: bool,
     pub stack: StackRef,
 }
 
@@ -160,6 +173,7 @@ impl Resolved {
             deletes: plan.deletes.len(),
             held: !(plan.held.is_empty() && plan.replaced.is_empty())
                 || plan.deletes.iter().any(Step::lets_go),
+            scan: plan.steps().any(|step| step.is_exposed),
             stack,
         }
     }
@@ -364,7 +378,13 @@ impl UnplannedStack {
         plan.imports = imported.clone();
         plan.kept.clone_from(&self.deployed.same);
         self.check_retired_imports(imported)?;
+        plan.inferred = self.inferred_origins();
         self.keep_retired(&tree, &mut plan)?;
+        Exposure::of(self.records().map(|(_, record)| record))
+            .mark(plan.applies.iter_mut().chain(&mut plan.deletes));
+        // Only a scan can tell that nobody needs an earlier value any more.
+        let remembered = self.records().flat_map(|(_, record)| record.superseded());
+        plan.untraced = remembered.map(|(export, _)| UntracedValue { export, value: None }).collect();
         let doomed = RemovedResources::of(plan.steps(), &self.record);
         let new = |path: &str| Record::new(&key_of(self.key(), path));
         let mut parts = IndexMap::new();
@@ -418,7 +438,7 @@ impl UnplannedStack {
         if self.on_export_change == OnExportChange::Refuse {
             parts.values_mut().for_each(|part| part.difference.refuse_changes());
         }
-        let mut planned = Planned { plan, parts };
+        let mut planned = Planned::new(plan, parts, &self.record);
         self.plan_proxy(&tree.stack("")?.template, &mut planned)?;
         Ok(planned)
     }
@@ -438,6 +458,7 @@ impl UnplannedStack {
         };
         planned.parts.iter().all(|(path, part)| known(path, part) && quiet(part))
             && (!planned.plan.has_steps() || planned.plan.imports.is_empty())
+            && planned.removed.is_empty()
     }
 
     /// Returns the assets, outputs and exports that are shown with a plan. `consumers` are those of its
@@ -532,6 +553,8 @@ pub struct Planned {
     pub plan: Plan,
     /// The effects by the path of the stack. Nested stacks that the template no longer has are included.
     pub parts: IndexMap<String, StackChanges>,
+    /// The resources that the plan deletes, and that other stacks may hold.
+    pub removed: RemovedResources,
 }
 
 /// The effects of a plan on the imports and exports of one stack of the tree.
@@ -572,6 +595,12 @@ impl StackChanges {
 }
 
 impl Planned {
+    pub fn new(plan: Plan, parts: IndexMap<String, StackChanges>, record: &Record) -> Self {
+        let withdrawn: Vec<_> = parts.values().flat_map(|part| part.difference.withdrawn.clone()).collect();
+        let removed = RemovedResources::exposed(plan.steps(), record).named_by(&withdrawn);
+        Self { plan, parts, removed }
+    }
+
     /// Returns the changes to the exports of the whole tree.
     pub fn difference(&self) -> Difference {
         let mut all = Difference::default();
@@ -677,7 +706,8 @@ mod tests {
         let gone = |name: &str| Withdrawal { name: name.into(), why: Why::NotExported };
         let difference = Difference { withdrawn: vec![gone("Held"), gone("Gone")], ..Difference::default() };
         let changes = StackChanges { difference, ..StackChanges::default() };
-        let mut planned = Planned { plan: Plan::new(&key("P")), parts: [(String::new(), changes)].into() };
+        let mut planned =
+            Planned::new(Plan::new(&key("P")), [(String::new(), changes)].into(), &Record::new(&key("P")));
         assert_eq!(planned.released().len(), 2);
         planned.hold(PreparedStack {
             held: vec!["Held".into()],

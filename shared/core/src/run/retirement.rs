@@ -12,13 +12,14 @@ use serde_json::Value;
 use super::resolve::{UnplannedStack, before};
 use crate::error::{Code, Error, Result};
 use crate::plan::{Operation, Plan, Step};
-use crate::references::export_state;
-use crate::references::exports::RemovedResources;
+use crate::references::extract::digest;
 use crate::references::imported::Imported;
 use crate::references::imports::Reads;
+use crate::references::removed::RemovedResources;
+use crate::references::{export_state, origins};
 use crate::schedule::reachable;
 use crate::state::tree::id;
-use crate::state::{Record, RetiredExports};
+use crate::state::{Provenance, Provenances, Record, RetiredExports};
 use crate::template::StackTree;
 
 /// Returns a record as a plan sees it that leaves these exports alone.
@@ -59,27 +60,27 @@ impl UnplannedStack {
     /// Returns `StackHasActiveImportsError` for an export that cannot stay as it is.
     pub(super) fn keep_retired(&self, tree: &StackTree<'_>, plan: &mut Plan) -> Result<()> {
         let key = self.key();
-        for (path, record) in self.records().filter(|_| !self.retire.is_empty()) {
-            let record = before(record);
+        if self.retire.is_empty() {
+            return Ok(());
+        }
+        let all = RemovedResources::all(&self.record);
+        // A resource that has left is protected in its new stack.
+        let has_left = |id: &str| self.record.departures().iter().any(|(left, _)| left.logical_id == id);
+        for (path, record) in self.records() {
+            let (record, known) = (before(record), record.origins());
             for (name, importers) in &self.retire {
                 let Some(value) = record.export(name) else { continue };
-                let (ids, importers) = (self.named_by(path, &record, (name, &value)), importers.join(", "));
+                let provenance = origins::find(&known, name, &value)
+                    .or_else(|| origins::find(&plan.inferred, name, &value));
+                let named = provenance.into_iter().flat_map(|it| all.among(it)).map(|(id, _)| id);
+                let ids: BTreeSet<String> = named.filter(|id| !has_left(id)).map(str::to_owned).collect();
+                let importers = importers.join(", ");
                 let is_replaced = |step: &&Step| step.operation == Operation::Replace || step.may_replace;
                 let replaced =
                     plan.applies.iter().filter(is_replaced).find(|step| ids.contains(&step.logical_id));
                 let has_output =
                     tree.stack(path).is_ok_and(|stack| stack.template.outputs.contains_key(name));
                 let obstacle = replaced.map(|step| format!("the deploy may replace `{}`", step.logical_id));
-                let departures = self.record.departures();
-                if let Some((left, to)) = departures.iter().find(|(left, _)| ids.contains(&left.logical_id)) {
-                    let message = format!(
-                        "{key} cannot keep the export `{name}` for {importers}, because `{}` moves to `{to}`, where nothing would protect it",
-                        left.logical_id
-                    );
-                    let hint =
-                        "deploy these stacks in the same run, so that they import it from its new stack";
-                    return Err(Error::new(Code::StackHasActiveImportsError, message).hint(hint));
-                }
                 if let Some(obstacle) = obstacle.or(has_output.then(|| "an output has that name".to_owned()))
                 {
                     let message =
@@ -103,11 +104,38 @@ impl UnplannedStack {
         Ok(())
     }
 
-    /// Returns the ids of the resources that an export of the stack at `path` names, or may name.
-    fn named_by(&self, path: &str, record: &Record, (name, value): (&str, &Value)) -> BTreeSet<String> {
-        let mut ids = self.record.retired().remove(name).unwrap_or_default();
+    /// Returns where the exports seem to come from whose records do not say so.
+    pub(super) fn inferred_origins(&self) -> Provenances {
+        let mut inferred = Provenances::new();
+        let records: Vec<_> = self.records().filter(|(_, record)| origins::lacks_any(record)).collect();
+        if records.is_empty() {
+            return inferred;
+        }
         let all = RemovedResources::all(&self.record);
-        ids.extend(all.found_in(value.as_str().unwrap_or_default()).map(str::to_owned));
+        for (path, record) in records {
+            let record = before(record);
+            for (name, value) in record.importable() {
+                let ids = self.named_by(path, &record, &all, (&name, &value));
+                let resources = all.fingerprints(&ids).map(|it| (it.clone(), Vec::new())).collect();
+                inferred.insert(
+                    name,
+                    vec![Provenance { resources, ..Provenance::unknown(Some(digest(&value))) }],
+                );
+            }
+        }
+        inferred
+    }
+
+    /// Returns the ids of the resources that an export of the stack at `path` names, or may name.
+    fn named_by(
+        &self,
+        path: &str,
+        record: &Record,
+        all: &RemovedResources,
+        (name, value): (&str, &Value),
+    ) -> BTreeSet<String> {
+        let mut ids = self.record.retired().remove(name).unwrap_or_default();
+        ids.extend(all.found_in(value).map(str::to_owned));
         let (outputs, Some(deployed)) = (record.outputs(), self.deployed.templates.get(path)) else {
             return ids;
         };

@@ -4,6 +4,7 @@ mod field;
 pub mod lock;
 mod metadata;
 mod moves;
+mod provenance;
 mod record;
 mod references;
 #[cfg(test)]
@@ -15,6 +16,7 @@ pub mod tree;
 pub use field::Object;
 pub use metadata::Remnant;
 pub use moves::{Arrival, Place};
+pub use provenance::{Provenance, Provenances};
 pub use record::{CURRENT_VERSION, Deploy, PendingDelete, Record};
 pub use references::{CfnImport, Entry, Import, OutputRead, ProxySettings, RetiredExports};
 pub use row::{ProvisionedBy, Row, is_same};

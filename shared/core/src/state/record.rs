@@ -4,11 +4,14 @@
 //! A [`Record`] keeps the fields that it does not know, so that other tools can work on the same stacks. It is written back with
 //! the content that was read; only the order of fields may differ ([`super::field`]).
 
+use std::collections::BTreeSet;
+
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::field::{Field, List, Object, Verbatim, convert, or_default};
+use super::provenance::Provenances;
 use super::references::{CfnImport, Import, OutputRead, ProxySettings, RetiredExports};
 use super::row::Row;
 use crate::error::{Code, Error, Result};
@@ -60,6 +63,12 @@ pub struct Record {
     pub(super) claims: List<String>,
     #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub(super) retired: Field<Verbatim<RetiredExports>>,
+    #[serde(default, skip_serializing_if = "Field::is_absent")]
+    pub(super) origins: Field<Provenances>,
+    #[serde(default, skip_serializing_if = "Field::is_absent")]
+    pub(super) exposed: Field<BTreeSet<String>>,
+    #[serde(default, skip_serializing_if = "Field::is_absent")]
+    pub(super) holds: Field<Provenances>,
     #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub(super) proxy_stack: Field<Verbatim<ProxySettings>>,
     #[serde(default, deserialize_with = "Field::strict", skip_serializing_if = "Field::is_absent")]
@@ -153,6 +162,9 @@ impl Record {
             superseded: Field::Absent,
             claims: Field::Absent,
             retired: Field::Absent,
+            origins: Field::Absent,
+            exposed: Field::Absent,
+            holds: Field::Absent,
             proxy_stack: Field::Absent,
             pending_deletes: Field::Absent,
             deploy: Field::Absent,

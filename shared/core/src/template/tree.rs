@@ -452,6 +452,11 @@ impl<'t> StackTree<'t> {
         self.output(path, name, &output.value, known)
     }
 
+    /// Evaluates one output of the stack at a path.
+    pub fn output_value(&self, path: &str, name: &str, known: ValueSources<'_>) -> Result<Node> {
+        self.nested_output(path, &format!("{OUTPUTS_PREFIX}{name}"), known)
+    }
+
     /// Evaluates the value of an output, which is always text.
     fn output(&self, path: &str, name: &str, value: &Value, known: ValueSources<'_>) -> Result<Node> {
         let stack = self.stack(path)?.key.stack.as_str();

@@ -12,6 +12,7 @@ mod requests;
 use std::collections::BTreeMap;
 
 use cdkd_core::name::RecordKey;
+use cdkd_core::plan::Retained;
 use cdkd_core::protocol::call::{Call, Recover};
 use cdkd_core::protocol::fence::{Append, Close, Enter, JournalRemainder, TakeOver};
 use cdkd_core::protocol::handshake::{Handshake, StackIntent};
@@ -505,9 +506,11 @@ impl Run {
                 self.memory.until = Some(entered.until);
             }
             (Some(Step::Intent), Output::Looked(looked)) => {
-                let replaced = looked.into_iter().next().unwrap_or_default().replaced;
+                let looked = looked.into_iter().next().unwrap_or_default();
                 if let Some(planned) = &mut self.part_mut().planned {
-                    planned.change().plan.replaced = replaced;
+                    let plan = &mut planned.change().plan;
+                    plan.replaced = looked.replaced;
+                    plan.untraced = looked.untraced.unwrap_or_else(|| plan.untraced.clone());
                 }
             }
             (Some(Step::Release), Output::Looked(_)) => {
@@ -521,7 +524,8 @@ impl Run {
     }
 
     fn destroy_intent(&self) -> StackIntent {
-        destroy_intent(self.key(), self.memory.read.values().map(|record| &**record))
+        let records = self.memory.read.iter().map(|(path, record)| (path.clone(), (**record).clone()));
+        destroy_intent(self.key(), &records.collect(), &Retained::default())
     }
 
     /// Begins a step: starts its machine, or changes the records in memory and goes on.
@@ -625,6 +629,7 @@ impl Run {
                 Effect::Save { .. }
                     | Effect::ReadRecord { .. }
                     | Effect::Scan { .. }
+                    | Effect::FindHolders { .. }
                     | Effect::CheckOwners { .. }
                     | Effect::Send(_)
                     | Effect::Wait { .. }

@@ -3,14 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cdkd_core::plan::{self, Operation, Phase, Plan, Provisioner, Step};
+use cdkd_core::error::TemplateLocation;
+use cdkd_core::plan::provenance::fingerprint;
+use cdkd_core::plan::{self, Exposure, Operation, Phase, Plan, Provisioner, Step};
 use cdkd_core::protocol::journal::{self, Change, Entry};
 use cdkd_core::protocol::step::{Effect, Reply};
 use cdkd_core::references::export_state::{forget_superseded, lock_of};
-use cdkd_core::references::exports::{OutputRow, OutputRows, Published, RemovedResources};
-use cdkd_core::references::extract::RecordReferences;
+use cdkd_core::references::exports::{OutputRow, OutputRows, Published};
+use cdkd_core::references::extract::{RecordReferences, digest};
+use cdkd_core::references::holders::UntracedValue;
 use cdkd_core::references::imported::Imported;
 use cdkd_core::references::imports::{Fate, Save, record_imports};
+use cdkd_core::references::origins;
+use cdkd_core::references::removed::RemovedResources;
 use cdkd_core::references::resolve::FoundValue;
 use cdkd_core::references::scan;
 use cdkd_core::run::abort::{self, Keep};
@@ -22,7 +27,7 @@ use cdkd_core::run::resolve::{Planned, StackChanges, before};
 use cdkd_core::run::{commit, intent, retirement};
 use cdkd_core::state::stack_records::{StackRecords, Write};
 use cdkd_core::state::tree::{self, NESTED};
-use cdkd_core::state::{Deploy, Record, RetiredExports, Row};
+use cdkd_core::state::{Deploy, Provenance, Record, RetiredExports, Row};
 use cdkd_core::template::Reads;
 use cdkd_core::value::{Node, Piece, Reason, Text};
 use cdkd_core::{Code, Error, Result};
@@ -247,7 +252,9 @@ impl Run {
             let record = world.records.get(producer);
             let value = record.and_then(|record| record.export(name));
             let (record, value) = record.zip(value).ok_or_else(|| Error::new(Code::ExportNotFound, *name))?;
-            let found = FoundValue { producer: producer.clone(), value, text: None, patch: false };
+            let provenance = origins::find(&record.origins(), name, &value).cloned();
+            let found =
+                FoundValue { producer: producer.clone(), value, text: None, provenance, patch: false };
             imported.exports.insert((*name).to_owned(), found);
             imported.etags.insert(producer.clone(), record.etag());
         }
@@ -282,8 +289,9 @@ impl Run {
         let mut deletes =
             plan::deletes(self.key(), &records.record, |id| template.has(id)).unwrap_or_default();
         retirement::keep(&mut deletes, &retired);
-        let steps = deletes.into_iter().chain(replaced.clone().map(|row| replace(&queue, row)));
-        let doomed = RemovedResources::of(&steps.collect::<Vec<_>>(), &records.record);
+        deletes.extend(replaced.clone().map(|row| replace(&queue, row)));
+        Exposure::of(records.own().map(|(_, record)| record)).mark(&mut deletes);
+        let doomed = RemovedResources::of(&deletes, &records.record);
         let mut listing = OutputRows::default();
         if let Some(name) = template.export {
             let there = row.filter(|_| replaced.is_none());
@@ -293,8 +301,9 @@ impl Run {
         }
         let named = template.export.map(|name| (name, BTreeSet::from([super::Q]))).into_iter();
         let references = listing.references(&named.collect()).within(template.path());
+        let user = TemplateLocation::default().at(tree::parts(&template.parameter_id()).1);
         let reads = Reads {
-            exports: imported.exports.keys().map(|name| (name.clone(), Vec::new())).collect(),
+            exports: imported.exports.keys().map(|name| (name.clone(), vec![user.clone()])).collect(),
             ..Reads::default()
         };
         let reads = imported.of(&reads, "123456789012");
@@ -313,7 +322,10 @@ impl Run {
         let nested = template.nested.then(|| (template.path().to_owned(), NESTED_ID.to_owned()));
         let parts = paths.into_iter().map(part).collect();
         let nested = nested.into_iter().collect();
-        Planned { plan: Plan { imports: imported, nested, retired, ..Plan::new(self.key()) }, parts }
+        let remembered = records.own().flat_map(|(_, record)| record.superseded());
+        let untraced = remembered.map(|(export, _)| UntracedValue { export, value: None }).collect();
+        let plan = Plan { imports: imported, nested, retired, deletes, untraced, ..Plan::new(self.key()) };
+        Planned::new(plan, parts, &records.record)
     }
 
     pub(super) fn write_intent(&mut self, switched: Option<Rule>) {
@@ -373,6 +385,11 @@ impl Run {
         if let (Some(name), Some(queue)) = (template.export, queue) {
             published.outputs = Map::from_iter([(name.to_owned(), json!(queue.physical_id()))]);
             published.export_names = vec![name.to_owned()];
+            let (value, resources) =
+                (Some(digest(&json!(queue.physical_id()))), [(fingerprint(&queue), Vec::new())].into());
+            published
+                .origins
+                .insert(name.to_owned(), vec![Provenance { value, resources, ..Provenance::default() }]);
         }
         let deploy = |stack_id: &str| Deploy { stack_id: stack_id.into(), ..Deploy::default() };
         let root = StackEvaluation { deploy: deploy("id"), ..StackEvaluation::default() };
@@ -409,7 +426,7 @@ impl Run {
     fn forget(&mut self, switched: Option<Rule>) {
         if switched == Some(Rule::Superseded) {
             for (_, record) in self.records_mut().own_mut() {
-                forget_superseded(record);
+                forget_superseded(record, &[]);
             }
         }
     }
@@ -463,6 +480,7 @@ fn replace(logical_id: &str, row: Row) -> Step {
         may_replace: false,
         provider: None,
         exports: Vec::new(),
+        is_exposed: false,
     }
 }
 

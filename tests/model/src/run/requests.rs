@@ -5,7 +5,7 @@ use cdkd_core::protocol::journal::Entry;
 use cdkd_core::protocol::step::{Draft, Effect, Progress, Refused, Reply, Seen, Status};
 use cdkd_core::references::export_state::conflicts;
 use cdkd_core::references::extract::RecordReferences;
-use cdkd_core::references::scan;
+use cdkd_core::references::{holders, scan};
 use cdkd_core::state::lock::Liveness;
 use cdkd_core::state::tree;
 use cdkd_core::{Code, Error};
@@ -103,7 +103,18 @@ impl Run {
                 conflicts(&own, &names, &released, records).map_or_else(Reply::Failed, |()| Reply::Done)
             }
             Effect::Scan { producer, exports } => {
-                return self.scan(world, &producer, exports.as_deref(), off(Rule::Scan));
+                let records = self.scan(world, off(Rule::Scan))?;
+                let found = scan::consumers(
+                    &producer,
+                    exports.as_deref(),
+                    records.iter().map(|(key, it)| (key, Ok(it))),
+                );
+                found.map_or_else(Reply::Failed, Reply::Scanned)
+            }
+            Effect::FindHolders { producer, removed } => {
+                let records = self.scan(world, off(Rule::Scan))?;
+                let found = holders::find(&producer, &removed, records.iter().map(|(key, it)| (key, Ok(it))));
+                found.map_or_else(Reply::Failed, Reply::Holders)
             }
             Effect::Number => {
                 self.memory.intents += 1;
@@ -138,13 +149,7 @@ impl Run {
     }
 
     /// Scans one record at a time, so a change in between is seen or missed, as in S3.
-    fn scan(
-        &mut self,
-        world: &World,
-        producer: &RecordKey,
-        exports: Option<&[String]>,
-        off: bool,
-    ) -> Option<Reply> {
+    fn scan(&mut self, world: &World, off: bool) -> Option<Vec<(RecordKey, RecordReferences)>> {
         let Some((listed, read)) = &mut self.memory.scan else {
             self.memory.scan = Some((world.records.keys().cloned().collect(), Vec::new()));
             return None;
@@ -155,8 +160,7 @@ impl Run {
         }
         let records: Vec<_> = if off { Vec::new() } else { std::mem::take(read) };
         self.memory.scan = None;
-        let found = scan::consumers(producer, exports, records.iter().map(|(key, record)| (key, Ok(record))));
-        Some(found.map_or_else(Reply::Failed, Reply::Scanned))
+        Some(records)
     }
 }
 

@@ -52,6 +52,7 @@ impl Machines {
                 ("SaveState", "save-state"),
                 ("Resolve", "resolve"),
                 ("Provision", "provision"),
+                ("StrongRefScan", "strong-ref-scan"),
                 ("Drift", "drift"),
                 ("Scrub", "scrub"),
             ]
@@ -71,6 +72,7 @@ impl Machines {
             "save-state",
             "resolve",
             "provision",
+            "strong-ref-scan",
             "drift",
             "scrub",
         ] {

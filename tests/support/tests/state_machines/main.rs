@@ -52,7 +52,7 @@ const APPLY: &str = "Resolve, Anything to change?, Apply, Applied?, Is anything 
 const COMMITTED: &str =
     "Resolve, Anything to change?, Apply, Applied?, Is anything left to delete?, Publish and commit";
 const AT_ONCE: &str = "Clean up at once, Cleaned up at once?, Commit at once";
-const CLEAN_UP: &str = "May it be cleaned up?, Clean up, Cleaned up?, Commit";
+const CLEAN_UP: &str = "May it be cleaned up?, Scan references, Clean up, Cleaned up?, Commit";
 const HOLD_BACK: &str = "May it be cleaned up?, Commit";
 const ANY_HELD: &str = "Is any clean-up held?";
 const ALL_STARTED: &str = "Were all started?";
@@ -115,6 +115,14 @@ fn deploys_of_one_stack() {
         json!({"resolve": [{"outcome": "unchanged", "applies": 0}]}),
         &alone("Resolve, Anything to change?, Does the run still use it?, Commit at once"),
     );
+
+    // Other stacks may hold what is deleted.
+    let exposed = json!([{"applies": 0, "deletes": 1, "scan": true}]);
+    deploy(json!({"resolve": exposed}), &alone(&format!("{publish}, Scan references at once, {AT_ONCE}")));
+    let refused =
+        format!("{publish}, Scan references at once, Abort clean-up at once, Clean-up at once failed");
+    let script = json!({"resolve": exposed, "strong-ref-scan": [failure("StackHasActiveImportsError")]});
+    deploy(script, &alone(&refused).replace(GOOD, BAD));
 
     // Other runs wait for the stack, and came before.
     let run = deploy(
@@ -426,7 +434,7 @@ fn deploys_of_several_stacks() {
                "provision cleanUp Db": [failed("m")], "save-state abort Db": [{"outcome": "deletesPending"}]}),
         &format!(
             "{HEAD}, What has it found?, Deploy stacks [Net: {held}; Db: {held}; \
-             Web: {committed}], {ANY_HELD}, Clean up stacks [Db: May it be cleaned up?, Clean up, Cleaned up?, \
+             Web: {committed}], {ANY_HELD}, Clean up stacks [Db: May it be cleaned up?, Scan references, Clean up, Cleaned up?, \
              Abort clean-up, Clean-up failed; Net: {HOLD_BACK}], {ALL_STARTED}, {BAD}"
         ),
     );
@@ -547,7 +555,7 @@ fn destroys() {
         machines.check("cdkd-destroy", &json!({"levels": levels(levels_), "script": script}), route)
     };
     let head = "Lock stacks, May the run go on?, Prepare";
-    let gone = "Resolve, Clean up, Cleaned up?, Commit";
+    let gone = "Resolve, Scan references, Clean up, Cleaned up?, Commit";
     let good = "Finish, Did every stack succeed?, Destroyed";
     let bad = "Finish, Did every stack succeed?, Destroy failed";
 
@@ -555,7 +563,7 @@ fn destroys() {
         "Web",
         json!({"provision cleanUp": [{"status": "more"}, {"status": "done"}]}),
         &format!(
-            "{head}, Destroy stacks [Web: Resolve, Clean up, Cleaned up?, Clean up, Cleaned up?, Commit], {ALL_STARTED}, {good}"
+            "{head}, Destroy stacks [Web: Resolve, Scan references, Clean up, Cleaned up?, Clean up, Cleaned up?, Commit], {ALL_STARTED}, {good}"
         ),
     );
     assert_eq!(run.outcome.output.as_ref().unwrap()["stacks"][0]["outcome"], "destroyed");
@@ -599,7 +607,7 @@ fn destroys() {
         "Web Db, Jobs Mail; Db Net, Mail; Net",
         json!({"provision cleanUp Web": [failed("m")]}),
         &format!(
-            "{head}, Destroy stacks [Web: Resolve, Clean up, Cleaned up?, Abort stack, Stack failed; Jobs: {gone}; \
+            "{head}, Destroy stacks [Web: Resolve, Scan references, Clean up, Cleaned up?, Abort stack, Stack failed; Jobs: {gone}; \
              Db: Not started; Mail: {gone}; Net: Not started], {ALL_STARTED}, Release, {bad}"
         ),
     );

@@ -126,10 +126,7 @@ fn a_stack_is_unchanged_only_if_no_step_of_the_run_can_change_what_it_imports() 
     ];
     assert_eq!(unchanged(&app, |same| same), ["A", "OfArn", "OfDisplay", "Third", "Apart"]);
     // An update keeps the ARN, but may change other attributes. A replacement changes all, but `OfDisplay` is only updated.
-    assert_eq!(
-        unchanged(&app, only("A", |it| it.with("TracingConfig", "Active"))),
-        ["OfArn", "Third", "Apart"]
-    );
+    assert_eq!(unchanged(&app, only("A", |it| it.with("TracingConfig", "Active"))), ["OfArn", "Apart"]);
     assert_eq!(unchanged(&app, only("A", |it| it.with("TopicName", "other"))), ["Third", "Apart"]);
     assert_eq!(
         unchanged(&app, only("Third", |it| it.with("TopicName", "other"))),

@@ -1,0 +1,52 @@
+//! The step before a clean-up. The run has refused its plan already if a stack outside of it held a resource. Since then, a stack may
+//! have begun to import a value that was passed on, or one of the run may have kept an old value.
+
+use cdkd_aws::edge::Invocation;
+use cdkd_aws::references::View;
+use cdkd_core::references::export_state::lock_of;
+use cdkd_core::run::abort::UnfinishedState;
+use cdkd_core::run::clean_up::exposed_deletes;
+use cdkd_core::run::config::RunConfig;
+use cdkd_core::run::resolve::PlanDocument;
+use cdkd_core::run::{Run, RunOperation, StackRef};
+use cdkd_core::{Code, Error, Result};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+#[derive(Deserialize)]
+struct Payload {
+    run: Run,
+    stack: StackRef,
+}
+
+/// Returns `{stack}` for `{run, stack}`, or fails with an error that names the stacks which hold a resource.
+pub(crate) async fn handle(payload: Value, invocation: &Invocation) -> Result<Value> {
+    let Payload { run, stack } = serde_json::from_value(payload).map_err(|error| {
+        Error::new(Code::InvalidInput, format!("the payload of strong-ref-scan: {error}"))
+    })?;
+    match check(invocation, &run, &stack).await {
+        Ok(()) => Ok(json!({ "stack": stack })),
+        Err(error) if run.operation == RunOperation::Destroy => Err(error),
+        Err(error) => Err(error.detail("outcome", UnfinishedState::DeletesPending.name())),
+    }
+}
+
+async fn check(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<()> {
+    let (documents, key) = (invocation.documents(run), stack.key());
+    let plan = documents.read_of::<PlanDocument>(stack).await?.into_plan();
+    if !plan.steps().any(|step| step.is_exposed) {
+        return Ok(());
+    }
+    let record = invocation.records().tree(&key, &[]).await?.merged();
+    let Some(removed) = record.map(|record| exposed_deletes(&plan, &record)).filter(|it| !it.is_empty())
+    else {
+        return Ok(());
+    };
+    let mut found = View::new(invocation).holders(&key, &removed).await?;
+    if run.operation == RunOperation::Destroy && !found.holders.is_empty() {
+        // The consumers among the destroyed stacks are gone by now, unless they hold each other's resources in a circle.
+        let destroyed = documents.read::<RunConfig>().await?.stacks();
+        found.take(|holder| destroyed.contains(&lock_of(&holder.consumer.key)));
+    }
+    found.refuse(&key)
+}

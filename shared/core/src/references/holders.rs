@@ -1,0 +1,336 @@
+//! The rule for every delete and replacement: nothing goes that a live stack holds (rule E48).
+//!
+//! A stack holds a resource if its own resources may have a value that comes from it, or if it exports such a value. It does not
+//! matter through which stacks the value has come, whether the export has changed since, or where the resource has moved.
+//!
+//! Where records do not say what a value comes from, its text is searched. A value that nobody remembers may name anything.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::export_state::lock_of;
+use super::extract::{RecordReferences, digest};
+use super::imports::Reads;
+use super::removed::RemovedResources;
+use super::scan::{self, Consumer, Scan};
+use super::{abridged, origins};
+use crate::error::{Error, Result};
+use crate::name::RecordKey;
+use crate::schedule::reachable;
+use crate::state::Provenance;
+
+#[cfg(test)]
+mod tests;
+
+/// A stack that holds a resource.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Holder {
+    pub consumer: Consumer,
+    pub how: How,
+    /// The logical id of the resource in the stack that removes it.
+    pub resource: String,
+    /// The stacks through which the value has come, the nearest first.
+    pub chain: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum How {
+    /// It has imported the value that the export has now.
+    Imports,
+    ImportedEarlier,
+    /// It has imported an earlier value, and no record says what that names.
+    MayHold,
+    /// It exports a value that comes from the resource, so others can begin to import it.
+    Exports,
+}
+
+/// A value of an export that a consumer holds without knowing all that it names. The producer has to remember it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct UntracedValue {
+    pub export: String,
+    /// The digest of the value. Without it, all values of the export are meant.
+    pub value: Option<String>,
+}
+
+impl UntracedValue {
+    pub fn is(&self, export: &str, value: &Value) -> bool {
+        self.export == export && self.value.as_ref().is_none_or(|known| *known == digest(value))
+    }
+}
+
+/// The result of a search for holders.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Holders {
+    pub holders: Vec<Holder>,
+    pub untraced: BTreeSet<UntracedValue>,
+}
+
+/// Finds the stacks outside of the producer's tree that hold one of the resources which it removes.
+///
+/// # Errors
+/// Returns `StrongReferenceScanIncomplete`, which names a record that cannot be read (rule E21).
+pub fn find<'r>(
+    producer: &RecordKey,
+    removed: &RemovedResources,
+    records: impl IntoIterator<Item = (&'r RecordKey, Result<&'r RecordReferences, &'r Error>)>,
+) -> Result<Holders> {
+    let mut stacks = Vec::new();
+    for (key, record) in records {
+        let incomplete = |error: &Error| scan::incomplete(producer, key, error.message());
+        let record = record.map_err(incomplete)?;
+        stacks.push(Stack { key, record, reads: record.reads.as_ref().map_err(incomplete)? });
+    }
+    let search = Search::new(producer, removed, &stacks);
+    let mut found = Holders::default();
+    for stack in stacks.iter().filter(|stack| !search.is_own(stack)) {
+        search.imports_of(stack, &mut found);
+        found.holders.extend(search.exports_of(stack));
+    }
+    found.holders.sort();
+    found.holders.dedup_by(|one, other| one.consumer == other.consumer);
+    Ok(found)
+}
+
+/// A record, as far as a search needs it.
+struct Stack<'r> {
+    key: &'r RecordKey,
+    record: &'r RecordReferences,
+    reads: &'r Reads,
+}
+
+impl Stack<'_> {
+    /// Returns the exports of a region that the stack imports, each with the stack from which it has read it, if that is known.
+    fn imports<'s>(&'s self, region: &'s str) -> impl Iterator<Item = (&'s str, Option<&'s str>)> {
+        let strong = self.reads.imports.iter().filter(|it| it.source_region.eq_ignore_ascii_case(region));
+        let weak = self.reads.cfn_imports.iter().filter(|it| it.source_region.eq_ignore_ascii_case(region));
+        let strong = strong.map(|it| (it.export_name.as_str(), Some(it.source_stack.as_str())));
+        strong.chain(weak.map(|it| (it.export_name.as_str(), None)))
+    }
+
+    /// Returns the value that an export has now, or had until a run has withdrawn it.
+    fn current(&self, export: &str) -> Option<&Value> {
+        self.record.exports.get(export).or_else(|| self.record.withdrawn.get(export))
+    }
+
+    fn earlier(&self, export: &str) -> &[Value] {
+        self.record.earlier.get(export).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+    }
+
+    fn names(&self) -> impl Iterator<Item = &String> {
+        self.record.exports.keys().chain(&self.record.withdrawing).chain(&self.record.superseded)
+    }
+}
+
+/// The logical id of a removed resource, and the stacks through which a value has it.
+type Named = (String, Vec<String>);
+
+struct Search<'s> {
+    producer: &'s RecordKey,
+    removed: &'s RemovedResources,
+    /// The stacks of the region that have or had an export, by its name.
+    exporters: BTreeMap<&'s str, Vec<&'s Stack<'s>>>,
+    /// The roots of the stacks whose exports may come from the resources. Only their texts are searched.
+    downstream: BTreeSet<RecordKey>,
+}
+
+impl<'s> Search<'s> {
+    fn new(producer: &'s RecordKey, removed: &'s RemovedResources, stacks: &'s [Stack<'s>]) -> Self {
+        let mut search = Self { producer, removed, exporters: BTreeMap::new(), downstream: BTreeSet::new() };
+        let here = || stacks.iter().filter(|stack| stack.key.region == producer.region);
+        for stack in here() {
+            for name in stack.names().collect::<BTreeSet<_>>() {
+                search.exporters.entry(name).or_default().push(stack);
+            }
+        }
+        let mut importers: BTreeMap<RecordKey, Vec<RecordKey>> = BTreeMap::new();
+        for stack in here() {
+            for (_, exporter) in stack.imports(producer.region.as_str()).flat_map(|it| search.sources(it)) {
+                importers.entry(lock_of(exporter.key)).or_default().push(lock_of(stack.key));
+            }
+        }
+        let former =
+            removed.former_stacks.iter().map(|name| RecordKey::new(name.clone(), producer.region.clone()));
+        // A retired export outlives the import that it passes on.
+        let retiring =
+            here().filter(|stack| !stack.record.retired.is_empty()).map(|stack| lock_of(stack.key));
+        let first = former.chain(retiring).chain([producer.clone()]);
+        search.downstream =
+            reachable(first, |key| importers.get(key).cloned().unwrap_or_default()).into_iter().collect();
+        search
+    }
+
+    fn is_own(&self, stack: &Stack<'_>) -> bool {
+        lock_of(stack.key) == *self.producer
+    }
+
+    /// Returns the exports that an import stands for, with their stacks. A name that another tool has hidden may be any.
+    fn sources(&self, (export, source): (&str, Option<&str>)) -> Vec<(&'s str, &'s Stack<'s>)> {
+        let is_source = |stack: &Stack<'_>| {
+            source.is_none_or(|it| it == stack.key.stack.as_str() || scan::is_redacted(it))
+        };
+        let with_name = |(name, stacks): (&&'s str, &Vec<&'s Stack<'s>>)| -> Vec<_> {
+            stacks.iter().map(|stack| (*name, *stack)).collect()
+        };
+        if scan::is_redacted(export) {
+            return self.exporters.iter().flat_map(with_name).filter(|(_, stack)| is_source(stack)).collect();
+        }
+        // The owner of a name counts even if the name has come to it from another stack.
+        let named = self.exporters.get_key_value(export).into_iter().flat_map(with_name);
+        named.filter(|(_, stack)| stack.record.says_exports || is_source(stack)).collect()
+    }
+
+    fn imports_of(&self, stack: &Stack<'_>, found: &mut Holders) {
+        let any = [Provenance::unknown(None)];
+        for import in stack.imports(self.producer.region.as_str()) {
+            let sources = self.sources(import);
+            let holder = |export: &str, how, (resource, chain): Named| Holder {
+                consumer: Consumer { key: stack.key.clone(), export: export.to_owned() },
+                how,
+                resource,
+                chain,
+            };
+            for held in stack.reads.holds.get(import.0).map_or(&any[..], Vec::as_slice) {
+                let is_current = |(name, of): &(&str, &Stack<'_>)| of.current(name).map(digest) == held.value;
+                let how = if sources.iter().any(is_current) { How::Imports } else { How::ImportedEarlier };
+                found.holders.extend(self.named(held).map(|named| holder(import.0, how, named)));
+                for &(export, exporter) in &sources {
+                    if held.is_partial && self.is_own(exporter) {
+                        found
+                            .untraced
+                            .insert(UntracedValue { export: export.to_owned(), value: held.value.clone() });
+                    }
+                    let Some((how, (resource, mut chain))) = self.through(exporter, export, held) else {
+                        continue;
+                    };
+                    chain.insert(0, exporter.key.stack.to_string());
+                    found.holders.push(holder(export, how, (resource, chain)));
+                }
+            }
+        }
+    }
+
+    /// Returns what a consumer holds according to the record of the exporter.
+    fn through(&self, exporter: &Stack<'_>, export: &str, held: &Provenance) -> Option<(How, Named)> {
+        let is_held = |value: &&Value| held.value.as_ref().is_none_or(|known| *known == digest(value));
+        let (current, earlier) = (exporter.current(export), exporter.earlier(export));
+        // The same value may come from other resources by now.
+        if let Some(named) = current.filter(is_held).and_then(|value| self.named_now(exporter, export, value))
+        {
+            return Some((How::Imports, named));
+        }
+        if !held.is_partial {
+            return None;
+        }
+        let is_listed = |names: &[String]| names.iter().any(|name| name == export);
+        // Extracts of earlier releases have only the names of withdrawn and earlier values.
+        let lacks_values = is_listed(&exporter.record.superseded) && earlier.is_empty()
+            || is_listed(&exporter.record.withdrawing) && current.is_none();
+        let mut is_unknown = match held.value {
+            Some(_) => !current.into_iter().chain(earlier).any(|value| is_held(&value)),
+            None => lacks_values,
+        };
+        for value in earlier.iter().filter(is_held) {
+            if let Some(named) = self.named_by(exporter, export, value) {
+                return Some((How::ImportedEarlier, named));
+            }
+            is_unknown |= origins::find(&exporter.record.origins, export, value).is_none();
+        }
+        let any = self.removed.logical_ids().next().filter(|_| is_unknown && self.is_downstream(exporter))?;
+        Some((How::MayHold, (any.to_owned(), Vec::new())))
+    }
+
+    fn exports_of(&self, stack: &Stack<'_>) -> Vec<Holder> {
+        let names =
+            stack.names().filter(|_| stack.key.region == self.producer.region && stack.record.says_exports);
+        let holder = |export: &String| {
+            let (resource, chain) = self.named_by(stack, export, stack.current(export)?)?;
+            let consumer = Consumer { key: stack.key.clone(), export: export.clone() };
+            Some(Holder { consumer, how: How::Exports, resource, chain })
+        };
+        names.filter_map(holder).collect()
+    }
+
+    fn is_downstream(&self, stack: &Stack<'_>) -> bool {
+        self.downstream.contains(&lock_of(stack.key))
+    }
+
+    fn named(&self, provenance: &Provenance) -> Option<Named> {
+        self.removed.among(provenance).next().map(|(id, chain)| (id.to_owned(), chain.to_vec()))
+    }
+
+    /// Returns a removed resource that a value of an export names.
+    fn named_by(&self, exporter: &Stack<'_>, export: &str, value: &Value) -> Option<Named> {
+        let provenance = origins::find(&exporter.record.origins, export, value);
+        let is_searched = provenance.is_none_or(|it| it.is_partial) && self.is_downstream(exporter);
+        let in_text = || {
+            self.removed.found_in(value).next().filter(|_| is_searched).map(|id| (id.to_owned(), Vec::new()))
+        };
+        provenance.and_then(|it| self.named(it)).or_else(in_text)
+    }
+
+    /// Returns the same for the current value, of which the producer's plan may know more.
+    fn named_now(&self, exporter: &Stack<'_>, export: &str, value: &Value) -> Option<Named> {
+        let planned = self.removed.exports.get(export).filter(|_| self.is_own(exporter));
+        planned.map(|id| (id.clone(), Vec::new())).or_else(|| self.named_by(exporter, export, value))
+    }
+}
+
+impl Holder {
+    /// Returns the stacks from the producer to the holder.
+    fn stacks(&self, producer: &RecordKey) -> Vec<String> {
+        let mut stacks: Vec<String> = self.chain.iter().rev().cloned().collect();
+        if stacks.first().is_none_or(|first| first.split('~').next() != Some(producer.stack.as_str())) {
+            stacks.insert(0, producer.stack.to_string());
+        }
+        stacks.push(self.consumer.key.stack.to_string());
+        stacks
+    }
+
+    fn in_words(&self, producer: &RecordKey) -> String {
+        let Self { consumer: Consumer { key, export }, resource, .. } = self;
+        let what = match self.how {
+            How::Imports => format!("imports `{export}`, and `{export}` names"),
+            How::ImportedEarlier => format!("has an earlier value of `{export}` that names"),
+            How::MayHold => {
+                format!("has an earlier value of `{export}` that no record remembers, and that may name")
+            }
+            How::Exports => format!("exports `{export}`, and `{export}` names"),
+        };
+        format!(
+            "{key} {what} `{resource}`, which is replaced or deleted ({})",
+            self.stacks(producer).join(" → ")
+        )
+    }
+}
+
+impl Holders {
+    /// Removes the holders for which `passes` is true, and returns them.
+    pub fn take(&mut self, passes: impl Fn(&Holder) -> bool) -> Vec<Holder> {
+        self.holders.extract_if(.., |holder| passes(holder)).collect()
+    }
+
+    /// Refuses to remove the resources if any stack holds one.
+    ///
+    /// # Errors
+    /// Returns `StackHasActiveImportsError`, which names each holder with its chain of stacks.
+    pub fn refuse(&self, producer: &RecordKey) -> Result<()> {
+        if self.holders.is_empty() {
+            return Ok(());
+        }
+        let list: Vec<String> = self.holders.iter().map(|holder| holder.in_words(producer)).collect();
+        let message = format!("{producer} cannot take away what others hold: {}", abridged(&list, 50, "; "));
+        let scan = Scan {
+            consumers: self.holders.iter().map(|it| it.consumer.clone()).collect(),
+            ..Scan::default()
+        };
+        let chains: Vec<_> = self.holders.iter().take(scan::NAMED).map(|it| it.stacks(producer)).collect();
+        let hint = format!(
+            "deploy these stacks first or in the same run, so that they get other values; `--update-consumers` does that for those \
+             that import. Or keep the resource with a policy `Retain`, or destroy them: {}",
+            scan::destroy_commands(self.holders.iter().map(|it| &it.consumer.key))
+        );
+        Err(scan::refusal(producer, &scan, message).hint(hint).detail("chains", chains))
+    }
+}

@@ -1,0 +1,118 @@
+//! Keeps on a consumer's record which imported values its resources may have, and so which resources it holds (rule E48).
+//!
+//! A value enters before its first use, and leaves when no resource is left that was given it.
+
+use std::collections::BTreeSet;
+
+use super::imports::Reads;
+use crate::state::{CURRENT_VERSION, CfnImport, Import, Provenance, Provenances, Record};
+
+/// Returns the values that a stack may hold. An import without an entry may have any value that its export has had.
+pub fn of(record: &Record) -> Provenances {
+    // Other tools change what the stack imports, and keep these fields.
+    if record.version() > CURRENT_VERSION {
+        return Provenances::new();
+    }
+    let mut holds = record.holds();
+    for (name, digest) in record.deploy().map(|deploy| deploy.built_on).unwrap_or_default() {
+        let (values, digest) = (holds.entry(name).or_default(), digest.as_str().map(str::to_owned));
+        if values.iter().all(|held| held.value != digest) {
+            values.push(Provenance::unknown(digest));
+        }
+    }
+    holds
+}
+
+/// Returns the names of the exports that a record lists as imports.
+fn imported(record: &Record) -> BTreeSet<String> {
+    let strong = record.reads::<Import>().unwrap_or_default().into_iter().map(|it| it.export_name);
+    strong
+        .chain(record.reads::<CfnImport>().unwrap_or_default().into_iter().map(|it| it.export_name))
+        .collect()
+}
+
+/// Returns what a stack holds with the values of a deploy, before its imports are on record.
+///
+/// Until the deploy is applied, there are no `leftovers`, and all earlier values stay. Afterwards, they stay only for the resources
+/// with these ids.
+pub(super) fn with(record: &Record, now: &Reads, leftovers: Option<&BTreeSet<String>>) -> Provenances {
+    let (mut before, mut after) = (of(record), now.holds.clone());
+    for name in
+        now.imports.iter().map(|it| &it.export_name).chain(now.cfn_imports.iter().map(|it| &it.export_name))
+    {
+        after.entry(name.clone()).or_insert_with(|| vec![Provenance::unknown(None)]);
+    }
+    for name in imported(record) {
+        let earlier = before.remove(&name).unwrap_or_else(|| vec![Provenance::unknown(None)]);
+        let values = after.entry(name).or_default();
+        for mut held in earlier {
+            if let Some(leftovers) = leftovers {
+                held.users.iter_mut().for_each(|users| users.retain(|id| leftovers.contains(id)));
+                if held.users.as_ref().map_or(leftovers.is_empty(), BTreeSet::is_empty) {
+                    continue;
+                }
+            }
+            let Some(same) = values.iter_mut().find(|it| it.value == held.value) else {
+                values.push(held);
+                continue;
+            };
+            same.users = same.users.take().zip(held.users).map(|(one, other)| &one | &other);
+            if leftovers.is_none() {
+                for (fingerprint, chain) in held.resources {
+                    same.resources.entry(fingerprint).or_insert(chain);
+                }
+            }
+        }
+    }
+    after
+}
+
+/// Stores what a stack holds, after its imports are on record.
+pub(super) fn set(record: &mut Record, mut holds: Provenances) {
+    let imported = imported(record);
+    holds.retain(|name, values| imported.contains(name) && *values != [Provenance::unknown(None)]);
+    // `builtOn` stands in for missing entries, so it must not bring back a value that has left.
+    if let Some(mut deploy) = record.deploy() {
+        let count = deploy.built_on.len();
+        deploy.built_on.retain(|name, digest| {
+            holds
+                .get(name)
+                .is_some_and(|values| values.iter().any(|it| it.value.as_deref() == digest.as_str()))
+        });
+        if deploy.built_on.len() < count {
+            record.set_deploy(&deploy);
+        }
+    }
+    record.set_holds(holds);
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::testing::record;
+    use super::*;
+
+    #[test]
+    fn e48_an_earlier_value_stays_as_long_as_a_resource_that_was_given_it() {
+        let value = |digest: &str, users: &[&str]| json!({"value": digest, "users": users});
+        let (old, new, unknown) = (value("old", &["A", "B"]), value("new", &["A"]), json!({"partial": true}));
+        // Columns: the values on record, the leftovers, and the values afterwards.
+        let table: [(_, Option<&[&str]>, _); 7] = [
+            (json!({"X": [old]}), None, json!([new, old])),
+            (json!({"X": [old]}), Some(&["B"]), json!([new, value("old", &["B"])])),
+            (json!({"X": [old]}), Some(&["Other"]), json!([new])),
+            (json!({"X": [value("new", &["B"])]}), Some(&["B"]), json!([value("new", &["A", "B"])])),
+            (json!({}), None, json!([new, unknown])),
+            (json!({}), Some(&["Other"]), json!([new, unknown])),
+            (json!({}), Some(&[]), json!([new])),
+        ];
+        let now = serde_json::from_value(json!({"holds": {"X": [new]}})).unwrap();
+        let imports = json!([{"exportName": "X", "sourceStack": "P", "sourceRegion": "us-east-1"}]);
+        for (holds, leftovers, expected) in table {
+            let before = record("C", json!({"imports": imports, "holds": holds}));
+            let left = leftovers.map(|ids| ids.iter().map(ToString::to_string).collect());
+            assert_eq!(json!(with(&before, &now, left.as_ref())["X"]), expected, "{holds} {leftovers:?}");
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Keeps on a producer's record where the values of its exports come from (rule E48).
+
+use serde_json::Value;
+
+use super::extract::digest;
+use crate::state::{Provenance, Provenances, Record};
+
+/// Returns what is known of one value of an export.
+pub fn find<'p>(origins: &'p Provenances, name: &str, value: &Value) -> Option<&'p Provenance> {
+    let known = origins.get(name)?;
+    let digest = Some(digest(value));
+    known.iter().find(|provenance| provenance.value == digest)
+}
+
+/// Returns the values that others may have from a record, each with its export: the published, withdrawn and earlier ones.
+pub fn values(record: &Record) -> Vec<(String, Value)> {
+    let earlier = record.superseded().into_iter().flat_map(|(name, values)| {
+        let values = values.as_array().cloned().unwrap_or_default();
+        values.into_iter().map(move |value| (name.clone(), value))
+    });
+    record.importable().into_iter().chain(record.withdrawing()).chain(earlier).collect()
+}
+
+/// Whether a record has a value without saying where it comes from, as those of earlier releases and other tools do.
+pub fn lacks_any(record: &Record) -> bool {
+    let origins = record.origins();
+    values(record).iter().any(|(name, value)| find(&origins, name, value).is_none())
+}
+
+/// Writes the origins of the values that a record has now. Those that a deploy has `traced` come first, then those on record, and
+/// then those that a plan has `inferred`.
+pub fn update(record: &mut Record, traced: &Provenances, inferred: &Provenances) {
+    let (before, mut origins) = (record.origins(), Provenances::new());
+    for (name, value) in values(record) {
+        let found = [traced, &before, inferred].into_iter().find_map(|known| find(known, &name, &value));
+        if let Some(found) = found.filter(|_| find(&origins, &name, &value).is_none()) {
+            origins.entry(name).or_default().push(found.clone());
+        }
+    }
+    record.set_origins(origins);
+}

@@ -1,0 +1,108 @@
+//! The resources that a run replaces or deletes, with all that tells whether a value names one of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::exports::{Why, Withdrawal};
+use super::identities::{Remaining, contains_name};
+use crate::name::StackName;
+use crate::state::{Provenance, Record, Row};
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RemovedResources {
+    /// The logical ids of rows whose resource is replaced or deleted.
+    ids: BTreeSet<String>,
+    /// The resources of those rows, and earlier ones that still have to be deleted.
+    resources: Vec<Removed>,
+    /// The stacks from which some of them have moved here.
+    pub(super) former_stacks: BTreeSet<StackName>,
+    /// The stack's own exports that name one of them now, each with its logical id.
+    pub(super) exports: BTreeMap<String, String>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+struct Removed {
+    logical_id: String,
+    fingerprint: String,
+    /// The texts that identify the resource.
+    texts: Vec<String>,
+}
+
+impl RemovedResources {
+    /// `ids` are the rows of the record whose resources go. `removed` are all resources that go, each with its logical id and its
+    /// fingerprint.
+    pub(crate) fn new(record: &Record, ids: BTreeSet<String>, removed: &[(&str, String, &Row)]) -> Self {
+        if removed.is_empty() {
+            return Self::default();
+        }
+        let remaining = Remaining::new(record, |id| ids.contains(id));
+        let describe = |(logical_id, fingerprint, row): &(&str, String, &Row)| Removed {
+            logical_id: (*logical_id).to_owned(),
+            fingerprint: fingerprint.clone(),
+            texts: remaining.identities(row),
+        };
+        Self {
+            resources: removed.iter().map(describe).collect(),
+            former_stacks: removed.iter().filter_map(|(.., row)| row.former_stack()).collect(),
+            exports: BTreeMap::new(),
+            ids,
+        }
+    }
+
+    /// Adds what a plan knows of the stack's own exports, which may be more than its record says.
+    #[must_use]
+    pub fn named_by(mut self, withdrawals: &[Withdrawal]) -> Self {
+        for Withdrawal { name, why } in withdrawals {
+            if let Why::Names(id) = why {
+                self.exports.insert(name.clone(), id.clone());
+            }
+        }
+        self
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.resources.is_empty()
+    }
+
+    pub(super) fn logical_ids(&self) -> impl Iterator<Item = &str> {
+        self.resources.iter().map(|it| it.logical_id.as_str())
+    }
+
+    /// Returns the logical ids of those from which a value comes, each with the stacks through which it has come.
+    pub(crate) fn among<'r>(&'r self, of: &'r Provenance) -> impl Iterator<Item = (&'r str, &'r [String])> {
+        let found =
+            |it: &'r Removed| Some((it.logical_id.as_str(), of.resources.get(&it.fingerprint)?.as_slice()));
+        self.resources.iter().filter_map(found)
+    }
+
+    /// Returns the logical id of one of these resources that a value of the stack's own export names. If the record does not say where
+    /// all of it comes from, the references of its expression count, and so do the physical ids and attributes in its text.
+    pub(crate) fn named<'r>(
+        &'r self,
+        (value, provenance): (&Value, Option<&'r Provenance>),
+        mut references: impl Iterator<Item = &'r String>,
+    ) -> Option<&'r str> {
+        let known = provenance.and_then(|it| self.among(it).next()).map(|(id, _)| id);
+        if known.is_some() || provenance.is_some_and(|it| !it.is_partial) {
+            return known;
+        }
+        references
+            .find(|id| self.ids.contains(*id))
+            .map(String::as_str)
+            .or_else(|| self.found_in(value).next())
+    }
+
+    /// Returns the logical ids of those resources whose physical ids or attributes a value contains.
+    pub(crate) fn found_in<'r>(&'r self, value: &Value) -> impl Iterator<Item = &'r str> {
+        let text = value.as_str().unwrap_or_default();
+        let found =
+            self.resources.iter().filter(move |it| it.texts.iter().any(|name| contains_name(text, name)));
+        found.map(|it| it.logical_id.as_str())
+    }
+
+    /// Returns the fingerprints of the resources with these logical ids.
+    pub(crate) fn fingerprints<'r>(&'r self, ids: &'r BTreeSet<String>) -> impl Iterator<Item = &'r String> {
+        self.resources.iter().filter(|it| ids.contains(&it.logical_id)).map(|it| &it.fingerprint)
+    }
+}

@@ -1,0 +1,65 @@
+//! What a record says about the resources behind the values that its stack exports and imports (rule E48).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::Record;
+
+/// The resources from which one value of an export comes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Provenance {
+    /// The digest of the value. Without it, the value may be any that the export has had.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value: Option<String>,
+    /// The resources by their fingerprints, each with the stacks through which it has come, the nearest first.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub resources: BTreeMap<String, Vec<String>>,
+    /// Whether the value may also come from other resources, because a record or CloudFormation does not say.
+    #[serde(rename = "partial", skip_serializing_if = "std::ops::Not::not")]
+    pub is_partial: bool,
+    /// In a consumer, the logical ids of the resources that were given the value, if these are known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub users: Option<BTreeSet<String>>,
+}
+
+/// The values by the names of their exports.
+pub type Provenances = BTreeMap<String, Vec<Provenance>>;
+
+impl Provenance {
+    /// Returns a value whose resources are not known.
+    pub fn unknown(value: Option<String>) -> Self {
+        Self { value, is_partial: true, ..Self::default() }
+    }
+}
+
+impl Record {
+    /// Returns where the values of the exports come from. An entry counts only for the value with its digest, because other tools
+    /// change values and keep this field.
+    pub fn origins(&self) -> Provenances {
+        self.origins.get().cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn set_origins(&mut self, origins: Provenances) {
+        self.origins.set(Some(origins).filter(|it| !it.is_empty()));
+    }
+
+    /// Returns the imported values that resources of the stack may have, as they are stored.
+    pub(crate) fn holds(&self) -> Provenances {
+        self.holds.get().cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn set_holds(&mut self, holds: Provenances) {
+        self.holds.set(Some(holds).filter(|it| !it.is_empty()));
+    }
+
+    /// Returns the fingerprints of the tree's resources that an export has ever named. Only the record of a root has them.
+    pub fn exposed(&self) -> BTreeSet<String> {
+        self.exposed.get().cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn set_exposed(&mut self, fingerprints: BTreeSet<String>) {
+        self.exposed.set(Some(fingerprints).filter(|it| !it.is_empty()));
+    }
+}
