@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use cdkd_aws::edge::{Invocation, answer};
 use cdkd_aws::providers::adoption::StackProgress;
+use cdkd_aws::system;
 use cdkd_core::run::Run;
 use cdkd_core::run::config::StackTreeIds;
 use cdkd_core::{Code, Error, Result};
@@ -88,7 +89,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
             if invocation.left(MARGIN) < INTERVAL {
                 return answer(&Answer { status: Status::More });
             }
-            tokio::time::sleep(INTERVAL).await;
+            system::sleep(INTERVAL).await;
         }
     }
     answer(&Answer { status: Status::Done })

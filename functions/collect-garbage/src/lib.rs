@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use cdkd_aws::assets::registry::Repository;
 use cdkd_aws::edge::{Invocation, settings};
+use cdkd_aws::system;
 use cdkd_core::assets::published::PublishedAssets;
 use cdkd_core::assets::table::Storage;
 use cdkd_core::garbage::{Count, Protection, Reason, StoredAsset, count, images, parse_age};
@@ -155,7 +156,7 @@ async fn collect(
                 .collect());
         }
         let deletion = delete(invocation, region, storage, &batch);
-        refused.extend(tokio::time::timeout(DELETES_FOR, deletion).await.map_err(|_| {
+        refused.extend(system::timeout(DELETES_FOR, deletion).await.map_err(|_| {
             Error::new(Code::ServiceUnavailable, format!("could not delete {} assets in time", batch.len()))
                 .hint("invoke the function again; assets that are left are marked again, and deleted a day later")
         })??);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use cdkd_aws::edge::settings;
 use cdkd_aws::store::stack::Session;
+use cdkd_aws::system;
 use cdkd_core::drift::observations;
 use cdkd_core::plan::live::compare::changed_properties;
 use cdkd_core::plan::single_resource_stack::deleted_by_hand;
@@ -25,7 +26,7 @@ pub(crate) async fn accept(checker: &Checker<'_>, run: &Run) -> Result<()> {
         });
         match accepted.await {
             Err(error) if error.code() == Code::StackLocked && settings::now() < until => {
-                tokio::time::sleep(settings::jitter(Duration::from_secs(1))).await;
+                system::sleep(settings::jitter(Duration::from_secs(1))).await;
             }
             other => return other,
         }

@@ -1,12 +1,13 @@
 //! `check` compares the resources of a batch of stacks with their records.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use cdkd_aws::edge::batches::{BatchAnswer, BatchRef};
 use cdkd_aws::edge::{Invocation, settings};
 use cdkd_aws::providers::call_rates::CallRates;
 use cdkd_aws::providers::live::LiveResources;
 use cdkd_aws::providers::schedules::Schedule;
+use cdkd_aws::system;
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::drift::observations::{self, Observations};
 use cdkd_core::drift::report::{ChangedResource, CheckedStack, NotCompared};
@@ -57,19 +58,20 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
             break;
         }
         let stack_check = Checker { invocation, key, rates: &rates };
-        let begun = Instant::now();
+        let begun = system::now();
         let until = settings::now() + if accepts { PATIENCE } else { 0 };
         let mut stack = loop {
-            let look = tokio::time::timeout(invocation.left(reserve), stack_check.stack()).await;
+            let look = system::timeout(invocation.left(reserve), stack_check.stack()).await;
             let look = look.unwrap_or_else(|_| Err(too_large(key)));
             let stack = look.unwrap_or_else(|error| CheckedStack::failed(key.clone(), &error));
             if !stack.busy || settings::now() >= until {
                 break stack;
             }
-            tokio::time::sleep(settings::jitter(Duration::from_secs(1))).await;
+            system::sleep(settings::jitter(Duration::from_secs(1))).await;
         };
         // All resources are read again to accept their changes.
-        let is_too_late = invocation.left(reserve) < if accepts { begun.elapsed() } else { Duration::ZERO };
+        let is_too_late =
+            invocation.left(reserve) < if accepts { system::since(begun) } else { Duration::ZERO };
         if number > first && (is_too_late || invocation.left(reserve).is_zero()) {
             // The next invocation has more time.
             break;
@@ -192,7 +194,7 @@ impl Checker<'_> {
         let mut found = self.read(resource, schedule.as_ref()).await;
         if let Ok(None) = found {
             // Cloud Control may not find a new resource at once.
-            tokio::time::sleep(SECOND_LOOK).await;
+            system::sleep(SECOND_LOOK).await;
             found = self.read(resource, schedule.as_ref()).await;
         }
         match found {
@@ -229,7 +231,7 @@ impl Checker<'_> {
             if !throttled || tries == TRIES {
                 return answer.map_err(|refused| refused.error);
             }
-            tokio::time::sleep(settings::jitter(Duration::from_millis(schedule::backoff(tries)))).await;
+            system::sleep(settings::jitter(Duration::from_millis(schedule::backoff(tries)))).await;
             tries += 1;
         }
     }

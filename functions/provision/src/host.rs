@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use cdkd_aws::edge::settings;
 use cdkd_aws::store::stack::{Session, StackRecordStore};
+use cdkd_aws::system;
 use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_core::lifecycle::provider::Provider;
 use cdkd_core::lifecycle::{Host, Pending, Reach};
@@ -71,7 +72,7 @@ impl Host for AwsHost<'_> {
 
     fn sleep(&self, millis: u64, jitter: bool) -> Pending<'_, ()> {
         let wait = Duration::from_millis(millis);
-        Box::pin(tokio::time::sleep(if jitter { settings::jitter(wait) } else { wait }))
+        system::sleep(if jitter { settings::jitter(wait) } else { wait })
     }
 
     fn locked_since(&self) -> Pending<'_, Result<i64>> {

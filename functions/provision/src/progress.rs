@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use cdkd_aws::store::stack::Session;
+use cdkd_aws::system;
 use cdkd_core::lifecycle::StepLog;
 use cdkd_core::run::StackRef;
 use futures::future::{self, Either};
@@ -25,7 +26,7 @@ pub(crate) async fn follow<T>(
         let (mut last, mut is_written) = (log.progress(&session.run.execution), false);
         loop {
             // Once a document says what runs, another one says at once that it has ended.
-            let has_ended = tokio::time::timeout(INTERVAL, ended.notified()).await.is_ok();
+            let has_ended = system::timeout(INTERVAL, ended.notified()).await.is_ok();
             let now = log.progress(&session.run.execution);
             // A step may have begun before the first look, and still be the only one.
             let is_known = now == last && (is_written || now.running.is_empty());

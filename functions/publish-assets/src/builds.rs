@@ -9,6 +9,7 @@ use std::time::Duration;
 use cdkd_aws::assets::image_builder::{Build, BuildStatus, ImageBuilder, ImageToBuild, reason};
 use cdkd_aws::assets::images::registry_host;
 use cdkd_aws::edge::Invocation;
+use cdkd_aws::system;
 use cdkd_core::assembly::asset_manifest::{ImageBuild, Packaging};
 use cdkd_core::assets::collect::File;
 use cdkd_core::assets::image_build::build_input;
@@ -84,7 +85,7 @@ impl<'a> Builds<'a> {
                 }
                 BuildStatus::Running => {}
             }
-            tokio::time::sleep(PAUSE).await;
+            system::sleep(PAUSE).await;
             build = builder.look(&build).await?;
         }
     }
@@ -143,7 +144,7 @@ impl<'a> Builds<'a> {
                 self.running.set(true);
                 return Err(Stop::Late);
             }
-            tokio::time::sleep(PAUSE).await;
+            system::sleep(PAUSE).await;
         }
     }
 }

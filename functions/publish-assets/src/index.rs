@@ -3,10 +3,11 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::store::Object;
+use cdkd_aws::system;
 use cdkd_aws::tasks::{UNLIMITED, concurrently, try_concurrently};
 use cdkd_core::Result;
 use cdkd_core::assets::published::{AssetToPublish, PublishedAssets};
@@ -24,7 +25,7 @@ pub(crate) struct PublishedIndex<'a> {
     read: RefCell<BTreeMap<String, Object>>,
     /// What is to be written.
     later: RefCell<BTreeMap<String, PublishedAssets>>,
-    written: Cell<Instant>,
+    written: Cell<i64>,
 }
 
 impl<'a> PublishedIndex<'a> {
@@ -48,7 +49,7 @@ impl<'a> PublishedIndex<'a> {
             earlier,
             read: read.into(),
             later: RefCell::default(),
-            written: Cell::new(Instant::now()),
+            written: Cell::new(system::now()),
         })
     }
 
@@ -60,7 +61,7 @@ impl<'a> PublishedIndex<'a> {
     /// Adds an asset with the `ETag` or digest that it has now.
     pub async fn insert(&self, storage: &str, name: &str, tag: &str, asset: &AssetToPublish) {
         self.later.borrow_mut().entry(storage.to_owned()).or_default().insert(name, tag, asset);
-        if self.written.get().elapsed() > INTERVAL {
+        if system::since(self.written.get()) > INTERVAL {
             // The last write of the invocation tries again, and reports the error.
             let _ = self.write().await;
         }
@@ -68,7 +69,7 @@ impl<'a> PublishedIndex<'a> {
 
     /// Writes what is new.
     pub async fn write(&self) -> Result<()> {
-        self.written.set(Instant::now());
+        self.written.set(system::now());
         let later = self.later.take();
         let writes = later.iter().map(|(storage, new)| async move {
             let place = PublishedAssets::place(storage);

@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use cdkd_aws::clients::failure::Refusal;
 use cdkd_aws::edge::{Invocation, answer, settings};
+use cdkd_aws::system;
 use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_core::assets::collect::{Destination, denied};
 use cdkd_core::error::Kind;
@@ -222,7 +223,7 @@ impl<'a> Publishing<'a> {
     async fn wait_for_deletions(&self) {
         let left = self.again.after.saturating_sub(settings::now());
         let left = Duration::from_millis(u64::try_from(left).unwrap_or(0));
-        tokio::time::sleep(left.min(self.invocation.left(self.margin))).await;
+        system::sleep(left.min(self.invocation.left(self.margin))).await;
     }
 
     fn fail(&self, address: Address, error: Error) {

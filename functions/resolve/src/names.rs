@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::store::journal::read_journal;
+use cdkd_aws::system;
 use cdkd_core::Error;
 use cdkd_core::plan::Operation;
 use cdkd_core::plan::diagnostics::{FixedName, fixed_names};
@@ -37,11 +38,10 @@ pub(crate) async fn taken(
     names.retain(|wanted| !is_given_up(wanted));
     names.truncate(MOST);
     let cloud_control = &invocation.aws.cloud_control.of(&key.region);
-    let end = tokio::time::Instant::now() + invocation.left(PATIENCE).min(PATIENCE);
+    let (begun, patience) = (system::now(), invocation.left(PATIENCE).min(PATIENCE));
     let found = each(&names, |wanted| async move {
-        let found =
-            tokio::time::timeout_at(end, cloud_control.read(&wanted.step.type_name, &wanted.identifier))
-                .await;
+        let read = cloud_control.read(&wanted.step.type_name, &wanted.identifier);
+        let found = system::timeout(patience.saturating_sub(system::since(begun)), read).await;
         matches!(found, Ok(Ok(Some(_)))).then(|| wanted.taken(key))
     });
     let taken: Vec<Error> = found.await.into_iter().flatten().collect();

@@ -9,6 +9,7 @@ use std::time::Duration;
 use cdkd_aws::edge::{Invocation, settings};
 use cdkd_aws::store::Condition;
 use cdkd_aws::store::stack::{Taken, release_lock, take_lock};
+use cdkd_aws::system;
 use cdkd_core::format;
 use cdkd_core::input::options::Patience;
 use cdkd_core::name::RecordKey;
@@ -267,6 +268,6 @@ async fn lock(invocation: &Invocation, run: &Run, key: &RecordKey) -> Result<Tak
         if !is_soon_free(&refused) || invocation.left(Duration::from_secs(10)) == Duration::ZERO {
             return Err(refused);
         }
-        tokio::time::sleep(settings::jitter(Duration::from_millis(200))).await;
+        system::sleep(settings::jitter(Duration::from_millis(200))).await;
     }
 }

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cdkd_aws::edge::Invocation;
+use cdkd_aws::system;
 use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::abort::Keep;
@@ -69,7 +70,7 @@ pub(crate) async fn sweep(payload: Payload, invocation: &Invocation) -> Result<S
 pub(crate) async fn wait_for_end(invocation: &Invocation, execution: &str) -> Result<Option<EndedExecution>> {
     for look in 0..LOOKS {
         if look > 0 {
-            tokio::time::sleep(PAUSE * 2_u32.pow(look - 1)).await;
+            system::sleep(PAUSE * 2_u32.pow(look - 1)).await;
         }
         if let Some(ended) = invocation.aws.executions.ended(execution).await? {
             return Ok(Some(ended));

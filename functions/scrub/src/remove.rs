@@ -7,6 +7,7 @@ use cdkd_aws::edge::Invocation;
 use cdkd_aws::edge::settings;
 use cdkd_aws::store::stack::Session;
 use cdkd_aws::store::{Condition, Written};
+use cdkd_aws::system;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::Run;
 use cdkd_core::scrub::inventory::{Kind, Owner, StoredObject};
@@ -96,7 +97,7 @@ async fn rewrite_locked(
         });
         match rewritten.await {
             Err(error) if error.code() == Code::StackLocked && settings::now() < until => {
-                tokio::time::sleep(settings::jitter(Duration::from_secs(1))).await;
+                system::sleep(settings::jitter(Duration::from_secs(1))).await;
             }
             other => return other,
         }

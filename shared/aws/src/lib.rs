@@ -13,13 +13,18 @@ pub mod providers;
 pub mod references;
 pub mod secrets;
 pub mod store;
+pub mod system;
 pub mod tasks;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use aws_config::SdkConfig;
 use cdkd_core::name::RoleArn;
+
+use crate::edge::settings::Settings;
+use crate::store::s3::ObjectApi;
 
 /// The clients that a process uses for all of its invocations.
 pub struct Aws {
@@ -32,5 +37,20 @@ pub struct Aws {
     /// The credentials of the roles that this process has assumed to read records.
     roles: RefCell<BTreeMap<RoleArn, references::abroad::Assumed>>,
     /// The configuration for clients that only few functions need.
-    config: aws_config::SdkConfig,
+    config: SdkConfig,
+}
+
+impl Aws {
+    /// Creates clients that send their requests as `config` says. With `objects`, those for documents go there instead.
+    pub fn new(config: SdkConfig, settings: &Settings, objects: Option<Rc<dyn ObjectApi>>) -> Self {
+        let role = &settings.exec_role;
+        Self {
+            store: store::Store::new(&config, settings, objects),
+            cloud_control: Rc::new(providers::cloud_control::CloudControl::new(&config, role.clone())),
+            services: role.clone().map(|role| providers::service_apis::ServiceApis::new(&config, role)),
+            executions: clients::executions::Executions::new(&config),
+            roles: RefCell::default(),
+            config,
+        }
+    }
 }

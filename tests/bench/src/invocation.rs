@@ -2,7 +2,6 @@
 
 #![allow(clippy::print_stdout, reason = "it is what it is for")]
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use cdkd_aws::edge::settings;
@@ -23,10 +22,9 @@ pub fn run<F: Future<Output = Result<Value, StartupError>>>(
     let task: Value = serde_json::from_str(&argument)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let done = runtime.block_on(async {
-        let (aws, settings) = edge::connect().map_err(|error| told(&error))?;
+        let clients = edge::connect().map_err(|error| told(&error))?;
         let deadline = settings::now() + i64::try_from(LIMIT.as_millis())?;
-        let (request_id, read_ahead) = ("bench".to_owned(), Rc::default());
-        work(task, Invocation { aws, settings, deadline, request_id, read_ahead }).await
+        work(task, Invocation::new(clients, deadline, "bench".to_owned())).await
     });
     println!("{}", done?);
     Ok(())

@@ -7,6 +7,7 @@ use std::time::Duration;
 use cdkd_aws::edge::settings;
 use cdkd_aws::providers::single_resource_stacks::SingleResourceStacks;
 use cdkd_aws::store::stack::Session;
+use cdkd_aws::system;
 use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::lifecycle::provider::{Address, Provider, Sent};
@@ -225,7 +226,7 @@ impl<'s> StackProvider<'s> {
             if self.context.session.invocation.left(self.context.margin).is_zero() {
                 return false;
             }
-            tokio::time::sleep(settings::jitter(Duration::from_secs(1))).await;
+            system::sleep(settings::jitter(Duration::from_secs(1))).await;
         }
     }
 

@@ -30,10 +30,8 @@ use tokio::sync::OnceCell;
 use tracing::Level;
 use tracing_subscriber::fmt;
 
-use crate::clients::executions;
+use crate::Aws;
 use crate::edge::settings::Settings;
-use crate::providers::{cloud_control, service_apis};
-use crate::{Aws, store};
 
 /// An error that ends a process before it can receive events.
 pub type StartupError = Box<dyn std::error::Error + Send + Sync>;
@@ -51,6 +49,10 @@ pub struct Invocation {
 }
 
 impl Invocation {
+    pub fn new((aws, settings): (Rc<Aws>, Rc<Settings>), deadline: i64, request_id: String) -> Self {
+        Self { aws, settings, deadline, request_id, read_ahead: Rc::default() }
+    }
+
     /// Returns the time until the deadline, less a `margin` that is needed to end properly.
     pub fn left(&self, margin: Duration) -> Duration {
         let left = self.deadline - settings::now() - i64::try_from(margin.as_millis()).unwrap_or(0);
@@ -128,13 +130,9 @@ fn serve(
             panics::set_invocation(&context.request_id);
             let work = async {
                 let (aws, settings) = clients.get_or_try_init(async || connect()).await?;
-                let invocation = Invocation {
-                    aws: Rc::clone(aws),
-                    settings: Rc::clone(settings),
-                    deadline: i64::try_from(context.deadline).unwrap_or(i64::MAX),
-                    request_id: context.request_id,
-                    read_ahead: Rc::default(),
-                };
+                let deadline = i64::try_from(context.deadline).unwrap_or(i64::MAX);
+                let invocation =
+                    Invocation::new((Rc::clone(aws), Rc::clone(settings)), deadline, context.request_id);
                 handler(event.payload, invocation).await
             };
             work.await.map_err(|error| diagnostic(&error))
@@ -196,14 +194,7 @@ pub fn connect() -> Result<(Rc<Aws>, Rc<Settings>)> {
         );
     config.set_endpoint_url(settings::variable("AWS_ENDPOINT_URL"));
     let config = config.build();
-    let aws = Aws {
-        store: store::Store::new(&config, &settings),
-        cloud_control: Rc::new(cloud_control::CloudControl::new(&config, settings.exec_role.clone())),
-        services: settings.exec_role.clone().map(|role| service_apis::ServiceApis::new(&config, role)),
-        executions: executions::Executions::new(&config),
-        roles: RefCell::default(),
-        config,
-    };
+    let aws = Aws::new(config, &settings, None);
     Ok((Rc::new(aws), Rc::new(settings)))
 }
 

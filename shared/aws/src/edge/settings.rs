@@ -1,9 +1,11 @@
 //! Reads the environment variables of a function. No other module does so. `docs/contracts.md` lists them.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use cdkd_core::name::{Account, Region};
 use cdkd_core::{Code, Error, Result};
+
+pub use crate::system::{now, random};
 
 /// The settings of the installation that every function gets.
 #[derive(Clone, Debug)]
@@ -81,12 +83,6 @@ impl Settings {
     }
 }
 
-/// Returns the current time in milliseconds since 1970.
-pub fn now() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
-}
-
 /// Returns the current time in ISO 8601, for example `2026-12-01T12:00:00Z`.
 pub fn timestamp() -> String {
     at(now())
@@ -96,15 +92,6 @@ pub fn timestamp() -> String {
 pub fn at(millis: i64) -> String {
     let moment = aws_smithy_types::DateTime::from_secs(millis / 1000);
     moment.fmt(aws_smithy_types::date_time::Format::DateTime).unwrap_or_default()
-}
-
-/// Returns 16 random bytes, for a nonce or a UUID.
-pub fn random() -> Result<[u8; 16]> {
-    let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).map_err(|error| {
-        Error::new(Code::InternalError, format!("the system gives no random bytes: {error}"))
-    })?;
-    Ok(bytes)
 }
 
 /// Returns a random nonce of 32 hexadecimal digits.

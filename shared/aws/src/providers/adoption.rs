@@ -46,6 +46,7 @@ use crate::clients::failure::Failure;
 use crate::edge::Invocation;
 use crate::edge::settings;
 use crate::references::cloudformation::{TemplateSource, existing, is_missing};
+use crate::system;
 use crate::tasks::{UNLIMITED, try_concurrently};
 
 /// How many requests are under way at once.
@@ -492,7 +493,7 @@ async fn changes(client: &Client, stack_id: &str, change_set: &str) -> Result<Ve
                 return Err(Error::new(Code::CannotAdopt, message));
             }
             _ => {
-                tokio::time::sleep(PAUSE).await;
+                system::sleep(PAUSE).await;
                 continue;
             }
         }

@@ -9,6 +9,7 @@ use cdkd_core::schedule::CallRate;
 use tokio::sync::Mutex;
 
 use crate::edge::settings;
+use crate::system;
 
 /// The rates of calls, by the service that receives them.
 #[derive(Default)]
@@ -45,10 +46,10 @@ impl CallRates {
             loop {
                 let wait = line.rate.borrow_mut().take_turn(settings::now());
                 let Some(millis) = wait else { break };
-                tokio::time::sleep(Duration::from_millis(millis)).await;
+                system::sleep(Duration::from_millis(millis)).await;
             }
         };
-        let _is_late = tokio::time::timeout(left, turn).await;
+        let _is_late = system::timeout(left, turn).await;
     }
 
     /// Notes whether a service has throttled a call that was made at the time `sent`.

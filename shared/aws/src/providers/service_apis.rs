@@ -32,6 +32,7 @@ use sha2::{Digest as _, Sha256};
 use crate::clients;
 use crate::clients::failure::Failure;
 use crate::providers::cloud_control::refused;
+use crate::system;
 
 /// How long to wait until a service knows a resource that it has just created.
 const NOT_KNOWN_YET: Duration = Duration::from_secs(1);
@@ -124,12 +125,8 @@ impl ServiceApis {
     ) -> Answer<Progress> {
         let ask = async |request: &ServiceRequest, is_later: bool| {
             if is_later {
-                tokio::time::sleep(if request.service == Service::Lambda {
-                    NOT_LIVE_YET
-                } else {
-                    NOT_KNOWN_YET
-                })
-                .await;
+                system::sleep(if request.service == Service::Lambda { NOT_LIVE_YET } else { NOT_KNOWN_YET })
+                    .await;
             }
             match self.ask(request, task.region).await {
                 Ok(output) => Ok(Ok(output)),

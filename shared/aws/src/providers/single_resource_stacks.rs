@@ -27,6 +27,7 @@ use crate::clients::failure::Failure;
 use crate::edge::{Invocation, settings};
 use crate::providers::cloud_control::{CloudControl, refused};
 use crate::references::cloudformation::TemplateSource;
+use crate::system;
 
 /// How long to wait before the next look at a stack, in milliseconds. An account may ask for stacks only some times a second.
 const NEXT_LOOK: i64 = 1000;
@@ -188,7 +189,7 @@ impl SingleResourceStacks<'_> {
                 }
                 _ => return Ok(name.clone()),
             }
-            tokio::time::sleep(settings::jitter(Duration::from_secs(1))).await;
+            system::sleep(settings::jitter(Duration::from_secs(1))).await;
         }
         // The next invocation goes on from here.
         fail(500, "CloudFormation has not imported the resource yet".to_owned())
@@ -262,7 +263,7 @@ impl SingleResourceStacks<'_> {
                 };
                 sent.map_err(|failure| refused(&failure, &doing))?;
             }
-            tokio::time::sleep(settings::jitter(Duration::from_secs(1))).await;
+            system::sleep(settings::jitter(Duration::from_secs(1))).await;
         }
         Ok(false)
     }
@@ -379,7 +380,7 @@ impl SingleResourceStacks<'_> {
                 let failure = Failure { status: Some(503), code: "InProgress".into(), message };
                 return Err(refused(&failure, "undo what somebody has changed"));
             }
-            tokio::time::sleep(settings::jitter(Duration::from_secs(1))).await;
+            system::sleep(settings::jitter(Duration::from_secs(1))).await;
             progress = cloud.status(&progress.request_token).await?;
         }
         Ok(progress.status)

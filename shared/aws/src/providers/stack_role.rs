@@ -12,7 +12,6 @@ use crate::Aws;
 use crate::clients::executions::Executions;
 use crate::edge::Invocation;
 use crate::edge::settings::Settings;
-use crate::store::Store;
 
 impl Invocation {
     /// Returns an invocation that changes resources with a role, if the installation allows that one. Its trust policy
@@ -28,7 +27,7 @@ impl Invocation {
             ..(*self.settings).clone()
         };
         let aws = Aws {
-            store: Store::new(&config, &settings),
+            store: self.aws.store.with(&config, &settings),
             cloud_control: Rc::new(CloudControl::new(&config, settings.exec_role.clone())),
             services: Some(services),
             executions: Executions::new(&config),

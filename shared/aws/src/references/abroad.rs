@@ -17,7 +17,6 @@ use crate::clients::failure::Failure;
 use crate::edge::Invocation;
 use crate::edge::settings;
 use crate::edge::settings::Settings;
-use crate::store::Store;
 use crate::{Aws, clients};
 
 /// How long the credentials of a role are valid, in seconds. AWS allows no shorter time.
@@ -65,7 +64,7 @@ impl Invocation {
             .credentials_provider(SharedCredentialsProvider::new(assumed.credentials))
             .build();
         let aws = Aws {
-            store: Store::new(&config, &settings),
+            store: self.aws.store.with(&config, &settings),
             cloud_control: Rc::clone(&self.aws.cloud_control),
             services: None,
             executions: executions::Executions::new(&config),

@@ -40,6 +40,7 @@ use crate::store::estate::{DeletedRecords, Estate, RegionReferences};
 use crate::store::protocol::{EffectHandler, LockAndJournal, unknown};
 use crate::store::records::Loaded;
 use crate::store::{Condition, Written};
+use crate::system;
 use crate::tasks::{UNLIMITED, concurrently, try_concurrently};
 
 /// Carries out the effects with which a handshake looks at other stacks. Everything is read after the run has
@@ -224,7 +225,7 @@ impl<'a> View<'a> {
                 if tries == 0 || error.code() != Code::AccessDenied {
                     return Err(error);
                 }
-                tokio::time::sleep(Duration::from_secs(1)).await;
+                system::sleep(Duration::from_secs(1)).await;
             }
         }
         self.load(outputs.iter().map(|read| read.source.clone()).collect()).await;

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use crate::clients::failure::Failure;
 use crate::references::cloudformation::{TemplateSource, is_missing};
 use crate::store::stack::Session;
+use crate::system;
 
 /// The time between two looks at a stack that changes.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -68,7 +69,7 @@ impl ProxyStack<'_> {
                     let message = format!("CloudFormation is still at work on the proxy stack of {key}");
                     return Err(Error::new(Code::ServiceUnavailable, message));
                 }
-                _ => tokio::time::sleep(PAUSE).await,
+                _ => system::sleep(PAUSE).await,
             }
         };
         let answer = self.ask("GetTemplate", json!({})).await.map_err(|it| self.failed(it, "read"))?;

@@ -14,6 +14,7 @@ use futures::StreamExt as _;
 use crate::edge::Invocation;
 use crate::edge::settings;
 use crate::store::{Condition, Object, Written};
+use crate::system;
 
 /// How many records are read at the same time. S3 allows 5,500 reads per second for each prefix, so only the
 /// memory of the function limits this number.
@@ -182,7 +183,7 @@ impl Invocation {
                 }
                 keys = busy;
                 in_flight = (in_flight / 4).max(1);
-                tokio::time::sleep(settings::jitter(PAUSE * 2_u32.pow(round))).await;
+                system::sleep(settings::jitter(PAUSE * 2_u32.pow(round))).await;
             }
             found
         })

@@ -13,6 +13,7 @@ use tokio::sync::{Mutex, MutexGuard};
 use crate::edge::{Invocation, settings};
 use crate::store::Listed;
 use crate::store::protocol::{LockAndJournal, drive};
+use crate::system;
 use crate::tasks::{UNLIMITED, try_concurrently};
 
 /// If an object of the journal had more entries than this, the next one waits for `BATCH_DELAY`, so that it has many too.
@@ -163,7 +164,7 @@ impl Writer {
             }
             if self.last_batch_was_large.get() {
                 // More entries are on their way. Together they need one request.
-                tokio::time::sleep(BATCH_DELAY).await;
+                system::sleep(BATCH_DELAY).await;
             }
             let mut batch = std::mem::take(&mut *self.queue.borrow_mut());
             let up_to = self.queued.get();
@@ -219,10 +220,10 @@ impl Writer {
                 return self.lapsed();
             }
             if pause > Duration::ZERO {
-                tokio::time::sleep(pause).await;
+                system::sleep(pause).await;
                 continue;
             }
-            match tokio::time::timeout(millis(until - now), self.renew_if_due()).await {
+            match system::timeout(millis(until - now), self.renew_if_due()).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => return error,
                 Err(_) => return self.lapsed(),
@@ -244,7 +245,7 @@ impl Writer {
 
 /// Returns what the work yields, or `None` if it is not done at that time and was given up.
 pub(super) async fn before<T>(time: i64, work: impl Future<Output = T>) -> Option<T> {
-    tokio::time::timeout(millis(time - settings::now()), work).await.ok()
+    system::timeout(millis(time - settings::now()), work).await.ok()
 }
 
 /// Converts milliseconds. A negative number gives no time at all.

@@ -15,30 +15,24 @@ pub mod journal;
 pub mod protocol;
 pub mod records;
 pub mod run;
+pub mod s3;
 pub mod stack;
 pub mod stack_records;
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use aws_config::SdkConfig;
 use aws_sdk_s3::Client;
-use aws_sdk_s3::config::{Builder, Region};
-use aws_sdk_s3::operation::get_object::GetObjectOutput;
-use aws_sdk_s3::operation::get_object::builders::GetObjectFluentBuilder;
-use aws_sdk_s3::operation::list_object_versions::ListObjectVersionsOutput;
-use aws_sdk_s3::primitives::{AggregatedBytes, ByteStream, ByteStreamError};
-use aws_sdk_s3::types::{BucketLocationConstraint, Delete, ObjectIdentifier};
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::scrub::inventory::StoredObject;
 use cdkd_core::{Code, Error, Result};
-use tokio::sync::OnceCell;
 
 use crate::clients::failure::Failure;
 use crate::edge::settings;
 use crate::edge::settings::Settings;
+use crate::store::s3::{ObjectApi, Range, Read, S3, Version, VersionPage};
+use crate::system;
 
 pub mod objects;
 
@@ -50,14 +44,23 @@ const HIDDEN_TRIES: u32 = 12;
 /// How often a change of a document is tried if other writers are faster.
 const CHANGE_TRIES: u32 = 5;
 
-/// A client of S3 for one account. It sends each request to the region of the bucket.
+/// The objects of one account.
 pub struct Store {
-    config: SdkConfig,
-    home: Client,
-    account: String,
+    s3: S3,
+    /// What gets the requests for documents in the place of S3.
+    replacement: Option<Rc<dyn ObjectApi>>,
     state_bucket: String,
-    /// The client for each bucket. The region of a bucket is looked up only once (rule E9).
-    clients: RefCell<BTreeMap<String, Rc<OnceCell<Client>>>>,
+}
+
+/// Makes a request of [`ObjectApi`]. S3 is not called through a trait object, so that a function contains only the operations of
+/// the SDK that it uses.
+macro_rules! request {
+    ($store:ident.$operation:ident($($argument:expr),*)) => {
+        match &$store.replacement {
+            Some(objects) => objects.$operation($($argument),*),
+            None => $store.s3.$operation($($argument),*),
+        }
+    };
 }
 
 /// An object that was read.
@@ -82,17 +85,6 @@ pub struct Listed {
     pub size: u64,
     /// The time of the last write in milliseconds since 1970.
     pub modified: i64,
-}
-
-impl From<aws_sdk_s3::types::Object> for Listed {
-    fn from(object: aws_sdk_s3::types::Object) -> Self {
-        Self {
-            key: object.key.unwrap_or_default(),
-            etag: object.e_tag.unwrap_or_default(),
-            size: object.size.and_then(|size| u64::try_from(size).ok()).unwrap_or(0),
-            modified: object.last_modified.map_or(0, |time| time.secs() * 1000),
-        }
-    }
 }
 
 /// The result of a conditional read.
@@ -139,69 +131,33 @@ async fn wait_for_hidden(bucket: &str, key: &str, tries: u32) -> Result<()> {
         ));
     }
     if tries > 0 {
-        tokio::time::sleep(settings::jitter(Duration::from_millis(25 << tries.min(8)))).await;
+        system::sleep(settings::jitter(Duration::from_millis(25 << tries.min(8)))).await;
     }
     Ok(())
 }
 
 impl Store {
-    pub fn new(config: &SdkConfig, settings: &Settings) -> Self {
-        let home = Client::new(config);
-        // The runs bucket is always in the region of the functions.
-        let known = (settings.runs_bucket.clone(), Rc::new(OnceCell::new_with(Some(home.clone()))));
-        Self {
-            config: config.clone(),
-            home,
-            account: settings.account.to_string(),
-            state_bucket: settings.state_bucket.clone(),
-            clients: RefCell::new(BTreeMap::from([known])),
-        }
+    pub(crate) fn new(
+        config: &SdkConfig,
+        settings: &Settings,
+        replacement: Option<Rc<dyn ObjectApi>>,
+    ) -> Self {
+        Self { s3: S3::new(config, settings), replacement, state_bucket: settings.state_bucket.clone() }
     }
 
-    /// Returns a client for the region of a bucket, because S3 answers requests that are signed for another
-    /// region with 301.
-    ///
-    /// If the bucket does not exist or its region cannot be found out, this is the client for the region of
-    /// the functions. The request itself then says what is wrong.
-    pub(crate) fn client<'a>(&'a self, bucket: &'a str) -> Pending<'a, Result<Client>> {
-        Box::pin(async move {
-            let known = self.clients.borrow_mut().entry(bucket.to_owned()).or_default().clone();
-            match known.get_or_try_init(|| self.locate(bucket)).await {
-                Ok(client) => Ok(client.clone()),
-                Err(failure) if failure.unknown() || failure.throttled() => {
-                    Err(failure.into_error(&format!("find the region of bucket `{bucket}`")))
-                }
-                Err(_) => Ok(self.home.clone()),
-            }
-        })
+    /// Returns a store with other credentials, or for another account.
+    pub(crate) fn with(&self, config: &SdkConfig, settings: &Settings) -> Self {
+        Self::new(config, settings, self.replacement.clone())
+    }
+
+    /// Returns a client for the region of a bucket.
+    pub(crate) async fn client(&self, bucket: &str) -> Result<Client> {
+        self.s3.client(bucket).await.map_err(|failure| failure.into_error(&format!("use bucket `{bucket}`")))
     }
 
     /// Returns a client for a region, for a bucket that may not exist.
     pub(crate) fn client_in(&self, region: &cdkd_core::name::Region) -> Client {
-        if self.config.region().is_some_and(|own| own.as_ref() == region.as_str()) {
-            return self.home.clone();
-        }
-        Client::from_conf(Builder::from(&self.config).region(Region::new(region.to_string())).build())
-    }
-
-    async fn locate(&self, bucket: &str) -> std::result::Result<Client, Failure> {
-        // The name of the bucket is in the path, because a host name with it would belong to another region.
-        let asking = Client::from_conf(Builder::from(&self.config).force_path_style(true).build());
-        let answer =
-            asking.get_bucket_location().bucket(bucket).expected_bucket_owner(&self.account).send().await;
-        let region = match answer {
-            Ok(answer) => {
-                region_of(answer.location_constraint.as_ref().map(BucketLocationConstraint::as_str))
-            }
-            Err(error) => {
-                let told = error.raw_response().and_then(|raw| raw.headers().get("x-amz-bucket-region"));
-                told.map(str::to_owned).ok_or_else(|| Failure::of(&error))?
-            }
-        };
-        if self.config.region().is_some_and(|own| own.as_ref() == region) {
-            return Ok(self.home.clone());
-        }
-        Ok(Client::from_conf(Builder::from(&self.config).region(Region::new(region)).build()))
+        self.s3.client_in(region.as_str())
     }
 
     /// Reads an object. Returns `None` if it does not exist.
@@ -227,12 +183,10 @@ impl Store {
 
     /// Whether a listing shows an object.
     pub async fn is_listed(&self, bucket: &str, key: &str) -> Result<bool> {
-        let s3 = self.client(bucket).await?;
-        let list = s3.list_objects_v2().bucket(bucket).prefix(key).max_keys(1);
-        let listed = list.expected_bucket_owner(&self.account).send().await.map_err(|error| {
-            bucket_error(Failure::of(&error), &format!("look for `{key}` in bucket `{bucket}`"), bucket)
+        let (listed, _) = request!(self.list((bucket, key), Some(1), None)).await.map_err(|failure| {
+            bucket_error(failure, &format!("look for `{key}` in bucket `{bucket}`"), bucket)
         })?;
-        Ok(listed.contents().first().and_then(|object| object.key()) == Some(key))
+        Ok(listed.first().is_some_and(|object| object.key == key))
     }
 
     /// Reads a version that a listing has shown. Returns `None` if it was deleted since.
@@ -262,24 +216,17 @@ impl Store {
         key: &str,
         version: Option<&str>,
     ) -> Result<Option<Object>> {
-        let version = version.map(str::to_owned);
-        let Found::Yes(answer) = self.read(bucket, key, |get| get.set_version_id(version)).await? else {
-            return Ok(None);
-        };
-        Ok(Some(Object {
-            etag: answer.e_tag.unwrap_or_default(),
-            last_modified: answer.last_modified.map_or(0, |time| time.secs() * 1000),
-            nonce: answer.metadata.and_then(|mut metadata| metadata.remove(NONCE)),
-            version: answer.version_id,
-            body: collect(answer.body, bucket, key).await?,
-        }))
+        Ok(match self.read(bucket, key, Read { version, ..Read::default() }).await? {
+            Found::Yes(object, _) => Some(object),
+            Found::No(_) => None,
+        })
     }
 
     /// Reads an object unless it still has this `ETag`.
     pub async fn get_if_changed(&self, bucket: &str, key: &str, etag: &str) -> Result<Changed> {
         for tries in 0.. {
-            match self.read(bucket, key, |get| get.if_none_match(etag)).await? {
-                Found::Yes(answer) => return Ok(Changed::Now(collect(answer.body, bucket, key).await?)),
+            match self.read(bucket, key, Read { if_none_match: Some(etag), ..Read::default() }).await? {
+                Found::Yes(object, _) => return Ok(Changed::Now(object.body)),
                 Found::No(304) => return Ok(Changed::No),
                 Found::No(_) if !Box::pin(self.is_hidden(bucket, key, tries)).await? => break,
                 Found::No(_) => {}
@@ -294,8 +241,9 @@ impl Store {
         if length == 0 {
             return Ok(Some(Vec::new()));
         }
-        Ok(match self.read(bucket, key, |get| get.range(bytes(offset, length))).await? {
-            Found::Yes(answer) => Some(collect(answer.body, bucket, key).await?),
+        let read = Read { range: Some(Range::From { offset, length }), ..Read::default() };
+        Ok(match self.read(bucket, key, read).await? {
+            Found::Yes(object, _) => Some(object.body),
             // The object ends before the range.
             Found::No(416) => Some(Vec::new()),
             Found::No(_) => None,
@@ -313,47 +261,28 @@ impl Store {
         if length == 0 {
             return Ok(Some(Vec::new()));
         }
-        let part = |get: GetObjectFluentBuilder| get.if_match(etag).range(bytes(offset, length));
-        let Found::Yes(mut answer) = self.read(bucket, key, part).await? else { return Ok(None) };
-        // `collect` would need the memory twice.
-        let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or(0));
-        while let Some(piece) = answer.body.next().await {
-            bytes.extend_from_slice(&piece.map_err(|error| unread(&error, bucket, key))?);
-        }
-        Ok(Some(bytes))
+        let read =
+            Read { if_match: Some(etag), range: Some(Range::From { offset, length }), ..Read::default() };
+        let Found::Yes(object, _) = self.read(bucket, key, read).await? else { return Ok(None) };
+        Ok(Some(object.body))
     }
 
     /// Reads the last bytes of an object. Returns them with its `ETag` and its size, or `None` if it does not exist or is empty.
     pub async fn tail(&self, bucket: &str, key: &str, length: u64) -> Result<Option<(Vec<u8>, String, u64)>> {
-        let Found::Yes(answer) = self.read(bucket, key, |get| get.range(format!("bytes=-{length}"))).await?
-        else {
-            return Ok(None);
-        };
-        let size = answer.content_range.as_deref().and_then(|range| range.rsplit('/').next()?.parse().ok());
-        let bytes = collect(answer.body, bucket, key).await?;
-        let size = size.unwrap_or(bytes.len() as u64);
-        Ok(Some((bytes, answer.e_tag.unwrap_or_default(), size)))
+        let read = Read { range: Some(Range::Last(length)), ..Read::default() };
+        let Found::Yes(object, size) = self.read(bucket, key, read).await? else { return Ok(None) };
+        Ok(Some((object.body, object.etag, size)))
     }
 
-    /// Begins to read an object. `ask` adds what the request wants besides.
-    async fn read(
-        &self,
-        bucket: &str,
-        key: &str,
-        ask: impl FnOnce(GetObjectFluentBuilder) -> GetObjectFluentBuilder,
-    ) -> Result<Found> {
-        let s3 = self.client(bucket).await?;
-        let get = s3.get_object().bucket(bucket).key(key).expected_bucket_owner(&self.account);
-        match ask(get).send().await {
-            Ok(answer) => Ok(Found::Yes(Box::new(answer))),
-            Err(error) => match Failure::of(&error) {
-                Failure { status: Some(status @ (304 | 404 | 412 | 416)), code, .. }
-                    if code != "NoSuchBucket" =>
-                {
-                    Ok(Found::No(status))
-                }
-                failure => Err(bucket_error(failure, &format!("read `{key}` of bucket `{bucket}`"), bucket)),
-            },
+    async fn read(&self, bucket: &str, key: &str, read: Read<'_>) -> Result<Found> {
+        match request!(self.get((bucket, key), read)).await {
+            Ok((object, size)) => Ok(Found::Yes(object, size)),
+            Err(Failure { status: Some(status @ (304 | 404 | 412 | 416)), code, .. })
+                if code != "NoSuchBucket" =>
+            {
+                Ok(Found::No(status))
+            }
+            Err(failure) => Err(bucket_error(failure, &format!("read `{key}` of bucket `{bucket}`"), bucket)),
         }
     }
 
@@ -364,21 +293,10 @@ impl Store {
 
     /// Returns the size and the `ETag` of an object, or `None` if it does not exist.
     pub async fn find(&self, bucket: &str, key: &str) -> Result<Option<Listed>> {
-        let s3 = self.client(bucket).await?;
-        let answer =
-            s3.head_object().bucket(bucket).key(key).expected_bucket_owner(&self.account).send().await;
-        match answer {
-            Ok(answer) => Ok(Some(Listed {
-                key: key.to_owned(),
-                etag: answer.e_tag.unwrap_or_default(),
-                size: answer.content_length.and_then(|size| u64::try_from(size).ok()).unwrap_or(0),
-                modified: answer.last_modified.map_or(0, |time| time.secs() * 1000),
-            })),
-            Err(error) => {
-                let failure = Failure::of(&error);
-                if failure.status == Some(404) {
-                    return Ok(None);
-                }
+        match request!(self.head((bucket, key))).await {
+            Ok(object) => Ok(Some(object)),
+            Err(failure) if failure.status == Some(404) => Ok(None),
+            Err(failure) => {
                 Err(bucket_error(failure, &format!("look at `{key}` of bucket `{bucket}`"), bucket))
             }
         }
@@ -393,27 +311,13 @@ impl Store {
         condition: Condition<'a>,
     ) -> Pending<'a, Result<Written>> {
         Box::pin(async move {
-            let s3 = self.client(bucket).await?;
             let nonce = settings::nonce()?;
             let mut tries = 0;
             loop {
                 tries += 1;
-                let request = s3
-                    .put_object()
-                    .bucket(bucket)
-                    .key(key)
-                    .expected_bucket_owner(&self.account)
-                    .content_type("application/json")
-                    .metadata(NONCE, &nonce)
-                    .body(ByteStream::from(body.clone()));
-                let request = match condition {
-                    Condition::Absent => request.if_none_match("*"),
-                    Condition::Matches(etag) => request.if_match(etag),
-                    Condition::Always => request,
-                };
-                let failure = match request.send().await {
-                    Ok(answer) => return Ok(Written::Yes(answer.e_tag.unwrap_or_default())),
-                    Err(error) => Failure::of(&error),
+                let failure = match request!(self.put((bucket, key), body.clone(), &nonce, condition)).await {
+                    Ok(etag) => return Ok(Written::Yes(etag)),
+                    Err(failure) => failure,
                 };
                 match failure.status {
                     Some(409) if failure.code == "ConditionalRequestConflict" && tries < CONFLICT_TRIES => {
@@ -422,7 +326,7 @@ impl Store {
                         if let Some(etag) = self.written_by(bucket, key, &nonce).await? {
                             return Ok(Written::Yes(etag));
                         }
-                        tokio::time::sleep(settings::jitter(Duration::from_millis(40 << tries))).await;
+                        system::sleep(settings::jitter(Duration::from_millis(40 << tries))).await;
                     }
                     Some(412) => {
                         return Ok(match self.written_by(bucket, key, &nonce).await? {
@@ -487,7 +391,7 @@ impl Store {
             if let Written::Yes(_) = self.put(bucket, key, body, condition).await? {
                 return Ok(true);
             }
-            tokio::time::sleep(settings::jitter(Duration::from_millis(50 << attempt))).await;
+            system::sleep(settings::jitter(Duration::from_millis(50 << attempt))).await;
         }
         Err(Error::new(
             Code::StateConflict,
@@ -499,25 +403,13 @@ impl Store {
     /// Deletes an object if it still has this `ETag`. Returns `false` if it has another one. If the object is
     /// gone, it counts as deleted, because the answer to a first try may have been lost.
     pub async fn delete_matching(&self, bucket: &str, key: &str, etag: &str) -> Result<bool> {
-        let s3 = self.client(bucket).await?;
         let mut tries = 0;
         loop {
             tries += 1;
-            let answer = s3
-                .delete_object()
-                .bucket(bucket)
-                .key(key)
-                .if_match(etag)
-                .expected_bucket_owner(&self.account)
-                .send()
-                .await;
-            let failure = match answer {
-                Ok(_) => return Ok(true),
-                Err(error) => Failure::of(&error),
-            };
+            let Err(failure) = request!(self.delete((bucket, key), etag)).await else { return Ok(true) };
             match failure.status {
                 Some(409) if tries < CONFLICT_TRIES => {
-                    tokio::time::sleep(settings::jitter(Duration::from_millis(40 << tries))).await;
+                    system::sleep(settings::jitter(Duration::from_millis(40 << tries))).await;
                 }
                 Some(412 | 404) if failure.code != "NoSuchBucket" => {
                     return Ok(self.find(bucket, key).await?.is_none());
@@ -536,29 +428,15 @@ impl Store {
     /// Lists all objects below a prefix in the order of their keys.
     pub fn list<'a>(&'a self, bucket: &'a str, prefix: &'a str) -> Pending<'a, Result<Vec<Listed>>> {
         Box::pin(async move {
-            let s3 = self.client(bucket).await?;
             let mut found = Vec::new();
             let mut token = None;
             loop {
-                let answer = s3
-                    .list_objects_v2()
-                    .bucket(bucket)
-                    .prefix(prefix)
-                    .set_continuation_token(token)
-                    .expected_bucket_owner(&self.account)
-                    .send()
-                    .await
-                    .map_err(|error| {
-                        bucket_error(
-                            Failure::of(&error),
-                            &format!("list `{prefix}` of bucket `{bucket}`"),
-                            bucket,
-                        )
+                let (page, next) =
+                    request!(self.list((bucket, prefix), None, token)).await.map_err(|failure| {
+                        bucket_error(failure, &format!("list `{prefix}` of bucket `{bucket}`"), bucket)
                     })?;
-                for object in answer.contents.unwrap_or_default() {
-                    found.push(Listed::from(object));
-                }
-                token = answer.next_continuation_token;
+                found.extend(page);
+                token = next;
                 if token.is_none() {
                     return Ok(found);
                 }
@@ -566,41 +444,24 @@ impl Store {
         })
     }
 
-    /// Lists one page of the versions below a prefix. The markers are the key and the version id at which the
-    /// page before has ended.
-    async fn list_versions(
-        &self,
-        bucket: &str,
-        prefix: &str,
-        (key_marker, version_marker): (Option<String>, Option<String>),
-    ) -> Result<ListObjectVersionsOutput> {
-        self.client(bucket)
-            .await?
-            .list_object_versions()
-            .bucket(bucket)
-            .prefix(prefix)
-            .set_key_marker(key_marker)
-            .set_version_id_marker(version_marker)
-            .expected_bucket_owner(&self.account)
-            .send()
-            .await
-            .map_err(|error| {
-                bucket_error(Failure::of(&error), &format!("list versions of `{prefix}`"), bucket)
-            })
+    /// Lists the page of the versions below a prefix that follows a version.
+    async fn list_versions(&self, bucket: &str, prefix: &str, after: Option<Version>) -> Result<VersionPage> {
+        let page = request!(self.list_versions((bucket, prefix), after)).await;
+        page.map_err(|failure| bucket_error(failure, &format!("list versions of `{prefix}`"), bucket))
     }
 
     /// Lists the keys below a prefix whose objects are deleted, as far as the bucket has versioning.
     pub async fn list_deleted(&self, bucket: &str, prefix: &str) -> Result<Vec<String>> {
-        let mut markers = (None, None);
-        let mut found = Vec::new();
+        let (mut after, mut found) = (None, Vec::new());
         loop {
-            let page = self.list_versions(bucket, prefix, markers).await?;
-            let deleted = page.delete_markers.unwrap_or_default().into_iter();
-            found.extend(deleted.filter(|marker| marker.is_latest == Some(true)).filter_map(|it| it.key));
-            if page.is_truncated != Some(true) {
+            let page = self.list_versions(bucket, prefix, after).await?;
+            found.extend(
+                page.markers.into_iter().filter_map(|((key, _), is_current)| is_current.then_some(key)),
+            );
+            after = page.next;
+            if after.is_none() {
                 return Ok(found);
             }
-            markers = (page.next_key_marker, page.next_version_id_marker);
         }
     }
 
@@ -613,31 +474,21 @@ impl Store {
         prefix: &str,
         mut each: impl FnMut(StoredObject),
     ) -> Result<()> {
-        let mut markers = (None, None);
+        let mut after = None;
         loop {
-            let page = self.list_versions(bucket, prefix, markers).await?;
-            for version in page.versions.unwrap_or_default() {
-                each(StoredObject {
-                    key: version.key.unwrap_or_default(),
-                    version: Some(version.version_id.unwrap_or_else(|| "null".to_owned())),
-                    etag: version.e_tag.unwrap_or_default(),
-                    size: version.size.and_then(|size| u64::try_from(size).ok()).unwrap_or(0),
-                    modified: version.last_modified.map_or(0, |time| time.secs() * 1000),
-                    current: version.is_latest == Some(true),
-                    known: false,
-                });
-            }
-            if page.is_truncated != Some(true) {
+            let page = self.list_versions(bucket, prefix, after).await?;
+            page.versions.into_iter().for_each(&mut each);
+            after = page.next;
+            if after.is_none() {
                 return Ok(());
             }
-            markers = (page.next_key_marker, page.next_version_id_marker);
         }
     }
 
     /// Permanently removes single versions of objects, given as keys and ids.
     pub async fn remove_versions(&self, bucket: &str, versions: &[(String, String)]) -> Result<()> {
         for page in versions.chunks(1000) {
-            let doomed = page.iter().map(|(key, version)| (Some(key.clone()), Some(version.clone())));
+            let doomed = page.iter().map(|(key, version)| (key.clone(), Some(version.clone())));
             self.delete_versions(bucket, "", doomed.collect()).await?;
         }
         Ok(())
@@ -646,7 +497,7 @@ impl Store {
     /// Deletes objects of a bucket without versions.
     pub async fn remove_objects(&self, bucket: &str, keys: &[&str]) -> Result<()> {
         for page in keys.chunks(1000) {
-            let doomed = page.iter().map(|key| (Some((*key).to_owned()), None));
+            let doomed = page.iter().map(|key| ((*key).to_owned(), None));
             self.delete_versions(bucket, "", doomed.collect()).await?;
         }
         Ok(())
@@ -661,98 +512,40 @@ impl Store {
         keep_current: bool,
     ) -> Pending<'a, Result<()>> {
         Box::pin(async move {
-            let mut markers = (None, None);
+            let mut after = None;
             loop {
-                let page = self.list_versions(bucket, prefix, markers).await?;
-                let versions = page.versions.unwrap_or_default().into_iter().filter_map(|version| {
-                    let kept = keep_current && version.is_latest == Some(true);
-                    (!kept).then_some((version.key, version.version_id))
-                });
-                let deleted =
-                    page.delete_markers.unwrap_or_default().into_iter().map(|m| (m.key, m.version_id));
-                let doomed: Vec<_> = versions.chain(deleted).collect();
+                let page = self.list_versions(bucket, prefix, after).await?;
+                let versions = page.versions.into_iter().filter(|it| !(keep_current && it.current));
+                let markers = page.markers.into_iter().map(|(marker, _)| marker);
+                let doomed = versions.map(|it| (it.key, it.version)).chain(markers).collect();
                 self.delete_versions(bucket, prefix, doomed).await?;
-                if page.is_truncated != Some(true) {
+                after = page.next;
+                if after.is_none() {
                     return Ok(());
                 }
-                markers = (page.next_key_marker, page.next_version_id_marker);
             }
         })
     }
 
     /// Deletes up to 1,000 versions, which is one page of a listing.
-    async fn delete_versions(
-        &self,
-        bucket: &str,
-        prefix: &str,
-        doomed: Vec<(Option<String>, Option<String>)>,
-    ) -> Result<()> {
-        let s3 = self.client(bucket).await?;
-        let mut objects = Vec::new();
-        for (key, version) in doomed {
-            let object = ObjectIdentifier::builder().key(key.unwrap_or_default()).set_version_id(version);
-            objects.push(object.build().map_err(|error| {
-                Error::new(Code::InternalError, format!("a listing without keys: {error}"))
-            })?);
-        }
-        if objects.is_empty() {
+    async fn delete_versions(&self, bucket: &str, prefix: &str, doomed: Vec<Version>) -> Result<()> {
+        if doomed.is_empty() {
             return Ok(());
         }
-        let batch = Delete::builder().set_objects(Some(objects)).quiet(true).build().map_err(|error| {
-            Error::new(Code::InternalError, format!("a batch of deletes that S3 does not take: {error}"))
-        })?;
-        let answer = s3
-            .delete_objects()
-            .bucket(bucket)
-            .delete(batch)
-            .expected_bucket_owner(&self.account)
-            .send()
-            .await
-            .map_err(|error| {
-                bucket_error(Failure::of(&error), &format!("delete versions of `{prefix}`"), bucket)
-            })?;
-        match answer.errors.unwrap_or_default().first() {
-            None => Ok(()),
-            Some(error) => Err(Error::new(
-                Code::AccessDenied,
-                format!(
-                    "could not delete a version of `{}`: {}",
-                    error.key.as_deref().unwrap_or_default(),
-                    error.message.as_deref().unwrap_or_default()
-                ),
-            )),
+        match request!(self.delete_all(bucket, doomed)).await {
+            Ok(None) => Ok(()),
+            Ok(Some((key, why))) => {
+                Err(Error::new(Code::AccessDenied, format!("could not delete a version of `{key}`: {why}")))
+            }
+            Err(failure) => Err(bucket_error(failure, &format!("delete versions of `{prefix}`"), bucket)),
         }
     }
 }
 
-/// The answer to a read: an object whose content follows, or the HTTP status that says why there is none.
+/// The answer to a read: an object or a part of it with the size of the whole, or the HTTP status that says why there is none.
 enum Found {
-    Yes(Box<GetObjectOutput>),
+    Yes(Object, u64),
     No(u16),
-}
-
-/// Returns the header for `length` bytes from `offset`.
-fn bytes(offset: u64, length: u64) -> String {
-    format!("bytes={offset}-{}", offset.saturating_add(length - 1))
-}
-
-async fn collect(body: ByteStream, bucket: &str, key: &str) -> Result<Vec<u8>> {
-    body.collect().await.map(AggregatedBytes::to_vec).map_err(|error| unread(&error, bucket, key))
-}
-
-fn unread(error: &ByteStreamError, bucket: &str, key: &str) -> Error {
-    Error::new(Code::ServiceUnavailable, format!("could not read `{key}` of bucket `{bucket}`: {error}"))
-}
-
-/// Returns the region of a location constraint. No constraint means us-east-1, and `EU` is an old name of
-/// eu-west-1.
-fn region_of(constraint: Option<&str>) -> String {
-    match constraint {
-        None | Some("") => "us-east-1",
-        Some("EU") => "eu-west-1",
-        Some(region) => region,
-    }
-    .to_owned()
 }
 
 fn bucket_error(failure: Failure, doing: &str, bucket: &str) -> Error {
@@ -767,23 +560,4 @@ fn bucket_error(failure: Failure, doing: &str, bucket: &str) -> Error {
             .detail("bucket", bucket);
     }
     failure.into_error(doing)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn e9_where_a_bucket_is() {
-        let table = [
-            (None, "us-east-1"),
-            (Some(""), "us-east-1"),
-            (Some("EU"), "eu-west-1"),
-            (Some("eu-west-1"), "eu-west-1"),
-            (Some("ap-south-1"), "ap-south-1"),
-        ];
-        for (constraint, region) in table {
-            assert_eq!(region_of(constraint), region);
-        }
-    }
 }

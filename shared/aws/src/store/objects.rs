@@ -40,7 +40,7 @@ impl Store {
             .list_objects_v2()
             .bucket(bucket)
             .set_start_after((!after.is_empty()).then(|| after.to_owned()))
-            .expected_bucket_owner(&self.account)
+            .expected_bucket_owner(&self.s3.account)
             .send()
             .await
             .map_err(|error| refusal(Failure::of(&error), "s3:ListBucket", "list", bucket, after))?;
@@ -52,7 +52,7 @@ impl Store {
     pub async fn look(&self, bucket: &str, key: &str) -> Result<Option<String>, Refusal> {
         let s3 = self.client(bucket).await.map_err(Refusal::Other)?;
         let answer =
-            s3.head_object().bucket(bucket).key(key).expected_bucket_owner(&self.account).send().await;
+            s3.head_object().bucket(bucket).key(key).expected_bucket_owner(&self.s3.account).send().await;
         match answer.map_err(|error| Failure::of(&error)) {
             Ok(answer) => Ok(Some(answer.e_tag.unwrap_or_default())),
             // The answer has no body, so a missing bucket looks like a missing object. The write will tell.
@@ -75,7 +75,7 @@ impl Store {
             .key(key)
             .content_type(content_type)
             .checksum_algorithm(ChecksumAlgorithm::Crc32)
-            .expected_bucket_owner(&self.account)
+            .expected_bucket_owner(&self.s3.account)
             .body(ByteStream::from(body))
             .send()
             .await
@@ -94,7 +94,7 @@ impl Store {
         s3.copy_object()
             .copy_source(format!("{from}/{}", encoded(from_key)))
             .copy_source_if_match(etag)
-            .expected_source_bucket_owner(&self.account)
+            .expected_source_bucket_owner(&self.s3.account)
             .bucket(bucket)
             .key(key)
             .content_type(content_type)
@@ -102,7 +102,7 @@ impl Store {
             // Tags are the concern of the uploader, and reading them needs another permission.
             .tagging_directive(TaggingDirective::Replace)
             .checksum_algorithm(ChecksumAlgorithm::Crc32)
-            .expected_bucket_owner(&self.account)
+            .expected_bucket_owner(&self.s3.account)
             .send()
             .await
             .map(|answer| answer.copy_object_result.and_then(|copy| copy.e_tag).unwrap_or_default())
@@ -126,13 +126,13 @@ impl Store {
             .content_type(content_type)
             .metadata(NONCE, &nonce)
             .checksum_algorithm(ChecksumAlgorithm::Crc32)
-            .expected_bucket_owner(&self.account)
+            .expected_bucket_owner(&self.s3.account)
             .send()
             .await
             .map_err(|error| refusal(Failure::of(&error), "s3:PutObject", "write", bucket, key))?;
         Ok(Parts {
             s3,
-            account: self.account.clone(),
+            account: self.s3.account.clone(),
             bucket: bucket.to_owned(),
             key: key.to_owned(),
             upload: answer.upload_id.unwrap_or_default(),
@@ -150,7 +150,7 @@ impl Store {
             .list_multipart_uploads()
             .bucket(bucket)
             .prefix(key)
-            .expected_bucket_owner(&self.account)
+            .expected_bucket_owner(&self.s3.account)
             .send()
             .await;
         let Ok(listing) = listing else { return };
@@ -161,7 +161,7 @@ impl Store {
             if found == key && are_abandoned(began, now) {
                 let parts = Parts {
                     s3: s3.clone(),
-                    account: self.account.clone(),
+                    account: self.s3.account.clone(),
                     bucket: bucket.to_owned(),
                     key: found,
                     upload: id,

@@ -13,6 +13,7 @@ use crate::edge::Invocation;
 use crate::edge::settings;
 use crate::store::journal::read_journal;
 use crate::store::{Condition, Written};
+use crate::system;
 use crate::tasks::concurrently;
 
 /// How many effects are carried out at the same time.
@@ -117,7 +118,7 @@ impl EffectHandler for LockAndJournal<'_> {
                 }
                 Effect::Wait { until } => {
                     let wait = u64::try_from(until - settings::now()).unwrap_or(0);
-                    tokio::time::sleep(Duration::from_millis(wait)).await;
+                    system::sleep(Duration::from_millis(wait)).await;
                     Reply::Done
                 }
                 other => return Err(unknown(&other)),

@@ -71,7 +71,8 @@ impl Form {
             .detail("expected", expected)
     }
 
-    fn paths(&self) -> impl Iterator<Item = &'static str> {
+    /// Returns the paths of all fields, such as `options.dryRun`.
+    pub fn paths(&self) -> impl Iterator<Item = &'static str> {
         self.fields.iter().copied().chain([STARTED_BY])
     }
 

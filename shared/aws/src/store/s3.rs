@@ -1,0 +1,365 @@
+//! The requests that the [`Store`](super::Store) makes for documents, and how they are sent to S3.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use aws_config::SdkConfig;
+use aws_sdk_s3::Client;
+use aws_sdk_s3::config::{Builder, Region};
+use aws_sdk_s3::primitives::{ByteStream, ByteStreamError, DateTime};
+use aws_sdk_s3::types::{BucketLocationConstraint, Delete, ObjectIdentifier};
+use cdkd_core::lifecycle::Pending;
+use cdkd_core::scrub::inventory::StoredObject;
+use tokio::sync::OnceCell;
+
+use super::{Condition, Listed, NONCE, Object};
+use crate::clients::failure::Failure;
+use crate::edge::settings::Settings;
+
+pub type Response<'a, T> = Pending<'a, Result<T, Failure>>;
+
+/// The bucket and the key of an object, or the prefix of a listing.
+pub type Place<'a> = (&'a str, &'a str);
+
+/// The key of an object, with the id of one of its versions.
+pub type Version = (String, Option<String>);
+
+/// The operations of S3 on documents. Each fails as S3 does, with its status and its code.
+pub trait ObjectApi {
+    /// Returns an object, or a part of it, with the size of the whole object.
+    fn get<'a>(&'a self, place: Place<'a>, read: Read<'a>) -> Response<'a, (Object, u64)>;
+
+    fn head<'a>(&'a self, place: Place<'a>) -> Response<'a, Listed>;
+
+    /// Writes an object with a nonce in its metadata, and returns its `ETag`.
+    fn put<'a>(
+        &'a self,
+        place: Place<'a>,
+        body: Vec<u8>,
+        nonce: &'a str,
+        condition: Condition<'a>,
+    ) -> Response<'a, String>;
+
+    /// Deletes an object if it has this `ETag`.
+    fn delete<'a>(&'a self, place: Place<'a>, etag: &'a str) -> Response<'a, ()>;
+
+    /// Deletes up to 1,000 objects or versions. Returns the first key that stays, with the reason.
+    fn delete_all<'a>(
+        &'a self,
+        bucket: &'a str,
+        doomed: Vec<Version>,
+    ) -> Response<'a, Option<(String, String)>>;
+
+    /// Returns a page with at most so many objects, and the token for the next page.
+    fn list<'a>(
+        &'a self,
+        place: Place<'a>,
+        most: Option<i32>,
+        token: Option<String>,
+    ) -> Response<'a, (Vec<Listed>, Option<String>)>;
+
+    /// Returns the page that follows a version.
+    fn list_versions<'a>(&'a self, place: Place<'a>, after: Option<Version>) -> Response<'a, VersionPage>;
+}
+
+/// What a read asks for besides the key.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Read<'a> {
+    pub version: Option<&'a str>,
+    pub if_match: Option<&'a str>,
+    pub if_none_match: Option<&'a str>,
+    pub range: Option<Range>,
+}
+
+/// A part of an object, which is not empty.
+#[derive(Clone, Copy, Debug)]
+pub enum Range {
+    From { offset: u64, length: u64 },
+    Last(u64),
+}
+
+/// A page of the versions below a prefix.
+#[derive(Debug, Default)]
+pub struct VersionPage {
+    pub versions: Vec<StoredObject>,
+    /// The delete markers, each with whether it is the current version.
+    pub markers: Vec<(Version, bool)>,
+    /// The version that the next page follows, if there is one.
+    pub next: Option<Version>,
+}
+
+/// A client of S3 for one account. It sends each request to the region of the bucket.
+pub(super) struct S3 {
+    config: SdkConfig,
+    home: Client,
+    pub account: String,
+    /// The client for each bucket. The region of a bucket is looked up only once (rule E9).
+    clients: RefCell<BTreeMap<String, Rc<OnceCell<Client>>>>,
+}
+
+impl S3 {
+    pub fn new(config: &SdkConfig, settings: &Settings) -> Self {
+        let home = Client::new(config);
+        // The runs bucket is always in the region of the functions.
+        let known = (settings.runs_bucket.clone(), Rc::new(OnceCell::new_with(Some(home.clone()))));
+        Self {
+            config: config.clone(),
+            home,
+            account: settings.account.to_string(),
+            clients: RefCell::new(BTreeMap::from([known])),
+        }
+    }
+
+    /// Returns a client for the region of a bucket, because S3 answers requests that are signed for another
+    /// region with 301.
+    ///
+    /// If the bucket does not exist or its region cannot be found out, this is the client for the region of
+    /// the functions. The request itself then says what is wrong.
+    pub fn client<'a>(&'a self, bucket: &'a str) -> Response<'a, Client> {
+        Box::pin(async move {
+            let known = self.clients.borrow_mut().entry(bucket.to_owned()).or_default().clone();
+            match known.get_or_try_init(|| self.locate(bucket)).await {
+                Ok(client) => Ok(client.clone()),
+                Err(failure) if failure.unknown() || failure.throttled() => {
+                    let message = format!("the region of the bucket is not known: {}", failure.message);
+                    Err(Failure { message, ..failure })
+                }
+                Err(_) => Ok(self.home.clone()),
+            }
+        })
+    }
+
+    /// Returns a client for a region.
+    pub fn client_in(&self, region: &str) -> Client {
+        if self.config.region().is_some_and(|own| own.as_ref() == region) {
+            return self.home.clone();
+        }
+        Client::from_conf(Builder::from(&self.config).region(Region::new(region.to_owned())).build())
+    }
+
+    async fn locate(&self, bucket: &str) -> Result<Client, Failure> {
+        // The name of the bucket is in the path, because a host name with it would belong to another region.
+        let asking = Client::from_conf(Builder::from(&self.config).force_path_style(true).build());
+        let answer =
+            asking.get_bucket_location().bucket(bucket).expected_bucket_owner(&self.account).send().await;
+        let region = match answer {
+            Ok(answer) => {
+                region_of(answer.location_constraint.as_ref().map(BucketLocationConstraint::as_str))
+            }
+            Err(error) => {
+                let told = error.raw_response().and_then(|raw| raw.headers().get("x-amz-bucket-region"));
+                told.map(str::to_owned).ok_or_else(|| Failure::of(&error))?
+            }
+        };
+        Ok(self.client_in(&region))
+    }
+}
+
+impl ObjectApi for S3 {
+    fn get<'a>(&'a self, (bucket, key): Place<'a>, read: Read<'a>) -> Response<'a, (Object, u64)> {
+        Box::pin(async move {
+            let range = read.range.map(|range| match range {
+                Range::From { offset, length } => {
+                    format!("bytes={offset}-{}", offset.saturating_add(length - 1))
+                }
+                Range::Last(length) => format!("bytes=-{length}"),
+            });
+            let request = self.client(bucket).await?.get_object().bucket(bucket).key(key).set_range(range);
+            let mut answer = request
+                .set_version_id(read.version.map(str::to_owned))
+                .set_if_match(read.if_match.map(str::to_owned))
+                .set_if_none_match(read.if_none_match.map(str::to_owned))
+                .expected_bucket_owner(&self.account)
+                .send()
+                .await
+                .map_err(|error| Failure::of(&error))?;
+            // `collect` would need the memory twice.
+            let mut body = Vec::with_capacity(usize::try_from(bytes(answer.content_length)).unwrap_or(0));
+            while let Some(piece) = answer.body.next().await {
+                body.extend_from_slice(&piece.map_err(|error| unread(&error))?);
+            }
+            let size = answer.content_range.as_deref().and_then(|it| it.rsplit('/').next()?.parse().ok());
+            let size = size.unwrap_or(body.len() as u64);
+            let object = Object {
+                etag: answer.e_tag.unwrap_or_default(),
+                last_modified: millis(answer.last_modified),
+                nonce: answer.metadata.and_then(|mut metadata| metadata.remove(NONCE)),
+                version: answer.version_id,
+                body,
+            };
+            Ok((object, size))
+        })
+    }
+
+    fn head<'a>(&'a self, (bucket, key): Place<'a>) -> Response<'a, Listed> {
+        Box::pin(async move {
+            let request = self.client(bucket).await?.head_object().bucket(bucket).key(key);
+            let answer = request.expected_bucket_owner(&self.account).send().await;
+            let answer = answer.map_err(|error| Failure::of(&error))?;
+            Ok(Listed {
+                key: key.to_owned(),
+                etag: answer.e_tag.unwrap_or_default(),
+                size: bytes(answer.content_length),
+                modified: millis(answer.last_modified),
+            })
+        })
+    }
+
+    fn put<'a>(
+        &'a self,
+        (bucket, key): Place<'a>,
+        body: Vec<u8>,
+        nonce: &'a str,
+        condition: Condition<'a>,
+    ) -> Response<'a, String> {
+        Box::pin(async move {
+            let request = self.client(bucket).await?.put_object().bucket(bucket).key(key);
+            let request = request
+                .expected_bucket_owner(&self.account)
+                .content_type("application/json")
+                .metadata(NONCE, nonce)
+                .body(ByteStream::from(body));
+            let request = match condition {
+                Condition::Absent => request.if_none_match("*"),
+                Condition::Matches(etag) => request.if_match(etag),
+                Condition::Always => request,
+            };
+            let answer = request.send().await.map_err(|error| Failure::of(&error))?;
+            Ok(answer.e_tag.unwrap_or_default())
+        })
+    }
+
+    fn delete<'a>(&'a self, (bucket, key): Place<'a>, etag: &'a str) -> Response<'a, ()> {
+        Box::pin(async move {
+            let request = self.client(bucket).await?.delete_object().bucket(bucket).key(key).if_match(etag);
+            let answer = request.expected_bucket_owner(&self.account).send().await;
+            answer.map(drop).map_err(|error| Failure::of(&error))
+        })
+    }
+
+    fn delete_all<'a>(
+        &'a self,
+        bucket: &'a str,
+        doomed: Vec<Version>,
+    ) -> Response<'a, Option<(String, String)>> {
+        Box::pin(async move {
+            let objects = doomed
+                .into_iter()
+                .map(|(key, id)| ObjectIdentifier::builder().key(key).set_version_id(id).build());
+            let batch = objects
+                .collect::<Result<_, _>>()
+                .and_then(|objects| Delete::builder().set_objects(Some(objects)).quiet(true).build())
+                .map_err(|error| Failure {
+                    status: Some(400),
+                    code: String::new(),
+                    message: error.to_string(),
+                })?;
+            let request = self.client(bucket).await?.delete_objects().bucket(bucket).delete(batch);
+            let answer = request.expected_bucket_owner(&self.account).send().await;
+            let errors = answer.map_err(|error| Failure::of(&error))?.errors.unwrap_or_default();
+            Ok(errors
+                .into_iter()
+                .next()
+                .map(|it| (it.key.unwrap_or_default(), it.message.unwrap_or_default())))
+        })
+    }
+
+    fn list<'a>(
+        &'a self,
+        (bucket, prefix): Place<'a>,
+        most: Option<i32>,
+        token: Option<String>,
+    ) -> Response<'a, (Vec<Listed>, Option<String>)> {
+        Box::pin(async move {
+            let request = self.client(bucket).await?.list_objects_v2().bucket(bucket).prefix(prefix);
+            let request = request.set_max_keys(most).set_continuation_token(token);
+            let answer = request.expected_bucket_owner(&self.account).send().await;
+            let page = answer.map_err(|error| Failure::of(&error))?;
+            let objects = page.contents.unwrap_or_default().into_iter().map(Listed::from);
+            Ok((objects.collect(), page.next_continuation_token))
+        })
+    }
+
+    fn list_versions<'a>(
+        &'a self,
+        (bucket, prefix): Place<'a>,
+        after: Option<Version>,
+    ) -> Response<'a, VersionPage> {
+        Box::pin(async move {
+            let (key, version) = after.unzip();
+            let request = self.client(bucket).await?.list_object_versions().bucket(bucket).prefix(prefix);
+            let request = request.set_key_marker(key).set_version_id_marker(version.flatten());
+            let answer = request.expected_bucket_owner(&self.account).send().await;
+            let page = answer.map_err(|error| Failure::of(&error))?;
+            let versions = page.versions.unwrap_or_default().into_iter().map(|version| StoredObject {
+                key: version.key.unwrap_or_default(),
+                version: Some(version.version_id.unwrap_or_else(|| "null".to_owned())),
+                etag: version.e_tag.unwrap_or_default(),
+                size: bytes(version.size),
+                modified: millis(version.last_modified),
+                current: version.is_latest == Some(true),
+                known: false,
+            });
+            let markers = page.delete_markers.unwrap_or_default().into_iter();
+            let markers =
+                markers.filter_map(|it| Some(((it.key?, it.version_id), it.is_latest == Some(true))));
+            let next = (page.next_key_marker.unwrap_or_default(), page.next_version_id_marker);
+            let next = (page.is_truncated == Some(true)).then_some(next);
+            Ok(VersionPage { versions: versions.collect(), markers: markers.collect(), next })
+        })
+    }
+}
+
+impl From<aws_sdk_s3::types::Object> for Listed {
+    fn from(object: aws_sdk_s3::types::Object) -> Self {
+        Self {
+            key: object.key.unwrap_or_default(),
+            etag: object.e_tag.unwrap_or_default(),
+            size: bytes(object.size),
+            modified: millis(object.last_modified),
+        }
+    }
+}
+
+fn bytes(size: Option<i64>) -> u64 {
+    size.and_then(|size| u64::try_from(size).ok()).unwrap_or(0)
+}
+
+fn millis(time: Option<DateTime>) -> i64 {
+    time.map_or(0, |time| time.secs() * 1000)
+}
+
+fn unread(error: &ByteStreamError) -> Failure {
+    Failure { status: None, code: String::new(), message: error.to_string() }
+}
+
+/// Returns the region of a location constraint. No constraint means us-east-1, and `EU` is an old name of
+/// eu-west-1.
+fn region_of(constraint: Option<&str>) -> String {
+    match constraint {
+        None | Some("") => "us-east-1",
+        Some("EU") => "eu-west-1",
+        Some(region) => region,
+    }
+    .to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn e9_where_a_bucket_is() {
+        let table = [
+            (None, "us-east-1"),
+            (Some(""), "us-east-1"),
+            (Some("EU"), "eu-west-1"),
+            (Some("eu-west-1"), "eu-west-1"),
+            (Some("ap-south-1"), "ap-south-1"),
+        ];
+        for (constraint, region) in table {
+            assert_eq!(region_of(constraint), region);
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! The clock and the random bytes of a function. A simulation replaces them for its thread, so that time is virtual and a seed
+//! decides everything.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use cdkd_core::lifecycle::Pending;
+use cdkd_core::{Code, Error, Result};
+use futures::FutureExt as _;
+use futures::future::{self, Either};
+
+/// What a function takes from the operating system.
+pub trait System {
+    /// Returns the time in milliseconds since 1970.
+    fn now(&self) -> i64;
+    fn sleep(&self, span: Duration) -> Pending<'static, ()>;
+    fn random(&self) -> [u8; 16];
+}
+
+thread_local! {
+    static REPLACEMENT: RefCell<Option<Rc<dyn System>>> = const { RefCell::new(None) };
+}
+
+/// Lets this thread use another system from now on, or the real one again.
+pub fn replace(system: Option<Rc<dyn System>>) {
+    REPLACEMENT.set(system);
+}
+
+fn replacement() -> Option<Rc<dyn System>> {
+    REPLACEMENT.with_borrow(Clone::clone)
+}
+
+/// Returns the current time in milliseconds since 1970.
+#[expect(clippy::disallowed_methods, reason = "this is the clock")]
+pub fn now() -> i64 {
+    if let Some(system) = replacement() {
+        return system.now();
+    }
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
+    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+}
+
+/// Returns the time that has passed since a moment in milliseconds since 1970.
+pub fn since(moment: i64) -> Duration {
+    Duration::from_millis(u64::try_from(now() - moment).unwrap_or(0))
+}
+
+#[expect(clippy::disallowed_methods, reason = "this is the clock")]
+pub fn sleep(span: Duration) -> Pending<'static, ()> {
+    match replacement() {
+        Some(system) => system.sleep(span),
+        None => Box::pin(tokio::time::sleep(span)),
+    }
+}
+
+/// The error of work that was given up.
+#[derive(Debug)]
+pub struct TimedOut;
+
+/// Returns what the work yields, unless it takes longer than `limit` from now.
+pub fn timeout<T>(
+    limit: Duration,
+    work: impl Future<Output = T>,
+) -> impl Future<Output = Result<T, TimedOut>> {
+    future::select(Box::pin(work), sleep(limit)).map(|first| match first {
+        Either::Left((done, _)) => Ok(done),
+        Either::Right(_) => Err(TimedOut),
+    })
+}
+
+/// Returns 16 random bytes, for a nonce or a UUID.
+pub fn random() -> Result<[u8; 16]> {
+    if let Some(system) = replacement() {
+        return Ok(system.random());
+    }
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes).map_err(|error| {
+        Error::new(Code::InternalError, format!("the system gives no random bytes: {error}"))
+    })?;
+    Ok(bytes)
+}
