@@ -1,5 +1,5 @@
-//! `cargo xtask explore` explores the states of the protocol, the sequences of deploys, the deaths and stops of whole runs, and the
-//! edits of a CDK app that are too many for a test.
+//! `cargo xtask explore` explores the states of the protocol, the sequences of deploys, the histories, deaths and stops of whole
+//! runs, and the edits of a CDK app that are too many for a test.
 
 use std::ffi::OsString;
 use std::process::Command;
@@ -21,19 +21,34 @@ enum Part {
         #[arg(allow_hyphen_values = true)]
         options: Vec<OsString>,
     },
+    /// Only plays histories of whole runs in memory
+    #[command(disable_help_flag = true)]
+    Runs {
+        #[arg(allow_hyphen_values = true)]
+        options: Vec<OsString>,
+    },
 }
 
 /// Explores all of them, or a part. Returns an error if a property fails.
 pub fn run(arguments: &Arguments) -> Result<(), String> {
-    if let Some(Part::Edits { options }) = &arguments.only {
-        return edits(options);
+    match &arguments.only {
+        Some(Part::Edits { options }) => return edits(options),
+        Some(Part::Runs { options }) => return histories(options),
+        None => {}
     }
     workspace::run(workspace::cargo().args(["run", "--release", "--quiet", "--package", "cdkd-model"]))?;
     workspace::run(workspace::cargo().args(["run", "--release", "--quiet", "--package", "cdkd-simulation"]))?;
+    histories(&[])?;
     let mut runs = workspace::cargo();
     runs.args(["test", "--workspace", "--test", "e2e", "--", "--nocapture", "kills::", "stops::"]);
     workspace::run(runs.env("CDKD_EXPLORE", "1"))?;
     edits(&[])
+}
+
+/// The profile `release` would compile the SDK again, so only the crates in which the time is spent are optimized.
+fn histories(options: &[OsString]) -> Result<(), String> {
+    let mut cargo = workspace::cargo();
+    workspace::run(cargo.args(["run", "--config=.cargo/suite.toml", "--bin=cdkd-runs", "--"]).args(options))
 }
 
 fn edits(options: &[OsString]) -> Result<(), String> {

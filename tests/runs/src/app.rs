@@ -1,0 +1,362 @@
+//! The two apps of a history, and the edits that people make to them.
+//!
+//! The stacks `A`, `B` and `C` belong to the first app, `D` and `E` to the second. A stack imports only from stacks before it, and
+//! a resource refers only to those in lower slots, so there are no cycles.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+pub type StackName = char;
+/// The place of a resource in its stack.
+pub type Slot = u8;
+
+pub const STACKS: [StackName; 5] = ['A', 'B', 'C', 'D', 'E'];
+pub const SLOTS: Slot = 6;
+/// The logical id of the nested stack.
+pub const INNER: &str = "Inner";
+
+pub fn app_of(stack: StackName) -> usize {
+    usize::from(stack >= 'D')
+}
+
+pub fn is_nested(slot: Slot) -> bool {
+    (2..4).contains(&slot)
+}
+
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// Where a value comes from.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Source {
+    #[default]
+    Nothing,
+    Word(u8),
+    /// The parameter of the stack.
+    Parameter,
+    /// The physical id of a queue or a layer.
+    Ref(Slot),
+    /// The ARN of a queue.
+    Arn(Slot),
+    /// The attribute `Value` of a parameter.
+    ValueOf(Slot),
+    Import(String),
+    Secret,
+    /// The secret that the cdkd command line tool writes down.
+    Leaked,
+}
+
+impl Source {
+    pub const fn slot(&self) -> Option<Slot> {
+        match self {
+            Self::Ref(slot) | Self::Arn(slot) | Self::ValueOf(slot) => Some(*slot),
+            _ => None,
+        }
+    }
+
+    const fn slot_mut(&mut self) -> Option<&mut Slot> {
+        match self {
+            Self::Ref(slot) | Self::Arn(slot) | Self::ValueOf(slot) => Some(slot),
+            _ => None,
+        }
+    }
+}
+
+/// What a value may be. Each class includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Class {
+    /// It can be part of a name.
+    Word,
+    Plain,
+    Secret,
+}
+
+/// The first letter of an export's name says its class.
+fn class_of(export: &str) -> Class {
+    match export.chars().next() {
+        Some('W') => Class::Word,
+        Some('X') => Class::Plain,
+        _ => Class::Secret,
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Kind {
+    #[default]
+    Queue,
+    Param,
+    /// Its content is an asset.
+    Layer,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Resource {
+    #[serde(skip_serializing_if = "is_default")]
+    pub kind: Kind,
+    /// A property that tells resources apart. Those with the same mark may be equal.
+    pub mark: u8,
+    /// What a queue or a parameter is given, or the word that is the content of a layer.
+    #[serde(skip_serializing_if = "is_default")]
+    pub value: Source,
+    /// The end of the fixed name of a queue.
+    #[serde(skip_serializing_if = "is_default")]
+    pub name: Source,
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_retained: bool,
+}
+
+impl Resource {
+    pub fn logical_id(&self, slot: Slot) -> String {
+        format!("{:?}{slot}", self.kind)
+    }
+
+    /// Returns the logical id, after that of the nested stack.
+    pub fn path(&self, slot: Slot) -> String {
+        if is_nested(slot) { format!("{INNER}~{}", self.logical_id(slot)) } else { self.logical_id(slot) }
+    }
+
+    /// Returns the fixed name of a queue from the value of its `name`.
+    pub fn queue_name(&self, word: &str) -> String {
+        format!("fixed-{}-{word}", self.mark)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Export {
+    pub value: Source,
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_nested: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Role {
+    Team,
+    /// It may not change anything.
+    Powerless,
+}
+
+/// A change of what a stack has besides resources and exports.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Setting {
+    ProxyExports(Option<bool>),
+    ProxyImports(Option<bool>),
+    Role(Option<Role>),
+    Tag(Option<u8>),
+    Protected(bool),
+    Broken(bool),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Stack {
+    pub resources: BTreeMap<Slot, Resource>,
+    pub exports: BTreeMap<String, Export>,
+    pub proxy_exports: Option<bool>,
+    pub proxy_imports: Option<bool>,
+    pub role: Option<Role>,
+    pub tag: Option<u8>,
+    pub is_protected: bool,
+    /// Whether it has a last resource that AWS refuses.
+    pub is_broken: bool,
+}
+
+impl Stack {
+    pub fn has_nested(&self) -> bool {
+        self.resources.keys().copied().any(is_nested)
+    }
+
+    pub fn sources(&self) -> impl Iterator<Item = &Source> {
+        let of_resources = self.resources.values().flat_map(|resource| [&resource.value, &resource.name]);
+        of_resources.chain(self.exports.values().map(|export| &export.value))
+    }
+
+    fn sources_mut(&mut self) -> impl Iterator<Item = &mut Source> {
+        let of_resources = self.resources.values_mut().flat_map(|it| [&mut it.value, &mut it.name]);
+        of_resources.chain(self.exports.values_mut().map(|export| &mut export.value))
+    }
+
+    pub fn imports(&self) -> BTreeSet<&str> {
+        self.sources()
+            .filter_map(|it| if let Source::Import(name) = it { Some(name.as_str()) } else { None })
+            .collect()
+    }
+
+    /// Returns the class of a value, or `None` if it refers to nothing.
+    fn class(&self, source: &Source) -> Option<Class> {
+        let resource = source.slot().and_then(|slot| self.resources.get(&slot));
+        match (source, resource.map(|it| it.kind)) {
+            (Source::Nothing | Source::Word(_) | Source::Parameter, _) => Some(Class::Word),
+            (Source::Ref(_), Some(Kind::Queue | Kind::Layer)) | (Source::Arn(_), Some(Kind::Queue)) => {
+                Some(Class::Plain)
+            }
+            (Source::ValueOf(_), Some(Kind::Param)) => {
+                self.class(&resource?.value).filter(|it| *it < Class::Secret)
+            }
+            (Source::Import(name), _) => Some(class_of(name)),
+            (Source::Secret | Source::Leaked, _) => Some(Class::Secret),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Edit {
+    Put(StackName, Slot, Resource),
+    Remove(StackName, Slot),
+    /// Moves a resource to a free slot. What refers to it in its stack, and the exports that name it, go along.
+    Move((StackName, Slot), (StackName, Slot)),
+    /// Gives a stack the name of one that the app does not have.
+    Rename(StackName, StackName),
+    /// Lets this stack have an export, and no other.
+    Export(StackName, String, Export),
+    Unexport(String),
+    /// Removes all imports of a name from a stack.
+    Unimport(StackName, String),
+    Set(StackName, Setting),
+    /// Gives an app the stacks that it had before the last step that has changed it.
+    Revert(usize),
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Apps {
+    pub stacks: BTreeMap<StackName, Stack>,
+    earlier: [BTreeMap<StackName, Stack>; 2],
+    /// The last stack in the order that has ever had each export.
+    pub exporters: BTreeMap<String, StackName>,
+}
+
+impl Apps {
+    /// Makes the edits of one step. Those that do not fit change nothing, so a history stays valid when it is shrunk.
+    pub fn edit(&mut self, edits: &[Edit]) {
+        let before = self.stacks.clone();
+        for edit in edits {
+            self.edit_once(edit);
+        }
+        for (name, stack) in &self.stacks {
+            for export in stack.exports.keys() {
+                let last = self.exporters.entry(export.clone()).or_insert(*name);
+                *last = (*last).max(*name);
+            }
+        }
+        for (app, earlier) in self.earlier.iter_mut().enumerate() {
+            let of = |all: &BTreeMap<StackName, Stack>| -> BTreeMap<_, _> {
+                all.clone().into_iter().filter(|(name, _)| app_of(*name) == app).collect()
+            };
+            if of(&before) != of(&self.stacks) {
+                *earlier = of(&before);
+            }
+        }
+    }
+
+    fn stack(&mut self, name: StackName) -> &mut Stack {
+        self.stacks.entry(name).or_default()
+    }
+
+    fn edit_once(&mut self, edit: &Edit) {
+        match edit.clone() {
+            Edit::Put(stack, slot, resource) => drop(self.stack(stack).resources.insert(slot, resource)),
+            Edit::Remove(stack, slot) => drop(self.stack(stack).resources.remove(&slot)),
+            Edit::Move(from, to) => self.move_resource(from, to),
+            Edit::Rename(from, to) => {
+                if self.stack(to).resources.is_empty() {
+                    *self.stack(to) = std::mem::take(self.stack(from));
+                }
+            }
+            Edit::Export(stack, name, export) => {
+                self.edit_once(&Edit::Unexport(name.clone()));
+                self.stack(stack).exports.insert(name, export);
+            }
+            Edit::Unexport(name) => {
+                self.stacks.values_mut().for_each(|stack| drop(stack.exports.remove(&name)));
+            }
+            Edit::Unimport(stack, name) => {
+                let import = Source::Import(name);
+                self.stack(stack)
+                    .sources_mut()
+                    .filter(|it| **it == import)
+                    .for_each(|it| *it = Source::Nothing);
+            }
+            Edit::Set(stack, setting) => {
+                let stack = self.stack(stack);
+                match setting {
+                    Setting::ProxyExports(is_on) => stack.proxy_exports = is_on,
+                    Setting::ProxyImports(is_on) => stack.proxy_imports = is_on,
+                    Setting::Role(role) => stack.role = role,
+                    Setting::Tag(tag) => stack.tag = tag,
+                    Setting::Protected(is_on) => stack.is_protected = is_on,
+                    Setting::Broken(is_on) => stack.is_broken = is_on,
+                }
+            }
+            Edit::Revert(app) => {
+                self.stacks.retain(|name, _| app_of(*name) != app);
+                self.stacks.extend(self.earlier[app].clone());
+            }
+        }
+    }
+
+    fn move_resource(&mut self, (from, old): (StackName, Slot), (to, new): (StackName, Slot)) {
+        if self.stack(to).resources.contains_key(&new) {
+            return;
+        }
+        let Some(resource) = self.stack(from).resources.remove(&old) else { return };
+        self.stack(to).resources.insert(new, resource);
+        if from == to {
+            let slots = self.stack(from).sources_mut().filter_map(Source::slot_mut);
+            slots.filter(|slot| **slot == old).for_each(|slot| *slot = new);
+            return;
+        }
+        let leaving: Vec<_> =
+            self.stack(from).exports.extract_if(.., |_, it| it.value.slot() == Some(old)).collect();
+        for (name, mut export) in leaving {
+            export.value.slot_mut().into_iter().for_each(|slot| *slot = new);
+            self.stack(to).exports.insert(name, export);
+        }
+    }
+
+    /// Returns the stacks of an app as they are synthesized, without the references that would make them invalid.
+    pub fn valid(&self, app: usize) -> BTreeMap<StackName, Stack> {
+        let stacks =
+            self.stacks.iter().filter(|(name, it)| app_of(**name) == app && !it.resources.is_empty());
+        stacks.map(|(name, stack)| (*name, self.valid_stack(*name, stack))).collect()
+    }
+
+    fn valid_stack(&self, name: StackName, stack: &Stack) -> Stack {
+        let mut valid = Stack { resources: BTreeMap::new(), exports: BTreeMap::new(), ..stack.clone() };
+        let checked = |valid: &Stack, source: &Source, most: Class| {
+            let is_in_order = match source {
+                Source::Import(export) => self.exporters.get(export).is_some_and(|last| *last < name),
+                _ => true,
+            };
+            let fits = is_in_order && valid.class(source).is_some_and(|class| class <= most);
+            if fits { source.clone() } else { Source::Nothing }
+        };
+        for (slot, resource) in &stack.resources {
+            let is_queue = resource.kind == Kind::Queue;
+            let is_content = resource.kind != Kind::Layer || matches!(resource.value, Source::Word(_));
+            let resource = Resource {
+                value: if is_content {
+                    checked(&valid, &resource.value, Class::Secret)
+                } else {
+                    Source::Nothing
+                },
+                name: if is_queue { checked(&valid, &resource.name, Class::Word) } else { Source::Nothing },
+                is_retained: is_queue && resource.is_retained,
+                ..resource.clone()
+            };
+            valid.resources.insert(*slot, resource);
+        }
+        for (export, Export { value, is_nested }) in &stack.exports {
+            let value = checked(&valid, value, class_of(export));
+            let is_nested = *is_nested && valid.has_nested() && value.slot().is_none_or(|slot| slot < 4);
+            valid.exports.insert(export.clone(), Export { value, is_nested });
+        }
+        valid
+    }
+}

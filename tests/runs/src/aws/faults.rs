@@ -1,0 +1,118 @@
+//! Lets requests take time, and lets things go wrong at chosen ones.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use cdkd_http::Failure;
+use serde::{Deserialize, Serialize};
+
+use super::account;
+use super::lambda::Caller;
+use crate::runtime;
+
+/// The kinds of requests. Each is counted by itself, so that faults meet the rare ones too.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Target {
+    /// It changes a resource.
+    #[default]
+    Resource,
+    /// It writes or deletes the record of a stack.
+    Record,
+    /// It changes a stack of CloudFormation.
+    Stack,
+    /// It changes anything else.
+    Write,
+    Read,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Mishap {
+    /// The request is refused for good, and has no effect.
+    #[default]
+    Refused,
+    /// The service is unavailable, and the request has no effect.
+    Unavailable,
+    /// The request takes effect, and its response is lost.
+    Unanswered,
+    /// The function dies after the request.
+    Dies,
+    /// Somebody stops the execution. Its functions work on.
+    Stopped,
+    /// The execution is stopped, and the function dies too.
+    Killed,
+}
+
+/// What goes wrong at the request of a kind that has this number, counted from 0 in each step of a history.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Fault {
+    pub on: Target,
+    pub at: u32,
+    pub mishap: Mishap,
+}
+
+#[derive(Default)]
+pub struct Faults {
+    planned: Vec<Fault>,
+    counts: BTreeMap<Target, u32>,
+    /// The mishaps that have happened.
+    pub happened: Vec<Mishap>,
+}
+
+impl Faults {
+    pub fn new(planned: &[Fault]) -> Self {
+        Self { planned: planned.to_vec(), ..Self::default() }
+    }
+
+    fn next(&mut self, on: Target) -> Option<Mishap> {
+        let count = self.counts.entry(on).or_default();
+        let at = std::mem::replace(count, *count + 1);
+        let mishap = self.planned.iter().find(|fault| (fault.on, fault.at) == (on, at))?.mishap;
+        self.happened.push(mishap);
+        Some(mishap)
+    }
+}
+
+pub fn failure(status: u16, code: &str, message: &str) -> Failure {
+    Failure { status: Some(status), code: code.to_owned(), message: message.to_owned() }
+}
+
+/// Lets a request arrive, and carries it out unless a fault prevents that. Only the requests of functions have faults.
+pub async fn serve<T>(
+    caller: Option<&Caller>,
+    (target, what): (Target, impl Fn() -> String),
+    effect: impl FnOnce() -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    // Now and then a request is slow, so that others overtake it.
+    let latency = if fastrand::u8(..) < 3 { fastrand::u64(..1500) } else { fastrand::u64(5..40) };
+    runtime::sleep(Duration::from_millis(latency)).await;
+    let account = account();
+    let found = caller.and_then(|caller| Some((caller, account.faults.borrow_mut().next(target)?)));
+    let Some((caller, mishap)) = found else { return effect() };
+    account.tell(|| format!("    FAULT {mishap:?}: {}", what()));
+    let unavailable = || failure(503, "ServiceUnavailable", "a fault of the history");
+    match mishap {
+        // Without the permission to read, cdkd takes some things for missing, as its documentation says.
+        Mishap::Refused if target != Target::Read => {
+            return Err(failure(403, "AccessDenied", "a fault of the history"));
+        }
+        Mishap::Refused | Mishap::Unavailable => return Err(unavailable()),
+        _ => {}
+    }
+    let done = effect();
+    if let (Mishap::Stopped | Mishap::Killed, Some(execution)) = (mishap, &caller.execution) {
+        account.executions.borrow().stop(execution);
+    }
+    match mishap {
+        Mishap::Unanswered => Err(unavailable()),
+        Mishap::Dies | Mishap::Killed => {
+            caller.process.abort();
+            // The function must not see the response.
+            runtime::sleep(Duration::from_millis(1)).await;
+            Err(unavailable())
+        }
+        _ => done,
+    }
+}

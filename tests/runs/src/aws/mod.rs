@@ -1,0 +1,104 @@
+//! An account of AWS in memory, in which cdkd is installed.
+//!
+//! The functions get [`s3`] in the place of the SDK for their documents. All other requests pass the SDK, and end in [`http`].
+
+pub mod cloud;
+pub mod cloudformation;
+pub mod faults;
+pub mod http;
+pub mod lambda;
+pub mod s3;
+mod services;
+pub mod step_functions;
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use cdkd_core::assets::marker::{self, Marker};
+use cdkd_core::assets::table::Storage;
+
+use crate::runtime;
+
+pub const ACCOUNT: &str = "123456789012";
+pub const REGION: &str = "us-east-1";
+pub const STATE_BUCKET: &str = "cdkd-state-123456789012";
+pub const RUNS_BUCKET: &str = "cdkd-runs-123456789012-us-east-1";
+pub const UPLOADS_BUCKET: &str = "cdkd-uploads-123456789012-us-east-1";
+/// The bucket of `cdk bootstrap`.
+pub const CDK_BUCKET: &str = "cdk-hnb659fds-assets-123456789012-us-east-1";
+
+/// The secret that apps refer to, with its value.
+pub const SECRET: (&str, &str) = ("password", "Zq7-correct-horse-battery-staple");
+/// The secret that the cdkd command line tool writes into its records, with its value.
+pub const LEAKED: (&str, &str) = ("leaked", "Vx4-written-down-by-another-tool");
+
+pub fn reference_to((name, _): (&str, &str)) -> String {
+    format!("{{{{resolve:secretsmanager:{name}}}}}")
+}
+
+/// Replaces references to secrets by their values.
+pub fn revealed(text: &str) -> String {
+    [SECRET, LEAKED].iter().fold(text.to_owned(), |text, it| text.replace(&reference_to(*it), it.1))
+}
+
+pub fn role_arn(name: &str) -> String {
+    format!("arn:aws:iam::{ACCOUNT}:role/{name}")
+}
+
+pub fn parsed<T: std::str::FromStr>(text: &str) -> T {
+    text.parse().unwrap_or_else(|_| panic!("`{text}` is not a valid name"))
+}
+
+/// Returns the asset storage of cdkd's own.
+pub fn asset_storage() -> Storage {
+    marker::default_storage(&parsed(ACCOUNT), &parsed(REGION))
+}
+
+#[derive(Default)]
+pub struct Account {
+    pub s3: RefCell<s3::Buckets>,
+    pub cloud: RefCell<cloud::Cloud>,
+    pub cloudformation: RefCell<cloudformation::Stacks>,
+    pub cloud_control: RefCell<services::Requests>,
+    pub lambda: lambda::Lambda,
+    pub executions: RefCell<step_functions::Executions>,
+    pub faults: RefCell<faults::Faults>,
+    /// The places that have got a secret in plain text.
+    pub leaks: RefCell<Vec<String>>,
+    /// What has happened, if somebody wants to read it.
+    pub transcript: Option<RefCell<Vec<String>>>,
+}
+
+thread_local! {
+    static CURRENT: RefCell<Rc<Account>> = RefCell::default();
+}
+
+/// Returns the account of the history that this thread plays.
+pub fn account() -> Rc<Account> {
+    CURRENT.with_borrow(Rc::clone)
+}
+
+impl Account {
+    /// Gives this thread a new account.
+    pub fn open(has_transcript: bool) -> Rc<Self> {
+        let account = Rc::new(Self { transcript: has_transcript.then(RefCell::default), ..Self::default() });
+        let marker = Marker::new(asset_storage(), "2026-01-01T00:00:00Z".to_owned()).to_bytes();
+        account.s3.borrow_mut().write(STATE_BUCKET, &marker::key(&parsed(REGION)), marker, None);
+        CURRENT.set(Rc::clone(&account));
+        account
+    }
+
+    pub fn tell(&self, line: impl FnOnce() -> String) {
+        if let Some(transcript) = &self.transcript {
+            let millis = runtime::now() - runtime::BEGINNING;
+            transcript.borrow_mut().push(format!("{:>6}.{:03} {}", millis / 1000, millis % 1000, line()));
+        }
+    }
+
+    /// Notes it if something that stays at a place has one of these secrets.
+    pub fn look_for(&self, secrets: &[(&str, &str)], content: &[u8], place: impl FnOnce() -> String) {
+        if secrets.iter().any(|(_, value)| memchr::memmem::find(content, value.as_bytes()).is_some()) {
+            self.leaks.borrow_mut().push(place());
+        }
+    }
+}

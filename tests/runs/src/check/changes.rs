@@ -1,0 +1,171 @@
+//! Checks what the runs have done to resources: whose they were, with which role, whether the plan said so, and the rollback.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::view::View;
+use super::{Checked, Invariant, Scene, ensure};
+use crate::app::{STACKS, StackName};
+use crate::aws::cloud::{Change, Operation, QUEUE};
+use crate::others::IMPORTER;
+use crate::run::{Command, Run};
+use crate::synthesis::role_name;
+
+impl Scene<'_> {
+    pub(super) fn check_changes(&self) -> Checked {
+        for change in self.changes.iter().filter(|change| change.actor.stack != IMPORTER) {
+            let run = self
+                .runs
+                .iter()
+                .find(|run| change.actor.execution.as_ref().is_none_or(|it| *it == run.execution));
+            if let (Some(run), Ok(stack)) =
+                (run.filter(|run| run.intent.command != Command::Other), change.actor.stack.parse())
+            {
+                self.check_change(run, stack, change)?;
+            }
+        }
+        for (stack, runs) in STACKS.map(|stack| (stack, self.runs_of(stack))) {
+            if let &[run] = runs.as_slice() {
+                self.check_rollback(run, stack)?;
+                self.check_destroy(run, stack)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_change(&self, run: &Run, stack: StackName, change: &Change) -> Checked {
+        let (intent, detail) = (&run.intent, || format!("{change:?}"));
+        let ownership = |what| (Invariant::Ownership, what);
+        if !intent.changes_resources() {
+            // CloudFormation writes the properties again when it gets the template of the app.
+            let is_harmless = change.operation == Operation::Update && change.actor.execution.is_none();
+            let what = format!("{:?} changes a resource", intent.command);
+            return ensure(is_harmless, (Invariant::Ownership, &what), detail);
+        }
+        ensure(
+            self.runs_of(stack).iter().any(|it| it.execution == run.execution),
+            ownership("a stack outside of the run acts"),
+            detail,
+        )?;
+        ensure(
+            self.may_act_as(run, stack, change),
+            ownership("a stack acts with another role than its own"),
+            detail,
+        )?;
+        let Ok(serial) = change.result else { return Ok(()) };
+        ensure(
+            self.checker.owns(stack, serial),
+            ownership("a stack changes a resource that is not its own"),
+            detail,
+        )?;
+        let before = self.before.resources.get(&change.id).filter(|it| it.serial == serial);
+        let Some(before) = before.filter(|_| change.operation == Operation::Delete && !change.actor.recovers)
+        else {
+            return Ok(());
+        };
+        ensure(
+            !intent.kept.contains(&change.id),
+            ownership("a resource is deleted that was to stay"),
+            detail,
+        )?;
+        // After a run that died, a plan cannot know what that has done.
+        if self.runs.len() > 1
+            || self.checker.members(run).iter().any(|it| self.before.stack(*it).has_journal)
+        {
+            return Ok(());
+        }
+        let bound = |what| (Invariant::PlanIsAnUpperBound, what);
+        let is_planned = intent.plans.as_ref().is_none_or(|plans| may_delete(plans, &change.id));
+        ensure(is_planned, bound("a resource is deleted that the plan did not name"), detail)?;
+        let is_data =
+            before.type_name == QUEUE && self.before.stack(stack).ids.values().any(|id| *id == change.id);
+        let is_refused = Self::refuses_loss(run) && intent.may_lose.as_ref() != Some(&change.id);
+        ensure(!(is_data && is_refused), bound("data is lost although that is refused"), detail)
+    }
+
+    /// A stack acts with the role of the version that it deploys. What a failed deploy has left may be handled with the role of that.
+    fn may_act_as(&self, run: &Run, stack: StackName, change: &Change) -> bool {
+        let of = |run: &Run| run.intent.versions.get(&stack).map(|version| &self.checker.versions[*version]);
+        let mut versions = Vec::from_iter(of(run).or(self.checker.published(stack)));
+        if change.actor.recovers || run.intent.command == Command::Destroy || versions.is_empty() {
+            versions.extend(self.checker.traces(stack));
+        }
+        if change.actor.recovers || of(run).is_none() {
+            versions.extend(self.runs.iter().filter_map(of));
+        }
+        versions.iter().any(|version| role_name(version.role) == change.actor.role)
+    }
+
+    fn check_rollback(&self, run: &Run, stack: StackName) -> Checked {
+        // Moves are not rolled back, and neither is what an earlier run has left.
+        if !["rolledBack", "notStarted"].contains(&run.outcome(stack))
+            || run.intent.moves
+            || !self.checker.is_settled(stack)
+            || self.before.stack(stack).has_journal
+        {
+            return Ok(());
+        }
+        let own = |view: &View| -> BTreeMap<u64, Value> {
+            let own = view.resources.iter().filter(|(_, it)| self.checker.owns(stack, it.serial));
+            // What a template retains stays after its create.
+            let own = own.filter(|(id, it)| {
+                self.before.resources.contains_key(*id) || !self.checker.may_stay.contains(&it.serial)
+            });
+            let comparable = |(_, it): (_, &crate::aws::cloud::Resource)| {
+                let mut properties = it.properties.clone();
+                properties["Tags"] = Value::from_iter(it.tags());
+                (it.serial, properties)
+            };
+            own.map(comparable).collect()
+        };
+        let (before, after) = (own(self.before), own(self.after));
+        let as_before = |what| (Invariant::RolledBackMeansAsBefore, what);
+        ensure(before == after, as_before("the resources differ"), || {
+            format!("{stack} had {before:?} and has {after:?}")
+        })?;
+        let (before, after) = (self.before.stack(stack), self.after.stack(stack));
+        let are_equal = (before.version, &before.parameter, &before.exports)
+            == (after.version, &after.parameter, &after.exports);
+        ensure(are_equal, as_before("the outputs differ"), || {
+            format!("{stack}: {:?} and {:?}", before.exports, after.exports)
+        })?;
+        let (before, after) = (self.before.proxied(stack), self.after.proxied(stack));
+        // A fault may keep exports that nobody imports from coming back.
+        let has_all = self.has_faults || before.keys().all(|name| after.contains_key(name));
+        // The proxy stack of an adoption has only the exports in use at first.
+        let had_proxy = !before.is_empty() || self.checker.known(stack).proxy_exports != Some(false);
+        let exports = &self.before.stack(stack).exports;
+        let is_own = |name: &str, value: &str| had_proxy && exports.get(name).is_some_and(|it| it == value);
+        let are_equal = has_all
+            && after.iter().all(|(name, value)| before.get(name) == Some(value) || is_own(name, value));
+        ensure(are_equal, as_before("the exports in CloudFormation differ"), || {
+            format!("{stack}: {before:?} and {after:?}")
+        })
+    }
+
+    fn check_destroy(&self, run: &Run, stack: StackName) -> Checked {
+        if run.outcome(stack) != "destroyed" {
+            return Ok(());
+        }
+        let is_left = |(_, it): &(_, &crate::aws::cloud::Resource)| {
+            self.checker.owners.get(&it.serial).is_some_and(|owners| owners.iter().eq([&stack]))
+                && !self.checker.may_stay.contains(&it.serial)
+        };
+        let left = self.after.resources.iter().find(is_left);
+        let what = (Invariant::SuccessMeansTheTemplate, "a destroyed stack leaves something");
+        ensure(left.is_none() && !self.after.stack(stack).has_record, what, || format!("{stack}: {left:?}"))
+    }
+}
+
+/// Whether plans say that a resource is deleted or replaced, or may be.
+fn may_delete(plans: &Value, id: &str) -> bool {
+    let items = |list: &'_ Value| list.as_array().cloned().unwrap_or_default();
+    let mut steps =
+        items(plans).into_iter().flat_map(|plan| [items(&plan["applies"]), items(&plan["deletes"])].concat());
+    steps.any(|step| {
+        let is_it = step["identifier"] == id || step["before"]["physicalId"] == id;
+        is_it
+            && (step["operation"] == "delete" || step["operation"] == "replace" || step["mayReplace"] == true)
+    })
+}

@@ -1,0 +1,451 @@
+//! Checks each run against the cloud, and remembers what the stacks have been given.
+
+mod changes;
+mod held;
+mod refusals;
+mod template;
+pub mod view;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+pub use self::refusals::Reason;
+use self::view::View;
+use crate::app::{STACKS, Source, Stack, StackName};
+use crate::aws::cloud::{Change, Operation, named_by};
+use crate::aws::{Account, STATE_BUCKET};
+use crate::others::IMPORTER;
+use crate::run::{Command, Run};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Invariant {
+    /// Every resource, export and asset that a live stack has been given exists.
+    NothingHeldGoes,
+    NoSecretAtRest,
+    Ownership,
+    SuccessMeansTheTemplate,
+    RolledBackMeansAsBefore,
+    PlanIsAnUpperBound,
+    /// What CloudFormation deploys, cdkd deploys: a refusal has a reason.
+    NoNeedlessRefusal,
+    NoDeadEnd,
+    NoInternalError,
+}
+
+#[derive(Clone, Debug)]
+pub struct Violation {
+    pub invariant: Invariant,
+    /// What is wrong, without the names of this history.
+    pub what: String,
+    detail: String,
+    pub step: usize,
+}
+
+impl Violation {
+    pub(crate) fn new(invariant: Invariant, what: &str, detail: &str) -> Self {
+        Self { invariant, what: what.to_owned(), detail: detail.to_owned(), step: usize::MAX - 1 }
+    }
+
+    pub(crate) fn at(self, step: usize) -> Self {
+        Self { step, ..self }
+    }
+
+    /// Returns what failures of the same kind have in common.
+    pub fn kind(&self) -> (Invariant, &str) {
+        (self.invariant, &self.what)
+    }
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}: {}: {}", self.invariant, self.what, self.detail)
+    }
+}
+
+type Checked = Result<(), Violation>;
+
+/// Fails unless something is true.
+fn ensure(is_true: bool, (invariant, what): (Invariant, &str), detail: impl FnOnce() -> String) -> Checked {
+    if is_true { Ok(()) } else { Err(Violation::new(invariant, what, &detail())) }
+}
+
+/// What the checker knows of a stack.
+#[derive(Clone, Debug, Default)]
+struct Known {
+    /// The versions that may have left traces since the last deploy that came to its end. Without any, the stack is settled.
+    attempts: Vec<usize>,
+    /// The values of the parameter in these attempts.
+    words: BTreeSet<String>,
+    /// The names that it may be built on, each with the values that it may have got.
+    imports: BTreeMap<String, BTreeSet<String>>,
+    /// The physical ids of the resources from which these values come.
+    holds: BTreeSet<String>,
+    /// The physical ids of the resources from which each of its exports comes.
+    origins: BTreeMap<String, BTreeSet<String>>,
+    /// Whether the cdkd command line tool has deployed it last, so that nobody has its template.
+    is_of_tool: bool,
+    /// Whether its proxy stack is to have its exports, unless a failed deploy may have changed that.
+    proxy_exports: Option<bool>,
+    /// The physical ids of the resources that it has forgotten, by their paths.
+    forgotten: BTreeMap<String, String>,
+}
+
+#[derive(Default)]
+pub struct Checker {
+    /// The account after the last run.
+    pub view: View,
+    /// All stacks that were ever synthesized, by the number in their output.
+    versions: Vec<Stack>,
+    known: BTreeMap<StackName, Known>,
+    /// The stacks that may change each resource, by its serial. It has several while it moves.
+    owners: BTreeMap<u64, BTreeSet<StackName>>,
+    /// The serials of the resources that may stay in AWS without an owner.
+    may_stay: BTreeSet<u64>,
+}
+
+/// One run, or two that overlap, with the account before and after.
+struct Scene<'a> {
+    checker: &'a Checker,
+    runs: &'a [Run],
+    before: &'a View,
+    after: &'a View,
+    changes: &'a [Change],
+    /// Whether a fault has happened.
+    has_faults: bool,
+}
+
+const COMPLETE: [&str; 2] = ["deployed", "unchanged"];
+
+impl Checker {
+    pub fn version_of(&mut self, stack: &Stack) -> usize {
+        self.versions.iter().position(|known| known == stack).unwrap_or_else(|| {
+            self.versions.push(stack.clone());
+            self.versions.len() - 1
+        })
+    }
+
+    pub fn published(&self, stack: StackName) -> Option<&Stack> {
+        self.versions.get(self.view.stack(stack).version?)
+    }
+
+    fn known(&self, stack: StackName) -> &Known {
+        static ABSENT: std::sync::LazyLock<Known> = std::sync::LazyLock::new(Known::default);
+        self.known.get(&stack).unwrap_or(&ABSENT)
+    }
+
+    fn is_settled(&self, stack: StackName) -> bool {
+        self.known(stack).attempts.is_empty()
+    }
+
+    /// Whether a stack has just what its template says.
+    pub fn is_plain(&self, stack: StackName) -> bool {
+        let seen = self.view.stack(stack);
+        self.is_settled(stack)
+            && !seen.has_journal
+            && seen.retired.is_empty()
+            && self.known(stack).forgotten.is_empty()
+    }
+
+    /// Returns the version that a stack has published, and those that may have left traces.
+    fn traces(&self, stack: StackName) -> impl Iterator<Item = &Stack> {
+        self.published(stack)
+            .into_iter()
+            .chain(self.known(stack).attempts.iter().map(|it| &self.versions[*it]))
+    }
+
+    fn owns(&self, stack: StackName, serial: u64) -> bool {
+        self.owners.get(&serial).is_some_and(|owners| owners.contains(&stack))
+    }
+
+    pub fn owned_by(&self, stack: StackName) -> impl Iterator<Item = String> {
+        self.view
+            .resources
+            .iter()
+            .filter(move |(_, it)| self.owns(stack, it.serial))
+            .map(|(id, _)| id.clone())
+    }
+
+    pub fn is_of_nobody(&self, id: &str) -> bool {
+        self.view
+            .resources
+            .get(id)
+            .is_some_and(|it| self.owners.get(&it.serial).is_some_and(BTreeSet::is_empty))
+    }
+
+    /// Whether a stack can be deployed again without its app.
+    fn can_follow(&self, stack: StackName) -> bool {
+        let seen = self.view.stack(stack);
+        seen.has_record && seen.version.is_some() && !self.known(stack).is_of_tool
+    }
+
+    /// Returns the stacks that a run may change: those that it names, and those that may follow.
+    fn members(&self, run: &Run) -> BTreeSet<StackName> {
+        let mut members: BTreeSet<_> = run.intent.stacks.union(&run.intent.former).copied().collect();
+        for stack in STACKS.into_iter().filter(|it| run.intent.follows() && self.can_follow(*it)) {
+            let has = |member: &StackName, name: &String| {
+                self.view.stack(*member).exports.contains_key(name)
+                    || self.traces(*member).any(|it| it.exports.contains_key(name))
+            };
+            if self.known(stack).imports.keys().any(|name| members.iter().any(|member| has(member, name))) {
+                members.insert(stack);
+            }
+        }
+        members
+    }
+
+    /// Checks the runs of a step. Returns the reason for which the first has failed, if nothing has disturbed it.
+    pub fn check(&mut self, account: &Account, runs: &[Run]) -> Result<Option<Reason>, Violation> {
+        let (after, changes) = (View::of(account), std::mem::take(&mut account.cloud.borrow_mut().changes));
+        let has_faults = !account.faults.borrow().happened.is_empty();
+        self.note_owners(account, runs, (&after, &changes));
+        let scene =
+            Scene { checker: self, runs, before: &self.view, after: &after, changes: &changes, has_faults };
+        scene.check_secrets(account)?;
+        scene.check_held(account)?;
+        scene.check_changes()?;
+        scene.check_templates()?;
+        let reason = scene.check_refusals()?;
+        let known = STACKS.map(|stack| (stack, scene.known_after(stack)));
+        self.known = known.into();
+        self.view = after;
+        self.narrow_owners();
+        Ok(reason)
+    }
+
+    /// Notes who has created what, and what the runs were allowed to take or to leave.
+    fn note_owners(&mut self, account: &Account, runs: &[Run], (after, changes): (&View, &[Change])) {
+        for change in changes.iter().filter(|change| change.operation == Operation::Create) {
+            if let Ok(serial) = change.result {
+                self.owners.insert(serial, change.actor.stack.chars().take(1).collect());
+            }
+        }
+        self.may_stay.extend(&account.cloud.borrow().retained);
+        for run in runs.iter().filter(|run| run.intent.changes_resources()) {
+            let (members, intent) = (self.members(run), &run.intent);
+            let warnings = format!("{} {}", run.result["warnings"], run.result["error"]);
+            for (id, resource) in self.view.resources.iter().chain(&after.resources) {
+                let owners = self.owners.entry(resource.serial).or_default();
+                if intent.moves && !owners.is_disjoint(&members) {
+                    owners.extend(&intent.stacks);
+                }
+                owners.extend(intent.adopted.get(id));
+                let is_named = warnings.split('`').any(|quoted| quoted == id)
+                    && !STACKS.iter().any(|it| after.stack(*it).lists(id));
+                if intent.kept.contains(id) || is_named {
+                    self.may_stay.insert(resource.serial);
+                }
+            }
+        }
+    }
+
+    /// Takes resources from the stacks that have let go of them, unless that would hide a leak.
+    fn narrow_owners(&mut self) {
+        for (id, resource) in &self.view.resources {
+            let owners = self.owners.entry(resource.serial).or_default();
+            let has_it = |owner: &StackName| {
+                let seen = STACKS.contains(owner).then(|| self.view.stack(*owner));
+                seen.is_none_or(|it| it.has_journal || it.lists(id) || it.ids.values().any(|it| it == id))
+            };
+            let left: BTreeSet<_> = owners.iter().copied().filter(has_it).collect();
+            if !left.is_empty() || self.may_stay.contains(&resource.serial) {
+                *owners = left;
+            }
+        }
+    }
+
+    /// Removes the stacks that CloudFormation manages, whoever imports from them.
+    pub fn remove_stacks_of_cloudformation(&mut self, account: &Account) {
+        let mut stacks = account.cloudformation.borrow_mut();
+        stacks.remove(IMPORTER, IMPORTER);
+        let gone: Vec<_> =
+            STACKS.into_iter().filter(|it| self.view.stack(*it).is_in_cloudformation).collect();
+        for stack in &gone {
+            stacks.remove(&stack.to_string(), &stack.to_string());
+            self.may_stay
+                .extend(self.owners.iter().filter(|(_, owners)| owners.contains(stack)).map(|it| it.0));
+            self.known.remove(stack);
+        }
+        let exports: Vec<String> = stacks.exports().map(|(name, ..)| name.to_owned()).collect();
+        stacks.by_name.values_mut().for_each(|stack| stack.imports.retain(|name, _| exports.contains(name)));
+        drop(stacks);
+        account.cloud.borrow_mut().changes.clear();
+        self.view = View::of(account);
+    }
+
+    pub fn check_nothing_is_left(&self, account: &Account) -> Checked {
+        let left = self.view.resources.iter().find(|(_, resource)| !self.may_stay.contains(&resource.serial));
+        ensure(left.is_none(), (Invariant::NoDeadEnd, "a resource is left at the end"), || {
+            format!("{left:?}")
+        })?;
+        let left = self.view.cloudformation.by_name.keys().next();
+        ensure(left.is_none(), (Invariant::NoDeadEnd, "a proxy stack is left at the end"), || {
+            format!("{left:?}")
+        })?;
+        let s3 = account.s3.borrow();
+        // What a drift check has observed is a cache that outlives its stack (docs/storage.md).
+        let is_of_stack = |key: &&str| {
+            !key.starts_with("cdkd-drift/")
+                && STACKS
+                    .iter()
+                    .any(|it| key.contains(&format!("/{it}/")) || key.contains(&format!("/{it}~")))
+        };
+        let left: Vec<_> = s3.list((STATE_BUCKET, "")).map(|(key, _)| key).filter(is_of_stack).collect();
+        ensure(left.is_empty(), (Invariant::NoDeadEnd, "a document of a stack is left at the end"), || {
+            format!("{left:?}")
+        })
+    }
+}
+
+impl<'a> Scene<'a> {
+    /// Whether nothing has disturbed the only run.
+    const fn is_calm(&self) -> bool {
+        self.runs.len() == 1 && !self.has_faults
+    }
+
+    /// Returns the runs that may have changed a stack.
+    fn runs_of(&self, stack: StackName) -> Vec<&'a Run> {
+        let changes =
+            |run: &&Run| !matches!(run.intent.command, Command::Plan | Command::Scrub | Command::Upkeep);
+        // Beside another run, a stack may have become a follower meanwhile.
+        let has = |run: &&Run| {
+            self.checker.members(run).contains(&stack)
+                || run.outcomes.contains_key(&stack)
+                || self.runs.len() > 1 && run.intent.follows()
+        };
+        self.runs.iter().filter(changes).filter(has).collect()
+    }
+
+    fn published(&self, stack: StackName) -> Option<&'a Stack> {
+        self.checker.versions.get(self.after.stack(stack).version?)
+    }
+
+    /// Returns the physical id of a resource of a stack.
+    fn id_of(&self, stack: StackName, path: &str) -> Option<String> {
+        let forgotten = || {
+            let is_kept = |id: &&String| self.runs.iter().any(|run| run.intent.kept.contains(*id));
+            self.before.stack(stack).ids.get(path).filter(is_kept).or(self
+                .checker
+                .known(stack)
+                .forgotten
+                .get(path))
+        };
+        self.after.stack(stack).ids.get(path).or_else(forgotten).cloned()
+    }
+
+    /// Returns the physical ids of the resources from which a value of a stack comes after the runs.
+    fn origins(&self, (name, stack): (StackName, &Stack), source: &Source) -> BTreeSet<String> {
+        if let Source::Import(export) = source {
+            return self.origins_of_export(export);
+        }
+        let Some(slot) = source.slot() else { return BTreeSet::new() };
+        let resource = &stack.resources[&slot];
+        let passed_on =
+            matches!(source, Source::ValueOf(_)).then(|| self.origins((name, stack), &resource.value));
+        passed_on.into_iter().flatten().chain(self.id_of(name, &resource.path(slot))).collect()
+    }
+
+    fn origins_of_export(&self, export: &str) -> BTreeSet<String> {
+        let Some((exporter, value)) = self.after.export(export) else { return BTreeSet::new() };
+        let earlier = self.checker.known(exporter).origins.get(export);
+        let earlier =
+            earlier.filter(|_| self.before.stack(exporter).exports.get(export).is_some_and(|it| it == value));
+        let stack = self.published(exporter).filter(|_| !self.runs_of(exporter).is_empty());
+        let now =
+            stack.and_then(|stack| Some(self.origins((exporter, stack), &stack.exports.get(export)?.value)));
+        // A deploy that has not come to its end may still publish what an earlier one has made.
+        let is_complete = self.is_complete(exporter) && now.is_some();
+        let earlier = earlier.filter(|_| !is_complete).cloned();
+        now.into_iter().chain(earlier).flatten().chain(named_by(value)).collect()
+    }
+
+    /// Whether the only run of a stack has brought it to the end of a deploy.
+    fn is_complete(&self, stack: StackName) -> bool {
+        let &[run] = self.runs_of(stack).as_slice() else { return false };
+        match run.intent.command {
+            Command::Other => true,
+            Command::Adopt => run.has_succeeded() && self.before.stack(stack).is_in_cloudformation,
+            // A follower that holds no old value is left as it is.
+            _ if !run.intent.stacks.contains(&stack) => run.outcome(stack) == "deployed",
+            _ => COMPLETE.contains(&run.outcome(stack)),
+        }
+    }
+
+    /// Whether a run may have left traces in a stack.
+    fn has_touched(&self, run: &Run, stack: StackName) -> bool {
+        let has_calls = self.changes.iter().any(|change| change.actor.stack.starts_with(stack));
+        match run.outcome(stack) {
+            _ if !run.intent.changes_resources() => false,
+            _ if self.has_faults
+                || run.intent.moves && self.before.stack(stack).ids != self.after.stack(stack).ids =>
+            {
+                true
+            }
+            "rolledBack" => {
+                self.before.stack(stack).ids != self.after.stack(stack).ids || self.runs.len() > 1
+            }
+            "failed" => has_calls || run.intent.command == Command::Destroy,
+            outcome => !["", "notStarted", "unchanged"].contains(&outcome),
+        }
+    }
+
+    fn known_after(&self, name: StackName) -> Known {
+        let (seen, runs) = (self.after.stack(name), self.runs_of(name));
+        let mut known = self.checker.known(name).clone();
+        if !seen.exists() {
+            return Known::default();
+        }
+        let mut deployed: Vec<usize> = Vec::new();
+        if self.is_complete(name) {
+            (known.attempts, known.words) = Default::default();
+            // What stays for a retired export may be built on any earlier import.
+            if seen.retired.is_empty() {
+                (known.imports, known.holds) = Default::default();
+            }
+            deployed.extend(seen.version);
+        }
+        for run in runs.iter().filter(|run| !self.is_complete(name) && self.has_touched(run, name)) {
+            let versions = [self.before.stack(name).version, run.intent.versions.get(&name).copied()];
+            deployed.extend(versions.into_iter().flatten());
+            known.words.extend(run.intent.parameter.clone());
+            known.attempts.extend(&deployed);
+        }
+        for import in deployed.iter().flat_map(|version| self.checker.versions[*version].imports()) {
+            let views = if self.is_complete(name) && self.runs.len() == 1 {
+                vec![self.after]
+            } else {
+                vec![self.before, self.after]
+            };
+            let values = views.iter().filter_map(|view| Some(view.export(import)?.1.to_owned()));
+            known.imports.entry(import.to_owned()).or_default().extend(values);
+            known.holds.extend(self.origins_of_export(import));
+            let earlier =
+                self.before.export(import).and_then(|(from, _)| self.checker.known(from).origins.get(import));
+            known.holds.extend(earlier.filter(|_| views.len() > 1).into_iter().flatten().cloned());
+        }
+        known.origins =
+            seen.exports.keys().map(|export| (export.clone(), self.origins_of_export(export))).collect();
+        known.proxy_exports = self.proxy_exports(name);
+        for run in &runs {
+            let is_published = run.intent.versions.get(&name).is_some_and(|it| seen.version == Some(*it));
+            match run.intent.command {
+                Command::Other => known.is_of_tool = seen.has_record,
+                Command::Deploy if is_published && self.is_complete(name) => {
+                    (known.is_of_tool, known.forgotten) = Default::default();
+                }
+                Command::Deploy if is_published && seen.version != self.before.stack(name).version => {
+                    known.is_of_tool = false;
+                }
+                Command::Redeploy => {
+                    let kept =
+                        self.before.stack(name).ids.iter().filter(|(_, id)| run.intent.kept.contains(*id));
+                    known.forgotten.extend(
+                        kept.filter(|_| self.has_touched(run, name))
+                            .map(|(path, id)| (path.clone(), id.clone())),
+                    );
+                }
+                _ => {}
+            }
+        }
+        known
+    }
+}

@@ -1,0 +1,395 @@
+//! Confirms the reason of each failure that no fault and no other run explains.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cdkd_core::input::options::{Approval, OnDataLoss, OnExportChange, OnExportRemoval};
+
+use super::{Invariant, Scene, Violation};
+use crate::app::{Kind, STACKS, Slot, Source, Stack, StackName};
+use crate::aws::cloud::{QUEUE, Refusal, named_by, text};
+use crate::aws::{CDK_BUCKET, LEAKED, SECRET, reference_to};
+use crate::run::{Command, Run};
+use crate::synthesis::{DEFAULT_WORD, NOTHING, asset_of};
+
+/// Why a run has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reason {
+    /// The app, the input or another stack rules it out.
+    Lasting,
+    /// An earlier run has left something unfinished.
+    Unfinished,
+}
+
+/// The value of a reference to a resource that does not exist yet.
+const NEW: &str = "(new)";
+
+impl Scene<'_> {
+    pub(super) fn refuses_loss(run: &Run) -> bool {
+        run.intent.options.on_data_loss == OnDataLoss::Refuse || run.intent.may_lose.is_some()
+    }
+
+    pub(super) fn check_refusals(&self) -> Result<Option<Reason>, Violation> {
+        for failure in self.runs.iter().filter_map(|run| run.failure.as_ref()) {
+            if failure.code.starts_with("States.")
+                || ["InternalError", "RunDocumentChanged"].contains(&failure.code.as_str())
+            {
+                return Err(Violation::new(Invariant::NoInternalError, &failure.code, &failure.message));
+            }
+        }
+        let Some((run, failure)) =
+            self.runs.first().and_then(|run| Some((run, run.failure.as_ref()?))).filter(|_| self.is_calm())
+        else {
+            return Ok(None);
+        };
+        let what = format!("{:?} fails with {}", run.intent.command, failure.code);
+        let reason = Forecast::new(self, run).reason(&failure.code);
+        reason.map(Some).ok_or_else(|| Violation::new(Invariant::NoNeedlessRefusal, &what, &failure.message))
+    }
+}
+
+/// What a run would have done, as far as the checker can tell from the apps and the cloud.
+struct Forecast<'a> {
+    scene: &'a Scene<'a>,
+    run: &'a Run,
+    /// What each stack of the run is to become. One that is to go has nothing.
+    planned: BTreeMap<StackName, Stack>,
+}
+
+impl<'a> Forecast<'a> {
+    fn new(scene: &'a Scene<'a>, run: &'a Run) -> Self {
+        let (checker, intent) = (scene.checker, &run.intent);
+        let planned = checker.members(run).into_iter().map(|name| {
+            let goes = intent.command == Command::Destroy || intent.former.contains(&name);
+            let stack = intent
+                .versions
+                .get(&name)
+                .map(|it| &checker.versions[*it])
+                .or(checker.published(name).filter(|_| !goes));
+            (name, stack.cloned().unwrap_or_default())
+        });
+        Self { scene, run, planned: planned.collect() }
+    }
+
+    fn reason(&self, code: &str) -> Option<Reason> {
+        let (checker, intent) = (self.scene.checker, &self.run.intent);
+        let seen = |name: &StackName| self.scene.before.stack(*name);
+        let any = |has: &dyn Fn(&StackName) -> bool| self.planned.keys().any(has);
+        let is_unsettled = any(&|it| !checker.is_settled(*it) || seen(it).has_journal);
+        let is_moving = self.scene.before.resources.values().any(|it| {
+            let listed = STACKS
+                .iter()
+                .filter(|stack| checker.owns(**stack, it.serial) && !checker.is_settled(**stack));
+            listed.count() > 1 && any(&|name| checker.owns(*name, it.serial))
+        });
+        let refused = |why: Refusal| self.scene.changes.iter().any(|change| change.result == Err(why));
+        let is_lasting = match code {
+            "StackHasActiveImportsError" => self.is_blocked(),
+            "ExportNotFound" => self.lacks_import(),
+            "ExportNameTakenError" => self.has_taken_name(),
+            "ProvisioningFailed" | "AccessDenied" => {
+                [Refusal::AccessDenied, Refusal::InvalidRequest, Refusal::AlreadyExists]
+                    .into_iter()
+                    .any(refused)
+                    || self.wants_taken_queue()
+            }
+            "TerminationProtected" => any(&|it| checker.traces(*it).any(|stack| stack.is_protected)),
+            "DeployedByCloudFormation" => any(&|it| seen(it).is_in_cloudformation),
+            "UnsupportedStateVersion" => any(&|it| seen(it).is_of_newer_tool),
+            "StackNotFound" => intent.command == Command::Redeploy && any(&|it| !checker.can_follow(*it)),
+            "PlanOutdated" => intent.is_outdated == Some(true),
+            "DataLossRefused" => {
+                Scene::refuses_loss(self.run)
+                    && self.going().any(|id| self.scene.before.resources[&id].type_name == QUEUE)
+            }
+            "ApprovalRequired" => {
+                intent.options.require_approval != Approval::Never
+                    && (self.going().next().is_some() || self.drops_nested())
+            }
+            // Whether a listed or an equal resource can move is tested in the core. Here it only has to be one that would go.
+            "CannotMove" => intent.moves && self.going().next().is_some() && !is_moving,
+            "CannotAdopt" => self.cannot_be_adopted(),
+            "CannotRelease" => self.cannot_be_released(),
+            _ => false,
+        };
+        let is_unfinished = match code {
+            "CannotMove" => is_moving || intent.moves && is_unsettled,
+            "CannotRelease" => is_unsettled,
+            // A follower, or a stack that forgets, would lose what a failed deploy has left.
+            "InvalidInput" | "DataLossRefused" | "StateConflict" => {
+                self.planned.keys().any(|it| !intent.versions.contains_key(it) && !checker.is_plain(*it))
+            }
+            "ProducerBeingDestroyedError" => {
+                self.imports().any(|(_, name)| STACKS.iter().any(|it| seen(it).withdrawn.contains(name)))
+            }
+            _ => false,
+        };
+        // A stack outside of the run that is unfinished is mended by its own deploy.
+        let is_of_others = code == "ProducerBeingDestroyedError" || code == "InvalidInput";
+        match (is_lasting, is_unfinished) {
+            (false, false) => None,
+            (false, true) if !is_of_others => Some(Reason::Unfinished),
+            _ => Some(Reason::Lasting),
+        }
+    }
+
+    fn imports(&self) -> impl Iterator<Item = (StackName, &str)> {
+        self.planned
+            .iter()
+            .flat_map(|(name, stack)| stack.imports().into_iter().map(|import| (*name, import)))
+    }
+
+    fn exporter(&self, export: &str) -> Option<StackName> {
+        self.planned.iter().find(|(_, stack)| stack.exports.contains_key(export)).map(|(name, _)| *name)
+    }
+
+    /// Returns the value that a source will have.
+    fn value(&self, name: StackName, source: &Source) -> String {
+        let (stack, intent) = (&self.planned[&name], &self.run.intent);
+        match source {
+            Source::Nothing => NOTHING.to_owned(),
+            Source::Word(number) => format!("w{number}"),
+            Source::Secret => reference_to(SECRET),
+            Source::Leaked => reference_to(LEAKED),
+            Source::Parameter => match &intent.parameter {
+                Some(word) if intent.versions.contains_key(&name) => word.clone(),
+                None if intent.versions.contains_key(&name) && !intent.options.previous_parameters => {
+                    DEFAULT_WORD.to_owned()
+                }
+                _ => self.scene.before.stack(name).parameter.clone(),
+            },
+            Source::ValueOf(slot) => self.value(name, &stack.resources[slot].value),
+            Source::Ref(slot) => self.staying(name, *slot).cloned().unwrap_or_else(|| NEW.to_owned()),
+            Source::Arn(slot) => {
+                let arn =
+                    self.staying(name, *slot).map(|id| self.scene.before.resources[id].attribute(id, "Arn"));
+                arn.as_ref().and_then(|arn| arn.as_str()).unwrap_or(NEW).to_owned()
+            }
+            Source::Import(export) => match self.exporter(export) {
+                Some(exporter) => self.value(exporter, &self.planned[&exporter].exports[export].value),
+                None => self.scene.before.export(export).map_or(NEW, |(_, value)| value).to_owned(),
+            },
+        }
+    }
+
+    /// Returns the physical id of a resource, unless it is new or replaced.
+    fn staying(&self, name: StackName, slot: Slot) -> Option<&'a String> {
+        let (resource, intent) = (&self.planned[&name].resources[&slot], &self.run.intent);
+        let id = self.scene.before.stack(name).ids.get(&resource.path(slot))?;
+        let live = &self.scene.before.resources.get(id)?.properties;
+        let stays = match (resource.kind, &resource.name) {
+            (Kind::Param, _) => true,
+            (Kind::Layer, _) => {
+                let is_with_cdk = text(&live["Content"], "S3Bucket") == CDK_BUCKET;
+                let has_place = is_with_cdk == (intent.options.use_cdk_bootstrap_assets == Some(true));
+                text(&live["Content"], "S3Key") == asset_of(resource) && has_place
+            }
+            (Kind::Queue, Source::Nothing) => !text(live, "QueueName").starts_with("fixed-"),
+            (Kind::Queue, word) => live["QueueName"] == resource.queue_name(&self.value(name, word)),
+        };
+        Some(id).filter(|_| stays && intent.recreate != Some((name, slot)) && !intent.kept.contains(id))
+    }
+
+    /// Returns the physical ids of the resources that leave the stacks of the run, or are replaced.
+    fn going(&self) -> impl Iterator<Item = String> {
+        self.planned.iter().flat_map(|(name, stack)| {
+            let staying: Vec<_> =
+                stack.resources.keys().filter_map(|slot| self.staying(*name, *slot)).collect();
+            self.scene.checker.owned_by(*name).filter(move |id| !staying.contains(&id))
+        })
+    }
+
+    fn drops_nested(&self) -> bool {
+        self.planned.iter().any(|(name, stack)| {
+            !stack.has_nested() && self.scene.checker.traces(*name).any(Stack::has_nested)
+        })
+    }
+
+    /// Returns the exports that the stacks of the run take away, and those whose values change.
+    fn touched_exports(&self) -> (BTreeSet<&'a str>, BTreeSet<&'a str>) {
+        let (mut removed, mut changed) = (BTreeSet::new(), BTreeSet::new());
+        for (name, stack) in &self.planned {
+            for (export, value) in &self.scene.before.stack(*name).exports {
+                let earlier = || self.scene.checker.traces(*name).filter_map(|it| it.exports.get(export));
+                match stack.exports.get(export) {
+                    // An export that enters or leaves the nested stack changes stacks.
+                    Some(now) if earlier().all(|it| it.is_nested == now.is_nested) => {
+                        changed.extend((self.value(*name, &now.value) != *value).then_some(export.as_str()));
+                    }
+                    _ => drop(removed.insert(export.as_str())),
+                }
+            }
+        }
+        (removed, changed)
+    }
+
+    /// Whether a stack keeps the run from changing or taking away something that it uses.
+    fn is_blocked(&self) -> bool {
+        let (before, checker, intent) = (self.scene.before, self.scene.checker, &self.run.intent);
+        if intent.command == Command::Release {
+            let is_of_run = |export: &String| {
+                before.export(export).is_some_and(|(from, _)| intent.stacks.contains(&from))
+            };
+            return STACKS
+                .iter()
+                .any(|it| !intent.stacks.contains(it) && checker.known(*it).imports.keys().any(is_of_run));
+        }
+        let (removed, changed) = self.touched_exports();
+        let stays_for_importers = |export: &&str| {
+            let is_retired = STACKS.iter().any(|it| before.stack(*it).retired.contains(*export));
+            // A stack that goes cannot keep anything, and neither can one whose export another takes.
+            let can_stay =
+                before.export(export).is_some_and(|(from, _)| !self.planned[&from].resources.is_empty())
+                    && self.exporter(export).is_none();
+            (is_retired || intent.options.on_export_removal == OnExportRemoval::Retire) && can_stay
+        };
+        let (retired, removed): (BTreeSet<&str>, BTreeSet<&str>) =
+            removed.into_iter().partition(stays_for_importers);
+        // A resource that a retired export names stays, unless it is replaced or moves.
+        let is_spared = |id: &String| {
+            let has_slot = |(name, stack): (&StackName, &Stack)| {
+                stack
+                    .resources
+                    .iter()
+                    .any(|(slot, it)| before.stack(*name).ids.get(&it.path(*slot)) == Some(id))
+            };
+            let is_named = |export: &&str| {
+                STACKS
+                    .iter()
+                    .any(|it| checker.known(*it).origins.get(*export).is_some_and(|ids| ids.contains(id)))
+            };
+            retired.iter().any(is_named) && !self.planned.iter().any(has_slot) && !intent.moves
+        };
+        let going: BTreeSet<String> = self.going().filter(|id| !is_spared(id)).collect();
+        let in_cloudformation = before.cloudformation.by_name.iter().any(|(name, stack)| {
+            let is_outside =
+                name.parse().ok().is_none_or(|name: StackName| !self.planned.contains_key(&name));
+            let loses = |(export, value): (&String, &String)| {
+                let Some((from, _)) =
+                    before.export(export).filter(|(from, _)| self.planned.contains_key(from))
+                else {
+                    return false;
+                };
+                let origins = checker.known(from).origins.get(export).into_iter().flatten().cloned();
+                removed.contains(export.as_str())
+                    || changed.contains(export.as_str())
+                    || self.planned[&from].proxy_exports == Some(false)
+                    || origins.chain(named_by(value)).any(|id| going.contains(&id))
+            };
+            (is_outside || intent.command != Command::Destroy) && stack.imports.iter().any(loses)
+        });
+        let blocks = |name: &StackName| {
+            let (known, seen) = (checker.known(*name), before.stack(*name));
+            let planned = self.planned.get(name);
+            if planned.is_some_and(|it| {
+                it.imports().iter().any(|it| removed.contains(it) && self.exporter(it).is_none())
+            }) {
+                return true;
+            }
+            // What a stack of the run keeps for a retired export may be built on its earlier imports.
+            let keeps = planned.is_some_and(|it| !it.resources.is_empty())
+                && seen.exports.keys().any(|it| retired.contains(it.as_str()));
+            let refuses = intent.options.on_export_change == OnExportChange::Refuse;
+            let own = checker.owned_by(*name).filter_map(|id| named_by(before.resources[&id].value()));
+            let is_foreign =
+                |id: &String| going.contains(id) && !checker.owns(*name, before.resources[id].serial);
+            (planned.is_none() || keeps)
+                && (known
+                    .imports
+                    .keys()
+                    .any(|it| removed.contains(it.as_str()) || refuses && changed.contains(it.as_str()))
+                    || known.holds.iter().cloned().chain(own).any(|id| is_foreign(&id)))
+        };
+        // Stacks of the run that go on importing a retired export hold its resources too.
+        let holds_retired = self.imports().any(|(_, import)| {
+            let origins = STACKS.iter().filter_map(|it| checker.known(*it).origins.get(import)).flatten();
+            self.exporter(import).is_none() && origins.into_iter().any(|id| going.contains(id))
+        });
+        in_cloudformation || holds_retired || STACKS.iter().any(blocks)
+    }
+
+    fn lacks_import(&self) -> bool {
+        let (before, intent) = (self.scene.before, &self.run.intent);
+        self.imports().any(|(name, import)| {
+            let Some((from, _)) = before.export(import).filter(|_| self.exporter(import).is_none()) else {
+                return self.exporter(import).is_none();
+            };
+            let (seen, has_it) = (
+                before.stack(from),
+                self.scene.checker.published(name).is_some_and(|it| it.imports().contains(import)),
+            );
+            let is_retired = seen.retired.contains(import);
+            let stays = (is_retired || intent.options.on_export_removal == OnExportRemoval::Retire) && has_it;
+            match self.planned.get(&from) {
+                Some(stack) => !stays || stack.resources.is_empty(),
+                None => {
+                    is_retired && !has_it
+                        || seen.withdrawn.contains(import)
+                        || !seen.has_record && !intent.options.cfn_fallback
+                }
+            }
+        })
+    }
+
+    fn has_taken_name(&self) -> bool {
+        let (before, checker) = (self.scene.before, self.scene.checker);
+        self.planned.iter().flat_map(|(name, stack)| stack.exports.keys().map(move |it| (name, it))).any(
+            |(name, export)| {
+                STACKS.iter().filter(|other| *other != name).any(|other| {
+                    let has_it = before.stack(*other).exports.contains_key(export)
+                        || checker.traces(*other).any(|it| it.exports.contains_key(export));
+                    has_it
+                        && self.planned.get(other).is_none_or(|it| {
+                            it.exports.contains_key(export) || before.stack(*other).retired.contains(export)
+                        })
+                })
+            },
+        )
+    }
+
+    /// Whether a new queue is to get a name that another one has.
+    fn wants_taken_queue(&self) -> bool {
+        let mut names = BTreeSet::new();
+        let queues = self
+            .planned
+            .iter()
+            .flat_map(|(name, stack)| stack.resources.iter().map(move |(slot, it)| (*name, *slot, it)));
+        queues.filter(|(.., it)| it.name != Source::Nothing).any(|(name, slot, queue)| {
+            let wanted = queue.queue_name(&self.value(name, &queue.name));
+            let exists = self.scene.before.resources.values().any(|it| it.properties["QueueName"] == wanted);
+            self.staying(name, slot).is_none() && exists || !names.insert(wanted)
+        })
+    }
+
+    fn cannot_be_adopted(&self) -> bool {
+        let (before, stacks) = (self.scene.before, &self.run.intent.stacks);
+        let are_mixed = stacks.iter().any(|it| before.stack(*it).is_of_newer_tool)
+            && stacks.iter().any(|it| before.stack(*it).is_in_cloudformation);
+        // Exports of nested stacks, and secrets, cannot stay in a proxy stack.
+        let is_needed = |(name, export): (&String, &crate::app::Export)| {
+            let is_outside = |importer: &&str| !stacks.iter().any(|it| importer.starts_with(*it));
+            (export.is_nested || !name.starts_with(['W', 'X']))
+                && before.cloudformation.importers(name).iter().any(is_outside)
+        };
+        are_mixed || self.planned.values().flat_map(|stack| &stack.exports).any(is_needed)
+    }
+
+    fn cannot_be_released(&self) -> bool {
+        let (before, checker, stacks) = (self.scene.before, self.scene.checker, &self.run.intent.stacks);
+        self.planned.iter().any(|(name, stack)| {
+            let stays = |import: &String| {
+                before
+                    .export(import)
+                    .is_some_and(|(from, _)| !stacks.contains(&from) && before.stack(from).has_record)
+            };
+            let proxies_nested = stack
+                .exports
+                .iter()
+                .any(|(export, it)| it.is_nested && before.proxied(*name).contains_key(export.as_str()));
+            let is_retired = !before.stack(*name).retired.is_empty();
+            !checker.can_follow(*name)
+                || checker.known(*name).imports.keys().any(stays)
+                || proxies_nested
+                || is_retired
+        })
+    }
+}

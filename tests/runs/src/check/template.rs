@@ -1,0 +1,301 @@
+//! Checks that each stack has published the version that it should, and that the cloud has what that version says.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cdkd_core::input::options::OnExportChange;
+use serde_json::json;
+
+use super::{COMPLETE, Checked, Invariant, Scene, ensure};
+use crate::app::{Kind, Resource, STACKS, Slot, Source, Stack, StackName};
+use crate::aws::cloud::text;
+use crate::aws::{LEAKED, SECRET, revealed};
+use crate::run::{Command, Run};
+use crate::synthesis::{DEFAULT_WORD, NOTHING, TAG, asset_of};
+
+fn success(what: &str) -> (Invariant, &str) {
+    (Invariant::SuccessMeansTheTemplate, what)
+}
+
+impl Scene<'_> {
+    pub(super) fn check_templates(&self) -> Checked {
+        for name in STACKS {
+            self.check_version(name)?;
+            let (&[run], Some(stack)) = (self.runs_of(name).as_slice(), self.published(name)) else {
+                continue;
+            };
+            let is_released = run.intent.command == Command::Release && run.has_succeeded();
+            if self.is_complete(name) || run.outcome(name) == "deletesPending" {
+                self.check_resources(run, (name, stack))?;
+                self.check_exports(run, (name, stack))?;
+            } else if is_released {
+                let (before, after) = (&self.before.stack(name).ids, &self.after.stack(name).ids);
+                let is_whole = before.iter().all(|(path, id)| after.get(path) == Some(id));
+                let is_whole = is_whole || !self.checker.is_plain(name);
+                ensure(is_whole, success("CloudFormation does not get all resources"), || {
+                    format!("{name}: {before:?} and {after:?}")
+                })?;
+            }
+        }
+        self.runs
+            .iter()
+            .filter(|run| self.runs.len() == 1 && run.intent.changes_resources())
+            .try_for_each(|it| self.check_consumers(it))
+    }
+
+    /// Only the deploy of an app gives a stack another version.
+    fn check_version(&self, name: StackName) -> Checked {
+        let (before, after, runs) = (self.before.stack(name), self.after.stack(name), self.runs_of(name));
+        let detail = || {
+            format!(
+                "{name} had {:?}/{}, and has {:?}/{}",
+                before.version, before.parameter, after.version, after.parameter
+            )
+        };
+        let is_result_of = |run: &&Run| {
+            let given = &run.intent.parameter;
+            let is_remembered = after.parameter == before.parameter
+                || self.checker.known(name).words.contains(&after.parameter)
+                // A new stack takes over the parameters of one that is renamed.
+                || !run.intent.former.is_empty()
+                || runs.len() > 1;
+            let has_word = match given {
+                Some(word) => after.parameter == *word,
+                None if run.intent.options.previous_parameters => is_remembered,
+                None => after.parameter == DEFAULT_WORD,
+            };
+            let removes = run.intent.command == Command::Destroy || run.intent.former.contains(&name);
+            after.version == run.intent.versions.get(&name).copied()
+                && (after.version.is_some() && has_word || removes)
+        };
+        let has_to_change = |run: &&Run| {
+            run.intent.versions.contains_key(&name)
+                && (COMPLETE.contains(&run.outcome(name)) || run.outcome(name) == "deletesPending")
+        };
+        let stays = (before.version, &before.parameter) == (after.version, &after.parameter)
+            && !runs.iter().any(has_to_change);
+        let what = if runs.iter().any(has_to_change) {
+            "a deploy has not published its version"
+        } else {
+            "a stack gets another version without its app"
+        };
+        ensure(stays || runs.iter().any(is_result_of), success(what), detail)
+    }
+
+    /// Returns the values that a source may have now.
+    fn values(&self, (name, stack): (StackName, &Stack), source: &Source) -> Vec<String> {
+        let id = source
+            .slot()
+            .and_then(|slot| self.id_of(name, &stack.resources[&slot].path(slot)))
+            .unwrap_or_default();
+        let attribute = |name: &str| {
+            let found = self.after.resources.get(&id).map(|resource| resource.attribute(&id, name));
+            found.and_then(|value| value.as_str().map(str::to_owned)).unwrap_or_default()
+        };
+        vec![match source {
+            Source::Nothing => NOTHING.to_owned(),
+            Source::Word(number) => format!("w{number}"),
+            Source::Parameter => self.after.stack(name).parameter.clone(),
+            Source::Ref(_) => id,
+            Source::Arn(_) => attribute("Arn"),
+            Source::ValueOf(_) => attribute("Value"),
+            Source::Secret => SECRET.1.to_owned(),
+            Source::Leaked => LEAKED.1.to_owned(),
+            Source::Import(export) => {
+                // Another run may have changed the export since.
+                let views =
+                    [Some(self.after), (self.runs.len() > 1).then_some(self.before)].into_iter().flatten();
+                return views.filter_map(|view| Some(revealed(view.export(export)?.1))).collect();
+            }
+        }]
+    }
+
+    fn check_resources(&self, run: &Run, (name, stack): (StackName, &Stack)) -> Checked {
+        let (seen, mut bound) = (self.after.stack(name), BTreeSet::new());
+        for (slot, resource) in &stack.resources {
+            let path = resource.path(*slot);
+            let is_forgotten = run.intent.command != Command::Deploy || !run.intent.stacks.contains(&name);
+            if is_forgotten && !seen.ids.contains_key(&path) && self.id_of(name, &path).is_some() {
+                continue;
+            }
+            let found = seen.ids.get(&path).and_then(|id| Some((id, self.after.resources.get(id)?)));
+            let is_own = found.is_some_and(|(id, it)| self.checker.owns(name, it.serial) && bound.insert(id));
+            ensure(is_own, success("a resource of the template is missing"), || {
+                format!("{name}.{path} is {found:?}")
+            })?;
+            // An adoption changes nothing, and the tool has only added to the stack.
+            let is_untouched = matches!(run.intent.command, Command::Adopt | Command::Other);
+            if !is_untouched && found.is_none_or(|(id, _)| !run.intent.adopted.contains_key(id)) {
+                self.check_properties((name, stack), (*slot, resource))?;
+            }
+        }
+        if run.outcome(name) == "deletesPending" || !seen.retired.is_empty() {
+            return Ok(());
+        }
+        let is_extra = |(id, it): &(&String, &crate::aws::cloud::Resource)| {
+            let is_elsewhere =
+                STACKS.iter().any(|other| *other != name && self.after.stack(*other).lists(id));
+            let has_other_owner = self.checker.owners.get(&it.serial).is_some_and(|owners| owners.len() > 1);
+            self.checker.owns(name, it.serial)
+                && !bound.contains(id)
+                && !self.checker.may_stay.contains(&it.serial)
+                && !(has_other_owner && (is_elsewhere || self.has_faults))
+        };
+        let extra = self.after.resources.iter().find(is_extra);
+        ensure(extra.is_none(), success("a stack keeps a resource that its template does not have"), || {
+            format!("{name}: {extra:?}")
+        })
+    }
+
+    fn check_properties(
+        &self,
+        (name, stack): (StackName, &Stack),
+        (slot, resource): (Slot, &Resource),
+    ) -> Checked {
+        let path = resource.path(slot);
+        let live = &self.after.resources[&self.after.stack(name).ids[&path]];
+        let (properties, values) = (&live.properties, |source| self.values((name, stack), source));
+        // An export of CloudFormation that looks like a reference to a secret is ordinary text.
+        let value = if matches!(resource.value, Source::Import(_)) {
+            revealed(live.value())
+        } else {
+            live.value().to_owned()
+        };
+        let has_value = values(&resource.value).contains(&value);
+        let has_tag = live.tags().get(TAG).cloned() == stack.tag.map(|tag| json!(format!("t{tag}")));
+        let fits = match resource.kind {
+            Kind::Layer => text(&properties["Content"], "S3Key") == asset_of(resource),
+            Kind::Param => {
+                has_value && has_tag && properties["Description"] == format!("mark {}", resource.mark)
+            }
+            Kind::Queue => {
+                let has_name = resource.name == Source::Nothing
+                    || values(&resource.name)
+                        .iter()
+                        .any(|word| properties["QueueName"] == resource.queue_name(word));
+                has_value && has_tag && has_name && properties["DelaySeconds"] == resource.mark
+            }
+        };
+        ensure(fits, success("a resource has other properties than its template"), || {
+            format!(
+                "{name}.{path} has {properties}, and should be {resource:?} with {:?}",
+                values(&resource.value)
+            )
+        })
+    }
+
+    fn check_exports(&self, run: &Run, (name, stack): (StackName, &Stack)) -> Checked {
+        let seen = self.after.stack(name);
+        for (export, definition) in stack.exports.iter().filter(|_| run.intent.changes_resources()) {
+            let (found, values) = (seen.exports.get(export), self.values((name, stack), &definition.value));
+            let fits =
+                found.is_some_and(|it| values.contains(&revealed(it))) && !seen.withdrawn.contains(export);
+            // An adopted resource stays as it was, and a forgotten one takes its exports along.
+            let is_forgotten = |slot: Slot| !seen.ids.contains_key(&stack.resources[&slot].path(slot));
+            let is_untouched = definition
+                .value
+                .slot()
+                .is_some_and(|slot| !run.intent.adopted.is_empty() || is_forgotten(slot));
+            ensure(fits || is_untouched, success("an export has another value than its template"), || {
+                format!("{export} of {name} is {found:?}, and should be {values:?}")
+            })?;
+        }
+        let is_pending = run.outcome(name) == "deletesPending";
+        let extra = seen
+            .exports
+            .keys()
+            .find(|it| !stack.exports.contains_key(*it) && !seen.retired.contains(*it) && !is_pending);
+        ensure(extra.is_none(), success("a stack keeps an export that its template does not have"), || {
+            format!("{name}: {extra:?}")
+        })?;
+        // A fault in the clean-up may leave the proxy stack for the next deploy.
+        let Some(has_exports) =
+            self.proxy_exports(name).filter(|_| seen.has_record && !(is_pending && self.has_faults))
+        else {
+            return Ok(());
+        };
+        let plain = |(export, value): (&String, &String)| {
+            (revealed(value) == *value && value != LEAKED.1).then(|| (export.clone(), value.clone()))
+        };
+        let is_settled = |export: &str| !is_pending || stack.exports.contains_key(export);
+        let wanted: BTreeMap<_, _> =
+            seen.exports.iter().filter(|(it, _)| has_exports && is_settled(it)).filter_map(plain).collect();
+        let found = self.after.proxied(name).into_iter().filter(|(export, _)| is_settled(export));
+        let found: BTreeMap<_, _> =
+            found.map(|(export, value)| (export.to_owned(), value.to_owned())).collect();
+        ensure(found == wanted, success("a proxy stack has other exports than its stack"), || {
+            format!("{name} has {found:?}, and should have {wanted:?}")
+        })
+    }
+
+    /// Returns whether the proxy stack is to have the exports of a stack after the runs, if that is certain.
+    pub(super) fn proxy_exports(&self, name: StackName) -> Option<bool> {
+        let (before, runs) = (self.before.stack(name), self.runs_of(name));
+        if !before.has_record && before.is_in_cloudformation || self.after.stack(name).is_in_cloudformation {
+            // An adoption sets it by itself if others import.
+            return None;
+        }
+        let earlier = if before.exists() { self.checker.known(name).proxy_exports } else { Some(false) };
+        let asked = |run: &Run| {
+            run.intent.versions.get(&name).and_then(|it| self.checker.versions[*it].proxy_exports)
+        };
+        match runs.as_slice() {
+            [run] if self.is_complete(name) || run.outcome(name) == "deletesPending" => {
+                asked(run).or(earlier)
+            }
+            runs if runs
+                .iter()
+                .any(|run| self.has_touched(run, name) && asked(run).is_some() && asked(run) != earlier) =>
+            {
+                None
+            }
+            _ => earlier,
+        }
+    }
+
+    /// Checks what a run has done for the stacks that import from it.
+    fn check_consumers(&self, run: &Run) -> Checked {
+        let members = self.checker.members(run);
+        for name in
+            STACKS.into_iter().filter(|it| !run.intent.stacks.contains(it) && !run.intent.former.contains(it))
+        {
+            let Some(stack) = self.checker.published(name).filter(|_| self.checker.is_plain(name)) else {
+                continue;
+            };
+            let imports = &self.checker.known(name).imports;
+            let is_new = |import: &&str| {
+                let now = self.after.export(import).map(|(_, value)| value);
+                now.is_some_and(|now| imports.get(*import).is_some_and(|had| !had.contains(now)))
+            };
+            let of_run = |import: &&str| {
+                self.after.export(import).is_some_and(|(exporter, _)| members.contains(&exporter))
+            };
+            let changed = |import: &&str| {
+                self.before.export(import).map(|it| it.1) != self.after.export(import).map(|it| it.1)
+            };
+            let stale = stack.imports().into_iter().filter(is_new).find(of_run);
+            let detail = || format!("{name} has {imports:?}");
+            if run.intent.options.on_export_change == OnExportChange::Refuse
+                && self.before.stack(name).has_record
+            {
+                let is_respected = !stack.imports().into_iter().filter(is_new).any(|import| changed(&import));
+                ensure(
+                    is_respected,
+                    (Invariant::PlanIsAnUpperBound, "an export in use changes although that is refused"),
+                    detail,
+                )?;
+            }
+            if run.intent.follows() && run.has_succeeded() && self.checker.can_follow(name) {
+                let has_followed = run.outcome(name) == "deployed";
+                ensure(has_followed || stale.is_none(), success("a consumer does not follow"), detail)?;
+                let may_be_stale =
+                    stack.imports().iter().any(is_new) || imports.values().any(|values| values.len() != 1);
+                ensure(
+                    !has_followed || may_be_stale || self.has_faults,
+                    success("a consumer without an old value is deployed"),
+                    detail,
+                )?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,140 @@
+//! What the account looks like between runs.
+//!
+//! Records are read as plain JSON, and only as witnesses: they say which version a stack has published, and which resource stands
+//! for a logical id. The checks then ask the cloud whether that is true. What a stack holds is never taken from them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use crate::app::{INNER, STACKS, StackName};
+use crate::aws::cloud::{Resource, text};
+use crate::aws::cloudformation::{NESTED, Stacks, name_of};
+use crate::aws::{Account, REGION, STATE_BUCKET};
+use crate::synthesis::{DEFAULT_WORD, VERSION};
+
+pub fn record_key(stack: &str) -> String {
+    format!("cdkd/{stack}/{REGION}/state.json")
+}
+
+/// A stack with its nested stack, as cdkd or else CloudFormation shows it.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
+pub struct Seen {
+    pub has_record: bool,
+    pub has_journal: bool,
+    pub is_of_newer_tool: bool,
+    /// Whether CloudFormation has a stack of this name that is no proxy stack.
+    pub is_in_cloudformation: bool,
+    pub has_proxy: bool,
+    pub version: Option<usize>,
+    pub parameter: String,
+    /// The physical ids by the paths of the resources.
+    pub ids: BTreeMap<String, String>,
+    /// The values of its exports, also of those that are being withdrawn.
+    pub exports: BTreeMap<String, String>,
+    pub withdrawn: BTreeSet<String>,
+    pub retired: BTreeSet<String>,
+    /// The rows of its records, as a text.
+    rows: String,
+}
+
+impl Seen {
+    pub const fn exists(&self) -> bool {
+        self.has_record || self.has_journal || self.is_in_cloudformation
+    }
+
+    /// Whether a record has a row for this resource, if only to delete it.
+    pub fn lists(&self, id: &str) -> bool {
+        self.rows.contains(&format!("\"physicalId\":\"{id}\""))
+    }
+
+    fn set_version(&mut self, output: &str) {
+        let (version, parameter) = output.split_once('/').unwrap_or(("", DEFAULT_WORD));
+        (self.version, self.parameter) = (version.parse().ok(), parameter.to_owned());
+    }
+
+    fn add_record(&mut self, path: &str, record: &Value) {
+        let fields = |name: &str| record[name].as_object().into_iter().flatten();
+        let rows = fields("resources").filter(|(_, row)| row["resourceType"] != NESTED);
+        self.ids.extend(rows.map(|(id, row)| (format!("{path}{id}"), text(row, "physicalId").to_owned())));
+        let names = record["exportNames"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let exports = names.filter_map(|name| Some((name, record["outputs"].get(name)?)));
+        let exports = exports.chain(fields("withdrawing").map(|(name, value)| (name.as_str(), value)));
+        self.exports
+            .extend(exports.map(|(name, it)| (name.to_owned(), it.as_str().unwrap_or_default().to_owned())));
+        self.withdrawn.extend(fields("withdrawing").map(|(name, _)| name.clone()));
+        self.retired.extend(fields("retired").map(|(name, _)| name.clone()));
+        self.rows.push_str(&record.to_string());
+    }
+}
+
+pub struct View {
+    stacks: BTreeMap<StackName, Seen>,
+    pub resources: BTreeMap<String, Resource>,
+    pub cloudformation: Stacks,
+}
+
+/// The view of an account without stacks.
+impl Default for View {
+    fn default() -> Self {
+        Self::of(&Account::default())
+    }
+}
+
+impl View {
+    pub fn of(account: &Account) -> Self {
+        let stacks = STACKS.map(|name| (name, see(account, &name.to_string()))).into();
+        let (resources, cloudformation) =
+            (account.cloud.borrow().resources.clone(), account.cloudformation.borrow().clone());
+        Self { stacks, resources, cloudformation }
+    }
+
+    pub fn stack(&self, name: StackName) -> &Seen {
+        &self.stacks[&name]
+    }
+
+    /// Returns the stack that has an export, with its value.
+    pub fn export(&self, name: &str) -> Option<(StackName, &str)> {
+        let exporters =
+            self.stacks.iter().filter_map(|(stack, it)| Some((*stack, it, it.exports.get(name)?.as_str())));
+        exporters.min_by_key(|(_, it, _)| it.withdrawn.contains(name)).map(|(stack, _, value)| (stack, value))
+    }
+
+    /// Returns the exports that CloudFormation has in the stack of this name.
+    pub fn proxied(&self, stack: StackName) -> BTreeMap<&str, &str> {
+        let own = self.cloudformation.exports().filter(|(_, exporter, _)| exporter.parse() == Ok(stack));
+        own.map(|(name, _, value)| (name, value)).collect()
+    }
+}
+
+fn see(account: &Account, name: &str) -> Seen {
+    let (s3, stacks) = (account.s3.borrow(), account.cloudformation.borrow());
+    let read = |stack: &str| {
+        serde_json::from_slice::<Value>(&s3.current(STATE_BUCKET, &record_key(stack))?.body).ok()
+    };
+    let found = stacks.by_name.get(name);
+    let has_proxy = found.is_some_and(|stack| cdkd_core::references::proxy::is_proxy(&stack.template));
+    let mut seen = Seen {
+        has_journal: s3.list((STATE_BUCKET, &format!("cdkd-journal/cdkd/{name}/"))).next().is_some(),
+        is_in_cloudformation: found.is_some() && !has_proxy,
+        has_proxy,
+        parameter: DEFAULT_WORD.to_owned(),
+        ..Seen::default()
+    };
+    if let Some(record) = read(name) {
+        seen.has_record = true;
+        seen.is_of_newer_tool = record["version"].as_u64() > Some(9);
+        seen.set_version(text(&record["outputs"], VERSION));
+        seen.add_record("", &record);
+        seen.add_record(&format!("{INNER}~"), &read(&format!("{name}~{INNER}")).unwrap_or_default());
+    }
+    if let Some(stack) = found.filter(|_| !has_proxy && seen.version.is_none()) {
+        seen.set_version(stack.outputs.get(VERSION).map_or("", |output| &output.value));
+        seen.ids = stacks.resources(name);
+        let nested = stack.members.get(INNER).map(|member| name_of(&member.id));
+        let own = stacks.exports().filter(|(_, exporter, _)| *exporter == name || Some(*exporter) == nested);
+        seen.exports = own.map(|(export, _, value)| (export.to_owned(), value.to_owned())).collect();
+    }
+    seen
+}

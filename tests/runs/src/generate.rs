@@ -1,0 +1,504 @@
+//! Generates the history of a seed.
+
+use std::collections::BTreeSet;
+use std::num::NonZero;
+
+use cdkd_core::input::options::{Approval, OnDataLoss, OnExportChange, OnExportRemoval, Options};
+use clap::ValueEnum;
+use fastrand::Rng;
+
+use crate::app::{
+    Apps, Edit, Export, Kind, Resource, Role, SLOTS, STACKS, Setting, Slot, Source, StackName, app_of,
+    is_nested,
+};
+use crate::aws::faults::{Fault, Mishap, Target};
+use crate::history::{Action, Deploy, Destroy, History, Overlap, Redeploy, Release, Step};
+
+/// What histories have besides plain deploys and destroys. Each has only some of these, so that those meet often.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub enum Feature {
+    Nested,
+    Secrets,
+    /// Fixed names, also such as come from other stacks.
+    Names,
+    Retain,
+    Assets,
+    Moves,
+    Follow,
+    Retire,
+    /// The options that refuse a deploy, and termination protection.
+    Guards,
+    Proxy,
+    Roles,
+    Plans,
+    /// Repeated deploys, also such as forget a resource.
+    Redeploy,
+    /// Stacks that CloudFormation has deployed, and their adoption.
+    Adopt,
+    Release,
+    Tool,
+    /// Scrub, garbage collection, drift, the index and `unlock`.
+    Upkeep,
+    /// Templates that AWS refuses.
+    Failures,
+    Faults,
+    Overlap,
+}
+
+struct Generator {
+    random: Rng,
+    features: BTreeSet<Feature>,
+    apps: Apps,
+    /// The edits of the current step so far.
+    edits: Vec<Edit>,
+    marks: u8,
+    exports: u8,
+}
+
+pub fn history(seed: u64, without: &[Feature]) -> History {
+    let mut random = Rng::with_seed(seed);
+    let features = Feature::value_variants().iter().filter(|it| random.u8(..10) < 6 && !without.contains(it));
+    let features = features.copied().collect();
+    let mut generator =
+        Generator { random, features, apps: Apps::default(), edits: Vec::new(), marks: 0, exports: 0 };
+    let mut steps = generator.beginning();
+    for _ in 0..generator.random.u8(4..10) {
+        steps.extend(generator.steps());
+    }
+    History { seed, steps }
+}
+
+impl Generator {
+    fn chance(&mut self, percent: u8) -> bool {
+        self.random.u8(..100) < percent
+    }
+
+    fn has(&mut self, feature: Feature, percent: u8) -> bool {
+        self.features.contains(&feature) && self.chance(percent)
+    }
+
+    fn pick<T>(&mut self, items: impl IntoIterator<Item = T>) -> Option<T> {
+        self.random.choice(Vec::from_iter(items))
+    }
+
+    /// Returns the apps with the edits of the current step.
+    fn now(&self) -> Apps {
+        let mut apps = self.apps.clone();
+        apps.edit(&self.edits);
+        apps
+    }
+
+    fn take_edits(&mut self) -> Vec<Edit> {
+        self.apps = self.now();
+        std::mem::take(&mut self.edits)
+    }
+
+    fn step(&mut self, action: Action) -> Step {
+        Step { edits: self.take_edits(), action, ..Step::default() }
+    }
+
+    fn stacks(&self) -> Vec<StackName> {
+        self.now().stacks.iter().filter(|(_, it)| !it.resources.is_empty()).map(|(name, _)| *name).collect()
+    }
+
+    fn stack(&mut self) -> StackName {
+        self.pick(self.stacks()).unwrap_or('A')
+    }
+
+    fn resource(&mut self, stack: StackName) -> Option<(Slot, Resource)> {
+        self.pick(self.now().stacks.remove(&stack)?.resources)
+    }
+
+    fn free_slot(&mut self, stack: StackName) -> Option<Slot> {
+        let (taken, nests) =
+            (self.now().stacks.remove(&stack).unwrap_or_default(), self.has(Feature::Nested, 100));
+        self.pick(
+            (0..SLOTS).filter(|slot| !taken.resources.contains_key(slot) && (nests || !is_nested(*slot))),
+        )
+    }
+
+    /// Returns an import of what an earlier stack exports under a name with one of these first letters.
+    fn import(&mut self, stack: StackName, classes: &str) -> Option<Source> {
+        let earlier =
+            self.now().stacks.into_iter().filter(|(name, it)| *name < stack && !it.resources.is_empty());
+        let names = earlier.flat_map(|(_, it)| it.exports.into_keys());
+        self.pick(names.filter(|name| classes.contains(&name[..1]))).map(Source::Import)
+    }
+
+    /// Returns a reference to a resource of the stack in a slot below this one.
+    fn reference(&mut self, stack: StackName, below: Slot) -> Option<Source> {
+        let (slot, resource) =
+            self.pick(self.now().stacks.remove(&stack)?.resources.into_iter().filter(|it| it.0 < below))?;
+        Some(match resource.kind {
+            Kind::Param => Source::ValueOf(slot),
+            Kind::Queue if self.chance(40) => Source::Arn(slot),
+            Kind::Queue | Kind::Layer => Source::Ref(slot),
+        })
+    }
+
+    fn word(&mut self) -> Source {
+        if self.chance(25) { Source::Parameter } else { Source::Word(self.random.u8(..4)) }
+    }
+
+    fn value(&mut self, stack: StackName, slot: Slot) -> Source {
+        let found = match self.random.u8(..10) {
+            0..5 => self.import(stack, "WXS"),
+            5..7 => self.reference(stack, slot),
+            7 => self.has(Feature::Secrets, 100).then_some(Source::Secret),
+            _ => None,
+        };
+        found.unwrap_or_else(|| self.word())
+    }
+
+    fn name(&mut self, stack: StackName, slot: Slot) -> Source {
+        let found = if self.chance(70) { self.import(stack, "W") } else { self.reference(stack, slot) };
+        found.filter(|it| !matches!(it, Source::Ref(_) | Source::Arn(_))).unwrap_or_else(|| self.word())
+    }
+
+    fn add(&mut self, stack: StackName) -> Option<Slot> {
+        let slot = self.free_slot(stack)?;
+        self.marks += 1;
+        let kind = match self.chance(30) {
+            true => Kind::Param,
+            false if self.has(Feature::Assets, 15) => Kind::Layer,
+            false => Kind::Queue,
+        };
+        let resource = Resource {
+            kind,
+            mark: self.marks,
+            value: if kind == Kind::Layer { Source::Word(0) } else { self.value(stack, slot) },
+            name: if kind == Kind::Queue && self.has(Feature::Names, 35) {
+                self.name(stack, slot)
+            } else {
+                Source::Nothing
+            },
+            is_retained: kind == Kind::Queue && self.has(Feature::Retain, 20),
+        };
+        self.edits.push(Edit::Put(stack, slot, resource));
+        Some(slot)
+    }
+
+    /// Gives a stack an export, under a new name or under one that it has.
+    fn export(&mut self, stack: StackName, name: Option<String>) {
+        let passed_on = if self.chance(30) { self.import(stack, "WXS") } else { None };
+        let secret = self.has(Feature::Secrets, 12).then_some(Source::Secret);
+        let value =
+            passed_on.or(secret).or_else(|| self.reference(stack, SLOTS)).unwrap_or_else(|| self.word());
+        let class = match &value {
+            Source::Import(name) => name[..1].to_owned(),
+            Source::Secret => "S".to_owned(),
+            Source::Ref(_) | Source::Arn(_) => "X".to_owned(),
+            Source::ValueOf(_) if self.chance(35) => "X".to_owned(),
+            _ => "W".to_owned(),
+        };
+        self.exports += 1;
+        let name = name.unwrap_or_else(|| format!("{class}{}", self.exports));
+        let is_nested = self.has(Feature::Nested, 20);
+        self.edits.push(Edit::Export(stack, name, Export { value, is_nested }));
+    }
+
+    fn setting(&mut self) -> Option<Setting> {
+        let switch = if self.chance(75) { Some(true) } else { self.pick([None, Some(false)])? };
+        match self.random.u8(..8) {
+            0..3 => self.has(Feature::Proxy, 100).then_some(Setting::ProxyExports(switch)),
+            3 => self.has(Feature::Proxy, 100).then_some(Setting::ProxyImports(switch)),
+            4..6 => self
+                .has(Feature::Roles, 100)
+                .then_some(Setting::Role(switch.filter(|it| *it).map(|_| Role::Team))),
+            6 => Some(Setting::Tag(Some(self.random.u8(..3)))),
+            _ => self.has(Feature::Guards, 50).then_some(Setting::Protected(switch == Some(true))),
+        }
+    }
+
+    fn beginning(&mut self) -> Vec<Step> {
+        let mut stacks = STACKS.to_vec();
+        for spare in ['B', 'C', 'E'] {
+            if stacks.len() > 3 && self.chance(45) {
+                stacks.retain(|name| *name != spare);
+            }
+        }
+        for stack in stacks {
+            for _ in 0..self.random.u8(1..4) {
+                self.add(stack);
+            }
+            for _ in 0..self.random.u8(1..3) {
+                self.export(stack, None);
+            }
+            if let Some(setting) = self.setting() {
+                self.edits.push(Edit::Set(stack, setting));
+            }
+        }
+        let mut steps = Vec::new();
+        if self.has(Feature::Adopt, 50) {
+            let created: Vec<_> = self.stacks().into_iter().take(self.random.usize(1..3)).collect();
+            steps.extend(created.iter().map(|stack| self.step(Action::CdkDeploy(*stack))));
+            if self.chance(50) {
+                // The consumers come before the adoption.
+                let stacks = self.stacks().into_iter().filter(|it| !created.contains(it)).collect::<Vec<_>>();
+                let options = Options { exclusively: true, ..Options::default() };
+                let deploy = |app| Deploy {
+                    app,
+                    stacks: stacks.clone(),
+                    options: options.clone(),
+                    ..Deploy::default()
+                };
+                steps.extend([0, 1].map(|app| self.step(Action::Deploy(deploy(app)))));
+            }
+            steps.push(self.step(Action::ImportInCloudFormation(usize::from(steps.len() % 2 == 0))));
+            steps.push(Step { faults: self.faults(), ..self.step(Action::Adopt(created)) });
+        }
+        for app in [0, 1] {
+            let faults = if self.chance(30) { self.faults() } else { Vec::new() };
+            steps.push(Step { faults, ..self.step(Action::Deploy(Deploy { app, ..Deploy::default() })) });
+        }
+        if self.has(Feature::Proxy, 60) {
+            let count = self.random.usize(1..4);
+            steps.push(self.step(Action::ImportInCloudFormation(count)));
+        }
+        steps
+    }
+
+    /// Edits a stack. Returns `None` if the edit does not fit.
+    fn edit(&mut self, stack: StackName) -> Option<()> {
+        let of_app = STACKS.into_iter().filter(|other| app_of(*other) == app_of(stack));
+        let exports = self.now().stacks.remove(&stack)?.exports;
+        let edit = match self.random.u8(..100) {
+            0..10 => return self.add(stack).map(drop),
+            10..26 => {
+                let (slot, mut resource) = self.resource(stack)?;
+                match resource.kind {
+                    Kind::Layer => resource.value = Source::Word(self.random.u8(..4)),
+                    Kind::Queue if self.has(Feature::Names, 40) => resource.name = self.name(stack, slot),
+                    _ => resource.value = self.value(stack, slot),
+                }
+                Edit::Put(stack, slot, resource)
+            }
+            26..38 => {
+                let (slot, _) = self.resource(stack)?;
+                for (name, _) in exports.into_iter().filter(|(_, it)| it.value.slot() == Some(slot)) {
+                    self.unexport(&name);
+                }
+                Edit::Remove(stack, slot)
+            }
+            38..50 => Edit::Move((stack, self.resource(stack)?.0), (stack, self.free_slot(stack)?)),
+            50..62 => {
+                let (other, (slot, _)) = (self.pick(of_app)?, self.resource(stack)?);
+                for (name, _) in exports.into_iter().filter(|(_, it)| it.value.slot() == Some(slot)) {
+                    if self.chance(30) {
+                        self.unexport(&name);
+                    }
+                }
+                Edit::Move((stack, slot), (other, self.free_slot(other)?))
+            }
+            62..65 if self.has(Feature::Moves, 100) => Edit::Rename(stack, self.pick(of_app)?),
+            65..68 => {
+                // An equal resource tempts `--moves auto`.
+                let (other, (_, resource)) = (self.pick(of_app)?, self.resource(stack)?);
+                Edit::Put(other, self.free_slot(other)?, Resource { name: Source::Nothing, ..resource })
+            }
+            68..82 => {
+                let name = self.pick(exports.into_keys()).filter(|_| self.chance(65));
+                let exporter = if self.chance(20) { self.pick(of_app)? } else { stack };
+                self.export(exporter, name);
+                return Some(());
+            }
+            82..90 => {
+                let name = self.pick(exports.into_keys())?;
+                self.unexport(&name);
+                return Some(());
+            }
+            _ => Edit::Set(stack, self.setting()?),
+        };
+        self.edits.push(edit);
+        Some(())
+    }
+
+    /// Removes an export, and mostly its imports too.
+    fn unexport(&mut self, name: &str) {
+        self.edits.push(Edit::Unexport(name.to_owned()));
+        for (stack, _) in self.now().stacks.into_iter().filter(|(_, it)| it.imports().contains(name)) {
+            if !self.has(Feature::Retire, 25) {
+                self.edits.push(Edit::Unimport(stack, name.to_owned()));
+            }
+        }
+    }
+
+    fn options(&mut self) -> Options {
+        let mut options = Options {
+            rollback: self.chance(88),
+            cfn_fallback: self.chance(97),
+            service_calls: self.chance(75),
+            previous_parameters: self.chance(92),
+            stack_concurrency: NonZero::new(u32::from(self.chance(10))),
+            ..Options::default()
+        };
+        if self.has(Feature::Follow, 55) {
+            options.on_export_change = OnExportChange::Follow;
+        } else if self.has(Feature::Guards, 30) {
+            options.on_export_change = OnExportChange::Refuse;
+        }
+        if self.has(Feature::Retire, 60) {
+            options.on_export_removal = OnExportRemoval::Retire;
+        }
+        options
+    }
+
+    fn some_stacks(&mut self, first: StackName) -> Vec<StackName> {
+        let share = self.pick([0, 30, 100]).unwrap_or_default();
+        let others = self.stacks().into_iter().filter(|other| *other != first && self.chance(share));
+        [first].into_iter().chain(others).collect()
+    }
+
+    /// Edits a stack, and returns a deploy of it.
+    fn deploy(&mut self, stack: StackName) -> Deploy {
+        let app = app_of(stack);
+        if self.apps.stacks.iter().any(|(name, it)| app_of(*name) == app && it.is_broken) && self.chance(40)
+            || self.chance(8)
+        {
+            self.edits.push(Edit::Revert(app));
+        } else {
+            for _ in 0..self.random.u8(1..3) {
+                let edited = if self.chance(80) { stack } else { self.stack() };
+                self.edit(edited);
+            }
+        }
+        for (name, it) in self.now().stacks.into_iter().filter(|(name, _)| app_of(*name) == app) {
+            if it.is_broken && self.chance(85) {
+                self.edits.push(Edit::Set(name, Setting::Broken(false)));
+            }
+            if it.role == Some(Role::Powerless) {
+                self.edits.push(Edit::Set(name, Setting::Role(Some(Role::Team))));
+            }
+        }
+        if self.has(Feature::Failures, 25) {
+            let broken =
+                self.pick(self.stacks().into_iter().filter(|it| app_of(*it) == app)).unwrap_or(stack);
+            let setting = if self.has(Feature::Roles, 25) {
+                Setting::Role(Some(Role::Powerless))
+            } else {
+                Setting::Broken(true)
+            };
+            self.edits.push(Edit::Set(broken, setting));
+        }
+        let mut options = Options { exclusively: self.chance(30), ..self.options() };
+        options.use_cdk_bootstrap_assets = self.has(Feature::Assets, 5).then_some(true);
+        options.publish_only = self.has(Feature::Assets, 2);
+        if self.has(Feature::Guards, 8) {
+            options.on_data_loss = OnDataLoss::Refuse;
+        } else if self.has(Feature::Guards, 5) {
+            options.require_approval = Approval::Destructive;
+        }
+        let resource = self.resource(stack).map(|(slot, _)| (stack, slot));
+        Deploy {
+            app,
+            stacks: if self.chance(40) { self.some_stacks(stack) } else { Vec::new() },
+            options,
+            moves_equal: self.has(Feature::Moves, 50),
+            moves_listed: self.has(Feature::Moves, 30),
+            recreate: resource.filter(|_| self.chance(12)),
+            allow_data_loss: resource.filter(|_| self.has(Feature::Guards, 5)),
+            parameter: self.chance(15).then(|| self.random.u8(..3)),
+            tag: self.chance(4).then(|| self.random.u8(..3)),
+            adopts_resources: self.has(Feature::Names, 60),
+            is_planned: self.has(Feature::Plans, 60),
+        }
+    }
+
+    fn destroy(&mut self, stack: StackName) -> Destroy {
+        Destroy {
+            stacks: self.some_stacks(stack),
+            retain: self.resource(stack).map(|(slot, _)| slot).filter(|_| self.has(Feature::Retain, 20)),
+            retain_all: self.has(Feature::Retain, 10),
+            waits: self.has(Feature::Overlap, 50),
+            one_at_a_time: self.chance(10),
+        }
+    }
+
+    fn redeploy(&mut self, stack: StackName) -> Redeploy {
+        let forget = self.resource(stack).map(|(slot, _)| slot).filter(|_| self.chance(30));
+        let stacks = if forget.is_some() { vec![stack] } else { self.some_stacks(stack) };
+        Redeploy { stacks, options: self.options(), forget }
+    }
+
+    fn upkeep(&mut self, stack: StackName) -> Action {
+        let stacks = if self.chance(70) { Vec::new() } else { vec![stack] };
+        match self.random.u8(..10) {
+            0..3 => Action::Scrub(stacks),
+            3..7 => Action::CollectGarbage,
+            7 => Action::AcceptDrift(stacks),
+            8 => Action::RebuildIndex,
+            _ => Action::Unlock(stack),
+        }
+    }
+
+    fn faults(&mut self) -> Vec<Fault> {
+        use Mishap::{Dies, Killed, Refused, Stopped, Unanswered, Unavailable};
+        let count = if self.has(Feature::Faults, 45) { self.random.u8(1..4) } else { 0 };
+        let targets = [
+            (Target::Resource, 4),
+            (Target::Record, 10),
+            (Target::Stack, 3),
+            (Target::Write, 80),
+            (Target::Read, 150),
+        ];
+        let fault = |_| {
+            let (on, most) = self.pick(targets.into_iter().chain(targets.into_iter().take(2)))?;
+            let mishap = self.pick([Refused, Refused, Unavailable, Unanswered, Dies, Stopped, Killed])?;
+            Some(Fault { on, at: self.random.u32(..most), mishap })
+        };
+        (0..count).filter_map(fault).collect()
+    }
+
+    fn overlap(&mut self) -> Overlap {
+        let stack = self.stack();
+        let action = match self.random.u8(..10) {
+            0..2 => Action::Destroy(self.destroy(stack)),
+            2 if self.has(Feature::Upkeep, 100) => self.upkeep(stack),
+            _ => {
+                let mut deploy = Deploy { is_planned: false, ..self.deploy(stack) };
+                if self.chance(50) {
+                    deploy.options.patience.lock_wait_seconds = 600;
+                    deploy.options.patience.supersede = self.chance(30);
+                }
+                Action::Deploy(deploy)
+            }
+        };
+        Overlap { after: self.random.u64(..4000).saturating_sub(500), edits: self.take_edits(), action }
+    }
+
+    /// Returns the next step, with those that mostly follow it.
+    fn steps(&mut self) -> Vec<Step> {
+        let stack = self.stack();
+        let actions = match self.random.u8(..100) {
+            0..9 => vec![Action::Destroy(self.destroy(stack))],
+            9..18 if self.has(Feature::Redeploy, 100) => vec![Action::Redeploy(self.redeploy(stack))],
+            18..26 if self.has(Feature::Plans, 100) => {
+                vec![Action::Plan(self.deploy(stack)), Action::DeployPlan]
+            }
+            26 if self.has(Feature::Plans, 100) => vec![Action::DeployPlan],
+            27..33 if self.has(Feature::Release, 100) => {
+                let stacks = self.stacks().into_iter().take(self.random.usize(1..6)).collect::<Vec<_>>();
+                let release = Action::Release(Release { stacks: stacks.clone(), alone: self.chance(70) });
+                [release]
+                    .into_iter()
+                    .chain(self.has(Feature::Adopt, 90).then_some(Action::Adopt(stacks)))
+                    .collect()
+            }
+            33..39 if self.has(Feature::Tool, 100) => {
+                let format = if self.chance(65) { 16 } else { 9 };
+                vec![Action::ToolDeploy(stack, format), Action::Adopt(vec![stack])]
+            }
+            39..47 if self.has(Feature::Upkeep, 100) => vec![self.upkeep(stack)],
+            47..51 if self.has(Feature::Proxy, 100) => {
+                vec![Action::ImportInCloudFormation(self.random.usize(..4))]
+            }
+            _ => vec![Action::Deploy(self.deploy(stack))],
+        };
+        let step = |action| {
+            let overlaps = matches!(action, Action::Deploy(_) | Action::Destroy(_) | Action::Redeploy(_));
+            let step = Step { faults: self.faults(), ..self.step(action) };
+            Step { beside: (overlaps && self.has(Feature::Overlap, 25)).then(|| self.overlap()), ..step }
+        };
+        actions.into_iter().map(step).collect()
+    }
+}

@@ -1,0 +1,144 @@
+//! A history: what people do with two apps, and what goes wrong meanwhile. It is plain data, so it can be shrunk and stored.
+
+use std::fmt;
+
+use cdkd_core::input::options::Options;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::app::{Edit, Slot, StackName, is_default};
+use crate::aws::faults::Fault;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct History {
+    /// This decides how long each request takes.
+    pub seed: u64,
+    pub steps: Vec<Step>,
+}
+
+/// Writes JSON with one line for each step.
+impl fmt::Display for History {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let steps: Vec<String> = self.steps.iter().map(|step| json!(step).to_string()).collect();
+        write!(f, "{{\"seed\": {}, \"steps\": [\n{}\n]}}", self.seed, steps.join(",\n"))
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Step {
+    #[serde(skip_serializing_if = "is_default")]
+    pub edits: Vec<Edit>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub action: Action,
+    #[serde(skip_serializing_if = "is_default")]
+    pub faults: Vec<Fault>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub beside: Option<Overlap>,
+}
+
+/// A second run, which starts while the first is at work.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Overlap {
+    /// The time between the two starts, in milliseconds.
+    pub after: u64,
+    #[serde(skip_serializing_if = "is_default")]
+    pub edits: Vec<Edit>,
+    pub action: Action,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Action {
+    #[default]
+    Nothing,
+    Deploy(Deploy),
+    /// Saves the plan of a deploy.
+    Plan(Deploy),
+    /// Deploys the plan that was saved last.
+    DeployPlan,
+    Redeploy(Redeploy),
+    Destroy(Destroy),
+    /// Takes stacks over from CloudFormation or from the cdkd command line tool.
+    Adopt(Vec<StackName>),
+    Release(Release),
+    Scrub(Vec<StackName>),
+    /// Collects garbage on three days, so that marked assets are deleted.
+    CollectGarbage,
+    AcceptDrift(Vec<StackName>),
+    RebuildIndex,
+    Unlock(StackName),
+    /// CloudFormation creates a stack that nobody has deployed.
+    CdkDeploy(StackName),
+    /// The cdkd command line tool adds a queue and an export with a secret to a stack, and writes a record of this version.
+    ToolDeploy(StackName, u8),
+    /// A stack of CloudFormation imports this many of its exports from now on, in the order of their names.
+    ImportInCloudFormation(usize),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "each one is shrunk by itself")]
+pub struct Deploy {
+    #[serde(skip_serializing_if = "is_default")]
+    pub app: usize,
+    /// The stacks to name, unless all are meant.
+    #[serde(skip_serializing_if = "is_default")]
+    pub stacks: Vec<StackName>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub options: Options,
+    #[serde(skip_serializing_if = "is_default")]
+    pub moves_equal: bool,
+    /// Whether a mapping file lists what has another place than in the last deploy.
+    #[serde(skip_serializing_if = "is_default")]
+    pub moves_listed: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub recreate: Option<(StackName, Slot)>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub allow_data_loss: Option<(StackName, Slot)>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub parameter: Option<u8>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub tag: Option<u8>,
+    /// Whether queues of nobody are taken over if the app has their names.
+    #[serde(skip_serializing_if = "is_default")]
+    pub adopts_resources: bool,
+    /// Whether a dry run comes first, with which the deploy is compared.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_planned: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Redeploy {
+    pub stacks: Vec<StackName>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub options: Options,
+    /// The resource of the first stack to forget.
+    #[serde(skip_serializing_if = "is_default")]
+    pub forget: Option<Slot>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct Destroy {
+    pub stacks: Vec<StackName>,
+    /// The resource of the first stack to retain.
+    #[serde(skip_serializing_if = "is_default")]
+    pub retain: Option<Slot>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub retain_all: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub waits: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub one_at_a_time: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Release {
+    pub stacks: Vec<StackName>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub alone: bool,
+}

@@ -1,0 +1,138 @@
+//! Runs whole executions of the real functions against AWS in memory, on generated histories of two apps. After each run, the cloud
+//! is checked. `docs/simulation.md` describes it.
+
+mod app;
+mod aws;
+mod check;
+mod generate;
+mod history;
+mod others;
+mod play;
+mod release;
+mod run;
+mod runtime;
+mod shrink;
+mod synthesis;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZero;
+use std::ops::Range;
+use std::panic::{self, AssertUnwindSafe};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::{fmt, thread};
+
+pub use crate::check::{Invariant, Violation};
+pub use crate::generate::{Feature, history};
+pub use crate::history::History;
+
+/// What histories have come across.
+#[derive(Debug, Default)]
+pub struct Coverage {
+    pub histories: u64,
+    /// How often each command has ended in each way.
+    pub ends: BTreeMap<String, u64>,
+    /// The fields that inputs have had, such as `deploy options.rollback`.
+    pub fields: BTreeSet<String>,
+}
+
+impl Coverage {
+    fn add(&mut self, other: Self) {
+        self.histories += other.histories;
+        self.fields.extend(other.fields);
+        for (end, count) in other.ends {
+            *self.ends.entry(end).or_default() += count;
+        }
+    }
+}
+
+impl History {
+    /// Plays the history in a new account.
+    pub fn play(&self) -> Result<Coverage, Violation> {
+        self.play_in(&aws::Account::open(false), true)
+    }
+
+    /// Plays the history, and returns what has happened in it.
+    pub fn transcript(&self) -> String {
+        let account = aws::Account::open(true);
+        let end = self
+            .play_in(&account, true)
+            .map_or_else(|violation| violation.to_string(), |_| "passed".to_owned());
+        let lines = account.transcript.iter().flat_map(std::cell::RefCell::take);
+        lines.chain([end]).collect::<Vec<_>>().join("\n")
+    }
+
+    fn play_in(&self, account: &aws::Account, finishes: bool) -> Result<Coverage, Violation> {
+        let played =
+            AssertUnwindSafe(|| runtime::run(self.seed, Box::pin(play::play(account, self, finishes))));
+        panic::catch_unwind(played).unwrap_or_else(|panic| {
+            let text =
+                panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+            Err(Violation::new(Invariant::NoInternalError, "a panic", text.unwrap_or_default()))
+        })
+    }
+}
+
+/// A history that breaks an invariant.
+#[derive(Clone, Debug)]
+pub struct Counterexample {
+    pub history: History,
+    pub violation: Violation,
+}
+
+impl Counterexample {
+    /// Returns a small history that fails in the same way.
+    #[must_use]
+    pub fn shrunk(&self) -> Self {
+        let mut history = self.history.clone();
+        history.steps.truncate(self.violation.step + 1);
+        let finishes = self.violation.step >= self.history.steps.len();
+        let fails = |it: &History| {
+            it.play_in(&aws::Account::open(false), finishes)
+                .is_err_and(|found| found.kind() == self.violation.kind())
+        };
+        let history = shrink::shrink(history, fails);
+        Self { violation: history.play().err().unwrap_or_else(|| self.violation.clone()), history }
+    }
+}
+
+impl fmt::Display for Counterexample {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "seed {}, {}\n{}", self.history.seed, self.violation, self.history)
+    }
+}
+
+/// Plays the history of each seed, on all processors. Returns those that fail, by their seeds. Unless the search `goes_on`, it ends
+/// soon after the first.
+pub fn search(seeds: Range<u64>, without: &[Feature], goes_on: bool) -> (Coverage, Vec<Counterexample>) {
+    let (next, has_ended) = (AtomicU64::new(seeds.start), AtomicBool::new(false));
+    let work = || {
+        let (mut coverage, mut found) = (Coverage::default(), Vec::new());
+        while !has_ended.load(Ordering::Relaxed) {
+            let seed = next.fetch_add(1, Ordering::Relaxed);
+            if seed >= seeds.end {
+                break;
+            }
+            let history = history(seed, without);
+            match history.play() {
+                Ok(played) => coverage.add(played),
+                Err(violation) => {
+                    has_ended.store(!goes_on, Ordering::Relaxed);
+                    found.push(Counterexample { history, violation });
+                }
+            }
+        }
+        (coverage, found)
+    };
+    let (mut coverage, mut found) = (Coverage::default(), Vec::new());
+    thread::scope(|scope| {
+        let workers: Vec<_> =
+            (0..thread::available_parallelism().map_or(1, NonZero::get)).map(|_| scope.spawn(work)).collect();
+        for worker in workers {
+            let (covered, failed) = worker.join().unwrap_or_else(|panic| panic::resume_unwind(panic));
+            coverage.add(covered);
+            found.extend(failed);
+        }
+    });
+    found.sort_by_key(|it| it.history.seed);
+    (coverage, found)
+}

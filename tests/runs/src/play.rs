@@ -1,0 +1,511 @@
+//! Plays a history: turns each action into the input of a run, runs it, and has it checked.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use cdkd_core::input::options::{OnExportChange, OnExportRemoval, Options};
+use serde_json::{Value, json};
+
+use crate::app::{Apps, Edit, Kind, STACKS, Setting, Slot, Source, Stack, StackName, app_of, is_nested};
+use crate::aws::cloud::queue_url;
+use crate::aws::faults::{Fault, Faults};
+use crate::aws::{Account, REGION, UPLOADS_BUCKET};
+use crate::check::{Checker, Invariant, Reason, Violation};
+use crate::history::{Action, Deploy, Destroy, History, Redeploy, Step};
+use crate::others::{self, Addition};
+use crate::run::{Command, Intent, Run};
+use crate::synthesis::{self, TAG, WORD};
+use crate::{Coverage, release, runtime};
+
+const DAY: Duration = Duration::from_hours(25);
+
+struct Player<'a> {
+    account: &'a Account,
+    apps: Apps,
+    checker: Checker,
+    coverage: Coverage,
+    uploads: u32,
+    /// The deploy of the plan that was saved last.
+    saved: Option<Intent>,
+}
+
+/// Plays the steps, and with `finishes` also looks for a dead end after them.
+pub async fn play(account: &Account, history: &History, finishes: bool) -> Result<Coverage, Violation> {
+    let coverage = Coverage { histories: 1, ..Coverage::default() };
+    let mut player = Player {
+        account,
+        apps: Apps::default(),
+        checker: Checker::default(),
+        coverage,
+        uploads: 0,
+        saved: None,
+    };
+    for (number, step) in history.steps.iter().enumerate() {
+        account.tell(|| format!("---- step {number}"));
+        player.step(step).await.map_err(|violation| violation.at(number))?;
+    }
+    if finishes {
+        account.tell(|| "---- the faults stop".to_owned());
+        player.finish().await.map_err(|violation| violation.at(history.steps.len()))?;
+    }
+    Ok(player.coverage)
+}
+
+async fn perform(intent: Intent) -> Run {
+    match intent.machine {
+        "deploy" | "destroy" | "drift" | "plan" | "scrub" => Run::execute(intent).await,
+        _ => Run::invoke(intent).await,
+    }
+}
+
+/// Returns the input of a command without the fields that ask for nothing.
+fn tidied(mut input: Value) -> Value {
+    if let Some(fields) = input.as_object_mut() {
+        fields.retain(|_, value| ![json!(null), json!(false), json!([]), json!({})].contains(value));
+    }
+    input
+}
+
+impl Player<'_> {
+    async fn step(&mut self, step: &Step) -> Result<(), Violation> {
+        self.apps.edit(&step.edits);
+        let Some(intent) = self.prepare(&step.action).await? else { return Ok(()) };
+        let mut beside = None;
+        if let Some(overlap) = &step.beside {
+            self.apps.edit(&overlap.edits);
+            beside = self.prepare(&overlap.action).await?.map(|intent| (overlap.after, intent));
+        }
+        let (run, _) = self.run(intent.clone(), beside, &step.faults).await?;
+        match step.action {
+            Action::Plan(_) => self.save(&run),
+            // The documentation says to start an interrupted adoption again.
+            Action::Adopt(_) if !run.has_succeeded() && !step.faults.is_empty() => {
+                self.run(intent, None, &[]).await?;
+            }
+            Action::CollectGarbage => {
+                for _ in 0..2 {
+                    runtime::sleep(DAY).await;
+                    self.run(intent.clone(), None, &[]).await?;
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Runs one run or two, and checks them. Returns the first, with the reason for which it has failed.
+    async fn run(
+        &mut self,
+        intent: Intent,
+        beside: Option<(u64, Intent)>,
+        faults: &[Fault],
+    ) -> Result<(Run, Option<Reason>), Violation> {
+        self.account.faults.replace(Faults::new(faults));
+        let second = async {
+            let (after, intent) = beside?;
+            runtime::sleep(Duration::from_millis(after)).await;
+            Some(perform(intent).await)
+        };
+        let (first, second) = futures::join!(Box::pin(perform(intent)), Box::pin(second));
+        let mut runs: Vec<Run> = [first].into_iter().chain(second).collect();
+        let reason = self.check(&runs).await?;
+        Ok((runs.swap_remove(0), reason))
+    }
+
+    async fn check(&mut self, runs: &[Run]) -> Result<Option<Reason>, Violation> {
+        self.account.lambda.idle().await;
+        for run in runs.iter().filter(|run| run.intent.command != Command::Other) {
+            let Intent { machine, input, command, .. } = &run.intent;
+            let end = run
+                .failure
+                .as_ref()
+                .map_or(if run.is_stopped { "stopped" } else { "succeeded" }, |it| &it.code);
+            *self.coverage.ends.entry(format!("{command:?} {end}")).or_default() += 1;
+            let names = |object: &Value| {
+                object.as_object().into_iter().flat_map(|it| it.keys().cloned()).collect::<Vec<_>>()
+            };
+            let options = names(&input["options"]).into_iter().map(|name| format!("options.{name}"));
+            self.coverage
+                .fields
+                .extend(names(input).into_iter().chain(options).map(|path| format!("{machine} {path}")));
+        }
+        if let Some(saved) =
+            self.saved.as_mut().filter(|_| runs.iter().any(|run| run.intent.command != Command::Plan))
+        {
+            saved.is_outdated = Some(true);
+        }
+        let reason = self.checker.check(self.account, runs)?;
+        runtime::sleep(Duration::from_secs(fastrand::u64(1..20))).await;
+        Ok(reason)
+    }
+
+    /// Returns what an action asks of cdkd. Returns `None` if it does not fit, or is done already because no run carries it out.
+    async fn prepare(&mut self, action: &Action) -> Result<Option<Intent>, Violation> {
+        let of = |command, machine, input| {
+            Some(Intent { command, machine, input: tidied(input), ..Intent::default() })
+        };
+        let named = |intent: Option<Intent>, stacks: BTreeSet<StackName>| {
+            intent.filter(|_| !stacks.is_empty()).map(|intent| Intent { stacks, ..intent })
+        };
+        Ok(match action {
+            Action::Nothing => None,
+            Action::Deploy(deploy) => {
+                let Some(mut intent) = self.deploy(deploy) else { return Ok(None) };
+                if deploy.is_planned && intent.command == Command::Deploy {
+                    let (plan, _) = self.run(dry_run(&intent), None, &[]).await?;
+                    intent.plans = plan.result.get("plans").cloned();
+                }
+                Some(intent)
+            }
+            Action::Plan(deploy) => {
+                self.deploy(deploy).filter(|it| it.command == Command::Deploy).map(|it| dry_run(&it))
+            }
+            Action::DeployPlan => self.saved.clone(),
+            Action::Redeploy(redeploy) => self.redeploy(redeploy),
+            Action::Destroy(destroy) => self.destroy(destroy),
+            Action::Adopt(stacks) => {
+                let stacks = self.those(stacks, |it| it.is_in_cloudformation || it.is_of_newer_tool);
+                named(
+                    of(
+                        Command::Adopt,
+                        "deploy",
+                        json!({ "adopt": true, "stacks": stacks, "region": REGION }),
+                    ),
+                    stacks,
+                )
+            }
+            Action::Release(wanted) => {
+                let stacks = self.those(&wanted.stacks, |it| it.has_record && !it.is_in_cloudformation);
+                if let Some(intent) = named(of(Command::Release, "destroy", Value::Null), stacks) {
+                    self.account.faults.take();
+                    self.check(&[release::release(intent, wanted.alone).await]).await?;
+                }
+                None
+            }
+            Action::Scrub(stacks) => {
+                let stacks = self.those(stacks, |it| it.has_record);
+                of(Command::Scrub, "scrub", json!({ "stacks": stacks }))
+                    .map(|intent| Intent { stacks, ..intent })
+            }
+            Action::AcceptDrift(stacks) => of(
+                Command::Upkeep,
+                "drift",
+                json!({ "stacks": self.those(stacks, |it| it.has_record), "accept": true }),
+            ),
+            Action::CollectGarbage => {
+                of(Command::Upkeep, "collect-garbage", json!({ "region": REGION, "olderThan": "1h" }))
+            }
+            Action::RebuildIndex => of(Command::Upkeep, "rebuild-index", json!({ "all": true })),
+            Action::Unlock(stack) => of(
+                Command::Upkeep,
+                "save-state",
+                json!({ "action": "unlock", "stack": stack, "region": REGION }),
+            ),
+            Action::CdkDeploy(_) | Action::ToolDeploy(..) | Action::ImportInCloudFormation(_) => {
+                self.account.faults.take();
+                if let Some(intent) = self.let_others_act(action) {
+                    self.check(&[Run { intent, ..Run::default() }]).await?;
+                }
+                None
+            }
+        })
+    }
+
+    fn those(
+        &self,
+        stacks: &[StackName],
+        fits: impl Fn(&crate::check::view::Seen) -> bool,
+    ) -> BTreeSet<StackName> {
+        stacks.iter().copied().filter(|stack| fits(self.checker.view.stack(*stack))).collect()
+    }
+
+    fn let_others_act(&mut self, action: &Action) -> Option<Intent> {
+        let (name, version) = match *action {
+            Action::CdkDeploy(name) => {
+                let stack = self.apps.valid(app_of(name)).remove(&name)?;
+                let (seen, version) =
+                    (self.checker.view.stack(name).clone(), self.checker.version_of(&stack));
+                let has_assets = stack.resources.values().any(|resource| resource.kind == Kind::Layer);
+                if seen.exists() || seen.has_proxy || has_assets {
+                    return None;
+                }
+                others::cdk_deploy(self.account, name, &stack, version);
+                (name, version)
+            }
+            Action::ToolDeploy(name, format) => {
+                let seen = self.checker.view.stack(name).clone();
+                // The documentation forbids the tool for a stack with a proxy stack.
+                let fits = self.checker.is_plain(name)
+                    && seen.has_record
+                    && !seen.has_proxy
+                    && !seen.is_in_cloudformation;
+                let mut stack =
+                    self.checker.published(name).filter(|it| fits && it.proxy_exports.is_none())?.clone();
+                let addition = Addition::to(name, &stack)?;
+                let (export, definition) = addition.export.clone();
+                stack.resources.insert(addition.slot, addition.queue.clone());
+                stack.exports.insert(export.clone(), definition.clone());
+                // The tool knows neither roles nor, in its records, tags and termination protection.
+                let version =
+                    self.checker.version_of(&Stack { role: None, tag: None, is_protected: false, ..stack });
+                addition.deploy(self.account, name, (&format!("{version}/{}", seen.parameter), format))?;
+                self.apps.edit(&[
+                    Edit::Put(name, addition.slot, addition.queue),
+                    Edit::Export(name, export, definition),
+                ]);
+                (name, version)
+            }
+            Action::ImportInCloudFormation(count) => {
+                others::import_in_cloudformation(self.account, count);
+                return Some(Intent { command: Command::Other, ..Intent::default() });
+            }
+            _ => return None,
+        };
+        Some(Intent {
+            command: Command::Other,
+            stacks: [name].into(),
+            versions: [(name, version)].into(),
+            ..Intent::default()
+        })
+    }
+
+    /// Uploads an app, and returns its address with the versions of its stacks.
+    fn upload(
+        &mut self,
+        app: &BTreeMap<StackName, Stack>,
+        tag: Option<u8>,
+    ) -> (String, BTreeMap<StackName, usize>) {
+        let tagged = |stack: &Stack| Stack { tag: tag.or(stack.tag), ..stack.clone() };
+        let versions =
+            app.iter().map(|(name, stack)| (*name, self.checker.version_of(&tagged(stack)))).collect();
+        self.uploads += 1;
+        for (file, content) in synthesis::assembly(app, &versions) {
+            self.account.s3.borrow_mut().write(
+                UPLOADS_BUCKET,
+                &format!("{}/{file}", self.uploads),
+                content,
+                None,
+            );
+        }
+        (format!("s3://{UPLOADS_BUCKET}/{}/", self.uploads), versions)
+    }
+
+    fn deploy(&mut self, deploy: &Deploy) -> Option<Intent> {
+        let app = self.apps.valid(deploy.app);
+        let named: BTreeSet<StackName> =
+            deploy.stacks.iter().copied().filter(|it| app.contains_key(it)).collect();
+        let mut stacks: BTreeSet<_> =
+            if named.is_empty() { app.keys().copied().collect() } else { named.clone() };
+        for (name, stack) in app.iter().rev().filter(|_| !deploy.options.exclusively) {
+            if stacks.contains(name) {
+                stacks.extend(synthesis::dependencies(stack, &app));
+            }
+        }
+        stacks.first()?;
+        let (assembly, mut versions) = self.upload(&app, deploy.tag);
+        versions.retain(|name, _| stacks.contains(name));
+        let view = &self.checker.view;
+        // Only a queue with a generated name is sure to be replaced, and to hold data.
+        let queue = |place: Option<(StackName, Slot)>| {
+            let (stack, slot) = place.filter(|(stack, slot)| stacks.contains(stack) && !is_nested(*slot))?;
+            let resource = app[&stack]
+                .resources
+                .get(&slot)
+                .filter(|it| it.kind == Kind::Queue && it.name == Source::Nothing)?;
+            Some((
+                format!("{stack}.{}", resource.path(slot)),
+                view.stack(stack).ids.get(&resource.path(slot))?.clone(),
+            ))
+        };
+        let (recreate, may_lose) = (queue(deploy.recreate), queue(deploy.allow_data_loss));
+        let (mapping, former) =
+            if deploy.moves_listed { self.mapping(&app, &stacks) } else { Default::default() };
+        let (mut adopted, mut existing) = (BTreeMap::new(), json!({}));
+        for name in stacks.iter().filter(|_| deploy.adopts_resources) {
+            for (slot, resource) in app[name].resources.iter().filter(|(slot, _)| !is_nested(**slot)) {
+                let Source::Word(word) = resource.name else { continue };
+                let url = queue_url(&resource.queue_name(&format!("w{word}")));
+                if self.checker.is_of_nobody(&url)
+                    && !view.stack(*name).ids.contains_key(&resource.path(*slot))
+                {
+                    existing[name.to_string()][resource.path(*slot)] = json!(url);
+                    adopted.insert(url, *name);
+                }
+            }
+        }
+        let parameter = deploy.parameter.map(|number| format!("p{number}"));
+        let moves = deploy.moves_equal || !mapping.is_empty();
+        let input = json!({
+            "assembly": assembly, "stacks": named, "options": deploy.options, "adopt": existing,
+            "parameters": parameter.as_ref().map(|word| json!({ "*": { WORD: word } })),
+            "stackTags": deploy.tag.map(|tag| json!({ TAG: format!("t{tag}") })),
+            "recreate": recreate.as_ref().map(|it| [&it.0]), "allowDataLoss": may_lose.as_ref().map(|it| [&it.0]),
+            "moveResources": moves.then(|| tidied(json!({ "auto": deploy.moves_equal, "resources": mapping }))),
+        });
+        Some(Intent {
+            command: if deploy.options.publish_only { Command::Plan } else { Command::Deploy },
+            machine: "deploy",
+            input: tidied(input),
+            options: deploy.options.clone(),
+            recreate: deploy.recreate.filter(|_| recreate.is_some()),
+            may_lose: may_lose.map(|(_, id)| id),
+            ..Intent { stacks, versions, former, parameter, moves, adopted, ..Intent::default() }
+        })
+    }
+
+    /// Returns a mapping file for the resources that have other places than in the last deploy, and the stacks that it empties.
+    fn mapping(
+        &self,
+        app: &BTreeMap<StackName, Stack>,
+        selected: &BTreeSet<StackName>,
+    ) -> (BTreeMap<String, String>, BTreeSet<StackName>) {
+        let (mut mapping, mut former) = (BTreeMap::new(), BTreeSet::new());
+        let is_in_run = |name: &StackName| selected.contains(name) || !app.contains_key(name);
+        for from in STACKS
+            .into_iter()
+            .filter(|name| selected.iter().any(|it| app_of(*it) == app_of(*name)))
+            .filter(is_in_run)
+        {
+            for (slot, resource) in
+                self.checker.published(from).into_iter().flat_map(|stack| &stack.resources)
+            {
+                let places = selected
+                    .iter()
+                    .flat_map(|to| app[to].resources.iter().map(move |(slot, it)| (*to, *slot, it)));
+                let places: Vec<_> =
+                    places.filter(|(.., it)| (it.kind, it.mark) == (resource.kind, resource.mark)).collect();
+                let &[(to, new, _)] = places.as_slice() else { continue };
+                let is_there = self.checker.view.stack(from).ids.contains_key(&resource.path(*slot));
+                if is_there && (to, new) != (from, *slot) {
+                    mapping.insert(
+                        format!("{from}.{}", resource.path(*slot)),
+                        format!("{to}.{}", resource.path(new)),
+                    );
+                    former.extend(Some(from).filter(|from| !app.contains_key(from)));
+                }
+            }
+        }
+        (mapping, former)
+    }
+
+    fn save(&mut self, plan: &Run) {
+        let Some(id) = plan.output.get("planId") else { return };
+        let input = tidied(json!({ "planId": id, "allowDataLoss": plan.intent.input["allowDataLoss"] }));
+        let (plans, is_outdated) = (plan.result.get("plans").cloned(), Some(false));
+        self.saved = Some(Intent {
+            command: Command::Deploy,
+            machine: "deploy",
+            input,
+            plans,
+            is_outdated,
+            ..plan.intent.clone()
+        });
+    }
+
+    /// Returns the logical id and the physical id of a resource that a stack has published outside of its nested stack.
+    fn resource(&self, stack: Option<&StackName>, slot: Option<Slot>) -> Option<(String, String)> {
+        let (stack, slot) = (*stack?, slot.filter(|slot| !is_nested(*slot))?);
+        let path = self.checker.published(stack)?.resources.get(&slot)?.path(slot);
+        Some((path.clone(), self.checker.view.stack(stack).ids.get(&path)?.clone()))
+    }
+
+    fn redeploy(&self, redeploy: &Redeploy) -> Option<Intent> {
+        let stacks = self.those(&redeploy.stacks, |it| it.has_record);
+        let forget = self.resource(stacks.first(), redeploy.forget).filter(|_| stacks.len() == 1);
+        let (forget, kept): (Vec<_>, _) = forget.into_iter().unzip();
+        let options = Options { previous_parameters: true, ..redeploy.options.clone() };
+        let input =
+            tidied(json!({ "redeploy": true, "stacks": stacks, "forget": forget, "options": options }));
+        stacks.first()?;
+        Some(Intent {
+            command: Command::Redeploy,
+            machine: "deploy",
+            input,
+            stacks,
+            kept,
+            options,
+            ..Intent::default()
+        })
+    }
+
+    fn destroy(&self, destroy: &Destroy) -> Option<Intent> {
+        let stacks = self.those(&destroy.stacks, |it| it.exists() && !it.is_in_cloudformation);
+        let seen = || stacks.iter().map(|stack| self.checker.view.stack(*stack));
+        // A proxy stack would stay for ever, and after a run that died nobody knows what there is to retain.
+        let retain_all = destroy.retain_all && seen().all(|it| !it.has_proxy && !it.has_journal);
+        let retain =
+            self.resource(stacks.first(), destroy.retain).filter(|_| stacks.len() == 1 && !retain_all);
+        let (retain, mut kept): (Vec<_>, BTreeSet<_>) = retain.into_iter().unzip();
+        kept.extend(stacks.iter().filter(|_| retain_all).flat_map(|stack| self.checker.owned_by(*stack)));
+        let input = json!({
+            "stacks": stacks, "retain": retain, "retainAll": retain_all,
+            "lockWaitSeconds": destroy.waits.then_some(600), "stackConcurrency": destroy.one_at_a_time.then_some(1),
+        });
+        stacks.first()?;
+        Some(Intent {
+            command: Command::Destroy,
+            machine: "destroy",
+            input: tidied(input),
+            stacks,
+            kept,
+            ..Intent::default()
+        })
+    }
+
+    /// Shows that the history has led to no dead end.
+    async fn finish(&mut self) -> Result<(), Violation> {
+        self.account.cloud.borrow_mut().allows_all = true;
+        let of_tool = self.those(&STACKS, |it| it.is_of_newer_tool).into_iter().collect();
+        self.step(&Step { action: Action::Adopt(of_tool), ..Step::default() }).await?;
+        for app in [0, 1] {
+            self.deploy_last_or_the_one_before(app).await?;
+        }
+        self.account.tell(|| "---- everything is destroyed".to_owned());
+        self.checker.remove_stacks_of_cloudformation(self.account);
+        if let Some(intent) = self.destroy(&Destroy { stacks: STACKS.to_vec(), ..Destroy::default() })
+            && let (Run { failure: Some(failure), .. }, _) = self.run(intent, None, &[]).await?
+        {
+            // The checker has confirmed the protection. The app that could lift it no longer has the stack, or is refused.
+            if failure.code == "TerminationProtected" {
+                return Ok(());
+            }
+            let what = format!("the destroy of all stacks fails with {}", failure.code);
+            return Err(Violation::new(Invariant::NoDeadEnd, &what, &failure.message));
+        }
+        self.checker.check_nothing_is_left(self.account)
+    }
+
+    async fn deploy_last_or_the_one_before(&mut self, app: usize) -> Result<(), Violation> {
+        let options = Options {
+            on_export_change: OnExportChange::Follow,
+            on_export_removal: OnExportRemoval::Retire,
+            ..Options::default()
+        };
+        let deploy = Deploy { app, options, adopts_resources: true, ..Deploy::default() };
+        let (last, mut failures) = (self.apps.clone(), Vec::new());
+        for (edits, moves_equal) in [(vec![], true), (vec![Edit::Revert(app)], false)] {
+            self.apps = last.clone();
+            self.apps.edit(&edits);
+            let repairs = STACKS
+                .map(|it| [Edit::Set(it, Setting::Broken(false)), Edit::Set(it, Setting::Protected(false))]);
+            self.apps.edit(repairs.as_flattened());
+            let Some(intent) = self.deploy(&Deploy { moves_equal, moves_listed: true, ..deploy.clone() })
+            else {
+                return Ok(());
+            };
+            match self.run(intent, None, &[]).await? {
+                (Run { failure: Some(failure), .. }, Some(Reason::Unfinished)) => failures.push(failure),
+                _ => return Ok(()),
+            }
+        }
+        Err(Violation::new(
+            Invariant::NoDeadEnd,
+            "neither the last app nor the one before can be deployed",
+            &format!("{failures:?}"),
+        ))
+    }
+}
+
+fn dry_run(deploy: &Intent) -> Intent {
+    Intent { command: Command::Plan, machine: "plan", ..deploy.clone() }
+}

@@ -1,0 +1,158 @@
+//! What a run is asked to do, and what it reports.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use cdkd_core::Error;
+use cdkd_core::input::options::{OnExportChange, Options};
+use serde_json::{Value, json};
+
+use crate::app::{Slot, StackName};
+use crate::aws::cloud::text;
+use crate::aws::step_functions::{self, End};
+use crate::aws::{RUNS_BUCKET, account, lambda};
+use crate::runtime;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Command {
+    Deploy,
+    Redeploy,
+    Destroy,
+    Adopt,
+    Release,
+    Scrub,
+    /// A dry run, or a deploy that only publishes assets.
+    Plan,
+    /// Another command that changes no stack.
+    #[default]
+    Upkeep,
+    /// CloudFormation or the cdkd command line tool acts.
+    Other,
+}
+
+/// What somebody wants of a run.
+#[derive(Clone, Debug, Default)]
+pub struct Intent {
+    pub command: Command,
+    /// The state machine or the function, without `cdkd-`.
+    pub machine: &'static str,
+    pub input: Value,
+    /// The stacks that it names or selects.
+    pub stacks: BTreeSet<StackName>,
+    /// The versions that a deploy gives them.
+    pub versions: BTreeMap<StackName, usize>,
+    /// The stacks that the app no longer has, and out of which resources are to move.
+    pub former: BTreeSet<StackName>,
+    pub parameter: Option<String>,
+    pub options: Options,
+    pub moves: bool,
+    pub recreate: Option<(StackName, Slot)>,
+    /// The physical ids of the resources that it takes over, with their stacks.
+    pub adopted: BTreeMap<String, StackName>,
+    /// The physical ids of the resources that are to stay in AWS.
+    pub kept: BTreeSet<String>,
+    /// The physical id of a queue that may go although the loss of other data is refused.
+    pub may_lose: Option<String>,
+    /// What a dry run has planned just before.
+    pub plans: Option<Value>,
+    /// Whether it names a saved plan, and then whether anything has happened since that was saved.
+    pub is_outdated: Option<bool>,
+}
+
+impl Intent {
+    pub fn follows(&self) -> bool {
+        self.options.on_export_change == OnExportChange::Follow
+    }
+
+    pub fn changes_resources(&self) -> bool {
+        matches!(self.command, Command::Deploy | Command::Redeploy | Command::Destroy)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Failure {
+    pub code: String,
+    pub message: String,
+}
+
+/// A run that has ended.
+#[derive(Clone, Debug, Default)]
+pub struct Run {
+    pub intent: Intent,
+    pub execution: String,
+    pub is_stopped: bool,
+    pub failure: Option<Failure>,
+    /// The outcomes of the stacks, as far as the run has told them.
+    pub outcomes: BTreeMap<StackName, String>,
+    /// The output of the execution.
+    pub output: Value,
+    /// Its `result.json`.
+    pub result: Value,
+}
+
+impl Run {
+    pub const fn has_succeeded(&self) -> bool {
+        !self.is_stopped && self.failure.is_none()
+    }
+
+    pub fn outcome(&self, stack: StackName) -> &str {
+        self.outcomes.get(&stack).map_or("", String::as_str)
+    }
+
+    /// Invokes a function as a person does.
+    pub async fn invoke(intent: Intent) -> Self {
+        account().tell(|| format!("cdkd-{}: {}", intent.machine, intent.input));
+        let end = lambda::invoke(intent.machine, intent.input.clone(), None).await;
+        let failure = end
+            .as_ref()
+            .err()
+            .map(|it| Failure { code: it.error.clone(), message: it.explain().message().into() });
+        Self { intent, failure, output: end.unwrap_or_default(), ..Self::default() }
+    }
+
+    /// Runs an execution, and what EventBridge starts when it has not succeeded.
+    pub async fn execute(intent: Intent) -> Self {
+        let (execution, end) = step_functions::execute(intent.machine, &intent.input).await;
+        let mut run = Self { intent, execution, ..Self::default() };
+        let rows = match end {
+            End::Succeeded(output) => {
+                run.output = output;
+                run.output["stacks"].clone()
+            }
+            End::Failed(error) => {
+                let cause: Value = serde_json::from_str(&error.cause).unwrap_or_default();
+                let message =
+                    cause.get("code").map_or(error.cause, |_| Error::from_cause(&cause).message().to_owned());
+                run.failure = Some(Failure { code: error.error, message });
+                cause["details"]["stacks"].clone()
+            }
+            End::Stopped => {
+                run.is_stopped = true;
+                Value::Null
+            }
+        };
+        let rows = rows.as_array().into_iter().flatten();
+        run.outcomes = rows
+            .filter_map(|row| Some((text(row, "stack").parse().ok()?, text(row, "outcome").into())))
+            .collect();
+        account().tell(|| format!("{} ends: {:?} {:?}", run.name(), run.outcomes, run.failure));
+        // An event may get lost.
+        if !run.has_succeeded() && fastrand::u8(..4) > 0 {
+            runtime::sleep(Duration::from_millis(fastrand::u64(100..2000))).await;
+            drop(
+                lambda::invoke("save-state", json!({ "action": "sweep", "execution": run.execution }), None)
+                    .await,
+            );
+        }
+        let key = run.output["result"]
+            .as_str()
+            .map_or_else(|| format!("runs/{}/result.json", run.name()), str::to_owned);
+        let result =
+            account().s3.borrow().current(RUNS_BUCKET, &key).map(|it| serde_json::from_slice(&it.body));
+        Self { result: result.and_then(Result::ok).unwrap_or_default(), ..run }
+    }
+
+    fn name(&self) -> &str {
+        self.execution.rsplit(':').next().unwrap_or_default()
+    }
+}
