@@ -1505,6 +1505,13 @@ Resources:
                   - !Sub
                     - arn:${AWS::Partition}:s3:::${Bucket}/cdkd-journal/${StatePrefix}/*
                     - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
+              # A destroy uses the role that the revision of its stack names.
+              - Sid: Revisions
+                Effect: Allow
+                Action: s3:GetObject
+                Resource: !Sub
+                  - arn:${AWS::Partition}:s3:::${Bucket}/cdkd-templates/${StatePrefix}/*
+                  - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
               - Sid: Run
                 Effect: Allow
                 Action: [s3:GetObject, s3:PutObject]

@@ -113,7 +113,8 @@ steps:
   - Not started
   - Resolve: Compares the template with the record and plans the steps
     call: resolve
-    Assign: {deletes: $answer.deletes, cleanUpLater: $answer.held, scans: $answer.scan = true}
+    Assign: {deletes: $answer.deletes, cleanUpLater: $answer.held, scans: $answer.scan = true,
+      hasProxy: $answer.proxy = true}
     Output: $answer
   - Anything to change?: Creates and updates first, then deletes
     choose:
@@ -134,6 +135,7 @@ steps:
     call: save-state publish
   - Does the run still use it?: What other stacks of the run still import is deleted when they are through
     choose:
+      $hasProxy and ($cleanUpLater or $scans): Publish proxy stack
       $cleanUpLater: Applied
       $deletes > 0 and $scans: Scan references at once
       $deletes > 0: Clean up at once
@@ -142,6 +144,10 @@ steps:
     result: {ref: $item.ref, succeeded: true, applied: $item.id, held: $item.id}
 
   - on error: Abort clean-up at once
+  - Publish proxy stack: CloudFormation gets the new exports now, because the clean-up may not take place
+    call: provision publishProxy
+    Assign: {hasProxy: false}
+    Next: Does the run still use it?
   - Scan references at once: Refuses to delete what another stack holds
     call: strong-ref-scan
   - Clean up at once: Deletes what the template no longer has

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `recover` | settles the calls that a dead run left open |
 //! | `apply` | creates, updates and replaces resources; if one fails, undoes what this run did |
+//! | `publishProxy` | gives the proxy stack the new exports before a clean-up that may not take place |
 //! | `cleanUp` | deletes resources that the template no longer has, and those that were replaced |
 //!
 //! Each invocation is a slice. If work is left near its time limit, it answers `more` and is invoked again.
@@ -23,6 +24,7 @@ use std::time::Duration;
 
 use cdkd_aws::edge::settings;
 use cdkd_aws::edge::{CaughtError, Invocation, answer};
+use cdkd_aws::store::revisions::Fetched;
 use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::lifecycle::{DeployOptions, Engine, Host as _, Settings, StepLog, Worked};
 use cdkd_core::protocol::call::Slice;
@@ -33,8 +35,7 @@ use cdkd_core::run::begin::{note_deploy, stack_id_of};
 use cdkd_core::run::config::RunConfig;
 use cdkd_core::run::resolve::PlanDocument;
 use cdkd_core::run::stack::PlannedStack;
-use cdkd_core::run::{Run, RunOperation, StackRef, clean_up};
-use cdkd_core::state::Deploy;
+use cdkd_core::run::{Run, RunOperation, StackRef, clean_up, role};
 use cdkd_core::{Code, Error, Result, plan};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -55,6 +56,7 @@ struct Payload {
 enum Action {
     Recover,
     Apply,
+    PublishProxy,
     CleanUp,
 }
 
@@ -95,7 +97,7 @@ impl Answer {
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let Payload { action, run, stack } = serde_json::from_value(payload).map_err(|error| {
         Error::new(Code::InvalidInput, format!("the payload of provision: {error}"))
-            .hint("`action` is one of recover, apply, cleanUp")
+            .hint("`action` is one of recover, apply, publishProxy, cleanUp")
     })?;
     // A fifth of the time, but 1.5 to 15 seconds, is kept free to save the records and to answer.
     let limit = Duration::from_millis(u64::try_from(invocation.deadline - settings::now()).unwrap_or(0));
@@ -103,11 +105,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let worked = Session::work_on(&invocation, &run, &stack, async |session| {
         let mut records = session.record().await?;
         let config = invocation.documents(&run).read::<RunConfig>().await?;
-        if action == Action::Apply {
-            note_role(session, &config, &mut records).await?;
-        }
-        let role = records.record.deploy().and_then(|deploy| deploy.role);
-        let acting = Box::pin(invocation.acting_as(role.as_ref())).await?;
+        let acting = Box::pin(assume_role(session, &config, action, &mut records)).await?;
         let context = Context::new(session, acting, records.record.clone(), margin);
         let neighbours = config.stacks().into_iter().filter(|key| *key != session.key);
         let host = AwsHost::new(&context, records, neighbours.collect());
@@ -140,17 +138,31 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     answer(&Answer::of(worked, stack.with_journal(journal)))
 }
 
-/// Stores the role of this deploy before its first call. Whoever finishes the calls, or destroys the stack, uses it too.
-async fn note_role(session: &Session, config: &RunConfig, records: &mut StackRecordStore) -> Result<()> {
-    let role = &config.deploy()?.stack(&session.key)?.role;
-    if records.record.deploy().and_then(|deploy| deploy.role) == *role {
-        return Ok(());
+/// Returns the invocation with the role of this step. That role is on record before the first call, for whoever finishes the calls.
+async fn assume_role(
+    session: &Session,
+    config: &RunConfig,
+    action: Action,
+    records: &mut StackRecordStore,
+) -> Result<Invocation> {
+    let Session { invocation, key, run, found, .. } = session;
+    if action == Action::Recover {
+        return invocation
+            .acting_as(role::of_recovery(&records.record, !found.open.is_empty()).as_ref())
+            .await;
     }
-    let is_stored = records.stored("").is_some();
-    note_deploy(&mut records.record, is_stored, &session.stack_id);
-    let deploy = Deploy { role: role.clone(), ..records.record.deploy().unwrap_or_default() };
-    records.record.set_deploy(&deploy);
-    records.save().await.map(drop)
+    let role = if run.operation == RunOperation::Destroy {
+        let revisions = invocation.revisions(key);
+        let source = revisions.source(records.all_stored().iter().map(|(path, it)| (path.as_str(), it)));
+        role::of_destroy(&records.record, revisions.read_if_any(&source, Fetched::new()).await?)
+    } else {
+        config.deploy()?.stack(key)?.role.clone()
+    };
+    let acting = invocation.acting_as(role.as_ref()).await?;
+    if role::note(records, role.as_ref(), &session.stack_id) {
+        records.save().await?;
+    }
+    Ok(acting)
 }
 
 /// Saves the records and writes down what the slice did. Returns the stack with the digest of that document,
@@ -222,6 +234,10 @@ async fn work(
                 delete.await
             }
         }
+        Action::PublishProxy => match Box::pin(publish_proxy(host, config, stack)).await {
+            Ok(_) => Ok(Worked::Done { deletes: 0 }),
+            Err(error) => Err(error.detail("outcome", UnfinishedState::DeletesPending.name())),
+        },
         Action::CleanUp => Box::pin(delete_left_over((engine, host), config, stack))
             .await
             .or_else(|error| clean_up::after_failure(&error).map(|left| Worked::Failed(error, left))),
@@ -273,19 +289,28 @@ fn options_of<'a>(session: &'a Session, config: &'a RunConfig) -> Result<DeployO
     })
 }
 
+/// Gives the proxy stack, if there is one, what the stack has published. Returns the stack with its plan.
+async fn publish_proxy(host: &AwsHost<'_>, config: &RunConfig, stack: &StackRef) -> Result<PlannedStack> {
+    let mut planned = planned(host, config, stack).await?;
+    // The stack of CloudFormation becomes the proxy stack only at the end of an adoption.
+    if config.deploy()?.stack(&host.exports.session.key)?.adopted.is_some() {
+        planned.plan.proxy = None;
+    }
+    if let Some(proxy) = &planned.plan.proxy {
+        Box::pin(host.exports.publish_proxy(&planned.plan, proxy)).await?;
+    }
+    Ok(planned)
+}
+
 /// Carries out the clean-up of a deploy.
 async fn delete_left_over(
     (engine, host): (&Engine<'_>, &AwsHost<'_>),
     config: &RunConfig,
     stack: &StackRef,
 ) -> Result<Worked> {
-    let (exports, planned) = (&host.exports, planned(host, config, stack).await?);
-    let is_adopted = config.deploy()?.stack(&exports.session.key)?.adopted.is_some();
-    let (plan, proxy) = (&planned.plan, planned.plan.proxy.as_ref().filter(|_| !is_adopted));
+    let (exports, planned) = (&host.exports, Box::pin(publish_proxy(host, config, stack)).await?);
+    let (plan, proxy) = (&planned.plan, planned.plan.proxy.as_ref());
     exports.withdraw_held(stack, &plan.held).await?;
-    if let Some(proxy) = proxy {
-        Box::pin(exports.publish_proxy(proxy, None)).await?;
-    }
     let options = options_of(exports.session, config)?;
     let worked = Box::pin(engine.clean_up(&planned.tree()?, plan, &options)).await?;
     if let (Some(proxy), Worked::Done { .. }) = (proxy, &worked) {

@@ -68,22 +68,15 @@ impl Exports<'_> {
         Ok(())
     }
 
-    /// Gives the proxy stack what the records publish. With `begun`, that includes what this run has withdrawn.
-    pub async fn publish_proxy(&self, proxy: &ProxyPlan, begun: Option<&Begun>) -> Result<()> {
+    /// Gives the proxy stack what the records publish, except the exports that are only held until the clean-up.
+    pub async fn publish_proxy(&self, plan: &Plan, proxy: &ProxyPlan) -> Result<()> {
         let records = self.records.lock().await;
-        let published = records.own().map(|(path, record)| {
-            let mut record = record.clone();
-            if let Some(begun) = begun {
-                take_back_except(&mut record, begun.withdrawn(path));
-            }
-            record
-        });
-        let published: Vec<Record> = published.collect();
-        let published: Vec<&Record> = published.iter().collect();
-        self.proxy().change(&|present| present.publishing(proxy, &published)).await.map(drop)
+        let published: Vec<&Record> = records.own().map(|(_, record)| record).collect();
+        let change = |present: &Proxy| present.publishing(proxy, &published).without(&plan.held);
+        self.proxy().change(&change).await.map(drop)
     }
 
-    /// After a rollback: puts the exports back. The next deploy does so if this fails.
+    /// After a rollback: gives the proxy stack the content of the deployed revision again. The next deploy does so if this fails.
     pub async fn restore_proxy(&self, stack: &StackRef, proxy: &ProxyPlan) {
         let restored = async {
             let record = self.record.borrow().clone();
@@ -91,7 +84,15 @@ impl Exports<'_> {
                 return self.proxy().change(&|_| Proxy::default()).await.map(drop);
             }
             let begun = self.session.invocation.documents(&self.session.run).read_of::<Begun>(stack).await?;
-            self.publish_proxy(&ProxyPlan { settings: record.proxy(), ..proxy.clone() }, Some(&begun)).await
+            let as_before = |(path, record): (&str, &Record)| {
+                let mut record = record.clone();
+                take_back_except(&mut record, begun.withdrawn(path));
+                record
+            };
+            let before: Vec<Record> = self.records.lock().await.own().map(as_before).collect();
+            let before: Vec<&Record> = before.iter().collect();
+            self.proxy().change(&|present| present.rolled_back(proxy, &before)).await?;
+            self.note_proxy(record.proxy().without(proxy.added)).await
         };
         if let Err(error) = restored.await {
             tracing::warn!(error = error.message(), "the proxy stack was not restored");

@@ -7,14 +7,15 @@ use cdkd_aws::references::View;
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::name::RecordKey;
+use cdkd_core::revision::is_lacking;
 use cdkd_core::run::followers::Producers;
 use cdkd_core::{Code, Result};
 
 use crate::IN_FLIGHT;
 use crate::redeploy::{Repeated, as_selected, read_stack};
 
-/// Adds the stacks that import from the selected ones, directly or through others, and returns them. Those whose templates are
-/// not kept stay outside of the run.
+/// Adds the stacks that import from the selected ones, directly or through others, and returns them. Those without a revision
+/// stay outside of the run.
 pub(crate) async fn add(invocation: &Invocation, selection: &mut Selection) -> Result<Repeated> {
     let mut last: BTreeSet<RecordKey> = selection.stacks.iter().map(SelectedStack::key).collect();
     let (view, mut producers) = (View::new(invocation), Producers::default());
@@ -31,14 +32,14 @@ pub(crate) async fn add(invocation: &Invocation, selection: &mut Selection) -> R
         for (key, kept) in next.into_iter().zip(found) {
             seen.insert(key.clone());
             let kept = match kept {
-                Err(error) if matches!(error.code(), Code::StackNotFound | Code::UnsupportedStateVersion) => {
+                Err(error) if is_lacking(&error) || error.code() == Code::UnsupportedStateVersion => {
                     selection.notices.push(format!("{key} cannot follow: {}", error.message()));
                     continue;
                 }
                 kept => kept?,
             };
             followers.extend(as_selected(invocation, &key, kept.stack)?);
-            repeated.insert(key.clone(), kept.digests);
+            repeated.insert(key.clone(), kept.repeat);
             last.insert(key);
         }
     }

@@ -284,7 +284,8 @@ fn stack_configs(
     let mut to_write = Vec::new();
     let configs = selection.stacks.iter().map(|stack| {
         let (key, follows) = (stack.key(), followers.contains_key(&stack.key()));
-        let is_former = former.keys.contains(&key);
+        let (is_former, repeat) =
+            (former.keys.contains(&key), repeated.get(&key).or_else(|| followers.get(&key)));
         let given = GivenParameters {
             run: input.parameters.of(stack.names()),
             manifest: stack.parameters.clone(),
@@ -303,7 +304,10 @@ fn stack_configs(
             termination_protection: stack.termination_protection,
             notification_arns: stack.notification_arns.clone(),
             role: stack.role(allowed_roles),
-            templates: Templates::default(),
+            templates: Templates {
+                assets: repeat.map(|it| it.assets.clone()).unwrap_or_default(),
+                ..Templates::default()
+            },
             adopted: adoption.stacks.get(&key).cloned(),
             existing: input
                 .existing
@@ -311,7 +315,7 @@ fn stack_configs(
                 .into_iter()
                 .filter(|_| !follows && !is_former)
                 .collect(),
-            repeats: repeated.get(&key).or_else(|| followers.get(&key)).cloned().unwrap_or_default(),
+            repeated_revision: repeat.map(|it| it.digest.clone()),
             follows,
             is_former,
             stage: stack.stage.clone(),

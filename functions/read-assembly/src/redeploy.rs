@@ -1,33 +1,40 @@
-//! Reads what was deployed last, and writes it as a cloud assembly, so that a run can deploy it again. Resources that the run
+//! Reads the revisions of stacks, and writes them as a cloud assembly, so that a run can deploy them again. Resources that the run
 //! shall forget are left out.
 
 use std::collections::BTreeMap;
 
 use cdkd_aws::edge::Invocation;
+use cdkd_aws::store::revisions::Fetched;
 use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_core::assembly::description::{StackDescription, assembly};
 use cdkd_core::assembly::forget::Forgotten;
 use cdkd_core::assembly::input::{DeployInput, Location, StackValues};
 use cdkd_core::assembly::{AssemblyReader, Request, SelectedStack};
+use cdkd_core::assets::table::AssetRedirections;
 use cdkd_core::digest::Digest;
 use cdkd_core::error::nearest;
 use cdkd_core::name::{LogicalId, RecordKey, Region};
 use cdkd_core::plan::Recorded;
+use cdkd_core::revision::{Revision, is_lacking};
 use cdkd_core::run::Run;
 use cdkd_core::state::Record;
-use cdkd_core::state::tree::{key_of, parts};
 use cdkd_core::{Code, Error, Result};
-use serde_json::Value;
 
 use crate::write_assembly;
 
-/// The digests of the kept templates that a run repeats, by stack and path.
-pub(crate) type Repeated = BTreeMap<RecordKey, BTreeMap<String, Digest>>;
+/// The revisions that a run repeats, by stack.
+pub(crate) type Repeated = BTreeMap<RecordKey, Repeat>;
+
+/// What a run has to know of a revision besides the assembly that is made from it.
+pub(crate) struct Repeat {
+    pub digest: Digest,
+    pub assets: AssetRedirections,
+}
 
 /// A stack as it was deployed last.
 pub(crate) struct Kept {
     pub stack: StackDescription,
-    pub digests: BTreeMap<String, Digest>,
+    pub repeat: Repeat,
     /// The logical ids of the resources that were left out.
     forgotten: Vec<String>,
 }
@@ -46,7 +53,7 @@ pub(crate) async fn read_stacks(
     let (mut stacks, mut repeated, mut forgotten) = (BTreeMap::new(), Repeated::new(), Vec::new());
     for (kept, key) in try_concurrently(UNLIMITED, read).await? {
         forgotten.extend(kept.forgotten);
-        repeated.insert(key.clone(), kept.digests);
+        repeated.insert(key.clone(), kept.repeat);
         stacks.insert(key, kept.stack);
     }
     check_found(&input.forget, &forgotten, &stacks)?;
@@ -92,59 +99,28 @@ fn check_found(
     Error::all(errors.collect())
 }
 
-/// Reads a stack without the resources to `forget`.
+/// Reads the revision of a stack, without the resources to `forget`.
 pub(crate) async fn read_stack(
     invocation: &Invocation,
     key: &RecordKey,
     forget: &[LogicalId],
 ) -> Result<Kept> {
-    let tree = invocation.records().tree(key, &[]).await?;
-    let record = tree.merged().filter(Record::was_deployed);
-    let (record, deploy) =
-        record.and_then(|record| Some((record.clone(), record.deploy()?))).ok_or_else(|| {
-            Error::new(Code::StackNotFound, format!("cdkd has not deployed {key}"))
-                .hint("`cdkdctl status` lists all stacks; add `region` if it is in another one")
-        })?;
-    let known = &Recorded(&record);
-    let mut forgotten = Vec::new();
-    let mut remove = |path: &str, template: &mut Value| {
+    let (record, mut revision) = match read_revision(invocation, key).await {
+        // The stack is not locked yet, so a deploy may have replaced the revision after the record was read.
+        Err(error) if is_lacking(&error) => read_revision(invocation, key).await?,
+        read => read?,
+    };
+    let repeat = Repeat { digest: revision.clone().encode().digest, assets: revision.assets.clone() };
+    let (known, mut forgotten) = (&Recorded(&record), Vec::new());
+    for (path, template) in &mut revision.templates {
         forgotten.extend(Forgotten { ids: forget, known, path }.remove_from(template)?);
-        Ok::<_, Error>(())
-    };
-    let (root, digest) = template(invocation, key).await?;
-    let mut digests = BTreeMap::from([(String::new(), digest)]);
-    // The parameters get the values that are on record, as in every deploy that gives none.
-    let mut stack = StackDescription {
-        stack_id: deploy.stack_id,
-        template: root,
-        tags: deploy.tags,
-        termination_protection: deploy.termination_protection,
-        role: deploy.role.map(|role| role.to_string()),
-        ..StackDescription::default()
-    };
-    remove("", &mut stack.template)?;
-    // Parents come before their children.
-    for (path, _) in tree.nested() {
-        let (mut template, digest) = template(invocation, &key_of(key, path)).await?;
-        digests.insert(path.to_owned(), digest);
-        remove(path, &mut template)?;
-        let (parent, logical_id) = parts(path);
-        if let Some(parent) = stack.at(parent) {
-            let nested = StackDescription { template, ..StackDescription::default() };
-            parent.nested.insert(logical_id.to_owned(), nested);
-        }
     }
-    Ok(Kept { stack, digests, forgotten })
+    Ok(Kept { stack: revision.description(), repeat, forgotten })
 }
 
-async fn template(invocation: &Invocation, key: &RecordKey) -> Result<(Value, Digest)> {
-    let settings = &invocation.settings;
-    let place = key.deployed_template(&settings.prefix);
-    let found = invocation.aws.store.get(&settings.state_bucket, &place).await?;
-    let template =
-        found.and_then(|object| Some((serde_json::from_slice(&object.body).ok()?, Digest::of(&object.body))));
-    template.ok_or_else(|| {
-        Error::new(Code::StackNotFound, format!("the template of {key} is not kept"))
-            .hint("another tool has deployed it: deploy the app")
-    })
+/// Returns the record with the rows of nested stacks, and the revision that belongs to it.
+async fn read_revision(invocation: &Invocation, key: &RecordKey) -> Result<(Record, Revision)> {
+    let (tree, revisions) = (invocation.records().tree(key, &[]).await?, invocation.revisions(key));
+    let revision = revisions.read(&revisions.source(tree.all()), Fetched::new()).await?;
+    Ok((tree.merged().unwrap_or_else(|| Record::new(key)), revision))
 }

@@ -33,8 +33,11 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stacks: &[StackRe
     let constructs = invocation.documents(run).constructs().await?;
     let mut refuse = |errors: Vec<Error>, warnings: &mut Vec<String>| {
         for error in errors.into_iter().map(|error| constructs.locate(error)) {
-            warnings.push(refusal_in_words(&Cause::from(&error)));
-            findings.refusals.push(Cause::from(&error));
+            let mut cause = Cause::from(&error);
+            findings.refusals.push(cause.clone());
+            // Hints name the flags of `cdkdctl deploy`, which the command that forgets resources does not have.
+            cause.hint.take_if(|_| review.only_forgets);
+            warnings.push(refusal_in_words(&cause));
         }
     };
     let mut remarks = Vec::new();

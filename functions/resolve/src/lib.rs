@@ -156,6 +156,7 @@ async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<
     let mut released = prepared.released();
     let imported = view.import(unplanned.key(), &unplanned.reads(), &Forecast::default(), &released).await?;
     let mut planned = read::plan(invocation, &unplanned, &imported).await?;
+    unplanned.check_repeat(&planned)?;
     if let Some(bound) = &of_stack.bound {
         bound.check(&planned.plan)?;
     }

@@ -184,8 +184,9 @@ impl<'a> RunPlans<'a> {
         (stack, planned): &(UnplannedStack, Planned),
     ) -> Result<(PreparedStack, Vec<Error>)> {
         let (mut prepared, mut errors) = self.look(planned).await;
-        errors.extend(stack.check_follower(planned).err());
-        errors.extend(self.review.check_forgetting(&planned.plan));
+        errors.extend(
+            self.review.check_forgetting(&planned.plan).or_else(|| stack.check_repeat(planned).err()),
+        );
         prepared.bound = self.review.bound(&planned.plan);
         prepared.warnings.extend(self.notes(stack.key()));
         prepared.retire.clone_from(&stack.retire);

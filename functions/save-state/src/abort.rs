@@ -224,32 +224,30 @@ async fn save(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
     if down.exports_again {
         records.index().await;
     }
+    let revisions = session.invocation.revisions(&session.key);
     if down.gone {
+        revisions.delete(&revisions.list_all().await?).await?;
         return records.delete().await;
     }
     records.save().await?;
-    match left {
-        Some(left) if session.run.operation == RunOperation::Deploy => {
-            keep_attempt(session, &records, left).await
-        }
-        _ => Ok(()),
+    if session.run.operation != RunOperation::Deploy || records.stored("").is_none() {
+        return Ok(());
     }
+    // The run may have written a revision that it has not published, or published one in the place of another.
+    revisions.delete(&revisions.obsolete(revisions.list_all().await?, &records)).await?;
+    if matches!(left, Some(UnfinishedState::RolledBack | UnfinishedState::Failed)) {
+        keep_attempt(session, &records).await?;
+    }
+    Ok(())
 }
 
-/// Keeps the template of a failed deploy beside the record. If only deletes are left, it is kept as the
-/// deployed one.
-async fn keep_attempt(session: &Session, records: &StackRecordStore, left: UnfinishedState) -> Result<()> {
+/// Keeps the templates of a failed deploy, if the documents of the run can still be read.
+async fn keep_attempt(session: &Session, records: &StackRecordStore) -> Result<()> {
     let (invocation, run) = (&session.invocation, &session.run);
-    let place = match left {
-        UnfinishedState::DeletesPending => RecordKey::deployed_template,
-        _ => RecordKey::attempted_template,
-    };
-    if records.stored("").is_some()
-        && let Ok(Some(config)) = config(invocation, run).await
+    if let Ok(Some(config)) = config(invocation, run).await
         && let Ok(inputs) = invocation.documents(run).inputs(&config, &session.key).await
     {
-        templates::purge(invocation, &templates::write(invocation, records, &inputs, &[], place).await?)
-            .await?;
+        templates::keep_attempted(invocation, records, &inputs).await?;
     }
     Ok(())
 }

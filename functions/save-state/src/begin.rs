@@ -240,7 +240,8 @@ async fn load(
             let recover = !session.found.open.is_empty() || needs_recovery(&records.record);
             let begun =
                 Begun { recovers: recover, ..Begun::new(&run.execution, &records, &session.stack_id) };
-            let stack = StackRef { nonce: Some(session.nonce.clone()), ..StackRef::from(key) };
+            let revision = records.revision().filter(|_| run.operation == RunOperation::Deploy);
+            let stack = StackRef { nonce: Some(session.nonce.clone()), revision, ..StackRef::from(key) };
             let stack = invocation.documents(run).write_of(&stack, &begun).await?;
             Ok(LockedStack { stack, recover, record: records.into_record() })
         })

@@ -3,7 +3,6 @@
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::store::run::RunDocuments;
 use cdkd_aws::store::stack::{Session, StackRecordStore, release_lock};
-use cdkd_core::name::RecordKey;
 use cdkd_core::run::Document as _;
 use cdkd_core::run::assets::StackAssets;
 use cdkd_core::run::begin::{Begun, stack_id_of};
@@ -14,14 +13,15 @@ use cdkd_core::run::publish::{self, Evaluation, importable};
 use cdkd_core::run::resolve::PlanDocument;
 use cdkd_core::run::stack::PlannedStack;
 use cdkd_core::run::{Run, RunOperation, StackRef};
-use cdkd_core::state::tree::{key_of, settling_resources};
+use cdkd_core::scrub::inventory::StoredObject;
+use cdkd_core::state::tree::settling_resources;
 use cdkd_core::{Code, Result};
+use futures::FutureExt as _;
 use futures::channel::oneshot;
 use serde::{Deserialize, Serialize};
 
 use crate::settling;
 use crate::steps::steps;
-use crate::templates;
 use crate::turn::Turn;
 
 #[derive(Deserialize)]
@@ -51,12 +51,17 @@ pub(crate) struct CommitAnswer {
     stack: StackRef,
 }
 
-/// Makes old and new outputs visible, after the apply and before anything is deleted.
+/// Makes old and new outputs visible and switches to the new revision, after the apply and before anything is deleted.
 pub(crate) async fn publish(invocation: &Invocation, run: &Run, stack: StackRef) -> Result<PublishAnswer> {
     let ((), journal) = Session::work_on(invocation, run, &stack, async |session| {
         let config = invocation.documents(run).read::<RunConfig>().await?;
         let mut records = session.record().await?;
         let (planned, evaluation) = evaluate(session, &config, &stack, &records).await?;
+        if let Some(revision) =
+            evaluation.revision_to_write(&planned.plan, &records, records.revision().as_ref())
+        {
+            invocation.revisions(&session.key).write(revision).await?;
+        }
         publish::publish(&mut records, &planned.plan, &evaluation);
         let before = importable(&records);
         if records.save().await? && before != importable(&records) {
@@ -87,11 +92,14 @@ async fn evaluate(
     Ok((planned, evaluation))
 }
 
-/// Ends the run's part in a stack: saves its record and template, and unlocks it.
+/// Ends the run's part in a stack: saves its revision and record, and unlocks it.
 pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<CommitAnswer> {
     let Payload { run, stack, cleaned, turn } = payload;
     let (saved, is_saved) = oneshot::channel();
-    let documents = invocation.documents(&run);
+    let (documents, key) = (invocation.documents(&run), stack.key());
+    let revisions = invocation.revisions(&key);
+    // The revisions are listed while the stack is entered.
+    let listing = revisions.list().shared();
     let work = Session::work_and_close(invocation, &run, &stack, async |session| {
         // If the journal still ends where the step before left it, no earlier try of this commit has entered the stack.
         if stack.journal != Some(session.found.next)
@@ -100,14 +108,18 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
             return Ok(earlier);
         }
         let records = session.record().await?;
-        let ended = if run.operation == RunOperation::Destroy {
-            Box::pin(destroyed(session, documents, &stack, records)).await?
+        let (ended, obsolete) = if run.operation == RunOperation::Destroy {
+            (Box::pin(destroyed(session, documents, &stack, records)).await?, Vec::new())
         } else {
-            Box::pin(deployed(session, documents, &stack, (records, cleaned))).await?
+            Box::pin(deployed(session, documents, &stack, (records, cleaned), listing.clone())).await?
         };
         let _told = saved.send(());
-        let stack = documents.write_of(&stack, &ended).await?;
-        Ok((ended, stack))
+        let (stack, deleted) =
+            futures::join!(documents.write_of(&stack, &ended), revisions.delete(&obsolete));
+        if let Err(error) = deleted {
+            tracing::warn!(error = error.message(), "earlier revisions stay until the next deploy");
+        }
+        Ok((ended, stack?))
     });
     // The others need not wait until the stack is unlocked. If this fails, the step `signal` tells them.
     let signal = async {
@@ -116,7 +128,12 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
         }
     };
     let committed = documents.while_reading_ahead(&stack, |name| name != StackAssets::NAME, Box::pin(work));
-    let (committed, ()) = futures::join!(committed, signal);
+    let list = async {
+        if run.operation == RunOperation::Deploy {
+            let _listed = listing.clone().await;
+        }
+    };
+    let (committed, (), ()) = futures::join!(committed, signal, list);
     let (ended, stack) = match committed {
         Err(error) if error.code() == Code::LockLostError => {
             // An earlier try has finished the commit, or nearly, but its answer was lost.
@@ -130,13 +147,15 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
     Ok(CommitAnswer { row: ended.row, stack })
 }
 
+/// Returns how the stack has ended, and the revisions and templates that it no longer needs. `listing` has those of the stack itself.
 async fn deployed(
     session: &Session,
     documents: RunDocuments<'_>,
     stack: &StackRef,
     (mut records, cleaned): (StackRecordStore, bool),
-) -> Result<Ended> {
-    let (invocation, key) = (&session.invocation, &session.key);
+    listing: impl Future<Output = Result<Vec<StoredObject>>>,
+) -> Result<(Ended, Vec<StoredObject>)> {
+    let key = &session.key;
     let (config, begun, steps) = futures::try_join!(
         documents.read::<RunConfig>(),
         documents.read_of::<Begun>(stack),
@@ -152,37 +171,39 @@ async fn deployed(
         let counts = Some(plan.counts_after(&records.record, &steps));
         let row = StackSummary { counts, ..StackSummary::new(key, Outcome::Destroyed) };
         let report = StackReport { warnings, steps, ..StackReport::default() };
-        return Ok(Ended { execution: session.run.execution.clone(), row, report, without_handlers });
-    }
-    // The templates are written before the record. Once the record says that everything is deployed, the next
-    // run finds nothing to do, and would not write them.
-    let inputs = &planned.stack.inputs;
-    let kept =
-        templates::write(invocation, &records, inputs, &plan.kept, RecordKey::deployed_template).await?;
-    for path in begun.nested().filter(|path| records.own().all(|(own, _)| own != *path)) {
-        templates::forget(invocation, &key_of(key, path)).await?;
+        return Ok((
+            Ended { execution: session.run.execution.clone(), row, report, without_handlers },
+            Vec::new(),
+        ));
     }
     let migrated = begun.migrated();
-    let (changed, purged) = futures::join!(
-        save(session, &mut records, migrated.is_some(), &mut warnings),
-        templates::purge(invocation, &kept)
-    );
-    let changed = purged.and(changed)?;
+    let revisions = session.invocation.revisions(key);
+    // Nested stacks have templates of their own only from earlier releases and from deploys that have failed.
+    let lists_nested = begun.nested().next().is_some() && (plan.kept.is_empty() || !plan.deletes.is_empty());
+    let nested = async { if lists_nested { revisions.list_nested().await } else { Ok(Vec::new()) } };
+    let saved = async {
+        if let Some(revision) = evaluation.revision_to_write(plan, &records, begun.revision.as_ref()) {
+            revisions.write(revision).await?;
+        }
+        save(session, &mut records, migrated.is_some(), &mut warnings).await
+    };
+    let (changed, own, nested) = futures::join!(saved, listing, nested);
+    let (changed, obsolete) = (changed?, revisions.obsolete([own?, nested?].concat(), &records));
     let row = Committed { plan, steps: &steps, cleaned, left_over, changed, migrated }.row(&records.record);
     let outputs = Some(records.record.outputs_of_template());
     let settling = settling_resources(&records.record);
     let report = StackReport { warnings, outputs, settling, steps, ..StackReport::default() };
-    Ok(Ended { execution: session.run.execution.clone(), row, report, without_handlers })
+    Ok((Ended { execution: session.run.execution.clone(), row, report, without_handlers }, obsolete))
 }
 
-/// Saves the records, and updates what is derived from them. Returns whether they have changed.
+/// Saves the records, and updates what is derived from them. Returns whether more has changed than the revision.
 async fn save(
     session: &Session,
     records: &mut StackRecordStore,
     is_migrated: bool,
     warnings: &mut Vec<String>,
 ) -> Result<bool> {
-    let before = importable(records);
+    let (before, found) = (importable(records), records.all_stored().clone());
     // The schedule is told before the record is saved. A retry after that would find no change to save.
     settling::note(&session.invocation, &session.key, &records.record).await?;
     let changed = records.save().await?;
@@ -195,7 +216,7 @@ async fn save(
     if exports && (changed || is_migrated) {
         warnings.extend(records.index().await);
     }
-    Ok(changed)
+    Ok(changed && records.differs_besides_revision(&found))
 }
 
 async fn destroyed(
@@ -227,12 +248,13 @@ async fn destroyed(
     Ok(Ended { execution: session.run.execution.clone(), row, report, without_handlers })
 }
 
-/// Deletes the templates and records of an empty stack. Returns a warning if the index still has its exports.
+/// Deletes the revisions and records of an empty stack. Returns a warning if the index still has its exports.
 async fn remove(session: &Session, begun: &Begun, records: &mut StackRecordStore) -> Result<Option<String>> {
-    // The templates are deleted before the record, because a next run finds them through it.
-    for path in std::iter::once("").chain(begun.nested()) {
-        templates::forget(&session.invocation, &key_of(&session.key, path)).await?;
-    }
+    // The revisions are deleted before the record, because a next run finds them through it.
+    let revisions = session.invocation.revisions(&session.key);
+    let listed =
+        if begun.nested().next().is_some() { revisions.list_all().await } else { revisions.list().await };
+    revisions.delete(&listed?).await?;
     records.delete().await?;
     Ok(records.index().await)
 }

@@ -14,6 +14,7 @@ use cdkd_aws::secrets::secret_values::{SearchedSecrets, SecretValues};
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::export_state::lock_of;
+use cdkd_core::revision::Revision;
 use cdkd_core::run::{Document as _, Run};
 use cdkd_core::scrub::clean::{CleanStack, SecretVersions};
 use cdkd_core::scrub::cleaner::Finding;
@@ -21,11 +22,12 @@ use cdkd_core::scrub::inventory::{Kind, Owner, StoredObject, Unit};
 use cdkd_core::scrub::report::{Examined, Findings, Outcome};
 use cdkd_core::scrub::steps::{Batch, BatchResult, BeforeRemoval};
 use cdkd_core::scrub::template::{self, Wanted};
-use cdkd_core::scrub::{document, record};
+use cdkd_core::scrub::{document, record, revision};
 use cdkd_core::state::Record;
+use cdkd_core::state::tree::path_of;
 use cdkd_core::template::Lookups;
 use cdkd_core::value::Secret;
-use cdkd_core::{Code, Error, Result};
+use cdkd_core::{Code, Error, Result, format};
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::{Map, Value};
 use tokio::sync::{OnceCell, Semaphore};
@@ -151,7 +153,10 @@ impl Knowledge {
                     _ => &self.nothing,
                 };
                 let fields = parsed(object, serde_json::from_slice(body))?;
-                let (found, cleaned) = record::clean(&fields, wanted, redactor, lost);
+                let (found, mut cleaned) = record::clean(&fields, wanted, redactor, lost);
+                if let (Kind::Record(key), Some(cleaned)) = (kind, &mut cleaned) {
+                    revision::renew_checksum(key, body, cleaned);
+                }
                 Ok((found, cleaned.map(|fields| serde_json::to_vec_pretty(&fields).unwrap_or_default())))
             }
             _ => Ok(document::clean(body, redactor, lost)),
@@ -346,18 +351,15 @@ impl<'e> Examiner<'e> {
         Ok(bodies)
     }
 
-    /// Reads the record and the templates of a stack that belongs to another batch, or was not selected. Returns
+    /// Reads the records, revisions and templates of a stack that belongs to another batch, or was not selected. Returns
     /// whether there is any.
     async fn read_current(&self, key: &RecordKey, says: &mut Says) -> Result<bool> {
         let (store, settings) = (&self.invocation.aws.store, &self.invocation.settings);
         let (mut keys, mut exists) = (vec![key.clone()], false);
         keys.extend(self.invocation.records().nested(key).await?);
         for key in keys {
-            let places = [
-                key.state(&settings.prefix),
-                key.deployed_template(&settings.prefix),
-                key.attempted_template(&settings.prefix),
-            ];
+            let templates = store.list(&settings.state_bucket, &key.templates(&settings.prefix)).await?;
+            let places = templates.into_iter().map(|object| object.key).chain([key.state(&settings.prefix)]);
             for place in places {
                 let Some(object) = store.get(&settings.state_bucket, &place).await? else { continue };
                 let Some(kind) = Kind::of(&place, &settings.prefix) else { continue };
@@ -434,22 +436,32 @@ impl<'e> Examiner<'e> {
         Ok(Knowledge { secrets, wanted, nothing: Wanted::default() })
     }
 
-    /// Returns the current records that have a template beside them which may refer to secrets.
-    fn current_records<'b>(&self, bodies: &'b [Body]) -> BTreeMap<RecordKey, (Record, &'b [u8])> {
+    /// Returns the current records whose templates may refer to secrets, each with its template.
+    fn current_records(&self, bodies: &[Body]) -> BTreeMap<RecordKey, (Record, Vec<u8>)> {
         let prefix = &self.invocation.settings.prefix;
-        let current = |place: &str| {
-            let found = bodies.iter().find(|(object, _)| object.current && object.key == place);
-            found.and_then(|(_, body)| body.as_deref())
+        let current = || {
+            let current = bodies.iter().filter(|(object, _)| object.current);
+            current
+                .filter_map(|(object, body)| Some((object, Kind::of(&object.key, prefix)?, body.as_deref()?)))
         };
+        if !current().any(|(_, _, body)| template::may_have_secrets(body)) {
+            return BTreeMap::new();
+        }
+        // Records in plain text are those of other tools. So the newest revision counts also if the record no longer names it.
+        let revisions = current().filter(|(_, kind, _)| matches!(kind, Kind::Revision(_)));
+        let newest = revisions.max_by_key(|(object, ..)| object.modified);
+        let revision =
+            newest.and_then(|(_, _, body)| format::read::<Revision>(body).ok()).unwrap_or_default();
         let mut records = BTreeMap::new();
-        for (object, _) in bodies.iter().filter(|(object, _)| object.current) {
-            let Some(Kind::Record(key)) = Kind::of(&object.key, prefix) else { continue };
-            let (Some(body), Some(template)) =
-                (current(&object.key), current(&key.deployed_template(prefix)))
-            else {
+        for (_, kind, body) in current() {
+            let Kind::Record(key) = kind else { continue };
+            let kept = current().find(|(object, ..)| object.key == key.kept_template(prefix));
+            let of_revision = || revision.templates.get(path_of(&lock_of(&key), &key).unwrap_or_default());
+            let template = kept.map(|(_, _, template)| template.to_vec());
+            let Some(template) = template.or_else(|| Some(of_revision()?.to_string().into_bytes())) else {
                 continue;
             };
-            if !template::may_have_secrets(template) && !template::may_have_secrets(body) {
+            if !template::may_have_secrets(&template) && !template::may_have_secrets(body) {
                 continue;
             }
             if let Ok(record) = Record::parse(body, &key) {

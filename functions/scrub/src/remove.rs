@@ -6,12 +6,15 @@ use std::time::Duration;
 use cdkd_aws::edge::Invocation;
 use cdkd_aws::edge::settings;
 use cdkd_aws::store::stack::Session;
-use cdkd_aws::store::{Condition, Written};
+use cdkd_aws::store::{Condition, Object, Written};
 use cdkd_aws::system;
+use cdkd_core::digest::Digest;
 use cdkd_core::name::RecordKey;
+use cdkd_core::revision::EncodedRevision;
 use cdkd_core::run::Run;
 use cdkd_core::scrub::inventory::{Kind, Owner, StoredObject};
 use cdkd_core::scrub::report::Examined;
+use cdkd_core::scrub::revision;
 use cdkd_core::state::lock::Liveness;
 use cdkd_core::{Code, Error, Result};
 
@@ -87,6 +90,10 @@ async fn rewrite_locked(
         let rewritten = Session::alone(invocation, run, key, async |_| {
             let mut replaced = Vec::new();
             for object in objects {
+                if let Some(Kind::Revision(_)) = Kind::of(&object.key, &invocation.settings.prefix) {
+                    replaced.extend(replace_revision(invocation, key, object, knowledge).await?);
+                    continue;
+                }
                 // The version that was listed may be an older one by now.
                 let written =
                     rewrite(invocation, &invocation.settings.state_bucket, object, knowledge).await?;
@@ -116,13 +123,49 @@ async fn rewrite(
     let Some(now) = store.get(bucket, &object.key).await? else { return Ok(None) };
     let Some(kind) = Kind::of(&object.key, &invocation.settings.prefix) else { return Ok(None) };
     let (_, Some(cleaned)) = knowledge.clean(&kind, object, &now.body)? else { return Ok(None) };
-    match store.put(bucket, &object.key, cleaned, Condition::Matches(&now.etag)).await? {
-        Written::Yes(_) => Ok(now.version),
-        Written::Lost | Written::Gone => Err(Error::new(
-            Code::StateConflict,
-            format!("`{}` changed while its secrets were removed", object.key),
-        )
-        .hint("another writer does not keep to the lock; the next run examines it again")),
+    overwrite(invocation, (bucket, &object.key), now, cleaned).await
+}
+
+/// Puts a revision without secrets in the place of one with them, and deletes that one. Returns the version of the record that was
+/// replaced, if the record has named the revision.
+async fn replace_revision(
+    invocation: &Invocation,
+    key: &RecordKey,
+    object: &StoredObject,
+    knowledge: &Knowledge,
+) -> Result<Option<(String, String)>> {
+    let (store, settings, revisions) =
+        (&invocation.aws.store, &invocation.settings, invocation.revisions(key));
+    let (bucket, place) = (&settings.state_bucket, key.state(&settings.prefix));
+    let Some(old) = store.get(bucket, &object.key).await? else { return Ok(None) };
+    let (_, Some(cleaned)) = knowledge.clean(&Kind::Revision(key.clone()), object, &old.body)? else {
+        return Ok(None);
+    };
+    let new = EncodedRevision::from(cleaned);
+    revisions.write(&new).await?;
+    let mut replaced = None;
+    if let Some(record) = store.get(bucket, &place).await?
+        && let Some(renamed) = revision::rename(&record.body, &Digest::of(&old.body), &new.digest)
+    {
+        replaced = overwrite(invocation, (bucket, &place), record, renamed).await?;
+    }
+    revisions.delete(revisions.list().await?.iter().filter(|listed| listed.key == object.key)).await?;
+    Ok(replaced.map(|version| (place, version)))
+}
+
+/// Replaces an object that was just read. Returns the id of its version, if it has one.
+async fn overwrite(
+    invocation: &Invocation,
+    (bucket, place): (&str, &str),
+    read: Object,
+    body: Vec<u8>,
+) -> Result<Option<String>> {
+    match invocation.aws.store.put(bucket, place, body, Condition::Matches(&read.etag)).await? {
+        Written::Yes(_) => Ok(read.version),
+        Written::Lost | Written::Gone => {
+            Err(Error::new(Code::StateConflict, format!("`{place}` changed while its secrets were removed"))
+                .hint("another writer does not keep to the lock; the next run examines it again"))
+        }
     }
 }
 

@@ -6,7 +6,6 @@
 //! Sources: AWS CloudFormation User Guide, "Import AWS resources into a CloudFormation stack" and "Nesting an existing stack",
 //! and API Reference.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use aws_sdk_cloudformation::Client as CloudFormation;
@@ -18,7 +17,6 @@ use cdkd_core::Code;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::plan::{self, Deployed, HandBack, ImportedResource, InlinePolicy};
 use cdkd_core::references::proxy::{self, Proxy};
-use cdkd_core::state::tree::{NESTED, id, key_of};
 use cdkd_core::template::for_cloudformation::{LONGEST_BODY, in_ascii, is_retained, retained};
 use cdkd_http::Failure;
 use serde_json::{Map, Value, json};
@@ -39,25 +37,13 @@ impl Client {
     /// # Errors
     /// Fails with `CannotRelease` if CloudFormation could not manage the stack.
     pub async fn plan_release(&self, root: &RecordKey) -> Result<Vec<HandBack>> {
-        let (mut deployed, mut paths) = (BTreeMap::new(), vec![String::new()]);
-        while let Some(path) = paths.pop() {
-            let key = key_of(root, &path);
-            let record = match self.record(&key).await {
-                Err(error) if path.is_empty() && error.code == Code::StackNotFound.name() => {
-                    return Ok(Vec::new());
-                }
-                record => record?,
-            };
-            let template = self.deployed_template(&key).await?;
-            let template = template.and_then(|template| serde_json::from_slice::<Value>(&template).ok());
-            let template = template.ok_or_else(|| {
-                refused(format!("the template of {key} is not kept, so another tool has deployed it"))
-            })?;
-            let nested = record.rows().filter(|(_, row)| row.resource_type() == NESTED);
-            paths.extend(nested.map(|(logical_id, _)| id(&path, logical_id)));
-            deployed.insert(path, (record, template));
+        let records = self.records(root).await?;
+        if records.is_empty() {
+            return Ok(Vec::new());
         }
-        Ok(plan::release(&self.account.parse()?, root, &deployed)?)
+        let revision = self.revision_of(root, &records).await?;
+        let revision = revision.map_err(|error| error.with_code(Code::CannotRelease))?;
+        Ok(plan::release(&self.account.parse()?, root, &records, &revision)?)
     }
 
     /// Makes CloudFormation import the resources of stacks. It may not change them until [`Client::finish_release`].

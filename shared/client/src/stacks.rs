@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use cdkd_core::Code;
 use cdkd_core::assets::own_storage;
 use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::references::export_state::lock_of;
+use cdkd_core::revision::{Revision, Source};
 use cdkd_core::state::Record;
+use cdkd_core::state::tree::{NESTED, id, key_of, path_of};
 use futures::{StreamExt as _, stream};
 
 use crate::Client;
@@ -102,13 +105,49 @@ impl Client {
         Ok(Record::parse(&body, key)?)
     }
 
-    /// Reads the template with which a stack was deployed last. Returns `None` if another tool has deployed it.
+    /// Reads the template with which a stack or a nested stack was deployed last. Returns `None` if another tool has deployed it.
     ///
     /// # Errors
     /// Fails if the state bucket refuses it.
     pub async fn deployed_template(&self, key: &RecordKey) -> Result<Option<Vec<u8>>> {
-        let storage = self.state_storage().await?;
-        self.listed_object(&storage, &key.deployed_template(&storage.prefix)).await
+        let root = lock_of(key);
+        let records = match self.records(&root).await {
+            Err(error) if error.code == Code::UnsupportedStateVersion.name() => return Ok(None),
+            records => records?,
+        };
+        let revision = self.revision_of(&root, &records).await?.ok();
+        let template =
+            revision.and_then(|mut it| it.templates.remove(path_of(&root, key).unwrap_or_default()));
+        Ok(template.map(|template| format!("{template:#}").into_bytes()))
+    }
+
+    /// Reads the records of a stack and its nested stacks, by path. There are none if the stack is not deployed.
+    pub(crate) async fn records(&self, root: &RecordKey) -> Result<BTreeMap<String, Record>> {
+        let (mut records, mut paths) = (BTreeMap::new(), vec![String::new()]);
+        while let Some(path) = paths.pop() {
+            let record = match self.record(&key_of(root, &path)).await {
+                Err(error) if path.is_empty() && error.code == Code::StackNotFound.name() => break,
+                record => record?,
+            };
+            let nested = record.rows().filter(|(_, row)| row.resource_type() == NESTED);
+            paths.extend(nested.map(|(logical_id, _)| id(&path, logical_id)));
+            records.insert(path, record);
+        }
+        Ok(records)
+    }
+
+    /// Reads the revision that belongs to these records. The inner error says why there is none.
+    pub(crate) async fn revision_of(
+        &self,
+        root: &RecordKey,
+        records: &BTreeMap<String, Record>,
+    ) -> Result<cdkd_core::Result<Revision>> {
+        let (storage, mut objects) = (self.state_storage().await?, BTreeMap::new());
+        let source = Source::of(root, &storage.prefix, records.iter().map(|(path, it)| (path.as_str(), it)));
+        for place in source.places() {
+            objects.extend(self.listed_object(&storage, &place).await?.map(|body| (place, body)));
+        }
+        Ok(source.read(&objects))
     }
 
     /// Returns the buckets and repositories of the apps' own from which deployed stacks take their assets. `tell` gets a line for

@@ -149,6 +149,8 @@ codes! {
     PlanNotFound: Input,
     /// Something from which a plan was made has changed since.
     PlanOutdated: Refused,
+    /// What a stack was deployed from last does not describe what its record has now.
+    RevisionMismatch: Refused,
     /// The deploy has changes that somebody has to approve, and names no plan.
     ApprovalRequired: Refused,
     /// The deploy may delete a resource that holds data, and its input does not allow that.

@@ -21,6 +21,7 @@ pub mod plan;
 pub mod protocol;
 pub mod references;
 pub mod resource_types;
+pub mod revision;
 pub mod run;
 pub mod schedule;
 pub mod schema;

@@ -241,13 +241,23 @@ impl RecordKey {
         format!("cdkd-journal/{prefix}/")
     }
 
-    /// Returns the folder of the deployed template: `cdkd-templates/{prefix}/{stack}/{region}/`.
+    /// Returns the folder of the revisions and templates: `cdkd-templates/{prefix}/{stack}/{region}/`.
     pub fn templates(&self, prefix: &str) -> String {
         format!("cdkd-templates/{prefix}/{}/{}/", self.stack, self.region)
     }
 
-    /// Returns the key of the deployed template.
-    pub fn deployed_template(&self, prefix: &str) -> String {
+    /// Returns how the folders of all nested stacks begin, in any region.
+    pub fn nested_templates(&self, prefix: &str) -> String {
+        format!("cdkd-templates/{prefix}/{}~", self.stack)
+    }
+
+    /// Returns the key of a revision.
+    pub fn revision(&self, prefix: &str, digest: &impl fmt::Display) -> String {
+        format!("{}revisions/{digest}.json", self.templates(prefix))
+    }
+
+    /// Returns the key under which releases without revisions have kept the deployed template.
+    pub fn kept_template(&self, prefix: &str) -> String {
         format!("{}template.json", self.templates(prefix))
     }
 

@@ -223,11 +223,7 @@ fn a30_a_deployed_stack_moves_to_storage_of_its_own() {
 
     assert_eq!(world.deploy(app("Moving", &region)).word(), "unchanged");
     let redeploy = json!({ "redeploy": true, "stacks": ["Moving"], "region": "eu-west-1" });
-    assert_eq!(
-        world.run("cdkd-deploy", &redeploy).word(),
-        "unchanged",
-        "the kept template has the new places"
-    );
+    assert_eq!(world.run("cdkd-deploy", &redeploy).word(), "unchanged", "the revision has the new places");
     // The stack can go back and forth, because both storages have the asset.
     let back = world.deploy_with(app("Moving", &region), json!({"options": {"useCdkBootstrapAssets": true}}));
     assert_eq!(back.word(), "deployed");

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::tool::as_of_the_tool;
 
 /// Returns a producer that exports the ARN of a queue with this name as `{name}-arn`.
-fn queue(name: &str, queue: &str) -> Stack {
+pub(crate) fn queue(name: &str, queue: &str) -> Stack {
     producer_of(name, &[&format!("{name}-arn")], &json!({ "QueueName": queue }), &json!({}))
 }
 
@@ -19,11 +19,11 @@ fn following() -> Value {
     json!({ "options": { "onExportChange": "follow" } })
 }
 
-fn follow(world: &World, stack: Stack) -> Run {
+pub(crate) fn follow(world: &World, stack: Stack) -> Run {
     world.deploy_with(stack, following())
 }
 
-fn lives(world: &World, queue: &str) -> bool {
+pub(crate) fn lives(world: &World, queue: &str) -> bool {
     world.aws.api().queue(queue).unwrap().is_some()
 }
 
@@ -90,7 +90,7 @@ fn e44_the_old_resource_stays_for_a_consumer_that_fails_or_cannot_follow() {
     follow(&world, queue("Slow", "slow-two")).answer();
     assert!(!lives(&world, "slow-one") && world.held("SlowUser").ends_with("slow-two"));
 
-    // A failed deploy has left a queue that the kept template lacks.
+    // A failed deploy has left a queue that the revision lacks.
     let resources = json!({
         "P": setting(&import("Slow-arn")),
         "Left": { "Type": QUEUE, "Properties": { "QueueName": "slow-left" } },
@@ -104,13 +104,15 @@ fn e44_the_old_resource_stays_for_a_consumer_that_fails_or_cannot_follow() {
         &follow(&world, queue("Slow", "slow-three")).refused("StackHasActiveImportsError"),
         &["cannot follow", "`Left`"],
     );
+    let again = world.run("cdkd-deploy", &json!({ "redeploy": true, "stacks": ["SlowUser"] }));
+    says(&again.refused("RevisionMismatch"), &["`Left`"]);
     as_of_the_tool(&world, "SlowUser", |_| ());
     says(&follow(&world, queue("Slow", "slow-three")).refused("StackHasActiveImportsError"), &["SlowUser"]);
     assert!(lives(&world, "slow-left") && lives(&world, "slow-two") && !lives(&world, "slow-three"));
 }
 
 #[test]
-fn e45_a_kept_template_does_not_undo_a_newer_deploy() {
+fn e45_a_revision_does_not_undo_a_newer_deploy() {
     let world = world();
     world.deploy(queue("Late", "late-one"));
     let user = |value: &str| {

@@ -328,6 +328,12 @@ impl Scene {
         }
         let record = record.map(|mut record| {
             record["lastModified"] = Value::Null;
+            // These digests depend on the names.
+            for digest in ["/checksum", "/deploy/revision"] {
+                if let Some(digest) = record.pointer_mut(digest) {
+                    *digest = json!(digest.is_string());
+                }
+            }
             let id = record["deploy"]["stackId"].take();
             record["deploy"]["stackId"] =
                 json!(id.as_str().is_some_and(|id| id.starts_with("arn:aws:cloudformation:")));

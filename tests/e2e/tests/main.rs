@@ -48,6 +48,7 @@ mod references;
 mod refusals;
 mod release;
 mod retirement;
+mod revisions;
 mod rotation;
 mod scan;
 mod scrub;

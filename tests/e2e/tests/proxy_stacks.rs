@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use cdkd_e2e::{App, Gate, QUEUE, Stack, World, consumer, import, producer, says, setting, world};
+use cdkd_e2e::{App, Gate, PARAMETER, QUEUE, Stack, World, consumer, import, producer, says, setting, world};
 use cdkd_fault_proxy::{Rule, When};
 use cdkd_test_support::{Api, Query};
 use serde_json::{Value, json};
@@ -150,6 +150,41 @@ fn e42_cloudformation_decides_the_race_with_a_new_importer() {
     )
     .unwrap();
     world.try_deploy(consumer("RaceLate", &["race-arn"])).refused("ExportNotFound");
+}
+
+#[test]
+fn s11_the_proxy_stack_has_the_exports_of_the_deployed_revision() {
+    let world = world();
+    let (api, on) = (world.aws.api(), json!({ "exports": true }));
+    let outputs = json!({ "Arn": export("kept-arn", &arn()), "Secret": export("kept-secret", &json!("{{resolve:secretsmanager:kept}}")) });
+    let stack = |queue: &str, request: &Value| proxied("KeptP", queue, &outputs, request);
+    world.deploy(stack("kept-one", &json!({})));
+    // The command line tool has stored the secret in plain text.
+    let mut record = world.record("KeptP");
+    record["outputs"]["kept-secret"] = json!("plain-text");
+    record
+        .as_object_mut()
+        .unwrap()
+        .retain(|name, _| !["deploy", "checksum", "outputTexts"].contains(&name.as_str()));
+    api.put_object(
+        world.aws.state_bucket(),
+        "cdkd/KeptP/us-east-1/state.json",
+        record.to_string().as_bytes(),
+    )
+    .unwrap();
+    world.fail(QUEUE, "CREATE", "kept-two");
+    let by_cloud_control = json!({ "options": { "serviceCalls": false } });
+    world.deploy_with(stack("kept-two", &on), by_cloud_control).refused("ProvisioningFailed");
+    assert_eq!((status(api, "KeptP"), exported(&world, "kept-secret")), (None, None));
+    world.deploy([stack("kept-one", &json!({})), consumer("KeptC", &["kept-arn"])]);
+    assert_eq!(status(api, "KeptP"), None, "the setting was rolled back too");
+
+    world.deploy(stack("kept-one", &on));
+    world.fail(PARAMETER, "UPDATE", "kept-three");
+    world
+        .try_deploy([stack("kept-three", &on), consumer("KeptC", &["kept-arn"])])
+        .refused("ProvisioningFailed");
+    assert!(exported(&world, "kept-arn").unwrap().ends_with("kept-three") && lives(&world, "kept-one"));
 }
 
 #[test]

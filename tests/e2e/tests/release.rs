@@ -64,8 +64,10 @@ fn a_single_resource_is_forgotten_while_the_others_keep_its_values() {
     let place = world.row(name, "Place");
     let is_there = || world.aws.api().queue("forget-one-jobs").unwrap().is_some();
 
-    let (succeeded, said) = release(&world, &[name, "--resource", "Shared", "--yes"]);
-    assert!(!succeeded && said.contains("ForgetOneUser"), "{said}");
+    for flag in ["--dry-run", "--yes"] {
+        let (succeeded, said) = release(&world, &[name, "--resource", "Shared", flag]);
+        assert!(!succeeded && said.contains("ForgetOneUser") && !said.contains("`--"), "{said}");
+    }
     let (succeeded, said) = release(&world, &[name, "--resource", "Job", "--yes"]);
     assert!(!succeeded && said.contains("did you mean `Jobs`?"), "{said}");
     let (succeeded, said) = release(&world, &[name, "--resource", "Jobs", "--yes"]);

@@ -5,9 +5,11 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use cdkd_e2e::{QUEUE, Stack, World, says, setting};
+use cdkd_e2e::{PARAMETER, QUEUE, Stack, World, import, says, setting};
 use cdkd_test_support::{Options, Query};
 use serde_json::{Value, json};
+
+use crate::followers::{follow, queue};
 
 fn allow(world: &World, role: &str, actions: &[&str]) {
     let policy =
@@ -32,6 +34,27 @@ fn stack(name: &str, role: &str, more: &Value) -> Stack {
     resources["Q"] = json!({ "Type": QUEUE, "Properties": { "QueueName": name } });
     let arn = format!("arn:${{AWS::Partition}}:iam::${{AWS::AccountId}}:role/{role}");
     Stack::with(name, &resources).property("cloudFormationExecutionRoleArn", json!(arn))
+}
+
+/// Deploys a stack with the role `team-open`, and has deploys with other roles rolled back.
+fn check_that_a_rollback_keeps_the_role(world: &World) {
+    let api = world.aws.api();
+    let user = |role: &str, mut more: Value| {
+        more["R"] = json!({ "Type": QUEUE, "Properties": { "QueueName": "role-reader", "Tags": [{ "Key": "of", "Value": import("RoleLead-arn") }] } });
+        stack("RoleUser", role, &more)
+    };
+    world.deploy([queue("RoleLead", "role-lead-one"), user("team-open", json!({}))]);
+    let failing = json!({ "P": setting(&json!("role-bad")) });
+    world.fail(PARAMETER, "CREATE", "role-bad");
+    world.try_deploy(user("not-allowed", failing.clone())).refused("ProvisioningFailed");
+    allow(world, "team-open", &["sqs:Get*", "sqs:List*"]);
+    says(&follow(world, queue("RoleLead", "role-lead-two")).refused("ProvisioningFailed"), &["team-open"]);
+    allow(world, "team-open", &["sqs:*"]);
+
+    allow(world, "team-closed", &["sns:*"]);
+    world.try_deploy(user("team-closed", failing)).refused("ProvisioningFailed");
+    world.destroy("RoleUser");
+    assert!(api.queue("role-reader").unwrap().is_none());
 }
 
 #[test]
@@ -60,7 +83,7 @@ fn u9_a_stack_can_do_only_what_its_own_role_may_do() {
             );
         }
         world.run("cdkd-deploy", &json!({ "redeploy": true, "stacks": [name] })).answer();
-        // The destroy knows the role from the record.
+        // The destroy knows the role from the revision.
         allow(&world, role, &["sqs:Get*", "sqs:List*"]);
         world.try_destroy(&[name]).refused("ProvisioningFailed");
         assert!(api.queue(name).unwrap().is_some());
@@ -68,6 +91,8 @@ fn u9_a_stack_can_do_only_what_its_own_role_may_do() {
         world.destroy(name);
         assert!(api.queue(name).unwrap().is_none());
     }
+
+    check_that_a_rollback_keeps_the_role(&world);
 
     // Cloud Control does not support this type, and the role of cdkd must not stand in.
     let entry = json!({ "E": { "Type": "AWS::CodeBuild::Project", "Properties": {

@@ -476,13 +476,19 @@ impl Scene {
             let mut kept = api.list_objects(bucket, &folder)?;
             kept.extend(api.list_objects(bucket, &format!("cdkd-templates/{folder}"))?);
             let record = self.world.aws.record(&stack)?.map(|record| {
+                // The digest depends on the names.
+                let digest = record["deploy"]["revision"].as_str().unwrap_or("no revision");
+                for key in &mut kept {
+                    *key = key.replace(digest, "named");
+                }
                 let (fields, rows) = (names(&record), names(&record["resources"]));
                 json!({ "fields": fields, "resources": rows, "outputs": record["outputs"],
                     "exports": record["exportNames"], "imports": record["imports"] })
             });
             if record.is_some() {
-                // The template of a deploy that was stopped stays until the stack is destroyed.
-                kept.retain(|key| !key.ends_with("/attempted.json"));
+                // The template of a deploy that was stopped stays until the stack is destroyed, and a revision that it has replaced may
+                // stay until the stack is deployed again.
+                kept.retain(|key| !key.starts_with("cdkd-templates/") || key.ends_with("/named.json"));
             }
             records.insert(stack, json!({ "objects": kept, "record": record }));
         }

@@ -281,7 +281,7 @@ impl World {
                 asset_count: 0,
             },
             adopted: None,
-            repeats: std::collections::BTreeMap::new(),
+            repeated_revision: None,
             follows: false,
             is_former: false,
             stage: String::new(),

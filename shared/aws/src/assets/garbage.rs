@@ -58,7 +58,7 @@ impl Invocation {
         .map(drop)
     }
 
-    /// Returns the hashes of all assets that are in use: those in records, kept templates and journals, and in the documents
+    /// Returns the hashes of all assets that are in use: those in records, revisions and journals, and in the documents
     /// of runs at work.
     ///
     /// Returns `None` if the time until the deadline, less the `margin`, does not suffice. The next call then continues,

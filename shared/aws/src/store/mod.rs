@@ -14,6 +14,7 @@ pub mod estate;
 pub mod journal;
 pub mod protocol;
 pub mod records;
+pub mod revisions;
 pub mod run;
 pub mod s3;
 pub mod stack;

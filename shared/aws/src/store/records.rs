@@ -46,12 +46,14 @@ impl RecordTree {
         newer.map(|(path, loaded)| (key_of(root, path), loaded)).collect()
     }
 
+    /// Returns all records with their paths.
+    pub fn all(&self) -> impl Iterator<Item = (&str, &Record)> {
+        self.0.iter().map(|(path, loaded)| (path.as_str(), &loaded.record))
+    }
+
     /// Returns the records of the nested stacks with their paths.
     pub fn nested(&self) -> impl Iterator<Item = (&str, &Record)> {
-        self.0
-            .iter()
-            .filter(|(path, _)| !path.is_empty())
-            .map(|(path, loaded)| (path.as_str(), &loaded.record))
+        self.all().filter(|(path, _)| !path.is_empty())
     }
 }
 

@@ -55,7 +55,8 @@ impl Adopt {
     }
 }
 
-/// Shows what a run without an app would do, and starts it once somebody has agreed.
+/// Shows what a run without an app would do, and starts it once somebody has agreed. A dry run fails if the real one
+/// would be refused.
 pub async fn plan_and_run(
     client: &Client,
     mut run: StartDeploy,
@@ -75,6 +76,9 @@ pub async fn plan_and_run(
         let execution = client.start(Machine::Deploy, &input(true)).await?;
         let planned = follow(client, &execution, terminal).await?.succeeded()?;
         terminal.print(&show::colored_plan(&planned.plan_text(), terminal));
+        if let Some(refusal) = planned.refusals().into_iter().next().filter(|_| is_dry_run) {
+            return Err(refusal.into());
+        }
     }
     if is_dry_run || (!is_agreed && !terminal.confirm(question)?) {
         return Ok(());

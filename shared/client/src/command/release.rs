@@ -135,7 +135,15 @@ impl Release {
             ..StartDeploy::default()
         };
         let question = format!("Forget {}?", self.resources.join(", "));
-        plan_and_run(&client, input, (self.dry_run, self.yes), &question, (output, terminal)).await
+        let ran = plan_and_run(&client, input, (self.dry_run, self.yes), &question, (output, terminal)).await;
+        ran.map_err(|error| {
+            // The run is a deploy, and its hint names the flags of `cdkdctl deploy`.
+            if error.code == Code::StackHasActiveImportsError.name() {
+                error.hint("remove the `Fn::ImportValue` from these stacks and deploy them, or destroy them; then run this again")
+            } else {
+                error
+            }
+        })
     }
 }
 

@@ -13,7 +13,7 @@ use crate::template::cloudformation_only::BY_CLOUDFORMATION;
 use crate::template::for_cloudformation::original;
 
 /// The metadata in which CDK writes the file with the template of a nested stack.
-const FILE: &str = "aws:asset:path";
+pub(crate) const TEMPLATE_FILE: &str = "aws:asset:path";
 
 /// What was deployed as a stack, as CloudFormation or a record says it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -93,7 +93,7 @@ impl StackDescription {
         let mut template = original(&self.template);
         for (logical_id, nested) in &self.nested {
             let file = nested.write(&format!("{name}.{logical_id}"), files);
-            template["Resources"][logical_id.as_str()]["Metadata"][FILE] = json!(file);
+            template["Resources"][logical_id.as_str()]["Metadata"][TEMPLATE_FILE] = json!(file);
         }
         let file = format!("{name}.template.json");
         files.insert(file.clone(), template.to_string().into_bytes());
@@ -186,7 +186,7 @@ mod tests {
             (&artifact["parameters"]["Size"], &artifact["terminationProtection"]),
             (&json!("2"), &json!(true))
         );
-        let file = read("P.template.json")["Resources"]["Child"]["Metadata"][FILE].clone();
+        let file = read("P.template.json")["Resources"]["Child"]["Metadata"][TEMPLATE_FILE].clone();
         assert_eq!(read(file.as_str().unwrap())["Resources"]["Q"]["Type"], "AWS::SQS::Queue");
     }
 }

@@ -22,7 +22,7 @@ const READER: u64 = 1;
 /// An object of the state bucket that tells which assets are in use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// A record, a kept template, or the journal of a run, which has changes that the record lacks.
+    /// A record, a revision, a kept template, or the journal of a run, which has changes that the record lacks.
     Document,
     /// A lock. The run that holds it may need more than the record says.
     Lock(RecordKey),
@@ -156,6 +156,7 @@ mod tests {
             // Version 1 stored records here.
             ("cdkd/App/state.json", Some(Source::Document)),
             ("cdkd-templates/cdkd/App/eu-west-1/template.json", Some(Source::Document)),
+            ("cdkd-templates/cdkd/App/eu-west-1/revisions/ab.json", Some(Source::Document)),
             ("cdkd-templates/team/a/App/eu-west-1/attempted.json", Some(Source::Document)),
             ("cdkd-journal/cdkd/App/eu-west-1/00000000000000000007", Some(Source::Document)),
             ("cdkd/App/eu-west-1/lock.json", Some(lock.clone())),

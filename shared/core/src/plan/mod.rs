@@ -21,6 +21,7 @@ mod permissions;
 pub mod provenance;
 pub mod provider;
 mod recorded;
+mod releasable;
 mod release;
 mod removed;
 mod rights;
@@ -240,7 +241,7 @@ pub struct Plan {
     pub lookups: Answers,
     /// Whether outputs or exports differ from those on record and have to be published.
     pub publishes: bool,
-    /// The paths of the stacks whose template has not changed and is already stored beside their record.
+    /// The paths of the templates that the stored revision of the stack has already. There are none if that revision is lost.
     pub kept: Vec<String>,
     /// The exports that stay until the clean-up, because stacks that this run deploys later import them.
     pub held: Vec<String>,

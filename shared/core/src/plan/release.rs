@@ -16,15 +16,17 @@ use serde_json::{Map, Value, json};
 
 use super::order::dependencies_first;
 use super::recorded::{identifiers, located};
+use super::releasable::check_releasable;
 use super::single_resource_stack::{
     identifier_by_name, imported_resource, is_made_by_cloudformation, is_only_a_note,
 };
 use crate::error::{Code, Error, Result};
 use crate::name::{Account, RecordKey};
 use crate::resource_types::facts;
+use crate::revision::Revision;
 use crate::services::deletes::is_rule;
 use crate::state::tree::{NESTED, key_of};
-use crate::state::{Deploy, Import, OutputRead, Record, Row};
+use crate::state::{Import, OutputRead, Record, Row};
 use crate::template::cloudformation_only::{TRANSFORM, WAIT_CONDITION};
 use crate::{json, schema, services};
 
@@ -157,22 +159,33 @@ pub struct Deployed {
     pub policies: Vec<InlinePolicy>,
 }
 
-/// Plans how a stack and its nested stacks go back. `deployed` has their records and their templates, by path. Nested stacks
-/// come first.
+/// Plans how a stack and its nested stacks go back. `records` has their records by path. Nested stacks come first.
 ///
 /// # Errors
 /// Returns `CannotRelease` if CloudFormation could not manage the stack.
 pub fn release(
     account: &Account,
     root: &RecordKey,
-    deployed: &BTreeMap<String, (Record, Value)>,
+    records: &BTreeMap<String, Record>,
+    revision: &Revision,
 ) -> Result<Vec<HandBack>> {
-    let plans = deployed.iter().rev().map(|(path, (record, template))| {
+    check_releasable(root, records, revision)?;
+    hand_back_all(account, root, records, revision)
+}
+
+fn hand_back_all(
+    account: &Account,
+    root: &RecordKey,
+    records: &BTreeMap<String, Record>,
+    revision: &Revision,
+) -> Result<Vec<HandBack>> {
+    let plans = records.iter().rev().map(|(path, record)| {
         let settings = match path.as_str() {
-            "" => of_root(root, record, needs(root, deployed)?),
-            path => of_nested(deployed.get("").and_then(|(parent, _)| parent.row(path)).as_ref())
+            "" => of_root(root, revision, needs(root, records)?),
+            path => of_nested(records.get("").and_then(|parent| parent.row(path)).as_ref())
                 .ok_or_else(|| too_deep(&key_of(root, path)))?,
         };
+        let template = revision.templates.get(path).unwrap_or(&Value::Null);
         hand_back(account, &key_of(root, path), record, template, settings)
     });
     plans.collect()
@@ -188,9 +201,14 @@ struct Settings {
     needs: Vec<RecordKey>,
 }
 
-fn of_root(key: &RecordKey, record: &Record, needs: Vec<RecordKey>) -> Settings {
-    let Deploy { parameters, tags, termination_protection, .. } = record.deploy().unwrap_or_default();
-    Settings { name: key.stack.to_string(), parameters, tags, termination_protection, needs }
+fn of_root(key: &RecordKey, revision: &Revision, needs: Vec<RecordKey>) -> Settings {
+    Settings {
+        name: key.stack.to_string(),
+        parameters: revision.parameters.clone(),
+        tags: revision.tags.clone(),
+        termination_protection: revision.termination_protection,
+        needs,
+    }
 }
 
 /// Returns what the row of a nested stack says about it.
@@ -332,9 +350,9 @@ fn hand_back(
 }
 
 /// Returns the other stacks from which a stack and its nested stacks read.
-fn needs(root: &RecordKey, deployed: &BTreeMap<String, (Record, Value)>) -> Result<Vec<RecordKey>> {
+fn needs(root: &RecordKey, records: &BTreeMap<String, Record>) -> Result<Vec<RecordKey>> {
     let mut needs = BTreeSet::new();
-    for (record, _) in deployed.values() {
+    for record in records.values() {
         let imports = record.reads::<Import>()?.into_iter().map(|it| (it.source_stack, it.source_region));
         let outputs = record.reads::<OutputRead>()?.into_iter().map(|it| (it.source_stack, it.source_region));
         for (stack, region) in imports.chain(outputs) {
@@ -425,6 +443,18 @@ fn fill(value: &mut Value, exports: &Map<String, Value>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Plans without asking whether the templates have the resources of the records.
+    fn release(
+        account: &Account,
+        root: &RecordKey,
+        deployed: &BTreeMap<String, (Record, Value)>,
+    ) -> Result<Vec<HandBack>> {
+        let records = deployed.iter().map(|(path, (record, _))| (path.clone(), record.clone())).collect();
+        let templates =
+            deployed.iter().map(|(path, (_, template))| (path.clone(), template.clone())).collect();
+        hand_back_all(account, root, &records, &Revision { templates, ..Revision::default() })
+    }
     use crate::references::testing::key;
     use crate::state::Row;
 

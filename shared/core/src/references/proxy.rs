@@ -34,6 +34,12 @@ pub struct ProxyPlan {
     pub leaving: Vec<String>,
     /// The name of the output for each export of the root stack.
     pub keys: BTreeMap<String, String>,
+    /// The settings that this deploy adds to the record. A rollback takes them off again.
+    #[serde(default)]
+    pub added: ProxySettings,
+    /// The settings of the revision that is deployed. A rollback publishes only what they allow.
+    #[serde(default)]
+    pub deployed: ProxySettings,
 }
 
 /// Returns the settings that a template asks for. Those that it does not name stay as they are.
@@ -82,6 +88,8 @@ impl ProxyPlan {
             settings,
             leaving,
             keys: exports.map(|(name, row)| (name.clone(), row.output.clone())).collect(),
+            added: settings.without(before),
+            deployed: ProxySettings::default(),
         }
     }
 }
@@ -201,6 +209,9 @@ impl Proxy {
         let (known, mut outputs) = (self.exports(), BTreeMap::new());
         let exporters = records.iter().filter(|_| plan.settings.exports);
         let mut exports: Vec<_> = exporters.flat_map(|record| plain(record, record.importable())).collect();
+        // A retired export gets no new importers, and its value may be one that another tool has stored.
+        let retired = records.first().map(|root| root.retired()).unwrap_or_default();
+        exports.retain(|(name, _)| known.contains_key(name.as_str()) || !retired.contains_key(name));
         // An export that may be in use keeps its output, so these choose their names first.
         exports.sort_by_key(|(name, _)| !known.contains_key(name.as_str()));
         for (name, value) in exports {
@@ -216,6 +227,21 @@ impl Proxy {
             }
         }
         Self { outputs, imports: self.imports.clone() }
+    }
+
+    /// Returns the content after a rollback. Without a revision that says so, nothing of the records is published: another tool may have
+    /// stored a secret there in plain text.
+    #[must_use]
+    pub fn rolled_back(&self, plan: &ProxyPlan, records: &[&Record]) -> Self {
+        let mut next = if plan.deployed.exports || plan.deployed.outputs {
+            self.publishing(&ProxyPlan { settings: plan.deployed, ..plan.clone() }, records)
+        } else {
+            self.clone()
+        };
+        if plan.added.imports {
+            next.imports.clear();
+        }
+        next
     }
 }
 
@@ -257,7 +283,7 @@ mod tests {
 
     fn plan(keys: &[(&str, &str)]) -> ProxyPlan {
         let keys = keys.iter().map(|(name, key)| ((*name).to_owned(), (*key).to_owned())).collect();
-        ProxyPlan { settings: ALL, leaving: Vec::new(), keys }
+        ProxyPlan { settings: ALL, keys, ..ProxyPlan::default() }
     }
 
     #[test]
@@ -298,6 +324,26 @@ mod tests {
         let after = before.publishing(&plan(&[("A", "Out"), ("Z", "Other")]), &[&producer("P", &["A", "Z"])]);
         assert_eq!((before.touched_by(&after), after.exports().len()), (Vec::new(), 2));
         assert_eq!(after.touched_by(&after.without(&["Z".into()])), ["Z"]);
+    }
+
+    #[test]
+    fn s11_a_rollback_publishes_only_what_the_deployed_revision_has_published() {
+        let (opened, record) =
+            (Proxy { imports: ["theirs".into()].into(), ..Proxy::default() }, producer("P", &["A"]));
+        assert!(opened.rolled_back(&ProxyPlan { added: ALL, ..plan(&[]) }, &[&record]).is_empty());
+        // An earlier deploy has put the settings on record, and was stopped.
+        assert_eq!(opened.rolled_back(&plan(&[]), &[&record]), opened);
+        let restored = opened.rolled_back(&ProxyPlan { deployed: ALL, ..plan(&[]) }, &[&record]);
+        assert_eq!((restored.exports().len(), restored.imports.len()), (1, 1));
+    }
+
+    #[test]
+    fn a_retired_export_stays_but_does_not_enter() {
+        let fields = json!({ "outputs": { "A": "a" }, "exportNames": ["A"], "retired": { "A": [] } });
+        let (with, retired) =
+            (Proxy::default().publishing(&plan(&[]), &[&producer("P", &["A"])]), record("P", fields));
+        assert!(Proxy::default().publishing(&plan(&[]), &[&retired]).is_empty());
+        assert_eq!(with.publishing(&plan(&[]), &[&retired]).exports().len(), 1);
     }
 
     #[test]

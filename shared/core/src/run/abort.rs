@@ -132,10 +132,14 @@ pub fn close_unfinished(
         }
     }
     let record = &mut records.record;
-    if left == Some(UnfinishedState::DeletesPending)
-        && let Some(deploy) = record.deploy()
-    {
-        record.set_deploy(&Deploy { deployed: true, ..deploy });
+    match (left, record.deploy()) {
+        (Some(UnfinishedState::DeletesPending), Some(deploy)) => {
+            record.set_deploy(&Deploy { deployed: true, ..deploy });
+        }
+        (Some(UnfinishedState::RolledBack), Some(deploy)) if deploy.attempt.is_some() => {
+            record.set_deploy(&Deploy { attempt: None, ..deploy });
+        }
+        _ => {}
     }
     ClosedStack { exports_again, gone: !record.was_deployed() && record.is_empty() }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::document;
+use crate::digest::Digest;
 use crate::plan::Plan;
 use crate::schema;
 use crate::state::stack_records::StackRecords;
@@ -26,6 +27,9 @@ pub struct Begun {
     /// Whether an earlier run has left work that this one finishes first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub recovers: bool,
+    /// The revision that the record has named.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<Digest>,
 }
 
 document!(Begun, "begun.json", execution);
@@ -40,6 +44,7 @@ impl Begun {
             version: records.stored("").map(Record::version),
             withdrawing: records.own().map(|(path, record)| (path.to_owned(), withdrawing(record))).collect(),
             recovers: false,
+            revision: records.revision(),
         }
     }
 
@@ -79,7 +84,12 @@ pub fn stack_id_of(record: &Record, made: &str) -> String {
 pub fn note_deploy(record: &mut Record, stored: bool, stack_id: &str) {
     if record.deploy().is_none() {
         let deployed = stored && !record.is_empty();
-        record.set_deploy(&Deploy { stack_id: stack_id.to_owned(), deployed, ..Deploy::default() });
+        record.set_deploy(&Deploy {
+            stack_id: stack_id.to_owned(),
+            deployed,
+            is_taken_over: deployed,
+            ..Deploy::default()
+        });
     }
 }
 

@@ -47,7 +47,7 @@ pub struct Committed<'a> {
     pub cleaned: bool,
     /// Whether something is left to delete, as [`commit`] returns it.
     pub left_over: bool,
-    /// Whether the commit has changed the records.
+    /// Whether the commit has changed more in the records than their revision.
     pub changed: bool,
     /// See [`super::begin::Begun::migrated`].
     pub migrated: Option<String>,

@@ -1,8 +1,6 @@
 //! The document `run.json`: what a run has to do. It is written before anything is touched, by
 //! `rewrite-template` for a deploy and by `begin` for a destroy.
 
-use std::collections::BTreeMap;
-
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -119,9 +117,9 @@ pub struct StackConfig {
     /// The physical ids of existing resources that become part of the stack, by the ids of the resources.
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     pub existing: IndexMap<String, String>,
-    /// If the run repeats the last deploy: the digests of the kept templates from which its own were made, by path.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub repeats: BTreeMap<String, Digest>,
+    /// The digest of the revision that the run [repeats](super::repeat), unless the stack comes from an app.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repeated_revision: Option<Digest>,
     /// Whether the stack is in the run only as a [follower](super::followers).
     #[serde(default, skip_serializing_if = "is_default")]
     pub follows: bool,

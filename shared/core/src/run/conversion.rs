@@ -28,10 +28,11 @@ const OF_ROWS: [(&str, &str); 6] = [
 /// The same for the fields of a stack.
 const OF_STACKS: [(&str, &str); 2] = [("supersededResources", UNFINISHED), ("pendingMovesOut", UNFINISHED)];
 
-/// The fields that only the tool keeps true.
+/// The fields that only the tool keeps true, and those of cdkd that the tool does not.
 const STALE_IN_ROWS: [&str; 3] = ["referenceProvenance", "nameGeneration", "nameGenerationHigh"];
-const STALE_IN_STACKS: [&str; 7] = [
+const STALE_IN_STACKS: [&str; 8] = [
     "holds",
+    "checksum",
     "conditionVerdicts",
     "outputReferenceProvenance",
     "retiredNameGenerations",
@@ -58,6 +59,7 @@ pub fn convert(account: &Account, key: &RecordKey, record: &Record) -> Result<Re
     let deploy = Deploy {
         stack_id: stack_id(account, key, &document)?,
         deployed: true,
+        is_taken_over: true,
         termination_protection: document["terminationProtection"] == true,
         ..Deploy::default()
     };

@@ -1,13 +1,12 @@
-//! With `onExportChange: follow`, the consumers of a run's stacks become stacks of the run too, with the templates that are kept
-//! of them. So they are locked, ordered and planned like all others. Those that hold no old value are left alone.
+//! With `onExportChange: follow`, the consumers of a run's stacks become stacks of the run too, with their revisions.
+//! So they are locked, ordered and planned like all others. Those that hold no old value are left alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::resolve::{Planned, UnplannedStack};
 use crate::assembly::SelectedStack;
-use crate::error::{Code, Error, Result};
+use crate::error::{Error, Result};
 use crate::name::{RecordKey, Region};
-use crate::plan::Operation;
 use crate::references::export_state::lock_of;
 use crate::references::extract::RecordReferences;
 use crate::references::imports::Reads;
@@ -92,21 +91,6 @@ impl UnplannedStack {
                     && before.holds.get(name).is_some_and(|values| values.iter().all(is_current))
             })
         })
-    }
-
-    /// Refuses the plan of a follower that would delete what a failed deploy has created. Its owners have to decide that.
-    ///
-    /// # Errors
-    /// Returns `StackHasActiveImportsError`.
-    pub fn check_follower(&self, planned: &Planned) -> Result<()> {
-        let mut deletes = planned.plan.deletes.iter().filter(|step| step.operation == Operation::Delete);
-        let Some(step) = deletes.find(|step| self.follows() && step.id == step.logical_id) else {
-            return Ok(());
-        };
-        let message =
-            format!("{} cannot follow, because its kept template does not have `{}`", self.key(), step.id);
-        Err(Error::new(Code::StackHasActiveImportsError, message)
-            .hint("deploy its app first, or in the same run"))
     }
 }
 

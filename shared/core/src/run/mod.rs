@@ -18,7 +18,7 @@
 //! | [`resolve`] | `plan.json` | the plan of a stack, and what its records say before it is carried out ([`intent`]) |
 //! | `resolve` of a dry run | `plan.txt`, `result.json` | what a destroy would delete, retain and be refused for ([`destroy`]) |
 //! | [`apply`] | `done/` | what happens after a resource failed |
-//! | [`publish`] | | which outputs, exports and imports the records have |
+//! | [`publish`] | | which outputs, exports, imports and revision the records have |
 //! | [`clean_up`] | `released.json` | how exports that were held are withdrawn |
 //! | [`commit`] | `ended.json` | the final records of a deployed stack, and its row in the result |
 //! | [`abort`] | `ended.json` | what the records keep of a stack that was not finished |
@@ -53,10 +53,12 @@ pub mod prepare;
 pub mod progress;
 pub mod proxy;
 pub mod publish;
+pub mod repeat;
 pub mod resolve;
 pub mod retirement;
 pub mod review;
 pub mod rewrite;
+pub mod role;
 pub mod saved_plan;
 pub mod settling;
 pub mod stack;
@@ -137,6 +139,9 @@ pub struct StackRef {
     /// The number of the next object in the journal when the step before has ended. It is only a hint, which saves a round trip.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub journal: Option<u64>,
+    /// The revision that the record has named when the stack was locked, until the stack is planned. It is only a hint too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<Digest>,
     /// The digests of the documents about this stack that were written so far, by the names of the documents.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub documents: BTreeMap<String, Digest>,
@@ -145,7 +150,14 @@ pub struct StackRef {
 impl From<&RecordKey> for StackRef {
     fn from(key: &RecordKey) -> Self {
         let documents = BTreeMap::new();
-        Self { stack: key.stack.clone(), region: key.region.clone(), nonce: None, journal: None, documents }
+        Self {
+            stack: key.stack.clone(),
+            region: key.region.clone(),
+            nonce: None,
+            journal: None,
+            revision: None,
+            documents,
+        }
     }
 }
 

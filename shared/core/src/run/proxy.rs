@@ -14,7 +14,8 @@ impl UnplannedStack {
     /// Adds the plan of the proxy stack, with warnings about what stays out of it.
     pub(super) fn plan_proxy(&self, template: &Template, planned: &mut Planned) -> Result<()> {
         let (key, on_record) = (self.key(), self.record.proxy());
-        let settings = proxy::settings(template, on_record)?;
+        // The record also has what a deploy has asked for that has failed.
+        let settings = proxy::settings(template, self.deployed.proxy.unwrap_or(on_record))?;
         let Some(root) = planned.parts.get("").filter(|_| on_record.or(settings).has_any()) else {
             return Ok(());
         };
@@ -33,7 +34,7 @@ impl UnplannedStack {
                 "stacks of CloudFormation cannot import `{name}` from {key}, because it contains a secret"
             )
         }));
-        planned.plan.proxy = Some(plan);
+        planned.plan.proxy = Some(ProxyPlan { deployed: self.deployed.proxy.unwrap_or_default(), ..plan });
         Ok(())
     }
 }

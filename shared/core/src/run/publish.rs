@@ -1,8 +1,8 @@
 //! `publish` makes the outputs of a stack visible after its apply, before anything is deleted.
 //!
 //! The records of a stack say what others can import (outputs and exports), what the stack is built on
-//! (imports), and what it was deployed with (parameters, tags). `publish` and [`super::commit`] write all
-//! three.
+//! (imports), and what it was deployed from (its [revision](crate::revision)). `publish` and [`super::commit`] write all
+//! three at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 
 use super::begin::stack_id_of;
 use super::stack::BoundStack;
+use crate::digest::Digest;
 use crate::error::Result;
 use crate::name::RecordKey;
 use crate::plan::provenance::{Tracer, fingerprint};
@@ -17,6 +18,7 @@ use crate::plan::{Exposure, Plan, Recorded, Step, fingerprints, is_wanted_in};
 use crate::references::exports::{self, Published};
 use crate::references::imports::{Reads, Save, record_imports};
 use crate::references::{export_state, origins};
+use crate::revision::EncodedRevision;
 use crate::schedule::reachable;
 use crate::state::stack_records::StackRecords;
 use crate::state::tree::{ancestors, parts};
@@ -34,6 +36,10 @@ pub struct Evaluation {
     leftovers: BTreeSet<String>,
     /// The fingerprints of the resources that the deploy has taken over, and that other stacks may hold from before.
     adopted: BTreeSet<String>,
+    /// The ids of the rows that the template no longer has.
+    unwanted: Vec<String>,
+    /// What the stack is deployed from. It has to be stored before the records are.
+    pub revision: Option<EncodedRevision>,
 }
 
 /// The results for one stack of the tree.
@@ -60,7 +66,15 @@ impl Evaluation {
             needs.chain(ancestors(id)).map(str::to_owned).collect()
         };
         let leftovers: BTreeSet<String> = reachable(first, sources).into_iter().collect();
-        Self { stacks, left_over: !leftovers.is_empty(), leftovers, adopted: BTreeSet::new() }
+        let unwanted: Vec<String> = record.ids().filter(|id| !wanted(id)).map(str::to_owned).collect();
+        Self {
+            stacks,
+            left_over: !leftovers.is_empty(),
+            leftovers,
+            adopted: BTreeSet::new(),
+            unwanted,
+            revision: None,
+        }
     }
 
     /// Evaluates outputs, parameters and tags. `record` has the rows of the whole tree, and `stack_id` is for
@@ -100,7 +114,25 @@ impl Evaluation {
         }
         let adopted =
             bound.inputs.config.existing.keys().filter_map(|id| record.view(id)).map(fingerprint).collect();
-        Ok(Self { adopted, ..Self::new(stacks, record, |id| is_wanted_in(tree, id)) })
+        let revision = bound.revision(plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default())?;
+        Ok(Self {
+            adopted,
+            revision: Some(revision.encode()),
+            ..Self::new(stacks, record, |id| is_wanted_in(tree, id))
+        })
+    }
+
+    /// Returns the revision, unless it is stored already. `earlier` is the one that the record has named before this run.
+    pub fn revision_to_write(
+        &self,
+        plan: &Plan,
+        records: &StackRecords,
+        earlier: Option<&Digest>,
+    ) -> Option<&EncodedRevision> {
+        self.revision.as_ref().filter(|revision| {
+            let is_lost = earlier == Some(&revision.digest) && plan.kept.is_empty();
+            is_lost || records.revision().as_ref() != Some(&revision.digest)
+        })
     }
 
     /// Returns the warnings about the outputs.
@@ -183,7 +215,7 @@ pub(super) fn record_reads(records: &mut StackRecords, plan: &Plan, evaluation: 
     }
 }
 
-/// Writes to the records what the stacks are deployed with. `deployed` says whether the deploy has succeeded.
+/// Switches the records to the new revision, and copies its settings into them. `deployed` says whether the deploy has succeeded.
 pub(super) fn record_deploy(
     records: &mut StackRecords,
     plan: &Plan,
@@ -199,8 +231,12 @@ pub(super) fn record_deploy(
             built_on: if deployed { plan.imports.built_on(record) } else { before.built_on },
             has_accepted_changes: !deployed && before.has_accepted_changes,
             former_names: if deployed { Map::new() } else { before.former_names },
+            left_over: if path.is_empty() { evaluation.unwanted.clone() } else { Vec::new() },
             ..stack.deploy.clone()
         });
+    }
+    if let Some(revision) = &evaluation.revision {
+        records.switch_to(revision.digest.clone());
     }
 }
 

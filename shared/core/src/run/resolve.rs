@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::prepare::PreparedStack;
 use super::retirement::without;
-use super::stack::BoundStack;
+use super::stack::{BoundStack, StackInputs};
 use super::{StackRef, document};
 use crate::assembly::constructs::{path_in, shortened};
 use crate::assembly::description::AdoptedStack;
@@ -24,8 +24,9 @@ use crate::references::imported::Imported;
 use crate::references::imports;
 use crate::references::proxy::ProxyPlan;
 use crate::references::removed::RemovedResources;
+use crate::revision::Revision;
 use crate::state::tree::{NESTED, id, key_of};
-use crate::state::{Provenances, Record, RetiredExports};
+use crate::state::{Provenances, ProxySettings, Record, RetiredExports};
 use crate::template::{
     self, Answers, BoundParameters, Doubt, Imports, OutputRead, Reads, Resources, StackTree, Template,
     ValueSources,
@@ -153,6 +154,9 @@ pub struct Resolved {
     /// Whether the clean-up may delete a resource that other stacks may hold, so that `strong-ref-scan` has to come before it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub scan: bool,
+    /// Whether the stack has a proxy stack, which must not wait for these deletes to get the new exports.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub proxy: bool,
     pub stack: StackRef,
 }
 
@@ -174,7 +178,8 @@ impl Resolved {
             held: !(plan.held.is_empty() && plan.replaced.is_empty())
                 || plan.deletes.iter().any(Step::lets_go),
             scan: plan.steps().any(|step| step.is_exposed),
-            stack,
+            proxy: plan.proxy.is_some(),
+            stack: StackRef { revision: None, ..stack },
         }
     }
 }
@@ -188,13 +193,30 @@ pub struct FoundRecords {
     pub nested: BTreeMap<String, Record>,
 }
 
-/// The templates of the last deploy.
+/// What a plan needs of the revision that is deployed. It is empty if no revision belongs to the record.
 #[derive(Clone, Debug, Default)]
 pub struct DeployedTemplates {
     /// The templates by their paths, without those that this release cannot parse.
     pub templates: BTreeMap<String, Template>,
-    /// The paths of the templates that are the same in this run, byte for byte.
+    pub proxy: Option<ProxySettings>,
+    /// The paths of the templates that are the same in this run. There are none unless the revision is stored.
     pub same: Vec<String>,
+}
+
+impl DeployedTemplates {
+    /// `is_stored` says whether the revision is a document of its own, and not what an earlier release has kept.
+    pub fn new(inputs: &StackInputs, revision: &Revision, is_stored: bool) -> Self {
+        let key = &inputs.key;
+        let same = inputs.documents().filter(|(path, body)| is_stored && revision.has_template(path, body));
+        let same = same.map(|(path, _)| path.to_owned()).collect();
+        // A template that cannot be parsed any more is ignored. The record still has ids and attributes.
+        let parse = |(path, template): (&String, &Value)| {
+            let parsed = Template::parse(template.to_string().as_bytes(), key_of(key, path).stack.as_str());
+            Some((path.clone(), parsed.ok()?))
+        };
+        let templates = revision.templates.iter().filter_map(parse).collect();
+        Self { templates, proxy: Some(revision.proxy), same }
+    }
 }
 
 /// A stack with all that its plan is made from, except what it reads from other stacks.

@@ -9,11 +9,12 @@ use super::config::StackConfig;
 use crate::error::Result;
 use crate::name::{Account, RecordKey};
 use crate::plan::Plan;
-use crate::state::Record;
+use crate::revision::Revision;
 use crate::state::tree::key_of;
+use crate::state::{ProxySettings, Record};
 use crate::template::{
     self, BoundParameters, Lookups, NestedStack, ParameterSources, PseudoParameters, RootStack, StackTree,
-    Template, nest,
+    Template, nest, parse_document,
 };
 
 /// The templates of a stack as the run uses them, and its settings in the assembly and the input.
@@ -39,12 +40,6 @@ impl StackInputs {
             .collect::<Result<IndexMap<_, _>>>()?;
         let template = templates.shift_remove("").unwrap_or_default();
         Ok(Self { key, config, template, nested: nest(templates), documents })
-    }
-
-    /// Returns the template at a path as it is kept beside the record, with intrinsic functions and tokens
-    /// untouched. Returns `None` if the assembly has none.
-    pub fn kept_template(&self, path: &str) -> Option<&[u8]> {
-        self.documents.get(path).map(Vec::as_slice)
     }
 
     /// Returns the templates by their paths, byte for byte. Parents come before their children.
@@ -148,6 +143,25 @@ impl BoundStack {
             lookups: &self.lookups,
         };
         StackTree::unread(root, stack_id)
+    }
+
+    /// Returns all that the stack is deployed from. `proxy` is what its proxy stack is for.
+    ///
+    /// # Errors
+    /// Returns `InvalidTemplate` for a template that is no JSON object.
+    pub fn revision(&self, proxy: ProxySettings) -> Result<Revision> {
+        let template = |(path, body): (&str, &[u8])| Ok((path.to_owned(), parse_document(body)?.into()));
+        let config = &self.inputs.config;
+        Ok(Revision {
+            templates: self.inputs.documents().map(template).collect::<Result<_>>()?,
+            parameters: self.parameters.stored(),
+            assets: config.templates.assets.clone(),
+            tags: config.tags.clone(),
+            termination_protection: config.termination_protection,
+            notification_arns: config.notification_arns.clone(),
+            role: config.role.clone(),
+            proxy,
+        })
     }
 }
 

@@ -117,18 +117,17 @@ fn waits(planned: &Planned) -> bool {
 }
 
 /// Returns the row and the report of a stack if its plan has nothing to do, and its commit would write neither a record nor
-/// a template.
+/// a revision.
 ///
 /// # Errors
 /// Returns the errors of [`Evaluation::of`].
 pub fn idle_commit(stack: &UnplannedStack, planned: &Planned) -> Result<Option<(StackSummary, StackReport)>> {
     let plan = &planned.plan;
-    let is_kept = stack.stack.inputs.documents().all(|(path, _)| plan.kept.iter().any(|kept| kept == path));
     let is_current = stack.records().all(|(_, record)| record.version() == CURRENT_VERSION);
     let is_settled = settling_resources(&stack.record).is_empty();
     let has_work =
         plan.has_steps() || plan.publishes || plan.proxy.is_some() || stack.stack.inputs.config.is_former;
-    if has_work || !(is_kept && is_current && is_settled && stack.is_idle(planned)) {
+    if has_work || plan.kept.is_empty() || !(is_current && is_settled && stack.is_idle(planned)) {
         return Ok(None);
     }
     let evaluation =

@@ -49,7 +49,9 @@ pub enum Kind {
     Record(RecordKey),
     /// A record where version 1 stored it. Its key does not contain the region.
     OldRecord(StackName),
+    /// The template of a deploy that failed, or one that an earlier release has kept.
     Template(RecordKey),
+    Revision(RecordKey),
     /// An object of the journal of a run.
     Journal(RecordKey),
     /// What AWS had when `cdkd-drift` checked a stack.
@@ -77,7 +79,9 @@ impl Kind {
             ("cdkd-drift", Self::Observed),
         ] {
             if let Some(rest) = key.strip_prefix(folder).and_then(|rest| rest.strip_prefix('/')) {
-                return record_key(below(rest, prefix)?).map(kind);
+                let rest = below(rest, prefix)?;
+                let is_revision = rest.split('/').nth(2) == Some("revisions");
+                return record_key(rest).map(if is_revision { Self::Revision } else { kind });
             }
         }
         let rest = below(key, prefix)?;
@@ -154,9 +158,13 @@ impl Inventory {
     pub fn add(&mut self, object: StoredObject, prefix: &str, home: &Region) {
         let root = match Kind::of(&object.key, prefix) {
             None => return,
-            Some(Kind::Record(key) | Kind::Template(key) | Kind::Journal(key) | Kind::Observed(key)) => {
-                lock_of(&key)
-            }
+            Some(
+                Kind::Record(key)
+                | Kind::Template(key)
+                | Kind::Revision(key)
+                | Kind::Journal(key)
+                | Kind::Observed(key),
+            ) => lock_of(&key),
             Some(Kind::OldRecord(stack)) => lock_of(&RecordKey::new(stack, home.clone())),
             Some(Kind::StackOfRun { run, stack }) => {
                 let root = lock_of(&stack);
@@ -315,6 +323,7 @@ mod tests {
             ("cdkd-line/a/b/000000000000007/arn:aws:states:eu-west-1:1:execution:cdkd-deploy:e.json", None),
             ("a/b/_index/eu-west-1/exports.json", Some(Kind::Index(region()))),
             ("cdkd-templates/a/b/Web/eu-west-1/template.json", Some(Kind::Template(key("Web")))),
+            ("cdkd-templates/a/b/Web/eu-west-1/revisions/ab.json", Some(Kind::Revision(key("Web")))),
             ("cdkd-journal/a/b/Web/eu-west-1/00000001", Some(Kind::Journal(key("Web")))),
             ("cdkd-drift/a/b/Web/eu-west-1/observed.json", Some(Kind::Observed(key("Web")))),
             ("cdkd-journal/other/Web/eu-west-1/00000001", None),

@@ -20,5 +20,6 @@ pub mod document;
 pub mod inventory;
 pub mod record;
 pub mod report;
+pub mod revision;
 pub mod steps;
 pub mod template;

@@ -23,7 +23,8 @@ use crate::state::Row;
 use crate::value::{GeneratedSecret, MASK, Node, Secret};
 
 /// The fields that say which stack this is and in which version it was written.
-const STRUCTURE: [&str; 9] = [
+const STRUCTURE: [&str; 10] = [
+    "checksum",
     "version",
     "stackName",
     "region",
@@ -232,7 +233,7 @@ impl Work<'_> {
             ("deploy", Value::Object(deploy)) => {
                 let field = |(name, value): (&String, &Value)| {
                     let value = this.at(name, |this| match (name.as_str(), value) {
-                        ("stackId", _) => value.clone(),
+                        ("stackId" | "revision" | "leftOver", _) => value.clone(),
                         ("builtOn", Value::Object(digests)) => this.built_on(digests),
                         _ => this.value(value, None, Field::Other),
                     });

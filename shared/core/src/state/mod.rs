@@ -1,5 +1,6 @@
 //! The stored documents of a stack: its record, with the migration of older versions, and its lock.
 
+mod checksum;
 mod field;
 pub mod lock;
 mod metadata;
@@ -17,6 +18,6 @@ pub use field::Object;
 pub use metadata::Remnant;
 pub use moves::{Arrival, Place};
 pub use provenance::{Provenance, Provenances};
-pub use record::{CURRENT_VERSION, Deploy, PendingDelete, Record};
+pub use record::{Attempt, CURRENT_VERSION, Deploy, PendingDelete, Record};
 pub use references::{CfnImport, Entry, Import, OutputRead, ProxySettings, RetiredExports};
 pub use row::{ProvisionedBy, Row, is_same};

@@ -133,7 +133,7 @@ impl Record {
         self.change_arrivals(|arrival| Some(Arrival { published: true, ..arrival }));
     }
 
-    /// Notes that the kept template has the new ids.
+    /// Notes that the revision has the new ids.
     pub fn finish_arrivals(&mut self) {
         self.change_arrivals(|_| None);
     }

@@ -14,6 +14,7 @@ use super::field::{Field, List, Object, Verbatim, convert, or_default};
 use super::provenance::Provenances;
 use super::references::{CfnImport, Import, OutputRead, ProxySettings, RetiredExports};
 use super::row::Row;
+use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, Region, RoleArn};
 use crate::schema;
@@ -75,6 +76,8 @@ pub struct Record {
     pending_deletes: List<StoredDelete>,
     #[serde(default, skip_serializing_if = "Field::is_absent")]
     deploy: Field<Verbatim<Deploy>>,
+    #[serde(default, skip_serializing_if = "Field::is_absent")]
+    pub(super) checksum: Field<Digest>,
     #[serde(flatten)]
     unknown: Object,
     /// The command line tool writes this field last.
@@ -111,16 +114,29 @@ pub struct Deploy {
     /// record.
     #[serde(default, deserialize_with = "or_default")]
     pub deployed: bool,
-    /// The parameter values of the last deploy, in stored form.
+    /// The digest of the [revision](crate::revision) that was published last. Only the record of a root has it. The next four fields are
+    /// copies from the revision.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Option::is_none")]
+    pub revision: Option<Digest>,
+    /// The parameter values, in stored form.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Map::is_empty")]
     pub parameters: Map<String, Value>,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Map::is_empty")]
     pub tags: Map<String, Value>,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "std::ops::Not::not")]
     pub termination_protection: bool,
-    /// The role with which the resources were changed last, if it is not that of cdkd (rule U9).
+    /// The role of the stack, if it is not that of cdkd (rule U9).
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Option::is_none")]
     pub role: Option<RoleArn>,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Option::is_none")]
+    pub attempt: Option<Attempt>,
+    /// The ids of the resources that the revision does not have, and that its deploy has yet to delete.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
+    pub left_over: Vec<String>,
+    /// Whether another tool has deployed the stack, and cdkd has published no revision since.
+    #[serde(rename = "takenOver")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "std::ops::Not::not")]
+    pub is_taken_over: bool,
     /// For each export that the last successful deploy imported, the
     /// [`digest`](crate::references::extract::digest) of the value that the stack was built on.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Map::is_empty")]
@@ -139,6 +155,13 @@ pub struct Deploy {
     /// The fields of later releases.
     #[serde(flatten)]
     pub unknown: Object,
+}
+
+/// A run that has made calls with another role than that of the stack, and has not published.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attempt {
+    /// It is `None` for the role of cdkd.
+    pub role: Option<RoleArn>,
 }
 
 impl Record {
@@ -168,6 +191,7 @@ impl Record {
             proxy_stack: Field::Absent,
             pending_deletes: Field::Absent,
             deploy: Field::Absent,
+            checksum: Field::Absent,
             unknown: Object::default(),
             last_modified: Field::Absent,
         }

@@ -98,6 +98,15 @@ impl ProxySettings {
             outputs: self.outputs || other.outputs,
         }
     }
+
+    #[must_use]
+    pub const fn without(self, other: Self) -> Self {
+        Self {
+            exports: self.exports && !other.exports,
+            imports: self.imports && !other.imports,
+            outputs: self.outputs && !other.outputs,
+        }
+    }
 }
 
 impl Entry for Import {

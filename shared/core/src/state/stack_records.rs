@@ -8,8 +8,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Record;
 use super::tree::{extract, key_of, merge, new_record, paths, prune};
+use super::{Deploy, Record};
+use crate::digest::Digest;
 use crate::name::RecordKey;
 
 /// The records of a stack and its nested stacks while a run works on them.
@@ -22,6 +23,8 @@ pub struct StackRecords {
     nested: BTreeMap<String, Record>,
     /// All records as they are stored in S3, by path.
     stored: BTreeMap<String, Record>,
+    /// Whether the records belong to the revision that the root names. Only then their checksums are renewed.
+    is_intact: bool,
 }
 
 /// A record that is to be written or deleted.
@@ -39,7 +42,47 @@ impl StackRecords {
         let mut nested = stored.clone();
         let record = nested.remove("").unwrap_or_else(|| Record::new(root));
         let record = merge(record, &nested);
-        Self { root: root.clone(), record, nested, stored }
+        let is_intact = !stored.is_empty() && stored.values().all(Record::is_intact);
+        Self { root: root.clone(), record, nested, stored, is_intact }
+    }
+
+    /// Whether only cdkd has changed the records since it has published their revision.
+    pub const fn is_intact(&self) -> bool {
+        self.is_intact
+    }
+
+    /// Returns the digest of the revision that the stored record names.
+    pub fn revision(&self) -> Option<Digest> {
+        self.stored("")?.deploy()?.revision
+    }
+
+    /// Ties the records to a revision, with their next write.
+    pub fn switch_to(&mut self, revision: Digest) {
+        let deploy = self.record.deploy().unwrap_or_default();
+        self.record.set_deploy(&Deploy { revision: Some(revision), ..deploy });
+        self.is_intact = true;
+    }
+
+    /// Whether the stored records differ from these earlier ones in more than their revision.
+    pub fn differs_besides_revision(&self, earlier: &BTreeMap<String, Record>) -> bool {
+        let untied = |record: &Record| {
+            let mut record = record.clone();
+            record.checksum.set(None);
+            if let Some(deploy) = record.deploy() {
+                record.set_deploy(&Deploy {
+                    revision: None,
+                    left_over: Vec::new(),
+                    is_taken_over: false,
+                    ..deploy
+                });
+            }
+            record
+        };
+        !earlier.keys().eq(self.stored.keys())
+            || earlier
+                .values()
+                .zip(self.stored.values())
+                .any(|(one, other)| !untied(one).says_the_same(&untied(other)))
     }
 
     /// Returns the record of the stack at a path as it is stored in S3.
@@ -86,6 +129,10 @@ impl StackRecords {
     /// stored records are always written again, so that a delayed write of an earlier lock holder fails.
     pub fn writes(&mut self, all: bool) -> Vec<Write> {
         self.sync();
+        let mut root = extract(&self.record, "", self.record.clone());
+        if self.is_intact {
+            self.nested.values_mut().chain([&mut root]).for_each(Record::renew_checksum);
+        }
         let reachable: BTreeSet<String> = paths(&self.record).into_iter().collect();
         // The innermost stacks come first.
         let mut inner: Vec<String> = self.nested.keys().cloned().collect();
@@ -101,7 +148,6 @@ impl StackRecords {
                 writes.push(Write { path: path.clone(), record: Some(own.clone()) });
             }
         }
-        let root = extract(&self.record, "", self.record.clone());
         let differs = match self.stored("") {
             Some(stored) => all || !stored.says_the_same(&root),
             None => !root.says_the_same(&Record::new(&self.root)),

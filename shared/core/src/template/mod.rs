@@ -57,6 +57,7 @@ pub use links::{Links, links};
 pub use lookups::{Answers, Lookup, LookupResult, Lookups};
 pub use outputs::{OutputValue, exported_resources, outputs};
 pub use parameters::{Parameter, ParameterType};
+pub(crate) use parse::parse_document;
 pub use reads::{Doubt, Imports, NoImports, OutputRead, Reads, reads};
 pub use rules::TAGS;
 use serde_json::{Map, Value};

@@ -56,7 +56,7 @@ impl Template {
     /// macro in a place where only a name is allowed.
     pub fn parse(bytes: &[u8], stack: &str) -> Result<Template> {
         let root = TemplateLocation::stack(stack);
-        let document = document(bytes).map_err(|error| error.place(&root))?;
+        let document = parse_document(bytes).map_err(|error| error.place(&root))?;
         let mut reader = Reader { errors: Vec::new() };
         let unexpanded = loops::needs_expansion(&document).then(|| Box::new(document.clone()));
         let mut template = Template { stack: stack.to_owned(), unexpanded, ..Template::default() };
@@ -99,7 +99,7 @@ impl Template {
 }
 
 /// Parses the document, which must be an object.
-fn document(bytes: &[u8]) -> Result<Map<String, Value>> {
+pub(crate) fn parse_document(bytes: &[u8]) -> Result<Map<String, Value>> {
     let bytes = bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(bytes);
     if bytes.iter().all(u8::is_ascii_whitespace) {
         return Err(Error::new(Code::InvalidTemplate, "the template is empty"));

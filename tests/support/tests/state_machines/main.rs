@@ -386,6 +386,16 @@ fn deploys_of_several_stacks() {
     let commit = run.payloads("save-state", "commit");
     assert_eq!(commit.iter().map(|it| &it["cleaned"]).collect::<Vec<_>>(), [true, true, true]);
 
+    // A proxy stack gets its exports before the consumers start.
+    deploy(
+        "Db; Web Db",
+        json!({"resolve Db": [{"held": true, "proxy": true}]}),
+        &format!(
+            "{HEAD}, What has it found?, Deploy stacks [Db: {APPLY}, Publish proxy stack, Does the run still use it?, Applied; \
+             Web: {committed}], {ANY_HELD}, Clean up stacks [Db: {CLEAN_UP}], {ALL_STARTED}, {GOOD}"
+        ),
+    );
+
     // The producer fails, so its consumer and the consumer of that one are not started. The others are deployed.
     let failing = "Resolve, Anything to change?, Apply, Applied?, Abort apply, Apply failed";
     let run = deploy(

@@ -159,7 +159,7 @@ impl Mover {
             let templates =
                 templates.chain(stack.deployed.templates.iter().map(|(path, it)| (path.as_str(), it)));
             let config = &stack.stack.inputs.config;
-            let membership = match (config.is_former, config.repeats.is_empty()) {
+            let membership = match (config.is_former, config.repeated_revision.is_none()) {
                 (true, _) => Membership::Former,
                 (false, true) => Membership::App(config.stage.clone()),
                 (false, false) => Membership::Repeated,

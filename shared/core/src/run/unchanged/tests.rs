@@ -37,11 +37,7 @@ impl Stack {
     }
 
     /// Plans the stack after those in the forecast, and adds it there.
-    fn plan(
-        &self,
-        (record, kept): (Option<Record>, &Value),
-        forecast: &mut Forecast,
-    ) -> (UnplannedStack, Planned) {
+    fn plan(&self, record: Option<Record>, forecast: &mut Forecast) -> (UnplannedStack, Planned) {
         let account: Account = "123456789012".parse().unwrap();
         let config = json!({"stack": self.name, "region": "us-east-1", "parameters": {"run": {}, "manifest": {}}, "tags": {},
             "terminationProtection": self.is_protected, "notificationArns": [], "templates": {"digests": {}, "assetCount": 0}});
@@ -50,12 +46,11 @@ impl Stack {
         let (key, parameters) = (inputs.key.clone(), inputs.bind(&Record::new(&inputs.key)).unwrap());
         let id = placeholder_stack_id(&account, &key);
         let bound = BoundStack::new(inputs, parameters, self.lookups.clone(), (&account, &id)).unwrap();
-        let same = if *kept == self.template { vec![String::new()] } else { Vec::new() };
         let found = FoundRecords { root: record, ..FoundRecords::default() };
         let mut stack = UnplannedStack::new(
             bound,
             found,
-            DeployedTemplates { same, ..DeployedTemplates::default() },
+            DeployedTemplates { same: vec![String::new()], ..DeployedTemplates::default() },
             (&account, "run"),
         );
         stack.own_reads = stack.check().unwrap();
@@ -74,7 +69,7 @@ impl Stack {
 
     /// Returns the record after a first deploy.
     fn deploy(&self, forecast: &mut Forecast) -> Record {
-        let (stack, planned) = self.plan((None, &Value::Null), &mut forecast.clone());
+        let (stack, planned) = self.plan(None, &mut forecast.clone());
         let arn = format!("arn:aws:sns:us-east-1:123456789012:{}", self.name);
         let (mut row, properties) =
             (Row::new("AWS::SNS::Topic", &arn), planned.plan.applies[0].desired.clone());
@@ -92,8 +87,9 @@ impl Stack {
             &stack.stack.pseudo.stack_id,
         );
         commit(&mut records, &planned.plan, &evaluation.unwrap(), true);
-        self.plan((Some(records.record.clone()), &self.template), forecast);
-        records.record
+        let record = records.writes(false).remove(0).record.unwrap();
+        self.plan(Some(record.clone()), forecast);
+        record
     }
 }
 
@@ -104,8 +100,7 @@ fn unchanged(before: &[Stack], change: impl Fn(Stack) -> Stack) -> Vec<&'static 
         before.iter().map(|it| RecordKey::parse(it.name, "us-east-1").unwrap()).collect();
     let mut certainty = Certainty::new(&keys);
     let mut is_unchanged = |old: &Stack| {
-        let (stack, planned) =
-            change(old.clone()).plan((Some(old.deploy(&mut deployed)), &old.template), &mut forecast);
+        let (stack, planned) = change(old.clone()).plan(Some(old.deploy(&mut deployed)), &mut forecast);
         certainty.add(&stack, &planned, idle_commit(&stack, &planned).unwrap().is_some())
     };
     before.iter().filter(|old| is_unchanged(old)).map(|it| it.name).collect()
@@ -149,7 +144,7 @@ fn e47_a_consumer_is_planned_with_what_follows_a_property() {
         let (mut deployed, mut forecast) = (Forecast::default(), Forecast::default());
         app.clone().map(|old| {
             let new = only("A", |it| it.with(property, "Active"))(old.clone());
-            let (_, planned) = new.plan((Some(old.deploy(&mut deployed)), &old.template), &mut forecast);
+            let (_, planned) = new.plan(Some(old.deploy(&mut deployed)), &mut forecast);
             planned.plan.applies.first().map(|step| step.operation.name())
         })
     };
@@ -158,7 +153,7 @@ fn e47_a_consumer_is_planned_with_what_follows_a_property() {
 }
 
 #[test]
-fn what_only_the_record_or_the_kept_template_would_show_is_a_change() {
+fn what_only_the_record_or_the_revision_would_show_is_a_change() {
     let app = [stack("A", None), stack("B", Some("A-DisplayName"))];
     assert_eq!(unchanged(&app, only("A", |it| Stack { is_protected: true, ..it })), ["B"]);
     let described = |mut it: Stack| {

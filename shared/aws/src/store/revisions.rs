@@ -1,0 +1,118 @@
+//! Reads, writes and deletes the [revisions](cdkd_core::revision) of a stack in the state bucket.
+
+use std::collections::BTreeMap;
+
+use cdkd_core::Result;
+use cdkd_core::digest::Digest;
+use cdkd_core::lifecycle::Pending;
+use cdkd_core::name::RecordKey;
+use cdkd_core::revision::{self, EncodedRevision, Revision, Source};
+use cdkd_core::scrub::inventory::{Kind, StoredObject};
+use cdkd_core::state::Record;
+use cdkd_core::state::stack_records::StackRecords;
+
+use crate::edge::Invocation;
+use crate::store::{Condition, Store};
+use crate::tasks::{UNLIMITED, try_concurrently};
+
+/// The revisions of one stack, and the templates that are kept beside them.
+#[derive(Clone, Copy)]
+pub struct Revisions<'a> {
+    store: &'a Store,
+    bucket: &'a str,
+    prefix: &'a str,
+    key: &'a RecordKey,
+}
+
+/// The objects that have been read, by their keys.
+pub type Fetched = BTreeMap<String, Vec<u8>>;
+
+impl Invocation {
+    pub fn revisions<'a>(&'a self, key: &'a RecordKey) -> Revisions<'a> {
+        let (bucket, prefix) = (&self.settings.state_bucket, &self.settings.prefix);
+        Revisions { store: &self.aws.store, bucket, prefix, key }
+    }
+}
+
+impl<'a> Revisions<'a> {
+    /// Says where the revision of these stored records is.
+    pub fn source<'r>(self, records: impl IntoIterator<Item = (&'r str, &'r Record)>) -> Source {
+        Source::of(self.key, self.prefix, records)
+    }
+
+    /// Reads a revision that the record probably names, so that this does not have to wait for the record.
+    pub async fn read_ahead(self, hint: Option<&Digest>) -> Result<Fetched> {
+        self.fetch(hint.map(|digest| self.key.revision(self.prefix, digest))).await
+    }
+
+    /// Reads the revision of the stack. `fetched` is what was read ahead.
+    ///
+    /// Fails as [`Source::read`].
+    pub fn read(self, source: &'a Source, mut fetched: Fetched) -> Pending<'a, Result<Revision>> {
+        Box::pin(async move {
+            let mut places = source.places();
+            places.retain(|place| !fetched.contains_key(place));
+            fetched.extend(self.fetch(places).await?);
+            source.read(&fetched)
+        })
+    }
+
+    /// Does the same as [`Self::read`] for work that can do without a revision.
+    pub async fn read_if_any(self, source: &'a Source, fetched: Fetched) -> Result<Option<Revision>> {
+        match self.read(source, fetched).await {
+            Err(error) if revision::is_lacking(&error) => Ok(None),
+            read => read.map(Some),
+        }
+    }
+
+    async fn fetch(self, places: impl IntoIterator<Item = String>) -> Result<Fetched> {
+        let reads = places.into_iter().map(|place| async move {
+            let object = self.store.get(self.bucket, &place).await?;
+            Ok::<_, cdkd_core::Error>(object.map(|object| (place, object.body)))
+        });
+        Ok(try_concurrently(UNLIMITED, reads).await?.into_iter().flatten().collect())
+    }
+
+    /// Writes a revision. That has no effect until a record names it.
+    pub async fn write(self, revision: &EncodedRevision) -> Result<()> {
+        let place = self.key.revision(self.prefix, &revision.digest);
+        self.store.put(self.bucket, &place, revision.body.clone(), Condition::Always).await.map(drop)
+    }
+
+    /// Lists all versions of the revisions and templates of the stack itself.
+    pub fn list(self) -> Pending<'a, Result<Vec<StoredObject>>> {
+        Box::pin(self.list_folder(self.key.templates(self.prefix)))
+    }
+
+    /// Lists all versions of the templates of nested stacks.
+    pub async fn list_nested(self) -> Result<Vec<StoredObject>> {
+        let mut listed = self.list_folder(self.key.nested_templates(self.prefix)).await?;
+        listed.retain(|object| {
+            matches!(Kind::of(&object.key, self.prefix), Some(Kind::Template(key)) if key.region == self.key.region)
+        });
+        Ok(listed)
+    }
+
+    /// Returns what [`Self::list`] and [`Self::list_nested`] do.
+    pub async fn list_all(self) -> Result<Vec<StoredObject>> {
+        futures::try_join!(self.list(), self.list_nested()).map(|(own, nested)| [own, nested].concat())
+    }
+
+    async fn list_folder(self, folder: String) -> Result<Vec<StoredObject>> {
+        let mut found = Vec::new();
+        self.store.all_versions(self.bucket, &folder, |object| found.push(object)).await?;
+        Ok(found)
+    }
+
+    /// Returns those of the listed versions that the stored records do not need.
+    pub fn obsolete(self, mut listed: Vec<StoredObject>, records: &StackRecords) -> Vec<StoredObject> {
+        listed.retain(|object| !object.current || revision::is_obsolete(records, self.prefix, &object.key));
+        listed
+    }
+
+    /// Deletes versions by their ids. So a request that arrives late cannot delete what a later run has written.
+    pub async fn delete(self, listed: impl IntoIterator<Item = &StoredObject>) -> Result<()> {
+        let versions = listed.into_iter().filter_map(|it| Some((it.key.clone(), it.version.clone()?)));
+        self.store.remove_versions(self.bucket, &versions.collect::<Vec<_>>()).await
+    }
+}

@@ -1,0 +1,132 @@
+//! Checks that the revision of a stack says all that its records have. CloudFormation gets only the revision, and would drop or create
+//! whatever differs.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Map, Value};
+
+use crate::error::{Code, Error, Result};
+use crate::name::RecordKey;
+use crate::resource_types::facts;
+use crate::revision::Revision;
+use crate::state::Record;
+use crate::state::tree::{id, key_of};
+
+/// Refuses a stack that cannot go back to CloudFormation as it is. `records` are those of the stack and its nested stacks, by path.
+///
+/// # Errors
+/// Returns `CannotRelease`.
+pub fn check_releasable(
+    root: &RecordKey,
+    records: &BTreeMap<String, Record>,
+    revision: &Revision,
+) -> Result<()> {
+    let left_over = records.get("").and_then(Record::deploy).unwrap_or_default().left_over;
+    for (path, record) in records {
+        let refuse = |why: String, hint: &str| {
+            let message = format!("{} cannot go back to CloudFormation, because {why}", key_of(root, path));
+            Err(Error::new(Code::CannotRelease, message).hint(hint))
+        };
+        if let Some(name) = record.retired().keys().next() {
+            return refuse(
+                format!("its export `{name}` is retired, and would vanish"),
+                "deploy the stacks that still import it without that import, and then the app of this one",
+            );
+        }
+        let departed = record.departures().into_iter().map(|(left, _)| left.logical_id);
+        if let Some(moving) = departed.chain(record.arrivals().map(str::to_owned)).next() {
+            return refuse(
+                format!("the move of `{moving}` is not finished"),
+                "finish the move, or undo it: deploy the app first",
+            );
+        }
+        let is_left_over = |logical_id: &str| left_over.contains(&id(path, logical_id));
+        let difference = match revision.templates.get(path) {
+            Some(template) => difference(record, template, is_left_over),
+            None => Some("the last successful deploy did not have this nested stack".to_owned()),
+        };
+        if let Some(why) = difference {
+            return refuse(why, "deploy the app with cdkd first");
+        }
+    }
+    Ok(())
+}
+
+/// Describes a resource or an export that only one of the record and the template has. The template is not evaluated, so what
+/// depends on a condition or a transform passes.
+fn difference(record: &Record, template: &Value, is_left_over: impl Fn(&str) -> bool) -> Option<String> {
+    let (resources, has_transform) = (&template["Resources"], template.get("Transform").is_some());
+    let is_declared = |logical_id: &str, type_name: &str| resources[logical_id]["Type"] == type_name;
+    let mut rows = record.rows().filter(|(logical_id, _)| !has_transform && !is_left_over(logical_id));
+    if let Some((logical_id, _)) =
+        rows.find(|(logical_id, row)| !is_declared(logical_id, row.resource_type()))
+    {
+        return Some(format!("its last successful deploy did not have `{logical_id}`"));
+    }
+    let has_to_exist = |resource: &Value| {
+        resource["Type"].as_str().is_some_and(|type_name| {
+            let is_passed_over =
+                facts(type_name).is_passed_over.is_some_and(|is| is(&resource["Properties"]));
+            resource.get("Condition").is_none() && !is_passed_over
+        })
+    };
+    let mut declared = resources.as_object().into_iter().flatten().filter(|(_, it)| has_to_exist(it));
+    if let Some((logical_id, _)) = declared.find(|(logical_id, _)| record.view(logical_id).is_none()) {
+        return Some(format!("it no longer has `{logical_id}`, which CloudFormation would create"));
+    }
+    let outputs = template["Outputs"].as_object().into_iter().flat_map(Map::values);
+    let names: Vec<&Value> = outputs.filter_map(|output| output.get("Export")?.get("Name")).collect();
+    let computed = names.iter().filter(|name| !name.is_string()).count();
+    let exports = record.export_names();
+    let others: Vec<&String> =
+        exports.iter().filter(|export| names.iter().all(|name| name != export)).collect();
+    (!has_transform && others.len() > computed).then(|| {
+        let others: Vec<String> = others.iter().map(|name| format!("`{name}`")).collect();
+        format!("an export that its template no longer has would vanish, among {}", others.join(", "))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn e51_a_stack_goes_back_only_if_its_revision_says_all_that_it_has() {
+        let key = RecordKey::parse("Web", "eu-west-1").unwrap();
+        let queue = json!({"resourceType": "AWS::SQS::Queue", "physicalId": "https://q"});
+        let template = json!({
+            "Resources": {
+                "Q": {"Type": "AWS::SQS::Queue"}, "Maybe": {"Type": "AWS::SQS::Queue", "Condition": "Never"},
+                "CDKMetadata": {"Type": "AWS::CDK::Metadata"},
+            },
+            "Outputs": {"A": {"Export": {"Name": "a"}}, "B": {"Export": {"Name": {"Fn::Sub": "${AWS::StackName}-b"}}}},
+        });
+        let revision = Revision { templates: [(String::new(), template)].into(), ..Revision::default() };
+        let refusal = |fields: Value| {
+            let mut record = json!({"version": 9, "resources": {"Q": queue}, "exportNames": ["a", "Web-b"]});
+            record.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+            let record = Record::parse(record.to_string().as_bytes(), &key).unwrap();
+            check_releasable(&key, &[(String::new(), record)].into(), &revision).err()
+        };
+        let two = json!({"Q": queue, "Old": queue});
+        assert!(refusal(json!({})).is_none());
+        assert!(
+            refusal(json!({"resources": two, "deploy": {"stackId": "id", "leftOver": ["Old"]}})).is_none()
+        );
+        let mut arrived = queue.clone();
+        arrived["metadata"] =
+            json!({"cdkd": {"arrival": {"from": {"stack": "Old", "logicalId": "Q"}, "published": false}}});
+        for (fields, why) in [
+            (json!({"resources": two}), "did not have `Old`"),
+            (json!({"resources": {}}), "no longer has `Q`"),
+            (json!({"resources": {"Q": arrived}}), "move of `Q`"),
+            (json!({"retired": {"old": ["Q"]}}), "`old` is retired"),
+            (json!({"exportNames": ["a", "Web-b", "held"]}), "`held`"),
+        ] {
+            let error = refusal(fields).unwrap();
+            assert!(error.code() == Code::CannotRelease && error.message().contains(why), "{error}");
+        }
+    }
+}

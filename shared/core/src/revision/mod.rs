@@ -1,0 +1,122 @@
+//! A revision is all that a stack and its nested stacks were deployed from, in one document that never changes.
+//!
+//! Its key is made of its digest, and the record names that digest in the same write as the outputs. So a deploy that is rolled
+//! back or stopped before that write leaves the old revision in force. [`Source`] reads the revision of a record.
+
+mod source;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+pub use self::source::{Source, is_lacking, is_obsolete};
+use crate::assembly::description::{StackDescription, TEMPLATE_FILE};
+use crate::assets::table::AssetRedirections;
+use crate::digest::Digest;
+use crate::format::{self, Format};
+use crate::input::options::is_default;
+use crate::name::RoleArn;
+use crate::state::ProxySettings;
+use crate::state::tree::{NESTED, id};
+use crate::template::parse_document;
+
+/// All that a stack was deployed from. Secrets are references, as in the record.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Revision {
+    /// The templates by their paths, not evaluated. They name each asset by its place and its hash.
+    pub templates: BTreeMap<String, Value>,
+    /// The values of the parameters of the root, in stored form.
+    #[serde(skip_serializing_if = "is_default")]
+    pub parameters: Map<String, Value>,
+    /// The storage to which the assets were redirected.
+    #[serde(skip_serializing_if = "AssetRedirections::is_empty")]
+    pub assets: AssetRedirections,
+    #[serde(skip_serializing_if = "is_default")]
+    pub tags: Map<String, Value>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub termination_protection: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub notification_arns: Vec<String>,
+    /// The role that changes the resources, if it is not that of cdkd.
+    #[serde(skip_serializing_if = "is_default")]
+    pub role: Option<RoleArn>,
+    #[serde(rename = "proxyStack", skip_serializing_if = "is_default")]
+    pub proxy: ProxySettings,
+}
+
+impl Format for Revision {
+    const VERSION: u64 = 1;
+}
+
+/// The bytes of a revision with their digest.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EncodedRevision {
+    pub digest: Digest,
+    pub body: Vec<u8>,
+}
+
+impl From<Vec<u8>> for EncodedRevision {
+    fn from(body: Vec<u8>) -> Self {
+        Self { digest: Digest::of(&body), body }
+    }
+}
+
+impl Revision {
+    /// Returns the document. It is the same whether the stack comes from its app or from its last revision.
+    pub fn encode(mut self) -> EncodedRevision {
+        self.tags.sort_keys();
+        self.parameters.sort_keys();
+        self.templates.values_mut().for_each(remove_file_names);
+        format::write(&self).into()
+    }
+
+    /// Whether a template of an assembly is the one that the revision has at a path.
+    pub fn has_template(&self, path: &str, body: &[u8]) -> bool {
+        parse_document(body).map(Value::from).is_ok_and(|mut template| {
+            remove_file_names(&mut template);
+            self.templates.get(path) == Some(&template)
+        })
+    }
+
+    /// Returns the stack in the form from which a cloud assembly is made. Its parameters get the values on record, as in every deploy
+    /// that gives none.
+    pub fn description(&self) -> StackDescription {
+        StackDescription {
+            tags: self.tags.clone(),
+            termination_protection: self.termination_protection,
+            notification_arns: self.notification_arns.clone(),
+            role: self.role.as_ref().map(ToString::to_string),
+            ..self.templates_below("")
+        }
+    }
+
+    fn templates_below(&self, path: &str) -> StackDescription {
+        let template = self.templates.get(path).cloned().unwrap_or_default();
+        let nested = nested_stacks(&template).filter(|own| self.templates.contains_key(&id(path, own)));
+        let nested = nested.map(|own| (own.to_owned(), self.templates_below(&id(path, own)))).collect();
+        StackDescription { template, nested, ..StackDescription::default() }
+    }
+}
+
+/// Returns the logical ids of the stacks that are nested directly in a template.
+fn nested_stacks(template: &Value) -> impl Iterator<Item = &str> {
+    let resources = template["Resources"].as_object().into_iter().flatten();
+    resources.filter(|(_, resource)| resource["Type"] == NESTED).map(|(logical_id, _)| logical_id.as_str())
+}
+
+/// Removes the names of the files in which an assembly had the templates of nested stacks.
+fn remove_file_names(template: &mut Value) {
+    let resources = template.get_mut("Resources").and_then(Value::as_object_mut);
+    let nested = resources.into_iter().flat_map(Map::values_mut).filter(|it| it["Type"] == NESTED);
+    for resource in nested.filter_map(Value::as_object_mut) {
+        let Some(metadata) = resource.get_mut("Metadata").and_then(Value::as_object_mut) else { continue };
+        metadata.shift_remove(TEMPLATE_FILE);
+        if metadata.is_empty() {
+            resource.shift_remove("Metadata");
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Finds and reads the revision that belongs to the records of a stack, and says which stored objects nothing needs any more.
+
+use std::collections::BTreeMap;
+
+use super::{Revision, nested_stacks};
+use crate::digest::Digest;
+use crate::error::{Code, Error, Result};
+use crate::format;
+use crate::name::RecordKey;
+use crate::state::Record;
+use crate::state::stack_records::StackRecords;
+use crate::state::tree::{key_of, parts};
+use crate::template::parse_document;
+
+/// Where the revision of a stack is. Whoever needs it fetches the [`places`](Self::places), and passes them to
+/// [`read`](Self::read).
+#[derive(Clone, Debug)]
+pub struct Source {
+    key: RecordKey,
+    prefix: String,
+    kind: Kind,
+}
+
+#[derive(Clone, Debug)]
+enum Kind {
+    /// The record names the revision, and only cdkd has changed the stack since.
+    Stored(Digest),
+    /// An earlier release may have deployed the stack last. It has kept the settings in the record, and a template beside each record.
+    KeptTemplates {
+        settings: Box<Revision>,
+        paths: Vec<String>,
+        /// Whether the record names a revision that no longer belongs to it.
+        is_changed: bool,
+    },
+    /// There is none, for this reason.
+    Nowhere(&'static str),
+}
+
+const OF_ANOTHER_TOOL: &str = "another tool has deployed it";
+
+impl Source {
+    /// `records` are those of the stack and its nested stacks by path, as they are stored.
+    pub fn of<'r>(
+        key: &RecordKey,
+        prefix: &str,
+        records: impl IntoIterator<Item = (&'r str, &'r Record)>,
+    ) -> Self {
+        Self { key: key.clone(), prefix: prefix.to_owned(), kind: Kind::of(&records.into_iter().collect()) }
+    }
+
+    /// Whether the revision is a document of its own, and is not put together from what an earlier release has kept.
+    pub const fn is_stored(&self) -> bool {
+        matches!(self.kind, Kind::Stored(_))
+    }
+
+    /// Returns the keys of the objects in the state bucket from which the revision is read.
+    pub fn places(&self) -> Vec<String> {
+        match &self.kind {
+            Kind::Stored(digest) => vec![self.key.revision(&self.prefix, digest)],
+            Kind::KeptTemplates { paths, .. } => paths.iter().map(|path| self.kept_template(path)).collect(),
+            Kind::Nowhere(_) => Vec::new(),
+        }
+    }
+
+    /// Returns the revision. `objects` are those of the places that exist, by their keys.
+    ///
+    /// # Errors
+    /// Returns `StackNotFound` if the stack has no revision, and `RevisionMismatch` if the records and the revision do not belong
+    /// together.
+    pub fn read(&self, objects: &BTreeMap<String, Vec<u8>>) -> Result<Revision> {
+        match &self.kind {
+            Kind::Stored(digest) => {
+                let place = self.key.revision(&self.prefix, digest);
+                let body = objects.get(&place).ok_or_else(|| self.mismatch("it is missing"))?;
+                if Digest::of(body) != *digest {
+                    return Err(self.mismatch("it was changed after it was written"));
+                }
+                format::read(body).map_err(|why| why.into_error(&format!("`{place}`"), "deploy the app"))
+            }
+            Kind::KeptTemplates { settings, paths, is_changed } => {
+                let mut revision = (**settings).clone();
+                // Parents come first. A nested stack that only waits for its delete needs no template.
+                for path in paths {
+                    let (parent, logical_id) = parts(path);
+                    let has_it = |parent| nested_stacks(parent).any(|own| own == logical_id);
+                    if !path.is_empty() && !revision.templates.get(parent).is_some_and(has_it) {
+                        continue;
+                    }
+                    let kept = objects.get(&self.kept_template(path));
+                    let template = match kept.and_then(|body| parse_document(body).ok()) {
+                        Some(template) => template.into(),
+                        None if *is_changed => {
+                            return Err(self.mismatch("another tool has changed the record since"));
+                        }
+                        None => return Err(self.none(OF_ANOTHER_TOOL)),
+                    };
+                    revision.templates.insert(path.clone(), template);
+                }
+                Ok(revision)
+            }
+            Kind::Nowhere(why) => Err(self.none(why)),
+        }
+    }
+
+    fn kept_template(&self, path: &str) -> String {
+        key_of(&self.key, path).kept_template(&self.prefix)
+    }
+
+    fn none(&self, why: &str) -> Error {
+        let error = Error::new(Code::StackNotFound, format!("cdkd has no template of {}: {why}", self.key));
+        error.hint("deploy its app with cdkd first; `cdkdctl status` lists all stacks with their regions")
+    }
+
+    fn mismatch(&self, why: &str) -> Error {
+        let message = format!("the revision that the record of {} names cannot be used: {why}", self.key);
+        Error::new(Code::RevisionMismatch, message).hint("deploy its app with cdkd first")
+    }
+}
+
+impl Kind {
+    fn of(records: &BTreeMap<&str, &Record>) -> Self {
+        let Some(root) = records.get("") else { return Self::Nowhere("it is not deployed") };
+        let Some(deploy) = root.deploy().filter(|deploy| !deploy.is_taken_over) else {
+            return Self::Nowhere(OF_ANOTHER_TOOL);
+        };
+        match deploy.revision {
+            _ if deploy.is_dissolving => Self::Nowhere("its resources have moved to other stacks"),
+            Some(digest) if records.values().all(|record| record.is_intact()) => Self::Stored(digest),
+            None if !deploy.deployed => Self::Nowhere("no deploy of it has succeeded"),
+            // A deploy that publishes a revision deletes the kept templates. So those that exist are newer than it.
+            named => Self::KeptTemplates {
+                settings: Box::new(Revision {
+                    parameters: deploy.parameters,
+                    tags: deploy.tags,
+                    termination_protection: deploy.termination_protection,
+                    role: deploy.role,
+                    proxy: root.proxy(),
+                    ..Revision::default()
+                }),
+                paths: records.keys().map(|path| (*path).to_owned()).collect(),
+                is_changed: named.is_some(),
+            },
+        }
+    }
+}
+
+/// Whether an error of [`Source::read`] says that the stack has no revision which could be used. A deploy or a destroy does without.
+pub fn is_lacking(error: &Error) -> bool {
+    matches!(error.code(), Code::StackNotFound | Code::RevisionMismatch)
+}
+
+/// Whether an object in the [folder](RecordKey::templates) of a stack, or of one nested in it, can be deleted once these records
+/// are stored.
+///
+/// While no revision belongs to the records, everything stays: it may be all that tells the search for secrets what to look for.
+pub fn is_obsolete(records: &StackRecords, prefix: &str, place: &str) -> bool {
+    let Some(digest) = records.revision().filter(|_| records.is_intact()) else { return false };
+    let mut attempts =
+        records.all_stored().keys().map(|path| records.key_of(path).attempted_template(prefix));
+    place != records.key_of("").revision(prefix, &digest) && attempts.all(|attempt| attempt != place)
+}

@@ -1,0 +1,206 @@
+use serde_json::json;
+
+use super::*;
+use crate::assembly::description::assembly;
+use crate::error::{Code, Result};
+use crate::name::RecordKey;
+use crate::run::conversion::convert;
+use crate::state::stack_records::StackRecords;
+use crate::state::tree::key_of;
+use crate::state::{Deploy, Record, Row};
+
+fn key() -> RecordKey {
+    RecordKey::parse("Web", "eu-west-1").unwrap()
+}
+
+fn revision() -> Revision {
+    let child = json!({"Type": NESTED, "Metadata": {TEMPLATE_FILE: "child.json"}});
+    let templates = [
+        ("", json!({"Resources": {"Child": child}})),
+        (
+            "Child",
+            json!({"Resources": {"Q": {"Type": "AWS::SQS::Queue", "Properties": {"DelaySeconds": 1}}}}),
+        ),
+    ];
+    Revision {
+        templates: templates.map(|(path, template)| (path.to_owned(), template)).into(),
+        notification_arns: vec!["arn:topic".into()],
+        role: "arn:aws:iam::123456789012:role/team".parse().ok(),
+        ..Revision::default()
+    }
+}
+
+/// The objects of one stack in the state bucket.
+#[derive(Clone, Default)]
+struct Bucket {
+    records: BTreeMap<String, Record>,
+    objects: BTreeMap<String, Vec<u8>>,
+}
+
+impl Bucket {
+    /// Returns a stack as an earlier release has deployed it.
+    fn of_earlier_release() -> Self {
+        let mut bucket = Self::default();
+        bucket.change(|records| {
+            records.record.put_row("Child", Row::new(NESTED, "arn:child"));
+            records.record.put_row("Child~Q", Row::new("AWS::SQS::Queue", "https://q"));
+            let role = revision().role;
+            records.record.set_deploy(&Deploy { deployed: true, role, ..Deploy::default() });
+        });
+        bucket.keep_templates();
+        bucket
+    }
+
+    fn deployed() -> Self {
+        let (mut bucket, EncodedRevision { digest, body }) =
+            (Self::of_earlier_release(), revision().encode());
+        bucket.objects.insert(key().revision("cdkd", &digest), body);
+        let records = bucket.change(|records| records.switch_to(digest));
+        bucket.objects.retain(|place, _| !is_obsolete(&records, "cdkd", place));
+        bucket
+    }
+
+    fn keep_templates(&mut self) {
+        for (path, template) in revision().templates {
+            self.objects
+                .insert(key_of(&key(), &path).kept_template("cdkd"), template.to_string().into_bytes());
+        }
+    }
+
+    /// Changes the records as cdkd does.
+    fn change(&mut self, change: impl FnOnce(&mut StackRecords)) -> StackRecords {
+        let mut records = StackRecords::new(&key(), self.records.clone());
+        change(&mut records);
+        for write in records.writes(false) {
+            records.wrote(&write.path, write.record);
+        }
+        let reread = |(path, record): (&String, &Record)| {
+            (path.clone(), Record::parse(&record.to_bytes(), &key()).unwrap())
+        };
+        self.records = records.all_stored().iter().map(reread).collect();
+        records
+    }
+
+    /// Changes a record as a writer does that keeps the fields which it does not know.
+    fn overwrite(mut self, path: &str, change: impl FnOnce(&mut Value)) -> Self {
+        let mut document = self.records[path].content();
+        change(&mut document);
+        let record = Record::parse_other(document.to_string().as_bytes(), &key()).unwrap();
+        self.records.insert(path.to_owned(), record);
+        self
+    }
+
+    fn read(&self) -> Result<Revision> {
+        let records = self.records.iter().map(|(path, record)| (path.as_str(), record));
+        let source = Source::of(&key(), "cdkd", records);
+        let mut objects = self.objects.clone();
+        objects.retain(|place, _| source.places().contains(place));
+        source.read(&objects)
+    }
+
+    fn refusal(&self) -> Code {
+        self.read().unwrap_err().code()
+    }
+}
+
+#[test]
+fn e50_a_revision_stays_in_force_whatever_cdkd_does_to_the_record() {
+    let mut bucket = Bucket::deployed();
+    assert_eq!(bucket.objects.len(), 1, "the kept templates are gone");
+    bucket.change(|records| {
+        records.record.remove_row("Child~Q");
+        records.record.put_row("Later", Row::new(NESTED, "arn:later"));
+    });
+    assert_eq!(bucket.records.len(), 3);
+    assert_eq!(bucket.read().unwrap().encode(), revision().encode());
+    let reordered = bucket.overwrite("", Value::sort_all_objects);
+    assert_eq!(reordered.read().unwrap().encode(), revision().encode());
+}
+
+#[test]
+fn e50_a_revision_does_not_belong_to_a_record_that_another_tool_has_changed() {
+    let changes: [(&str, &str, Value); 5] = [
+        ("", "/resources/Child/physicalId", json!("arn:other")),
+        ("", "/outputs", json!({"New": "value"})),
+        ("", "/deploy/role", Value::Null),
+        ("Child", "/resources", json!({})),
+        (
+            "Child",
+            "/resources/Q",
+            json!({"resourceType": "AWS::SQS::Queue", "physicalId": "https://q", "properties": {"A": 1}}),
+        ),
+    ];
+    for (path, pointer, value) in changes {
+        let mut bucket = Bucket::deployed().overwrite(path, |it| *it.pointer_mut(pointer).unwrap() = value);
+        assert_eq!(bucket.refusal(), Code::RevisionMismatch, "{pointer}");
+        // A deploy that fails does not tie them together again.
+        let records = bucket.change(|records| records.record.put_row("New", Row::new("Custom::Thing", "c")));
+        assert_eq!(bucket.refusal(), Code::RevisionMismatch, "{pointer}");
+        assert!(!is_obsolete(&records, "cdkd", &key().kept_template("cdkd")));
+    }
+}
+
+#[test]
+fn e50_a_stack_that_is_taken_over_has_no_revision() {
+    for bucket in [Bucket::deployed(), Bucket::of_earlier_release()] {
+        let mut adopted = bucket.clone().overwrite("", |record| record["version"] = json!(16));
+        let converted = convert(&"123456789012".parse().unwrap(), &key(), &adopted.records[""]).unwrap();
+        adopted.records.insert(String::new(), converted);
+        assert_eq!(adopted.refusal(), Code::StackNotFound);
+
+        let mut attempted = bucket.overwrite("", |record| record["deploy"] = Value::Null);
+        assert_eq!(attempted.refusal(), Code::StackNotFound);
+        attempted.change(|records| crate::run::begin::note_deploy(&mut records.record, true, "id"));
+        assert_eq!(attempted.refusal(), Code::StackNotFound);
+    }
+}
+
+#[test]
+fn a_revision_that_is_missing_or_changed_is_refused() {
+    let mut bucket = Bucket::deployed();
+    bucket.objects.values_mut().for_each(|body| body.push(b' '));
+    assert_eq!(bucket.refusal(), Code::RevisionMismatch);
+    bucket.objects.clear();
+    assert_eq!(bucket.refusal(), Code::RevisionMismatch);
+}
+
+#[test]
+fn a_revision_is_built_from_what_an_earlier_release_has_kept() {
+    let expected = Revision { notification_arns: Vec::new(), ..revision() };
+    assert_eq!(Bucket::of_earlier_release().read().unwrap().encode(), expected.clone().encode());
+
+    // That release has deployed the stack again, and has kept the digest of our revision.
+    let mut bucket = Bucket::deployed().overwrite("", |record| record["deploy"]["tags"] = json!({"a": "b"}));
+    bucket.keep_templates();
+    assert_eq!(bucket.read().unwrap().tags["a"], "b");
+
+    // The nested stack only waits for its delete.
+    bucket.objects = [(key().kept_template("cdkd"), br#"{"Resources": {}}"#.to_vec())].into();
+    assert_eq!(bucket.read().unwrap().templates.len(), 1);
+}
+
+#[test]
+fn a_repeated_deploy_has_the_same_revision() {
+    let stacks = [(key(), revision().description())].into();
+    let files = assembly(&"123456789012".parse().unwrap(), &stacks);
+    let template = |name: &str| serde_json::from_slice::<Value>(&files[name]).unwrap();
+    let templates = [("", "Web.template.json"), ("Child", "Web.Child.template.json")];
+    let templates = templates.map(|(path, file)| (path.to_owned(), template(file))).into();
+    assert_eq!(Revision { templates, ..revision() }.encode(), revision().encode());
+    let settings = &template("manifest.json")["artifacts"]["Web"]["properties"];
+    assert_eq!(settings["notificationArns"], json!(["arn:topic"]));
+    assert_eq!(settings["cloudFormationExecutionRoleArn"], json!(revision().role));
+}
+
+#[test]
+fn only_the_named_revision_and_the_attempts_of_existing_stacks_stay() {
+    let records = Bucket::deployed().change(|_| ());
+    for (place, is_deleted) in [
+        (key().revision("cdkd", &revision().encode().digest), false),
+        (key().revision("cdkd", &Digest::of(b"earlier")), true),
+        (key_of(&key(), "Child").attempted_template("cdkd"), false),
+        (key_of(&key(), "Retained").attempted_template("cdkd"), true),
+    ] {
+        assert_eq!(is_obsolete(&records, "cdkd", &place), is_deleted, "{place}");
+    }
+}

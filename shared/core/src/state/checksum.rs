@@ -1,0 +1,92 @@
+//! The checksum ties a record to its [revision](crate::revision). cdkd renews it with every write. Other tools and earlier releases drop
+//! it or keep it as it is, so it shows whether one of them has deployed the stack since.
+
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+
+use super::Record;
+use crate::digest::Digest;
+
+impl Record {
+    /// Whether the record has a checksum that fits its content.
+    pub fn is_intact(&self) -> bool {
+        self.checksum.get().is_some_and(|checksum| *checksum == self.expected_checksum())
+    }
+
+    pub(super) fn renew_checksum(&mut self) {
+        self.checksum.set(Some(self.expected_checksum()));
+    }
+
+    /// Returns the digest of what a deploy decides: the resources, the outputs and the settings. Stored records depend on exactly
+    /// this choice and this form.
+    pub fn expected_checksum(&self) -> Digest {
+        let (mut hash, deploy, proxy) = (Sha256::new(), self.deploy().unwrap_or_default(), self.proxy());
+        let mut rows: Vec<_> = self.rows().collect();
+        rows.sort_by_key(|(logical_id, _)| *logical_id);
+        for (logical_id, row) in rows {
+            let policies = [row.deletion_policy(), row.update_replace_policy()];
+            add(
+                &mut hash,
+                &serde_json::json!([logical_id, row.resource_type(), row.physical_id(), policies]),
+            );
+            add(&mut hash, row.properties());
+        }
+        let flags = [deploy.termination_protection, proxy.exports, proxy.imports, proxy.outputs];
+        add(
+            &mut hash,
+            &serde_json::json!([self.outputs(), deploy.parameters, deploy.tags, deploy.role, flags]),
+        );
+        hash.into()
+    }
+}
+
+/// Adds a value in a form that does not depend on the order of keys.
+fn add(hash: &mut Sha256, value: &Value) {
+    match value {
+        Value::Object(map) => {
+            let mut fields: Vec<_> = map.iter().collect();
+            fields.sort_by_key(|(name, _)| *name);
+            hash.update(b"{");
+            for (name, field) in fields {
+                add_text(hash, name);
+                add(hash, field);
+            }
+            hash.update(b"}");
+        }
+        Value::Array(items) => {
+            hash.update(b"[");
+            for item in items {
+                add(hash, item);
+            }
+            hash.update(b"]");
+        }
+        Value::String(text) => add_text(hash, text),
+        scalar => hash.update(format!("{scalar},")),
+    }
+}
+
+fn add_text(hash: &mut Sha256, text: &str) {
+    hash.update(b"\"");
+    hash.update((text.len() as u64).to_be_bytes());
+    hash.update(text);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::name::RecordKey;
+
+    /// With another checksum, all deployed stacks would lose their revisions.
+    #[test]
+    fn the_checksum_of_a_stored_record_never_changes() {
+        let stored = r#"{"version": 9, "outputs": {"A": "a"}, "proxyStack": {"exports": true}, "resources": {"Q": {
+            "physicalId": "q", "resourceType": "AWS::SQS::Queue", "deletionPolicy": "Retain", "properties": {"B": [1.10, null], "A": true}}},
+            "deploy": {"stackId": "id", "parameters": {"P": "p"}, "tags": {"T": "t"}, "role": "arn:aws:iam::123456789012:role/r"}}"#;
+        let record =
+            Record::parse(stored.as_bytes(), &RecordKey::parse("Web", "eu-west-1").unwrap()).unwrap();
+        assert_eq!(
+            record.expected_checksum().to_string(),
+            "8420e5a319991d3786296f005455d23e9945e4c44ae66e488d5e21913d6f459d"
+        );
+    }
+}
