@@ -375,8 +375,8 @@ impl Player<'_> {
                 let places: Vec<_> =
                     places.filter(|(.., it)| (it.kind, it.mark) == (resource.kind, resource.mark)).collect();
                 let &[(to, new, _)] = places.as_slice() else { continue };
-                let is_there = self.checker.view.stack(from).ids.contains_key(&resource.path(*slot));
-                if is_there && (to, new) != (from, *slot) {
+                let has = |stack, slot| self.checker.view.stack(stack).ids.contains_key(&resource.path(slot));
+                if has(from, *slot) && !has(to, new) {
                     mapping.insert(
                         format!("{from}.{}", resource.path(*slot)),
                         format!("{to}.{}", resource.path(new)),

@@ -4,7 +4,7 @@
 //! Developer Guide.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -39,7 +39,22 @@ static DEFINITIONS: LazyLock<BTreeMap<&str, Value>> = LazyLock::new(|| {
 });
 
 thread_local! {
-    static EXPRESSIONS: RefCell<BTreeMap<&'static str, Rc<AstNode>>> = RefCell::default();
+    static EXPRESSIONS: RefCell<BTreeMap<&'static str, Rc<Expression>>> = RefCell::default();
+}
+
+/// An expression of JSONata that has been parsed.
+struct Expression {
+    tree: AstNode,
+    /// The names of the variables and functions in it.
+    names: BTreeSet<&'static str>,
+}
+
+impl Expression {
+    fn parse(text: &'static str) -> Rc<Self> {
+        let tree = jsonata_core::parser::parse(text).unwrap_or_else(|why| panic!("{text}: {why}"));
+        let names = text.split('$').filter_map(|rest| rest.split(|it: char| !it.is_alphanumeric()).next());
+        Rc::new(Self { tree, names: names.collect() })
+    }
 }
 
 /// How many states an execution may pass. AWS allows 25,000 events.
@@ -168,22 +183,21 @@ impl<'a> Scope<'a> {
     }
 
     fn expression(&self, text: &'static str, states: &JValue) -> Result<JValue, EvaluatorError> {
-        let parse =
-            || Rc::new(jsonata_core::parser::parse(text).unwrap_or_else(|why| panic!("{text}: {why}")));
-        let tree = EXPRESSIONS.with_borrow_mut(|known| Rc::clone(known.entry(text).or_insert_with(parse)));
+        let parsed = EXPRESSIONS
+            .with_borrow_mut(|known| Rc::clone(known.entry(text).or_insert_with(|| Expression::parse(text))));
         let mut context = Context::new();
         context.bind("states".to_owned(), states.clone());
-        for (name, value) in self.variables.iter().filter(|(name, _)| text.contains(**name)) {
+        for (name, value) in self.variables.iter().filter(|(name, _)| parsed.names.contains(**name)) {
             context.bind((*name).to_owned(), value.clone());
         }
         let mut evaluator = Evaluator::with_context(context);
-        if text.contains("$parse") {
+        if parsed.names.contains("parse") {
             evaluator.register_fn("parse", |arguments: &[JValue]| {
                 let parsed = serde_json::from_str::<Value>(arguments[0].as_str().unwrap_or_default());
                 parsed.map(JValue::from).map_err(|why| EvaluatorError::EvaluationError(why.to_string()))
             })?;
         }
-        match evaluator.evaluate(&tree, &JValue::Undefined)? {
+        match evaluator.evaluate(&parsed.tree, &JValue::Undefined)? {
             JValue::Undefined => Err(EvaluatorError::EvaluationError("it has no value".to_owned())),
             // What is stored as JSON no longer knows whether it was a sequence.
             value => Ok(plain(&value).into()),

@@ -94,7 +94,8 @@ impl Scene<'_> {
         if change.actor.recovers || of(run).is_none() {
             versions.extend(self.runs.iter().filter_map(of));
         }
-        versions.iter().any(|version| role_name(version.role) == change.actor.role)
+        let has_lost_role = of(run).is_none() && self.checker.known(stack).was_released;
+        has_lost_role || versions.iter().any(|version| role_name(version.role) == change.actor.role)
     }
 
     fn check_rollback(&self, run: &Run, stack: StackName) -> Checked {

@@ -41,8 +41,12 @@ impl Scene<'_> {
             // A stack whose own run has not come to its end may have given an import up.
             let is_built =
                 self.checker.is_settled(name) && self.runs_of(name).is_empty() || self.is_complete(name);
-            for import in
-                stack.imports().into_iter().filter(|it| is_built && self.before.export(it).is_some())
+            let has_all = is_built
+                && stack
+                    .resources
+                    .iter()
+                    .all(|(slot, it)| self.after.stack(name).ids.contains_key(&it.path(*slot)));
+            for import in stack.imports().into_iter().filter(|it| has_all && self.before.export(it).is_some())
             {
                 ensure(
                     self.after.export(import).is_some(),
@@ -57,11 +61,14 @@ impl Scene<'_> {
                 .filter(|(slot, it)| it.kind == Kind::Layer && ids.contains_key(&it.path(**slot)));
             for (slot, layer) in layers.filter(|_| is_built && self.after.stack(name).has_record) {
                 let exists = buckets.iter().any(|bucket| s3.current(bucket, &asset_of(layer)).is_some());
-                let existed = self.runs.iter().any(|run| run.intent.machine == "collect-garbage");
-                let was_released = self.checker.known(name).is_of_tool;
-                ensure(exists || !existed || was_released, held("an asset in use is collected"), || {
-                    format!("{name}.{}", layer.path(*slot))
-                })?;
+                let has_collected = self.runs.iter().any(|run| run.intent.machine == "collect-garbage");
+                // Nobody knows of the assets that a stack uses while CloudFormation has it (docs/release.md).
+                let was_released = self.checker.known(name).was_released;
+                ensure(
+                    exists || !has_collected || was_released,
+                    held("an asset in use is collected"),
+                    || format!("{name}.{}", layer.path(*slot)),
+                )?;
             }
         }
         Ok(())

@@ -84,6 +84,8 @@ struct Known {
     origins: BTreeMap<String, BTreeSet<String>>,
     /// Whether the cdkd command line tool has deployed it last, so that nobody has its template.
     is_of_tool: bool,
+    /// Whether it has been with CloudFormation since its app was deployed last. CloudFormation does not get its role.
+    was_released: bool,
     /// Whether its proxy stack is to have its exports, unless a failed deploy may have changed that.
     proxy_exports: Option<bool>,
     /// The physical ids of the resources that it has forgotten, by their paths.
@@ -430,11 +432,12 @@ impl<'a> Scene<'a> {
             match run.intent.command {
                 Command::Other => known.is_of_tool = seen.has_record,
                 Command::Deploy if is_published && self.is_complete(name) => {
-                    (known.is_of_tool, known.forgotten) = Default::default();
+                    (known.is_of_tool, known.was_released, known.forgotten) = Default::default();
                 }
                 Command::Deploy if is_published && seen.version != self.before.stack(name).version => {
                     known.is_of_tool = false;
                 }
+                Command::Release => known.was_released |= seen.is_in_cloudformation,
                 Command::Redeploy => {
                     let kept =
                         self.before.stack(name).ids.iter().filter(|(_, id)| run.intent.kept.contains(*id));

@@ -152,7 +152,9 @@ impl<'a> Forecast<'a> {
             Source::Leaked => reference_to(LEAKED),
             Source::Parameter => match &intent.parameter {
                 Some(word) if intent.versions.contains_key(&name) => word.clone(),
-                None if intent.versions.contains_key(&name) && !intent.options.previous_parameters => {
+                None if intent.versions.contains_key(&name)
+                    && (!intent.options.previous_parameters || self.scene.checker.known(name).is_of_tool) =>
+                {
                     DEFAULT_WORD.to_owned()
                 }
                 _ => self.scene.before.stack(name).parameter.clone(),
@@ -317,6 +319,7 @@ impl<'a> Forecast<'a> {
                 before.stack(from),
                 self.scene.checker.published(name).is_some_and(|it| it.imports().contains(import)),
             );
+            let has_it = has_it && self.scene.checker.known(name).forgotten.is_empty();
             let is_retired = seen.retired.contains(import);
             let stays = (is_retired || intent.options.on_export_removal == OnExportRemoval::Retire) && has_it;
             match self.planned.get(&from) {

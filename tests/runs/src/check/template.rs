@@ -54,7 +54,9 @@ impl Scene<'_> {
         let is_result_of = |run: &&Run| {
             let given = &run.intent.parameter;
             let is_remembered = after.parameter == before.parameter
-                || self.checker.known(name).words.contains(&after.parameter)
+                // The records of the tool have no parameters.
+|| self.checker.known(name).is_of_tool && after.parameter == DEFAULT_WORD
+|| self.checker.known(name).words.contains(&after.parameter)
                 // A new stack takes over the parameters of one that is renamed.
                 || !run.intent.former.is_empty()
                 || runs.len() > 1;
