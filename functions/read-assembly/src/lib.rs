@@ -61,15 +61,8 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         .map_err(|error| Error::new(Code::InvalidInput, format!("the payload of read-assembly: {error}")))?;
     let only_plans = Run::of_execution(&payload.execution).filter(|run| run.dry_run);
     let (given, approved) = saved_plan::complete(&invocation, payload.input, only_plans.is_some()).await?;
-    let input = DeployInput::parse(&given)?;
-    let request = Request {
-        stacks: input.stacks.clone(),
-        exclusively: input.options.exclusively,
-        region: input.region.clone().unwrap_or_else(|| invocation.settings.region.clone()),
-        account: invocation.settings.account.clone(),
-        parameters: input.parameters.clone(),
-        publish_only: input.options.publish_only,
-    };
+    let mut input = DeployInput::parse(&given)?;
+    let region = input.region.clone().unwrap_or_else(|| invocation.settings.region.clone());
     let dry_run = input.options.dry_run;
     let run = only_plans
         .unwrap_or(Run { dry_run, ..Run::new(payload.execution, payload.name, RunOperation::Deploy) });
@@ -77,7 +70,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let (location, adoption) = match &input.source {
         AssemblySource::Upload(location) => (location.clone(), Adoption::default()),
         AssemblySource::CloudFormation => {
-            let tool_stacks = tool::to_convert(&invocation, &input.stacks, &request.region).await?;
+            let tool_stacks = tool::to_convert(&invocation, &input.stacks, &region).await?;
             if !tool_stacks.is_empty() {
                 let notices = tool_stacks.iter().map(tool::notice).collect();
                 return answer(&Answer {
@@ -85,11 +78,11 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
                     ..Answer::without_stacks(run, notices, input.warnings)
                 });
             }
-            adopt::read_stacks(&invocation, &run, &input, &request.region).await?
+            adopt::read_stacks(&invocation, &run, &input, &region).await?
         }
         AssemblySource::Records => {
             let location;
-            (location, repeated) = redeploy::read_stacks(&invocation, &run, &input, &request.region).await?;
+            (location, repeated) = redeploy::read_stacks(&invocation, &run, &input, &region).await?;
             (location, Adoption::default())
         }
     };
@@ -99,6 +92,18 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
             Answer::without_stacks(run, vec!["the stacks are on record already".to_owned()], input.warnings);
         return answer(&Answer { cloudformation_stacks: adoption.cloudformation_stacks, ..on_record });
     }
+    if input.source == AssemblySource::CloudFormation {
+        // The assembly lacks the stacks that an earlier run has put on record.
+        input.retain_stacks(|name| adoption.stacks.keys().any(|key| key.stack.as_str() == name));
+    }
+    let request = Request {
+        stacks: input.stacks.clone(),
+        exclusively: input.options.exclusively,
+        region,
+        account: invocation.settings.account.clone(),
+        parameters: input.parameters.clone(),
+        publish_only: input.options.publish_only,
+    };
     let source = Source::open(&invocation, &location).await?;
     let mut selection = source.select(request).await?;
     let constructs = Constructs::new(&run.execution, &selection);

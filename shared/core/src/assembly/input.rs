@@ -122,6 +122,12 @@ pub const ALL_STACKS: &str = "*";
 const DEPLOY: &str = forms::DEPLOY.name;
 
 impl DeployInput {
+    /// Leaves out the stacks that are not wanted, with their parameters.
+    pub fn retain_stacks(&mut self, is_wanted: impl Fn(&str) -> bool) {
+        let left_out: Vec<String> = self.stacks.extract_if(.., |name| !is_wanted(name)).collect();
+        self.parameters.0.retain(|stack, _| !left_out.contains(stack));
+    }
+
     /// Parses an execution's input.
     pub fn parse(input: &Value) -> Result<Self> {
         let form = &forms::DEPLOY;
