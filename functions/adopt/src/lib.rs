@@ -63,7 +63,9 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         let (mut left, mut refusals) = (Vec::new(), Vec::new());
         for stack in stacks {
             let progress = match action {
-                Action::Retain => invocation.retain_resources(&run, &stack, &mut updated).await?,
+                Action::Retain => {
+                    invocation.cloudformation.retain_resources(&run, &stack, &mut updated).await?
+                }
                 Action::Delete => delete(&invocation, &run, &stack, &mut updated).await?,
             };
             match progress {
@@ -105,7 +107,11 @@ async fn delete(
     let mut refusals = Vec::new();
     for (number, id) in stack.ids.iter().enumerate() {
         let kept_outputs = if number == 0 { stack.kept_outputs.as_slice() } else { &[] };
-        match invocation.delete_retaining_stack(run, (&stack.region, id), kept_outputs, updated).await? {
+        match invocation
+            .cloudformation
+            .delete_retaining_stack(run, (&stack.region, id), kept_outputs, updated)
+            .await?
+        {
             StackProgress::Done => {}
             // Nested stacks may import from each other.
             StackProgress::Imported(refusal) if number > 0 => refusals.push(refusal),

@@ -32,12 +32,12 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
     if !state.exists().await? {
         return Ok(json!({ "message": "Nothing to destroy: there is no state bucket.", "done": true }));
     }
-    let marker = invocation.read_marker(region).await?;
+    let marker = invocation.assets.read_marker(region).await?;
     let storage = marker.as_ref().map(|marker| &marker.storage);
     refuse_if_used(invocation, region, storage, payload.include_state_bucket).await?;
     let mut would = Vec::new();
     let made = match storage {
-        Some(storage) => invocation.made_storage(region, storage).await?,
+        Some(storage) => invocation.assets.made_storage(region, storage).await?,
         None => MadeStorage::default(),
     };
     if let Some(storage) = storage {
@@ -69,7 +69,7 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
         )
     };
     if let Some(storage) = storage {
-        let bucket = Bucket::of_assets(invocation, &storage.bucket, region);
+        let bucket = Bucket::of_assets(&invocation.assets, &storage.bucket, region);
         if made.bucket && bucket.exists().await? {
             if !bucket.empty(go_on).await? {
                 return not_yet();
@@ -77,7 +77,7 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
             bucket.delete().await?;
         }
         if made.repository {
-            Repository::new(invocation, &storage.repository, region).delete().await?;
+            Repository::new(&invocation.assets, &storage.repository, region).delete().await?;
         }
         invocation.aws.store.purge(&invocation.settings.state_bucket, &marker::key(region), false).await?;
     }

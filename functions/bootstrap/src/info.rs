@@ -29,7 +29,7 @@ pub(crate) async fn info(invocation: &Invocation) -> Result<Value> {
         .hint("start this function with `{}`: it makes the bucket, and asset storage for the region")
         .detail("bucket", settings.state_bucket.as_str()));
     };
-    let records = invocation.estate().await?.records;
+    let records = invocation.estate.list().await?.records;
     let reads = records.iter().map(|(key, _)| async move {
         let object = invocation.aws.store.get(&settings.state_bucket, &key.state(&settings.prefix)).await;
         (key, object)
@@ -79,7 +79,7 @@ fn message(regions: &[Value]) -> String {
 async fn regions(invocation: &Invocation) -> Result<Vec<Value>> {
     let mut regions = Vec::new();
     for region in regions_with_markers(invocation).await? {
-        let row = match invocation.read_marker(&region).await {
+        let row = match invocation.assets.read_marker(&region).await {
             Ok(Some(marker)) => match look(invocation, &region, &marker).await {
                 Ok(row) => row,
                 Err(error) => json!({ "region": region.as_str(), "error": error.cause() }),
@@ -100,8 +100,8 @@ pub(crate) async fn regions_with_markers(invocation: &Invocation) -> Result<Vec<
 
 async fn look(invocation: &Invocation, region: &Region, marker: &Marker) -> Result<Value> {
     let storage = &marker.storage;
-    let bucket = Bucket::of_assets(invocation, &storage.bucket, region);
-    let repository = Repository::new(invocation, &storage.repository, region);
+    let bucket = Bucket::of_assets(&invocation.assets, &storage.bucket, region);
+    let repository = Repository::new(&invocation.assets, &storage.repository, region);
     let (has_bucket, has_repository) = futures::try_join!(bucket.exists(), repository.exists())?;
     Ok(json!({
         "region": region.as_str(),

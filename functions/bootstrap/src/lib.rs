@@ -92,7 +92,7 @@ async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> 
     }
     let state = Bucket::of_state(invocation).await?;
     let has_state = state.exists().await?;
-    let marker = if has_state { invocation.read_marker(region).await? } else { None };
+    let marker = if has_state { invocation.assets.read_marker(region).await? } else { None };
     let storage = choose_storage(marker.as_ref(), bucket, repository, here)?;
     if payload.assets != Some(false) {
         check_not_reserved(&storage, &invocation.settings.reserved_buckets())?;
@@ -130,9 +130,9 @@ async fn make(
     storage: &Storage,
     marker: Option<Marker>,
 ) -> Result<Value> {
-    let bucket = Bucket::of_assets(invocation, &storage.bucket, region);
+    let bucket = Bucket::of_assets(&invocation.assets, &storage.bucket, region);
     let ensured = bucket.ensure(payload.force).await?;
-    let repository = Repository::new(invocation, &storage.repository, region);
+    let repository = Repository::new(&invocation.assets, &storage.repository, region);
     let made = repository.ensure(payload.force).await?;
     if payload.blob_mounting {
         repository.enable_blob_mounting().await?;
@@ -140,6 +140,7 @@ async fn make(
     let is_new = marker.is_none();
     if is_new {
         invocation
+            .assets
             .write_marker(region, &Marker::new(storage.clone(), cdkd_aws::edge::settings::timestamp()))
             .await?;
     }
@@ -165,10 +166,10 @@ async fn preview_create(
         would.push(format!("make the state bucket {}", invocation.settings.state_bucket));
     }
     if payload.assets != Some(false) {
-        if !Bucket::of_assets(invocation, &storage.bucket, region).exists().await? {
+        if !Bucket::of_assets(&invocation.assets, &storage.bucket, region).exists().await? {
             would.push(format!("make the asset bucket {}", storage.bucket));
         }
-        if !Repository::new(invocation, &storage.repository, region).exists().await? {
+        if !Repository::new(&invocation.assets, &storage.repository, region).exists().await? {
             would.push(format!("make the repository {}", storage.repository));
         }
         if payload.blob_mounting {

@@ -73,14 +73,14 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
     let older_than = parse_age(&payload.older_than)?;
     let now = settings::now();
     let margin = MARGIN.min(invocation.left(Duration::ZERO) / 2);
-    let Some(marker) = invocation.read_marker(&region).await? else {
+    let Some(marker) = invocation.assets.read_marker(&region).await? else {
         return Ok(json!({
             "message": format!("Nothing to do: {region} has no asset storage of cdkd's own."), "done": true,
         }));
     };
     let storage = &marker.storage;
-    invocation.check_storage(&region, storage, true).await?;
-    let Some(used) = invocation.used_hashes(margin).await? else {
+    invocation.assets.check_storage(&region, storage, true).await?;
+    let Some(used) = invocation.garbage.used_hashes(margin).await? else {
         return Ok(json!({
             "message": "Not done yet: invoke the function again with the same payload. It continues from here.",
             "done": false,
@@ -92,7 +92,7 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
     let unused: Vec<&StoredAsset> =
         assets.iter().zip(&reasons).filter(|(_, reason)| reason.is_none()).map(|(asset, _)| asset).collect();
     let mut fates = if payload.dry_run {
-        invocation.read_marks(&region).await?.update(&names(&unused), now)
+        invocation.garbage.read_marks(&region).await?.update(&names(&unused), now)
     } else {
         collect(&invocation, &region, storage, &unused, (now, margin)).await?
     }
@@ -104,7 +104,7 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
 
 /// Lists the assets in those parts of the storage that cdkd has created. It does not clean other ones (rule U2).
 async fn list(invocation: &Invocation, region: &Region, storage: &Storage) -> Result<Vec<StoredAsset>> {
-    let made = invocation.made_storage(region, storage).await?;
+    let made = invocation.assets.made_storage(region, storage).await?;
     let mut assets = Vec::new();
     if made.bucket {
         let objects = invocation.aws.store.list(&storage.bucket, "").await?;
@@ -116,7 +116,7 @@ async fn list(invocation: &Invocation, region: &Region, storage: &Storage) -> Re
         }));
     }
     if made.repository {
-        let images = Repository::new(invocation, &storage.repository, region).images().await?;
+        let images = Repository::new(&invocation.assets, &storage.repository, region).images().await?;
         assets.extend(images::assets(&storage.repository, &images));
     }
     Ok(assets)
@@ -141,6 +141,7 @@ async fn collect(
         let until = settings::now() + millis(DELETES_FOR + AFTERMATH);
         let (mut fates, mut batch) = (Vec::new(), Vec::new());
         invocation
+            .garbage
             .change_marks(region, |marks| {
                 fates = marks.update(&names, now);
                 let due = unused.iter().zip(&fates).filter(|(_, fate)| **fate == Reason::Due);
@@ -182,7 +183,7 @@ async fn delete(
         Ok((after != before).then(|| after.to_bytes()))
     };
     invocation.aws.store.change(&invocation.settings.runs_bucket, &index, forget).await?;
-    Repository::new(invocation, &storage.repository, region).delete_images(&names(&images)).await
+    Repository::new(&invocation.assets, &storage.repository, region).delete_images(&names(&images)).await
 }
 
 /// Writes the report, and returns a summary of it.
@@ -216,6 +217,7 @@ async fn report(
     });
     let report = format!("garbage/{region}/{}.json", invocation.request_id);
     invocation
+        .runs
         .write_json(
             &report,
             &Report { region, dry_run: payload.dry_run, counts: &counts, assets: rows.collect() },

@@ -103,5 +103,10 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
         records.save().await?;
     }
     let place = observations::place(&checker.invocation.settings.prefix, checker.key);
-    checker.invocation.change_derived(&place, async |_| Ok(Some(observations.to_bytes()))).await.map(drop)
+    checker
+        .invocation
+        .state
+        .change_derived(&place, async |_| Ok(Some(observations.to_bytes())))
+        .await
+        .map(drop)
 }

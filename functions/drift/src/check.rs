@@ -41,7 +41,7 @@ fn too_large(key: &RecordKey) -> Error {
 }
 
 pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<BatchAnswer> {
-    let documents = invocation.documents(&batch.run);
+    let documents = invocation.runs.documents(&batch.run);
     let part = batch.batch.to_string();
     let Batch { execution, accept: accepts, reads_per_second, stacks } =
         documents.read_part(&part, &batch.digest).await?;
@@ -115,7 +115,7 @@ impl Checker<'_> {
 
     async fn stack(&self) -> Result<CheckedStack> {
         let mut checked = CheckedStack::new(self.key.clone());
-        let records = self.invocation.records();
+        let records = self.invocation.state.records();
         let record = records.tree(self.key, &[]).await?.merged();
         // The stack may have been destroyed since it was listed.
         let Some(record) = record else { return Ok(checked) };
@@ -164,7 +164,7 @@ impl Checker<'_> {
         if now != observations {
             // If another search was faster, its document counts.
             let place = observations::place(&self.invocation.settings.prefix, self.key);
-            self.invocation.replace_derived(&place, now.to_bytes(), etag.as_deref()).await?;
+            self.invocation.state.replace_derived(&place, now.to_bytes(), etag.as_deref()).await?;
         }
         Ok(checked)
     }
@@ -215,7 +215,7 @@ impl Checker<'_> {
     async fn read(&self, resource: &Resource, schedule: Option<&Schedule>) -> Result<Option<Value>> {
         let (invocation, region) = (self.invocation, &self.key.region);
         let cloud = invocation.aws.cloud_control.of(region);
-        let services = invocation.own_service_apis();
+        let services = invocation.aws.own_service_apis();
         let live = LiveResources {
             cloud: &cloud,
             services: Some(&services),

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 /// Returns `{answer}`, or `{error, cause}` if the execution has to fail.
 pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> {
-    let plan = invocation.documents(run).read::<CheckPlan>().await?;
+    let plan = invocation.runs.documents(run).read::<CheckPlan>().await?;
     let mut report = Report { stacks: Vec::new(), warnings: plan.warnings };
     for batch in 0..plan.batches {
         report.stacks.extend(checked_in(invocation, run, batch).await?);
@@ -29,8 +29,8 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
         tracing::warn!(drifted, "resources are not as they were deployed");
     }
     let [document, text] = ["report.json", "report.txt"].map(|name| run.document(&format!("drift/{name}")));
-    invocation.write_json(&document, &report.document(&run.execution)).await?;
-    invocation.write_text(&text, report.text()).await?;
+    invocation.runs.write_json(&document, &report.document(&run.execution)).await?;
+    invocation.runs.write_text(&text, report.text()).await?;
     Ok(match report.answer(plan.fail, &document, &text) {
         Ok(answer) => json!({ "answer": answer }),
         Err(error) => json!({ "error": error.code().name(), "cause": error.cause().to_string() }),
@@ -39,7 +39,7 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
 
 /// Returns what was found in a batch. Stacks that no invocation has come to count as not checked.
 async fn checked_in(invocation: &Invocation, run: &Run, batch: usize) -> Result<Vec<CheckedStack>> {
-    let documents = invocation.documents(run);
+    let documents = invocation.runs.documents(run);
     let part = batch.to_string();
     let mut checked =
         documents.own_part::<BatchResult>(&part).await?.map(|result| result.checked).unwrap_or_default();

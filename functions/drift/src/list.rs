@@ -14,14 +14,14 @@ use cdkd_core::run::{Run, RunOperation};
 pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Result<Listed> {
     let DriftInput { selection, accept, fail, warnings } = DriftInput::parse(&payload.input)?;
     let run = Run::new(payload.execution, payload.name, RunOperation::Drift);
-    let estate = invocation.estate().await?;
+    let estate = invocation.estate.list().await?;
     // The resources of nested stacks are checked with those of their parents.
     let stacks: BTreeSet<RecordKey> =
         estate.records.into_iter().map(|(key, _)| key).filter(|key| key.stack.parent().is_none()).collect();
     selection.check_names(stacks.iter())?;
     forget_others(invocation, &stacks).await?;
 
-    let documents = invocation.documents(&run);
+    let documents = invocation.runs.documents(&run);
     let mut references = Vec::new();
     let selected = stacks.into_iter().filter(|key| selection.has_stack(key));
     for (number, batch) in batches(selected).into_iter().enumerate() {

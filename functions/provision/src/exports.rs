@@ -34,7 +34,7 @@ impl Exports<'_> {
     /// begun, and the exports must not be published again.
     pub async fn withdraw_held(&self, stack: &StackRef, held: &[String]) -> Result<()> {
         let Session { invocation, run, key, .. } = self.session;
-        let documents = invocation.documents(run);
+        let documents = invocation.runs.documents(run);
         if held.is_empty() || documents.own_of::<Released>(key).await?.is_some() {
             return Ok(());
         }

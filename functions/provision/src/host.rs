@@ -77,7 +77,9 @@ impl Host for AwsHost<'_> {
 
     fn locked_since(&self) -> Pending<'_, Result<i64>> {
         let Session { invocation, key, .. } = self.context.session;
-        Box::pin(async move { Ok(invocation.records().read_lock(key).await?.map_or(0, |lock| lock.since())) })
+        Box::pin(async move {
+            Ok(invocation.state.records().read_lock(key).await?.map_or(0, |lock| lock.since()))
+        })
     }
 
     fn record(&self) -> &RefCell<Record> {
@@ -136,7 +138,7 @@ impl Host for AwsHost<'_> {
 
     fn look_up<'a>(&'a self, lookups: &'a Lookups) -> Pending<'a, Result<bool>> {
         let Session { invocation, key, .. } = self.context.session;
-        Box::pin(invocation.look_up_references(&key.region, lookups))
+        Box::pin(invocation.lookups.look_up_references(&key.region, lookups))
     }
 
     fn withdraw_exports<'a>(&'a self, step: &'a Step) -> Pending<'a, Result<()>> {
@@ -164,7 +166,7 @@ impl Host for AwsHost<'_> {
                     .neighbours
                     .iter()
                     .filter(|_| !is_destroy)
-                    .map(|key| invocation.records().tree(key, &[]));
+                    .map(|key| invocation.state.records().tree(key, &[]));
                 for (key, tree) in self.neighbours.iter().zip(try_concurrently(UNLIMITED, reads).await?) {
                     if let Some(record) = tree.merged() {
                         visit(key, &record);
@@ -174,7 +176,8 @@ impl Host for AwsHost<'_> {
             }
             let is_other = |root: RecordKey| root != *own && !(is_destroy && self.neighbours.contains(&root));
             let keys: Vec<_> = invocation
-                .estate()
+                .estate
+                .list()
                 .await?
                 .records
                 .into_iter()
@@ -182,7 +185,7 @@ impl Host for AwsHost<'_> {
                 .filter(|key| is_other(lock_of(key)))
                 .collect();
             for keys in keys.chunks(IN_MEMORY) {
-                for (key, record) in invocation.records().read_all(keys.to_vec()).await {
+                for (key, record) in invocation.state.records().read_all(keys.to_vec()).await {
                     match record {
                         Ok(record) => visit(&key, &record),
                         Err(error) => visit(&key, &owners::read_newer(invocation, &key, error).await?),
@@ -199,7 +202,7 @@ impl Host for AwsHost<'_> {
             if run.operation == RunOperation::Destroy && self.neighbours.contains(key) {
                 return Ok(None);
             }
-            Ok(invocation.records().tree(key, &[]).await?.merged())
+            Ok(invocation.state.records().tree(key, &[]).await?.merged())
         })
     }
 

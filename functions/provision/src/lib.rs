@@ -104,7 +104,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let margin = (limit / 5).clamp(Duration::from_millis(1500), Duration::from_secs(15));
     let worked = Session::work_on(&invocation, &run, &stack, async |session| {
         let mut records = session.record().await?;
-        let config = invocation.documents(&run).read::<RunConfig>().await?;
+        let config = invocation.runs.documents(&run).read::<RunConfig>().await?;
         let acting = Box::pin(assume_role(session, &config, action, &mut records)).await?;
         let context = Context::new(session, acting, records.record.clone(), margin);
         let neighbours = config.stacks().into_iter().filter(|key| *key != session.key);
@@ -128,6 +128,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         Action::Recover => worked.await,
         _ => {
             invocation
+                .runs
                 .documents(&run)
                 .while_reading_ahead(&stack, |name| name == PlanDocument::NAME, Box::pin(worked))
                 .await
@@ -152,7 +153,7 @@ async fn assume_role(
             .await;
     }
     let role = if run.operation == RunOperation::Destroy {
-        let revisions = invocation.revisions(key);
+        let revisions = invocation.state.revisions(key);
         let source = revisions.source(records.all_stored().iter().map(|(path, it)| (path.as_str(), it)));
         role::of_destroy(&records.record, revisions.read_if_any(&source, Fetched::new()).await?)
     } else {
@@ -184,7 +185,7 @@ async fn write_done(session: &Session, stack: &StackRef, log: &StepLog) -> Resul
         return Ok(stack.clone());
     }
     let done = Done { execution: session.run.execution.clone(), steps, failed };
-    let (documents, name) = (session.invocation.documents(&session.run), Done::name(Done::count(stack)));
+    let (documents, name) = (session.invocation.runs.documents(&session.run), Done::name(Done::count(stack)));
     // An earlier try of this slice did a part of the work, but its answer was lost.
     let both = |mut earlier: Done, now: Done| {
         earlier.steps.extend(now.steps);
@@ -207,7 +208,7 @@ fn settings_of(context: &Context<'_>, config: &RunConfig, action: Action) -> Set
             in_use_until: 0,
         },
         // The options of this run say nothing about the calls of an earlier one.
-        routing: invocation.routing(key, Some(config).filter(|_| action != Action::Recover)),
+        routing: invocation.settings.routing(key, Some(config).filter(|_| action != Action::Recover)),
         permission_delay: millis(invocation.settings.permission_delay),
         without: None,
     }
@@ -325,5 +326,5 @@ async fn planned(host: &AwsHost<'_>, config: &RunConfig, stack: &StackRef) -> Re
     let is_stored = host.exports.records.lock().await.stored("").is_some();
     note_deploy(&mut host.record().borrow_mut(), is_stored, &session.stack_id);
     let stack_id = stack_id_of(&host.record().borrow(), &session.stack_id);
-    session.invocation.documents(&session.run).planned(config, stack, &stack_id).await
+    session.invocation.runs.documents(&session.run).planned(config, stack, &stack_id).await
 }

@@ -21,7 +21,7 @@ pub(crate) async fn follow<T>(
     (log, ended): (&StepLog, &Notify),
     work: impl Future<Output = T>,
 ) -> T {
-    let documents = session.invocation.documents(&session.run);
+    let documents = session.invocation.runs.documents(&session.run);
     let follow = async {
         let (mut last, mut is_written) = (log.progress(&session.run.execution), false);
         loop {

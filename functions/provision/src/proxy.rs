@@ -83,7 +83,8 @@ impl Exports<'_> {
             if !record.was_deployed() && record.is_empty() {
                 return self.proxy().change(&|_| Proxy::default()).await.map(drop);
             }
-            let begun = self.session.invocation.documents(&self.session.run).read_of::<Begun>(stack).await?;
+            let begun =
+                self.session.invocation.runs.documents(&self.session.run).read_of::<Begun>(stack).await?;
             let as_before = |(path, record): (&str, &Record)| {
                 let mut record = record.clone();
                 take_back_except(&mut record, begun.withdrawn(path));

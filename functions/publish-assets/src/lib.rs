@@ -64,7 +64,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     if run.dry_run {
         return Err(Error::new(Code::InvalidInput, "a dry run publishes nothing"));
     }
-    let documents = &invocation.documents(run);
+    let documents = &invocation.runs.documents(run);
     let lists = payload.stacks.iter().map(|stack| documents.read_of::<StackAssets>(stack));
     let lists = try_concurrently(LISTS, lists).await?;
     let needs: Vec<BTreeSet<Address>> =
@@ -144,7 +144,7 @@ fn addresses(invocation: &Invocation, assets: &Assets) -> BTreeSet<Address> {
 async fn keep(invocation: &Invocation, regions: BTreeSet<&Region>, assets: &Assets) -> Result<PublishAgain> {
     let names = assets.names();
     let keep = regions.into_iter().map(|region| async {
-        match invocation.keep_published(region, &names).await {
+        match invocation.garbage.keep_published(region, &names).await {
             // An account in which cdkd only publishes assets has no state bucket, and nothing is marked there.
             Err(error) if error.code() == Code::BucketUnavailable => Ok(PublishAgain::default()),
             other => other,

@@ -101,9 +101,9 @@ impl Found {
 /// Reads a stack, and refuses one that cdkd has deployed itself.
 async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<Found> {
     let (region, name) = (&key.region, key.stack.as_str());
-    let record = invocation.records().tree(key, &[]).await?.merged();
+    let record = invocation.state.records().tree(key, &[]).await?.merged();
     let Some(record) = record.filter(Record::was_deployed) else {
-        let stack = invocation.cloudformation_stack(region, name).await?;
+        let stack = invocation.cloudformation.stack(region, name).await?;
         let stack = stack.filter(|stack| !proxy::is_proxy(&stack.template));
         let missing = || {
             let message = format!("CloudFormation has no stack `{name}` in {region}");
@@ -113,8 +113,8 @@ async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<Found> {
     };
     let stack_id = record.deploy().map(|deploy| deploy.stack_id).unwrap_or_default();
     let is_other =
-        invocation.cloudformation_stack_id(region, name).await?.is_some_and(|known| known != stack_id);
-    if is_other && invocation.is_in_cloudformation(region, name).await? {
+        invocation.cloudformation.stack_id(region, name).await?.is_some_and(|known| known != stack_id);
+    if is_other && invocation.cloudformation.has_resources(region, name).await? {
         let message = format!("cdkd has deployed another stack {key} itself");
         return Err(Error::new(Code::CannotAdopt, message).hint("delete the one that you do not need"));
     }
@@ -148,7 +148,7 @@ async fn outputs_in_use(
     stack: &StackDescription,
     adopted: &[&str],
 ) -> Result<Vec<String>> {
-    let importers = invocation.cloudformation_importers(key, stack.all_exports()).await?;
+    let importers = invocation.cloudformation.importers(key, stack.all_exports()).await?;
     let importers = importers.without(|importer| adopted.contains(&importer.key.stack.as_str())).consumers;
     let of_nested = importers.iter().filter(|importer| !stack.exports.contains_key(&importer.export));
     let of_nested =
@@ -176,7 +176,7 @@ async fn outputs_to_keep(
     record: &Record,
     adopted: &[&str],
 ) -> Result<Vec<String>> {
-    let stack = invocation.cloudformation_stack(&key.region, key.stack.as_str());
+    let stack = invocation.cloudformation.stack(&key.region, key.stack.as_str());
     let Some(stack) = (if record.proxy().has_any() { stack.await? } else { None }) else {
         return Ok(Vec::new());
     };

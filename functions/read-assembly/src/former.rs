@@ -48,7 +48,7 @@ pub(crate) async fn add(
         }
         candidates.retain(|key, _| !selection.app.contains(key));
         for (key, targets) in candidates {
-            let Some(record) = invocation.records().tree(&key, &[]).await?.merged() else { continue };
+            let Some(record) = invocation.state.records().tree(&key, &[]).await?.merged() else { continue };
             let mut deployed = selection.stacks.iter().zip(records).filter(|(it, _)| it.region == *region);
             let is_unfinished = deployed.any(|(it, (_, own))| {
                 own.as_ref().is_some_and(|own| is_needed((&key.stack, &record), (it, own)))

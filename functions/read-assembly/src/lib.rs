@@ -248,7 +248,7 @@ async fn write(
     (document, constructs): (&AssemblyDocument, &Constructs),
     templates: Vec<(String, Vec<u8>)>,
 ) -> Result<Run> {
-    let documents = invocation.documents(run);
+    let documents = invocation.runs.documents(run);
     let named = async {
         if constructs.stacks.is_empty() { Ok(run.clone()) } else { documents.write(constructs).await }
     };
@@ -268,7 +268,7 @@ async fn write_assembly(
     let prefix = run.document(folder);
     for (name, content) in files {
         let text = String::from_utf8_lossy(&content).into_owned();
-        invocation.write_text(&format!("{prefix}{name}"), text).await?;
+        invocation.runs.write_text(&format!("{prefix}{name}"), text).await?;
     }
     Ok(Location::Prefix { bucket: invocation.settings.runs_bucket.clone(), prefix })
 }
@@ -341,7 +341,7 @@ fn stack_configs(
 async fn skip_empty(invocation: &Invocation, selection: &mut Selection) -> Result<()> {
     for stack in &selection.stacks {
         let Some(notice) = stack.skipped() else { continue };
-        if invocation.records().read(&stack.key()).await?.is_some() {
+        if invocation.state.records().read(&stack.key()).await?.is_some() {
             return Err(Error::new(
                 Code::InvalidTemplate,
                 format!("the template of stack `{}` has no resources, but the stack is deployed", stack.name),
@@ -403,7 +403,7 @@ async fn check_stack(
         let lookups =
             if stack.dependencies.is_empty() { Lookups::default() } else { Lookups::before_others() };
         let check = || check_template(stack, &template, &sources, &lookups);
-        let mut unlisted = invocation.evaluate(&stack.region, &lookups, check).await?;
+        let mut unlisted = invocation.lookups.evaluate(&stack.region, &lookups, check).await?;
         if changes_registry {
             // The run may add all but those of AWS.
             unlisted.retain(|type_name, _| type_name.starts_with("AWS::"));
@@ -416,7 +416,12 @@ async fn check_stack(
 /// Refuses types that the registry of the account does not have either.
 async fn check_registry(invocation: &Invocation, region: &Region, types: UnlistedTypes) -> Result<()> {
     let ask = |(type_name, place): (String, TemplateLocation)| async move {
-        match invocation.registered_type(region, &type_name).await.map_err(|refused| refused.error)? {
+        match invocation
+            .cloudformation
+            .registered_type(region, &type_name)
+            .await
+            .map_err(|refused| refused.error)?
+        {
             Some(_) => Ok(()),
             None => Err(plan::unknown_type(&type_name).place(&place)),
         }

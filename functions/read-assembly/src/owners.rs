@@ -29,7 +29,7 @@ pub(crate) type Records = Vec<(RecordKey, Option<Record>)>;
 
 pub(crate) async fn records(invocation: &Invocation, selection: &Selection) -> Result<Records> {
     let reads = selection.stacks.iter().map(SelectedStack::key).map(|key| async {
-        let loaded = invocation.records().read(&key).await?;
+        let loaded = invocation.state.records().read(&key).await?;
         Ok((key, loaded.map(|loaded| loaded.record)))
     });
     try_concurrently(IN_FLIGHT, reads).await
@@ -44,7 +44,7 @@ pub(crate) async fn stacks_of_cloudformation(
     // CloudFormation may still have a stack that cdkd has taken over, because an adoption deletes it there last.
     let new = records.iter().filter(|(_, record)| !record.as_ref().is_some_and(Record::was_deployed));
     let looks = new.map(|(key, _)| async move {
-        match invocation.is_in_cloudformation(&key.region, key.stack.as_str()).await {
+        match invocation.cloudformation.has_resources(&key.region, key.stack.as_str()).await {
             Ok(has_other) => Ok(has_other.then_some(key)),
             Err(error) if error.kind() == Kind::Retryable => Err(error),
             // Without the permission to ask, cdkd deploys as if there were no CloudFormation.
@@ -88,15 +88,15 @@ pub(crate) async fn check_owners(
     }
     for one in &wanted {
         let (region, id) = (&one.key.region, &one.physical_id);
-        if let Some(owner) = invocation.cloudformation_owner(region, &one.type_name, id).await? {
+        if let Some(owner) = invocation.cloudformation.owner(region, &one.type_name, id).await? {
             let hint = format!("take over the whole stack with `cdkdctl adopt {owner}`");
             return Err(belongs(one, &format!("the stack `{owner}` of CloudFormation"), &hint));
         }
     }
     let regions: Vec<_> = wanted.iter().map(|one| &one.key.region).collect();
-    let keys = invocation.estate().await?.records.into_iter().map(|(key, _)| key);
+    let keys = invocation.estate.list().await?.records.into_iter().map(|(key, _)| key);
     let reads = keys.filter(|key| regions.contains(&&key.region)).map(|key| async {
-        let record = invocation.other_records().read(&key).await?;
+        let record = invocation.state.other_records().read(&key).await?;
         Ok::<_, Error>((key, record))
     });
     let mut reads = stream::iter(reads).buffer_unordered(IN_FLIGHT);

@@ -120,7 +120,8 @@ pub(crate) async fn read_stack(
 
 /// Returns the record with the rows of nested stacks, and the revision that belongs to it.
 async fn read_revision(invocation: &Invocation, key: &RecordKey) -> Result<(Record, Revision)> {
-    let (tree, revisions) = (invocation.records().tree(key, &[]).await?, invocation.revisions(key));
+    let (tree, revisions) =
+        (invocation.state.records().tree(key, &[]).await?, invocation.state.revisions(key));
     let revision = revisions.read(&revisions.source(tree.all()), Fetched::new()).await?;
     Ok((tree.merged().unwrap_or_else(|| Record::new(key)), revision))
 }

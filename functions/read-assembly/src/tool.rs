@@ -15,7 +15,7 @@ pub(crate) async fn to_convert(
 ) -> Result<Vec<StackRef>> {
     let looks = names.iter().map(|name| async {
         let key = RecordKey::new(name.parse()?, region.clone());
-        let tree = invocation.other_records().tree(&key, &[]).await?;
+        let tree = invocation.state.other_records().tree(&key, &[]).await?;
         let newer = tree.to_convert(&key);
         let account = &invocation.settings.account;
         Error::collect(newer.iter().map(|(key, loaded)| conversion::convert(account, key, &loaded.record)))?;
@@ -25,8 +25,8 @@ pub(crate) async fn to_convert(
         try_concurrently(UNLIMITED, looks).await?.into_iter().partition(|(is, _)| *is);
     for (_, key) in others.iter().filter(|_| !newer.is_empty()) {
         // An earlier run may have converted it.
-        let is_on_record = invocation.records().read(key).await?.is_some();
-        if !is_on_record || invocation.is_in_cloudformation(region, key.stack.as_str()).await? {
+        let is_on_record = invocation.state.records().read(key).await?.is_some();
+        if !is_on_record || invocation.cloudformation.has_resources(region, key.stack.as_str()).await? {
             let message =
                 format!("{key} is no stack of the cdkd command line tool, unlike others of this run");
             return Err(Error::new(Code::CannotAdopt, message).hint("adopt it in a run of its own"));

@@ -47,8 +47,9 @@ async fn follow(event: &Value, invocation: &Invocation) -> Result<Value> {
     for (region, keys) in by_region {
         let mut read = None;
         let mut changed = invocation
-            .change_index(&region, async |index| {
-                let now = invocation.read_extracts(keys.clone()).await;
+            .index
+            .change(&region, async |index| {
+                let now = invocation.estate.read_extracts(keys.clone()).await;
                 for (key, _, record) in &now {
                     // Nobody knows what an unreadable record exports, so its entries stay as they are.
                     if let Ok(record) = record {
@@ -65,10 +66,11 @@ async fn follow(event: &Value, invocation: &Invocation) -> Result<Value> {
         // The other document is updated even if the index cannot be written.
         let read = match read {
             Some(read) => read,
-            None => invocation.read_extracts(keys.clone()).await,
+            None => invocation.estate.read_extracts(keys.clone()).await,
         };
         let gone = gone(&keys, &read);
-        let references = invocation.change_references(&region, &read, DeletedRecords::These(&gone)).await;
+        let references =
+            invocation.estate.change_references(&region, &read, DeletedRecords::These(&gone)).await;
         changed = changed.and_then(|index| references.map(|_| index));
         let mut unread = BTreeMap::new();
         for (key, _, record) in read {
@@ -100,16 +102,17 @@ fn gone(keys: &[RecordKey], read: &[Read]) -> BTreeSet<RecordKey> {
 async fn rebuild(region: Option<&Region>, invocation: &Invocation) -> Result<Value> {
     let regions: BTreeSet<Region> = match region {
         Some(region) => BTreeSet::from([region.clone()]),
-        None => invocation.estate().await?.regions().into_iter().cloned().collect(),
+        None => invocation.estate.list().await?.regions().into_iter().cloned().collect(),
     };
     let mut rebuilt = Vec::new();
     for region in regions {
         let (mut exports, mut read) = (0, Vec::new());
         let changed = invocation
-            .change_index(&region, async |index| {
-                let listed = invocation.estate().await?.of_region(&region);
+            .index
+            .change(&region, async |index| {
+                let listed = invocation.estate.list().await?.of_region(&region);
                 let keys = listed.into_iter().map(|(key, _)| key).collect();
-                read = invocation.read_extracts(keys).await;
+                read = invocation.estate.read_extracts(keys).await;
                 let records = read.iter().map(|(key, _, record)| match record {
                     Ok(record) => Ok((key, record, None)),
                     // Without this record the index would lack its exports. A run that imports one of them
@@ -121,7 +124,8 @@ async fn rebuild(region: Option<&Region>, invocation: &Invocation) -> Result<Val
                 Ok(())
             })
             .await?;
-        let references = invocation.change_references(&region, &read, DeletedRecords::AllOthers).await?;
+        let references =
+            invocation.estate.change_references(&region, &read, DeletedRecords::AllOthers).await?;
         rebuilt.push(json!({
             "region": region.as_str(), "exports": exports, "changed": changed, "references": references,
         }));

@@ -22,7 +22,8 @@ pub(crate) async fn check(invocation: &Invocation, run: &Run, stacks: &[StackRef
 }
 
 async fn try_check(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<PrepareAnswer> {
-    let (documents, keys) = (invocation.documents(run), stacks.iter().map(StackRef::key).collect::<Vec<_>>());
+    let (documents, keys) =
+        (invocation.runs.documents(run), stacks.iter().map(StackRef::key).collect::<Vec<_>>());
     let (config, is_busy_before) =
         futures::try_join!(documents.read::<RunConfig>(), is_busy(invocation, &keys))?;
     if is_busy_before {

@@ -26,11 +26,11 @@ const TEXT: &str = "plan.txt";
 
 /// Plans all stacks, each as if those before it were deployed.
 pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<Answer> {
-    let config = invocation.documents(run).read::<RunConfig>().await?;
+    let config = invocation.runs.documents(run).read::<RunConfig>().await?;
     let mut outlook = Box::pin(RunPlans::new(invocation, run, &config, stacks)).await?;
     let mut findings = Findings::default();
     let review = &config.deploy()?.review;
-    let constructs = invocation.documents(run).constructs().await?;
+    let constructs = invocation.runs.documents(run).constructs().await?;
     let mut refuse = |errors: Vec<Error>, warnings: &mut Vec<String>| {
         for error in errors.into_iter().map(|error| constructs.locate(error)) {
             let mut cause = Cause::from(&error);
@@ -75,7 +75,7 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stacks: &[StackRe
 /// Keeps a plan, and returns its id.
 async fn save(invocation: &Invocation, plan: &SavedPlan) -> Result<String> {
     let (id, objects) = plan.objects();
-    Error::collect(each(&objects, |(key, text)| invocation.write_text(key, text.clone())).await)?;
+    Error::collect(each(&objects, |(key, text)| invocation.runs.write_text(key, text.clone())).await)?;
     Ok(id)
 }
 
@@ -86,7 +86,7 @@ fn refusal_in_words(Cause { message, hint, .. }: &Cause) -> String {
 
 /// Plans the deletes of all stacks, also of resources that are only in the journal of a run that died.
 pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<Answer> {
-    let config = invocation.documents(run).read::<RunConfig>().await?;
+    let config = invocation.runs.documents(run).read::<RunConfig>().await?;
     let task = config.destroy()?;
     let found = each(stacks, |stack| async move {
         let key = stack.key();
@@ -142,7 +142,7 @@ impl Findings {
         destroy: Option<DestroyOutlook>,
     ) -> Result<Answer> {
         let Self { rows, plans, shown, warnings, refusals, plan_id } = self;
-        let documents = invocation.documents(run);
+        let documents = invocation.runs.documents(run);
         let refused = destroy.as_ref().map(DestroyOutlook::warnings).unwrap_or_default();
         let mut warnings: Vec<String> =
             config.warnings.iter().chain(&refused).chain(&warnings).cloned().collect();
@@ -170,7 +170,7 @@ impl Findings {
                 show::Remarks { notices, warnings: &warnings, refusals: refusals.len(), plan_id },
             )
         };
-        invocation.write_text(&run.document(TEXT), text).await?;
+        invocation.runs.write_text(&run.document(TEXT), text).await?;
         let whole = RunResult {
             run: run.without_documents(),
             answer: Some(answer.clone()),

@@ -61,7 +61,7 @@ pub(crate) async fn check_consumers(
 /// Returns the stacks of CloudFormation that import what has to leave the proxy stack.
 pub(crate) async fn importers(invocation: &Invocation, planned: &Planned) -> Result<Scan> {
     let leaving = planned.plan.proxy.as_ref().map(|proxy| proxy.leaving.clone()).unwrap_or_default();
-    invocation.cloudformation_importers(&planned.plan.key, leaving).await
+    invocation.cloudformation.importers(&planned.plan.key, leaving).await
 }
 
 /// Refuses a plan that these stacks forbid. CloudFormation has the last word, when `provision` changes the proxy stack.
@@ -130,7 +130,7 @@ impl<'a> Participant<'a> {
     }
 
     async fn take_back(&self) -> Result<Reply> {
-        let documents = self.session.invocation.documents(&self.session.run);
+        let documents = self.session.invocation.runs.documents(&self.session.run);
         let begun = documents.read_of::<Begun>(self.stack).await?;
         let mut records = self.records.lock().await;
         let nested = remove_empty_nested(&records.record, &self.found);

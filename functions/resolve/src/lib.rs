@@ -84,7 +84,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
             answer(&check::check(&invocation, &run, &stacks).await?)
         }
         Payload::Prepare { action: Action::Adopt, run, stacks } => {
-            let config = invocation.documents(&run).read::<RunConfig>().await?;
+            let config = invocation.runs.documents(&run).read::<RunConfig>().await?;
             // Nothing is locked yet, as in a dry run.
             let unlocked = Run { dry_run: true, ..run.clone() };
             Box::pin(RunPlans::new(&invocation, &unlocked, &config, &stacks)).await?;
@@ -112,7 +112,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
             } else {
                 match Box::pin(dry_run::deploy(&invocation, &run, &stacks)).await {
                     Ok(planned) => planned,
-                    Err(error) => return Err(invocation.documents(&run).locate(error).await),
+                    Err(error) => return Err(invocation.runs.documents(&run).locate(error).await),
                 }
             };
             answer(&DryRunAnswer { answer: of_execution })
@@ -121,7 +121,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 }
 
 async fn destroy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<Resolved> {
-    let (documents, key) = (invocation.documents(run), stack.key());
+    let (documents, key) = (invocation.runs.documents(run), stack.key());
     let (config, prepared, found) = futures::try_join!(
         documents.read::<RunConfig>(),
         documents.read::<Prepared>(),
@@ -131,12 +131,12 @@ async fn destroy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result
     let mut plan = plan::destroy(&key, &record, &config.destroy()?.retained())?;
     plan::Exposure::of(found.nested.values().chain([&record])).mark(&mut plan.deletes);
     plan.warnings.extend(prepared.of(&key).warnings);
-    invocation.routing(&key, Some(&config)).name_providers(&mut plan);
+    invocation.settings.routing(&key, Some(&config)).name_providers(&mut plan);
     write(invocation, run, stack, PlanDocument::new(&run.execution, plan, None)).await
 }
 
 async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<Resolved> {
-    let documents = invocation.documents(run);
+    let documents = invocation.runs.documents(run);
     if stack.documents.contains_key(UnpublishedAssets::NAME) {
         let unpublished = documents.read_of::<UnpublishedAssets>(stack).await?;
         return Err(Error::from_cause(&unpublished.error));
@@ -196,7 +196,7 @@ async fn write(
 ) -> Result<Resolved> {
     let first = |earlier: PlanDocument, _| (earlier, false);
     let (document, stack) =
-        invocation.documents(run).write_once(stack, PlanDocument::NAME, document, first).await?;
+        invocation.runs.documents(run).write_once(stack, PlanDocument::NAME, document, first).await?;
     Ok(Resolved::new(&document.into_plan(), stack))
 }
 

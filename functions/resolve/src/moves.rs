@@ -131,7 +131,7 @@ async fn newcomers(
         let imported = view.import(stack.key(), &stack.reads(), &forecast, &released).await?;
         let evaluate = || mover.evaluate(stack, &imported);
         let (new, listings) =
-            invocation.evaluate(&stack.key().region, &stack.stack.lookups, evaluate).await?;
+            invocation.lookups.evaluate(&stack.key().region, &stack.stack.lookups, evaluate).await?;
         newcomers.extend(new);
         for (key, listing) in &listings {
             forecast.plan(key, listing);
@@ -162,7 +162,7 @@ async fn plans(invocation: &Invocation, view: &View<'_>, stacks: &[UnplannedStac
 
 /// Makes the moves that `prepare` has decided. Another try goes on where this one has stopped.
 pub(crate) async fn make(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<()> {
-    let moves = &invocation.documents(run).read::<Prepared>().await?.moves;
+    let moves = &invocation.runs.documents(run).read::<Prepared>().await?.moves;
     let with = |counts: fn(&Move, &StackRef) -> bool| -> Vec<&StackRef> {
         stacks.iter().filter(|stack| moves.iter().any(|it| counts(it, stack))).collect()
     };

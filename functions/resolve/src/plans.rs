@@ -199,9 +199,10 @@ impl<'a> RunPlans<'a> {
 
     /// Returns a warning that names the stacks which read from a stack.
     async fn downstream(&self, key: &RecordKey) -> Result<Option<String>> {
-        let others = self.invocation.estate().await?.records.into_iter().map(|(other, _)| other);
+        let others = self.invocation.estate.list().await?.records.into_iter().map(|(other, _)| other);
         let records = self
             .invocation
+            .state
             .other_records()
             .read_all(others.filter(|other| !self.keys.contains(&lock_of(other))).collect())
             .await;
@@ -273,7 +274,7 @@ async fn paths(
     run: &Run,
     stacks: &[UnplannedStack],
 ) -> Result<Vec<BTreeMap<String, String>>> {
-    let constructs = invocation.documents(run).constructs().await?;
+    let constructs = invocation.runs.documents(run).constructs().await?;
     Ok(stacks
         .iter()
         .map(|stack| stack.deployed_paths().into_iter().chain(constructs.paths(stack.key())).collect())

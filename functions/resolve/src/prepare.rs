@@ -50,7 +50,7 @@ impl From<Run> for PrepareAnswer {
 
 /// Plans all stacks, and refuses the run if stacks outside of it forbid it. Writes only to the runs bucket.
 pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<PrepareAnswer> {
-    let config = invocation.documents(run).read::<RunConfig>().await?;
+    let config = invocation.runs.documents(run).read::<RunConfig>().await?;
     let outlook = Box::pin(RunPlans::new(invocation, run, &config, stacks)).await?;
     let unchanged = Box::pin(find_unchanged(invocation, run, &outlook, stacks)).await;
     let mut prepared = judge(&outlook, &config).await?;
@@ -62,7 +62,7 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stacks: &[StackRe
         moves: outlook.moves.decided,
         ..Prepared::new(&run.execution, &outlook.released, prepared)
     };
-    let documents = invocation.documents(&known);
+    let documents = invocation.runs.documents(&known);
     let listed = async {
         if unchanged.stacks.is_empty() { Ok(known.clone()) } else { documents.write(&unchanged).await }
     };
@@ -119,8 +119,10 @@ pub(crate) async fn find_unchanged(
         stacks.iter().filter(|stack| !plans.left_alone.contains(&stack.key())).collect();
     let mut certainty = Certainty::new(&stacks.iter().map(|stack| stack.key()).collect::<Vec<_>>());
     for ((stack, planned), given) in plans.stacks.iter().zip(stacks) {
-        let idle =
-            invocation.evaluate(&given.region, &stack.stack.lookups, || idle_commit(stack, planned)).await;
+        let idle = invocation
+            .lookups
+            .evaluate(&given.region, &stack.stack.lookups, || idle_commit(stack, planned))
+            .await;
         let idle = idle.ok().flatten().filter(|_| !given.documents.contains_key(UnpublishedAssets::NAME));
         if certainty.add(stack, planned, idle.is_some()) {
             unchanged.stacks.extend(idle);
@@ -138,7 +140,7 @@ pub(crate) async fn find_unchanged(
 pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<Run> {
     let keys = stacks.iter().map(StackRef::key).collect::<Vec<RecordKey>>();
     let records = Error::collect(each(&keys, |key| read::records(invocation, run, key, None)).await)?;
-    let config = invocation.documents(run).read::<RunConfig>().await?;
+    let config = invocation.runs.documents(run).read::<RunConfig>().await?;
     let task = config.destroy()?;
     if task.hand_over {
         Error::collect(each(&keys, |key| check_handed_over(invocation, key)).await)?;
@@ -172,12 +174,12 @@ pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stacks: &[StackR
         .map(|looked| PreparedStack { warnings: looked.warnings, ..PreparedStack::default() });
     let prepared =
         Prepared::new(&run.execution, &ReleasedExports::new(), keys.iter().map(id).zip(of).collect());
-    invocation.documents(run).write(&prepared).await
+    invocation.runs.documents(run).write(&prepared).await
 }
 
 /// Refuses to hand a stack over that CloudFormation has not imported. Its consumers would be left without a producer.
 async fn check_handed_over(invocation: &Invocation, key: &RecordKey) -> Result<()> {
-    if invocation.is_in_cloudformation(&key.region, key.stack.as_str()).await? {
+    if invocation.cloudformation.has_resources(&key.region, key.stack.as_str()).await? {
         return Ok(());
     }
     Err(Error::new(Code::CannotRelease, format!("CloudFormation has not imported {key}"))

@@ -26,11 +26,12 @@ pub(crate) async fn stack(
     config: &RunConfig,
     lookups: Lookups,
 ) -> Result<UnplannedStack> {
-    let (documents, key, account) = (invocation.documents(run), stack.key(), &invocation.settings.account);
+    let (documents, key, account) =
+        (invocation.runs.documents(run), stack.key(), &invocation.settings.account);
     // A dry run has not begun with the stack.
     let begun =
         async { if run.dry_run { Ok(None) } else { documents.read_of::<Begun>(stack).await.map(Some) } };
-    let revisions = invocation.revisions(&key);
+    let revisions = invocation.state.revisions(&key);
     let (inputs, (stored, changes), begun, fetched) = futures::try_join!(
         Box::pin(documents.inputs(config, &key)),
         Box::pin(stored_records(invocation, run, &key, stack.journal)),
@@ -49,15 +50,17 @@ pub(crate) async fn stack(
         (None, None) => placeholder_stack_id(account, &key),
     };
     let new = Record::new(&key);
-    let bound = invocation.bind(inputs, found.root.as_ref().unwrap_or(&new), &stack_id, lookups).await?;
+    let bound =
+        invocation.lookups.bind(inputs, found.root.as_ref().unwrap_or(&new), &stack_id, lookups).await?;
     let mut stack = UnplannedStack::new(bound, found, deployed, (account, &run.execution));
-    stack.routing = invocation.routing(&key, Some(config));
+    stack.routing = invocation.settings.routing(&key, Some(config));
     stack.on_export_change = config.deploy()?.on_export_change;
     let of_run = config.deploy()?.stack(&key)?;
     stack.adopted.clone_from(&of_run.adopted);
     stack.existing.clone_from(&of_run.existing);
     // The rules of a template may ask for resources of the account.
-    stack.own_reads = invocation.evaluate(&key.region, &stack.stack.lookups, || stack.check()).await?;
+    stack.own_reads =
+        invocation.lookups.evaluate(&key.region, &stack.stack.lookups, || stack.check()).await?;
     let new: Vec<&str> = stack.new_nested().collect();
     not_retained(invocation, &key, &new).await?;
     Ok(stack)
@@ -69,7 +72,7 @@ pub(crate) async fn plan(
     stack: &UnplannedStack,
     imported: &Imported,
 ) -> Result<Planned> {
-    invocation.evaluate(&stack.key().region, &stack.stack.lookups, || stack.plan(imported)).await
+    invocation.lookups.evaluate(&stack.key().region, &stack.stack.lookups, || stack.plan(imported)).await
 }
 
 /// Reads the records as the next steps will find them, with the changes in the journal of an earlier run.
@@ -91,7 +94,7 @@ async fn stored_records(
     key: &RecordKey,
     hint: Option<u64>,
 ) -> Result<(RecordTree, Vec<Change>)> {
-    let stored = || invocation.records().tree(key, &[]);
+    let stored = || invocation.state.records().tree(key, &[]);
     if run.dry_run {
         return Ok((stored().await?, Vec::new()));
     }
@@ -107,7 +110,7 @@ async fn stored_records(
     } else {
         read_journal(invocation, key).await?
     };
-    Ok((invocation.records().tree(key, &journal.changes).await?, journal.changes))
+    Ok((invocation.state.records().tree(key, &journal.changes).await?, journal.changes))
 }
 
 /// Reads the records, and applies these changes of a journal to them.
@@ -116,7 +119,7 @@ pub(crate) async fn records_with(
     key: &RecordKey,
     changes: Vec<Change>,
 ) -> Result<FoundRecords> {
-    let stored = invocation.records().tree(key, &changes).await?;
+    let stored = invocation.state.records().tree(key, &changes).await?;
     Ok(with_changes(key, &stored, changes))
 }
 
@@ -134,7 +137,7 @@ async fn not_retained(invocation: &Invocation, key: &RecordKey, new: &[&str]) ->
     if new.is_empty() {
         return Ok(());
     }
-    let there = invocation.records().nested(key).await?;
+    let there = invocation.state.records().nested(key).await?;
     let taken = there.iter().filter(|record| path_of(key, record).is_some_and(|path| new.contains(&path)));
     let errors = taken.map(|record| {
         Error::new(

@@ -36,7 +36,7 @@ pub(crate) async fn decide(
             };
             let of_cdkd = view.consumers(key, Some(&names)).await?.without(leaves);
             let in_proxy = if stack.record.proxy().exports { names } else { Vec::new() };
-            let of_cloudformation = invocation.cloudformation_importers(key, in_proxy).await?;
+            let of_cloudformation = invocation.cloudformation.importers(key, in_proxy).await?;
             for consumer in of_cdkd.consumers.into_iter().chain(of_cloudformation.consumers) {
                 importers.entry(consumer.export).or_default().push(consumer.key.to_string());
             }

@@ -45,7 +45,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let Payload { run } = serde_json::from_value(payload).map_err(|error| {
         Error::new(Code::InvalidInput, format!("the payload of rewrite-template: {error}"))
     })?;
-    let documents = &invocation.documents(&run);
+    let documents = &invocation.runs.documents(&run);
     let assembly = documents.read::<AssemblyDocument>().await?;
     let settings = &invocation.settings;
     let stacks = stacks_to_redirect(&assembly, &settings.account);
@@ -62,7 +62,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         markers.clone().into_iter().filter_map(|(region, storage)| Some((region, storage?))).map(
             |(region, storage)| {
                 let invocation = &invocation;
-                async move { invocation.check_storage(&region, &storage, has_images).await }
+                async move { invocation.assets.check_storage(&region, &storage, has_images).await }
             },
         ),
     );
@@ -81,7 +81,7 @@ async fn write(
     assembly: &AssemblyDocument,
     storages: &AssetStorages<'_>,
 ) -> Result<Answer> {
-    let documents = &invocation.documents(run);
+    let documents = &invocation.runs.documents(run);
     let mut stacks = match rewrite_all(invocation, run, assembly, storages).await {
         Ok(stacks) => stacks,
         Err(error) => return Err(documents.locate(error).await),
@@ -123,7 +123,7 @@ async fn read_markers(
     stacks: &[RecordKey],
 ) -> Result<BTreeMap<Region, Option<Storage>>> {
     let read = |region: Region| async move {
-        let marker = match invocation.read_marker(&region).await {
+        let marker = match invocation.assets.read_marker(&region).await {
             // An account in which cdkd only publishes assets has no state bucket, and so no markers.
             Err(error) if assembly.publish_only && error.code() == Code::BucketUnavailable => None,
             other => other?,
@@ -184,15 +184,17 @@ async fn rewrite_stack(
     config.templates.asset_count = assets.len();
     let (mut warnings, mut to_write) = (Vec::new(), Vec::new());
     if !redirections.is_empty() && !assembly.publish_only {
-        let documents = invocation.documents(run);
+        let documents = invocation.runs.documents(run);
         let inputs = documents.inputs(&assembly.config, &key).await?;
-        let record = if inputs.needs_record() { invocation.records().read(&key).await? } else { None };
+        let record = if inputs.needs_record() { invocation.state.records().read(&key).await? } else { None };
         let record = record.map_or_else(|| Record::new(&key), |found| found.record);
         let stack_id = placeholder_stack_id(&invocation.settings.account, &key);
         let lookups = assembly.config.early_lookups(&key);
-        let stack = invocation.bind(inputs, &record, &stack_id, lookups).await?;
-        let templates =
-            invocation.evaluate(&key.region, &stack.lookups, || rewrite(&stack, &redirections)).await?;
+        let stack = invocation.lookups.bind(inputs, &record, &stack_id, lookups).await?;
+        let templates = invocation
+            .lookups
+            .evaluate(&key.region, &stack.lookups, || rewrite(&stack, &redirections))
+            .await?;
         warnings = templates.warnings;
         config.templates.assets = templates.redirections;
         to_write = config.set_templates(run, templates.documents);
@@ -213,7 +215,7 @@ async fn write_assets(
             upload: assembly.upload.with_assets(stack.assets.paths()),
             assets: stack.assets.clone(),
         };
-        invocation.documents(run).write_of(&StackRef::from(&stack.key), &assets).await
+        invocation.runs.documents(run).write_of(&StackRef::from(&stack.key), &assets).await
     });
     try_concurrently(IN_FLIGHT, writes).await
 }

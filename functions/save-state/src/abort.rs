@@ -69,7 +69,7 @@ pub(crate) async fn abort(payload: Payload, invocation: &Invocation) -> Result<A
     if let Some(stack) = payload.stack {
         return abort_one(invocation, run, stack, error).await;
     }
-    let error = invocation.documents(run).locate(error).await;
+    let error = invocation.runs.documents(run).locate(error).await;
     let left = line::remove_execution(invocation, &run.execution);
     let (config, left) = futures::join!(config(invocation, run), left);
     let config = config?;
@@ -92,7 +92,7 @@ async fn abort_one(
     stack: StackRef,
     mut error: Error,
 ) -> Result<AbortAnswer> {
-    let (documents, key) = (invocation.documents(run), stack.key());
+    let (documents, key) = (invocation.runs.documents(run), stack.key());
     if !Cause::from(&error).details.contains_key("stack") {
         error = error.detail("stack", key.stack.as_str()).detail("region", key.region.as_str());
     }
@@ -130,7 +130,7 @@ pub(crate) async fn abort_all(
     error: &Error,
     cause: Cause,
 ) -> Result<Vec<StackSummary>> {
-    let unchanged = ignore_if_changed(invocation.documents(run).own::<UnchangedStacks>().await)?
+    let unchanged = ignore_if_changed(invocation.runs.documents(run).own::<UnchangedStacks>().await)?
         .flatten()
         .unwrap_or_default();
     // This must not depend on locks, because a retry does not find those that the first try has released.
@@ -154,7 +154,7 @@ async fn look(
     stack: &StackRef,
     unchanged: &UnchangedStacks,
 ) -> Result<(StackProgress, Option<StackReport>)> {
-    let (documents, key) = (invocation.documents(run), stack.key());
+    let (documents, key) = (invocation.runs.documents(run), stack.key());
     let ended = ignore_if_changed(documents.own_of::<Ended>(&key).await)?.flatten();
     let ended = ended.map(|ended| (ended.row, ended.report)).or_else(|| unchanged.of(&key).cloned());
     let started = ended.is_some()
@@ -165,7 +165,7 @@ async fn look(
 
 /// Returns what the run was to do, if this execution has written it down and it can still be read.
 pub(crate) async fn config(invocation: &Invocation, run: &Run) -> Result<Option<RunConfig>> {
-    let documents = invocation.documents(run);
+    let documents = invocation.runs.documents(run);
     if run.documents.contains_key(RunConfig::NAME) {
         return ignore_if_changed(documents.read().await);
     }
@@ -215,7 +215,7 @@ async fn save(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
     session.change(&mut records, nested).await?;
     let begun = match left {
         Some(UnfinishedState::RolledBack) => {
-            let documents = session.invocation.documents(&session.run);
+            let documents = session.invocation.runs.documents(&session.run);
             ignore_if_changed(documents.read_of::<Begun>(stack).await)?
         }
         _ => None,
@@ -224,7 +224,7 @@ async fn save(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
     if down.exports_again {
         records.index().await;
     }
-    let revisions = session.invocation.revisions(&session.key);
+    let revisions = session.invocation.state.revisions(&session.key);
     if down.gone {
         revisions.delete(&revisions.list_all().await?).await?;
         return records.delete().await;
@@ -245,7 +245,7 @@ async fn save(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
 async fn keep_attempt(session: &Session, records: &StackRecordStore) -> Result<()> {
     let (invocation, run) = (&session.invocation, &session.run);
     if let Ok(Some(config)) = config(invocation, run).await
-        && let Ok(inputs) = invocation.documents(run).inputs(&config, &session.key).await
+        && let Ok(inputs) = invocation.runs.documents(run).inputs(&config, &session.key).await
     {
         templates::keep_attempted(invocation, records, &inputs).await?;
     }

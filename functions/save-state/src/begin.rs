@@ -75,7 +75,7 @@ struct StackAnswer {
 pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<BeginAnswer> {
     match payload {
         Payload::Deploy { run, stacks, started } => {
-            let documents = invocation.documents(&run);
+            let documents = invocation.runs.documents(&run);
             let line = Line::look(invocation, Place { started, execution: run.execution.clone() });
             let (config, line) = futures::join!(documents.read::<RunConfig>(), line);
             let (config, line) = (config?, line?);
@@ -242,7 +242,7 @@ async fn load(
                 Begun { recovers: recover, ..Begun::new(&run.execution, &records, &session.stack_id) };
             let revision = records.revision().filter(|_| run.operation == RunOperation::Deploy);
             let stack = StackRef { nonce: Some(session.nonce.clone()), revision, ..StackRef::from(key) };
-            let stack = invocation.documents(run).write_of(&stack, &begun).await?;
+            let stack = invocation.runs.documents(run).write_of(&stack, &begun).await?;
             Ok(LockedStack { stack, recover, record: records.into_record() })
         })
         .await?;
@@ -260,8 +260,9 @@ async fn uses(invocation: &Invocation, begun: &[LockedStack]) -> Uses {
     let has_nested = |one: &LockedStack| one.record.rows().any(|(_, row)| row.resource_type() == NESTED);
     let parents: Vec<&RecordKey> =
         keys.iter().zip(begun).filter(|(_, one)| has_nested(one)).map(|(key, _)| key).collect();
-    let nested = each(&parents, |key| invocation.records().nested(key)).await.into_iter().flatten().flatten();
-    let nested = invocation.records().read_all(nested.collect()).await;
+    let nested =
+        each(&parents, |key| invocation.state.records().nested(key)).await.into_iter().flatten().flatten();
+    let nested = invocation.state.records().read_all(nested.collect()).await;
     let own = keys.iter().zip(begun).map(|(key, one)| (key, &one.record));
     let nested = nested.iter().filter_map(|(key, record)| Some((key, record.as_ref().ok()?)));
     Uses::on_record(keys.iter().cloned(), own.chain(nested), Reads::Strong)
@@ -270,7 +271,7 @@ async fn uses(invocation: &Invocation, begun: &[LockedStack]) -> Uses {
 /// Finds the stacks that a destroy names, refuses what consumers outside of it forbid (rule E34), and writes
 /// the document of the run. Nothing is locked or changed so far. A dry run notes the refusals and goes on.
 async fn lay_out(invocation: &Invocation, run: &Run, input: DestroyInput) -> Result<(Run, RunConfig)> {
-    let documents = invocation.documents(run);
+    let documents = invocation.runs.documents(run);
     // A retry continues with the stacks that the first try found, if that has taken their locks. This is so even if some of
     // them have been deleted in the meantime. While a run waits in line, it holds none, and others may change the stacks.
     if let Ok(Some(earlier)) = documents.own::<RunConfig>().await
@@ -279,7 +280,7 @@ async fn lay_out(invocation: &Invocation, run: &Run, input: DestroyInput) -> Res
     {
         return Ok((documents.write(&earlier).await?, earlier));
     }
-    let estate = invocation.estate().await?;
+    let estate = invocation.estate.list().await?;
     let (keys, notices) = find_all(invocation, &estate, &input).await?;
     let records = read_own(invocation, &estate, &keys).await;
     check_retain(invocation, &keys, &records, &input.retain).await?;
@@ -407,7 +408,7 @@ async fn find(
     // in its journal.
     let own = asked.unwrap_or(&invocation.settings.region);
     if !regions.contains(own)
-        && invocation.records().knows(&RecordKey::new(name.clone(), own.clone())).await?
+        && invocation.state.records().knows(&RecordKey::new(name.clone(), own.clone())).await?
     {
         regions.push(own.clone());
     }
@@ -451,7 +452,7 @@ async fn read_own(
     let listed =
         estate.records.iter().map(|(key, _)| key).filter(|key| keys.contains(&lock_of(key))).cloned();
     let all: BTreeSet<RecordKey> = listed.chain(keys.iter().cloned()).collect();
-    invocation.records().read_all(all.into_iter().collect()).await.into_iter().collect()
+    invocation.state.records().read_all(all.into_iter().collect()).await.into_iter().collect()
 }
 
 /// Refuses what consumers outside of the run forbid. They are looked for again under the locks, but here
@@ -483,7 +484,7 @@ async fn refuse(
     let Some(StackIntent { key: first, .. }) = producers.first() else { return Ok(()) };
     // If a stack of the run is locked, `begin` will fail to lock it.
     let outside: Vec<&RecordKey> = estate.locks.iter().filter(|key| !inside(key)).collect();
-    let locks = each(&outside, |key| invocation.records().read_lock(key)).await;
+    let locks = each(&outside, |key| invocation.state.records().read_lock(key)).await;
     let held: Vec<_> = outside
         .into_iter()
         .zip(&locks)
@@ -526,7 +527,7 @@ async fn refuse_for_importers(
     for key in keys {
         let tree =
             records.iter().filter(|(one, _)| lock_of(one) == *key).filter_map(|(_, it)| it.as_ref().ok());
-        let importers = invocation.cloudformation_importers(key, proxy::exports_of(tree)).await?;
+        let importers = invocation.cloudformation.importers(key, proxy::exports_of(tree)).await?;
         refusals.extend(proxy::refuse(key, &importers.without(|it| keys.contains(&it.key))).err());
     }
     scan::together(refusals)

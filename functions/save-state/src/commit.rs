@@ -54,13 +54,13 @@ pub(crate) struct CommitAnswer {
 /// Makes old and new outputs visible and switches to the new revision, after the apply and before anything is deleted.
 pub(crate) async fn publish(invocation: &Invocation, run: &Run, stack: StackRef) -> Result<PublishAnswer> {
     let ((), journal) = Session::work_on(invocation, run, &stack, async |session| {
-        let config = invocation.documents(run).read::<RunConfig>().await?;
+        let config = invocation.runs.documents(run).read::<RunConfig>().await?;
         let mut records = session.record().await?;
         let (planned, evaluation) = evaluate(session, &config, &stack, &records).await?;
         if let Some(revision) =
             evaluation.revision_to_write(&planned.plan, &records, records.revision().as_ref())
         {
-            invocation.revisions(&session.key).write(revision).await?;
+            invocation.state.revisions(&session.key).write(revision).await?;
         }
         publish::publish(&mut records, &planned.plan, &evaluation);
         let before = importable(&records);
@@ -83,11 +83,11 @@ async fn evaluate(
 ) -> Result<(PlannedStack, Evaluation)> {
     let invocation = &session.invocation;
     let stack_id = stack_id_of(&records.record, &session.stack_id);
-    let planned = invocation.documents(&session.run).planned(config, stack, &stack_id).await?;
+    let planned = invocation.runs.documents(&session.run).planned(config, stack, &stack_id).await?;
     let evaluation = {
         let tree = planned.tree()?;
         let evaluate = || Evaluation::of((&planned.plan, &planned.stack), &tree, &records.record, &stack_id);
-        invocation.evaluate(&session.key.region, &planned.stack.lookups, evaluate).await?
+        invocation.lookups.evaluate(&session.key.region, &planned.stack.lookups, evaluate).await?
     };
     Ok((planned, evaluation))
 }
@@ -96,8 +96,8 @@ async fn evaluate(
 pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<CommitAnswer> {
     let Payload { run, stack, cleaned, turn } = payload;
     let (saved, is_saved) = oneshot::channel();
-    let (documents, key) = (invocation.documents(&run), stack.key());
-    let revisions = invocation.revisions(&key);
+    let (documents, key) = (invocation.runs.documents(&run), stack.key());
+    let revisions = invocation.state.revisions(&key);
     // The revisions are listed while the stack is entered.
     let listing = revisions.list().shared();
     let work = Session::work_and_close(invocation, &run, &stack, async |session| {
@@ -177,7 +177,7 @@ async fn deployed(
         ));
     }
     let migrated = begun.migrated();
-    let revisions = session.invocation.revisions(key);
+    let revisions = session.invocation.state.revisions(key);
     // Nested stacks have templates of their own only from earlier releases and from deploys that have failed.
     let lists_nested = begun.nested().next().is_some() && (plan.kept.is_empty() || !plan.deletes.is_empty());
     let nested = async { if lists_nested { revisions.list_nested().await } else { Ok(Vec::new()) } };
@@ -251,7 +251,7 @@ async fn destroyed(
 /// Deletes the revisions and records of an empty stack. Returns a warning if the index still has its exports.
 async fn remove(session: &Session, begun: &Begun, records: &mut StackRecordStore) -> Result<Option<String>> {
     // The revisions are deleted before the record, because a next run finds them through it.
-    let revisions = session.invocation.revisions(&session.key);
+    let revisions = session.invocation.state.revisions(&session.key);
     let listed =
         if begun.nested().next().is_some() { revisions.list_all().await } else { revisions.list().await };
     revisions.delete(&listed?).await?;

@@ -42,7 +42,7 @@ pub(crate) async fn convert(
 
 /// Converts all records of a stack or none. That of the root is written last, so the next try finds what is left.
 async fn write(invocation: &Invocation, root: &RecordKey) -> Result<()> {
-    let (settings, tree) = (&invocation.settings, invocation.other_records().tree(root, &[]).await?);
+    let (settings, tree) = (&invocation.settings, invocation.state.other_records().tree(root, &[]).await?);
     let converted = tree.to_convert(root).into_iter().map(|(key, loaded)| {
         Ok((conversion::convert(&settings.account, &key, &loaded.record)?, key, loaded.etag.as_deref()))
     });

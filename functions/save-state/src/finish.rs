@@ -42,7 +42,7 @@ struct StackEnd {
 
 pub(crate) async fn finish(payload: Payload, invocation: &Invocation) -> Result<FinishAnswer> {
     let Payload { run, stacks, rows, error } = payload;
-    let documents = invocation.documents(&run);
+    let documents = invocation.runs.documents(&run);
     let ends = async {
         let unchanged = &documents.read_if_written::<UnchangedStacks>().await?.unwrap_or_default();
         let ends = each(&rows, |row| end_of(invocation, &run, (&stacks, unchanged), row)).await;
@@ -85,7 +85,7 @@ pub(crate) async fn write_result(
     config: Option<&RunConfig>,
     result: &RunResult,
 ) -> Result<()> {
-    let documents = invocation.documents(run);
+    let documents = invocation.runs.documents(run);
     let levels = config.map(|config| config.levels.as_slice()).unwrap_or_default();
     let page = async {
         if result.timeline.is_none() {
@@ -93,7 +93,7 @@ pub(crate) async fn write_result(
         }
         let constructs = documents.constructs().await.unwrap_or_default();
         let Some(page) = timeline::page(&constructs.with_paths(result), levels) else { return Ok(()) };
-        invocation.write_text(&run.document(timeline::NAME), page).await
+        invocation.runs.write_text(&run.document(timeline::NAME), page).await
     };
     futures::try_join!(Box::pin(documents.write(result)), Box::pin(page)).map(drop)
 }
@@ -106,7 +106,7 @@ async fn end_of(
     (stacks, unchanged): (&[StackRef], &UnchangedStacks),
     row: &StackSummary,
 ) -> Result<StackEnd> {
-    let (documents, key) = (invocation.documents(run), row.key());
+    let (documents, key) = (invocation.runs.documents(run), row.key());
     if let Some((_, report)) = unchanged.of(&key) {
         // The sweep deletes secrets that a recovery has kept.
         return Ok(StackEnd { report: Some(report.clone()), may_have_called_handlers: false });

@@ -186,7 +186,7 @@ pub(crate) async fn holds_any(invocation: &Invocation, run: &Run, stacks: &[Reco
 
 /// Returns the nonce of the lock if the run holds it.
 pub(crate) async fn held_by(invocation: &Invocation, run: &Run, key: &RecordKey) -> Result<Option<String>> {
-    let lock = invocation.records().read_lock(key).await?;
+    let lock = invocation.state.records().read_lock(key).await?;
     let own = lock.filter(|lock| lock.execution() == Some(run.execution.as_str()));
     Ok(own.map(|lock| lock.nonce().unwrap_or_default().to_owned()))
 }
@@ -197,7 +197,7 @@ pub(crate) async fn lock_refusal(
     run: &Run,
     key: &RecordKey,
 ) -> Result<Option<Error>> {
-    let Some(found) = invocation.records().read_lock(key).await? else { return Ok(None) };
+    let Some(found) = invocation.state.records().read_lock(key).await? else { return Ok(None) };
     let asked = match found.execution() {
         Some(execution) => Some((execution, invocation.aws.executions.liveness(execution).await?)),
         None => None,

@@ -85,8 +85,8 @@ async fn held_by_executions(
     invocation: &Invocation,
     only: Option<&str>,
 ) -> Result<(BTreeMap<String, Vec<RecordKey>>, Vec<Error>)> {
-    let keys = invocation.estate().await?.locks;
-    let locks = each(&keys, |key| invocation.records().read_lock(key)).await;
+    let keys = invocation.estate.list().await?.locks;
+    let locks = each(&keys, |key| invocation.state.records().read_lock(key)).await;
     let mut errors = Vec::new();
     let mut held: BTreeMap<String, Vec<RecordKey>> = BTreeMap::new();
     for (key, lock) in keys.into_iter().zip(locks) {
@@ -169,7 +169,7 @@ async fn sweep_run(invocation: &Invocation, run: &Run, status: &str, held: &[Rec
 
 /// Whether this very execution has written its result.
 async fn has_result(invocation: &Invocation, run: &Run) -> Result<bool> {
-    let result = ignore_if_changed(invocation.documents(run).own::<RunResult>().await)?;
+    let result = ignore_if_changed(invocation.runs.documents(run).own::<RunResult>().await)?;
     Ok(result.flatten().is_some())
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use cdkd_aws::edge::Invocation;
+use cdkd_aws::providers::custom::Handlers;
 use cdkd_aws::store::journal::read_journal;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::Run;
@@ -15,7 +16,7 @@ use crate::each;
 ///
 /// Fails only with errors that may pass by themselves. After any other, the rest is left to expire.
 pub(crate) async fn tidy(invocation: &Invocation, run: &Run, keys: &[RecordKey]) -> Result<()> {
-    let handlers = invocation.handlers();
+    let handlers = Handlers::new(invocation);
     let (kept, answers) =
         futures::join!(handlers.delete_no_echo_data(run), forget_answers(invocation, run, keys));
     for outcome in [kept.map(drop), answers] {
@@ -31,7 +32,7 @@ pub(crate) async fn tidy(invocation: &Invocation, run: &Run, keys: &[RecordKey])
 }
 
 async fn forget_answers(invocation: &Invocation, run: &Run, keys: &[RecordKey]) -> Result<()> {
-    let handlers = invocation.handlers();
+    let handlers = Handlers::new(invocation);
     let answers = handlers.answers(run).await?;
     if answers.is_empty() {
         return Ok(());
@@ -47,9 +48,9 @@ async fn forget_answers(invocation: &Invocation, run: &Run, keys: &[RecordKey]) 
 
 /// Deletes the secrets that are kept for executions that have ended.
 pub(crate) async fn delete_secrets_of_ended_runs(invocation: &Invocation) -> Result<()> {
-    for run in invocation.handlers().runs_with_no_echo_data().await? {
+    for run in Handlers::new(invocation).runs_with_no_echo_data().await? {
         if invocation.aws.executions.ended(&run.execution).await?.is_some() {
-            invocation.handlers().delete_no_echo_data(&run).await?;
+            Handlers::new(invocation).delete_no_echo_data(&run).await?;
         }
     }
     Ok(())

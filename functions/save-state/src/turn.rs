@@ -41,7 +41,7 @@ pub(crate) struct Turn {
 pub(crate) async fn wait(payload: WaitPayload, invocation: &Invocation) -> Result<()> {
     let WaitPayload { run, stack, phase, after, token } = payload;
     let waiter = Waiter { execution: run.execution.clone(), token, after };
-    invocation.documents(&run).write_named(&stack, &phase.name::<Waiter>(), &waiter).await?;
+    invocation.runs.documents(&run).write_named(&stack, &phase.name::<Waiter>(), &waiter).await?;
     wake(invocation, &run, phase, &waiter, None).await
 }
 
@@ -61,7 +61,7 @@ impl Turn {
         if self.followers.is_empty() {
             return Ok(());
         }
-        let (documents, own) = (invocation.documents(run), &id(&stack.key()));
+        let (documents, own) = (invocation.runs.documents(run), &id(&stack.key()));
         let signal = Signal { execution: run.execution.clone(), succeeded };
         documents.write_named(stack, &self.phase.name::<Signal>(), &signal).await?;
         let woken = each(&self.followers, |follower| async move {
@@ -85,9 +85,9 @@ async fn wake(
     let signals = each(&waiter.after, |id| async move {
         match known {
             Some((own, succeeded)) if own == id => Ok(Some(succeeded)),
-            _ => {
-                Ok(read::<Signal>(invocation.documents(run), id, phase).await?.map(|signal| signal.succeeded))
-            }
+            _ => Ok(read::<Signal>(invocation.runs.documents(run), id, phase)
+                .await?
+                .map(|signal| signal.succeeded)),
         }
     });
     let before = Error::collect(signals.await)?;

@@ -45,7 +45,7 @@ const KILOBYTES: u32 = 32_000;
 const MARGIN: Duration = Duration::from_secs(15);
 
 pub(crate) async fn examine(batch: BatchRef, invocation: &Invocation) -> Result<BatchAnswer> {
-    let documents = invocation.documents(&batch.run);
+    let documents = invocation.runs.documents(&batch.run);
     let part = batch.batch.to_string();
     let units = documents.read_part::<Batch>(&part, &batch.digest).await?.units;
     // An invocation that ran out of time has examined the first units.
@@ -268,7 +268,7 @@ impl<'e> Examiner<'e> {
         drop(bodies);
         // An earlier try may have removed secrets, and then died.
         let part = format!("{}-{number}", self.batch);
-        let documents = self.invocation.documents(self.run);
+        let documents = self.invocation.runs.documents(self.run);
         if self.found_before.contains(&self.run.document(&format!("{}-{part}.json", BeforeRemoval::NAME)))
             && let Some(earlier) = documents.own_part::<BeforeRemoval>(&part).await?
         {
@@ -356,7 +356,7 @@ impl<'e> Examiner<'e> {
     async fn read_current(&self, key: &RecordKey, says: &mut Says) -> Result<bool> {
         let (store, settings) = (&self.invocation.aws.store, &self.invocation.settings);
         let (mut keys, mut exists) = (vec![key.clone()], false);
-        keys.extend(self.invocation.records().nested(key).await?);
+        keys.extend(self.invocation.state.records().nested(key).await?);
         for key in keys {
             let templates = store.list(&settings.state_bucket, &key.templates(&settings.prefix)).await?;
             let places = templates.into_iter().map(|object| object.key).chain([key.state(&settings.prefix)]);

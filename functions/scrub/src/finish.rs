@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 /// Returns `{answer}`, or `{error, cause}` if the execution has to fail.
 pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> {
-    let documents = invocation.documents(run);
+    let documents = invocation.runs.documents(run);
     let plan = documents.read::<SearchPlan>().await?;
     let mut examined = Vec::new();
     for batch in 0..plan.batches {
@@ -39,8 +39,8 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
         );
     }
     let [document, text] = ["report.json", "report.txt"].map(|name| run.document(&format!("scrub/{name}")));
-    invocation.write_json(&document, &report.document(&run.execution)).await?;
-    invocation.write_text(&text, report.text()).await?;
+    invocation.runs.write_json(&document, &report.document(&run.execution)).await?;
+    invocation.runs.write_text(&text, report.text()).await?;
     Ok(match report.answer(plan.fail, &document, &text) {
         Ok(answer) => json!({ "answer": answer }),
         Err(error) => json!({ "error": error.code().name(), "cause": error.cause().to_string() }),
@@ -49,7 +49,7 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
 
 /// Returns what was found in a batch. Units that no invocation has come to count as not examined.
 async fn examined_in(invocation: &Invocation, run: &Run, batch: usize) -> Result<Vec<Examined>> {
-    let documents = invocation.documents(run);
+    let documents = invocation.runs.documents(run);
     let part = batch.to_string();
     let mut examined =
         documents.own_part::<BatchResult>(&part).await?.map(|result| result.examined).unwrap_or_default();
@@ -79,7 +79,7 @@ async fn correct_indexes(
     });
     let regions: BTreeSet<&Region> = plan.indexes.iter().chain(regions).collect();
     for region in regions {
-        if let Err(error) = invocation.correct_index(region).await {
+        if let Err(error) = invocation.index.correct(region).await {
             warnings.push(format!(
                 "the index of {region} may still have secrets: {}; invoke `cdkd-rebuild-index` with \
                  {{\"region\": \"{region}\"}}",
@@ -121,6 +121,7 @@ async fn remember(
         };
         let place = clean::place(&invocation.settings.prefix, region);
         invocation
+            .state
             .change_derived(&place, async |body| {
                 let known = body.and_then(|body| CleanStacks::parse(body, region));
                 let mut clean = known.clone().unwrap_or_default();

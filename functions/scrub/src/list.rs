@@ -30,7 +30,7 @@ pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Resul
     let indexes = inventory.changed_indexes(&input.selection, &clean);
     let (units, unchanged) = inventory.changed(&input.selection, &clean, |secret| rotated.contains(secret));
 
-    let documents = invocation.documents(&run);
+    let documents = invocation.runs.documents(&run);
     let mut batches = Vec::new();
     for (batch, units) in inventory::batches(units).into_iter().enumerate() {
         let document = Batch { execution: run.execution.clone(), units };

@@ -135,7 +135,7 @@ async fn replace_revision(
     knowledge: &Knowledge,
 ) -> Result<Option<(String, String)>> {
     let (store, settings, revisions) =
-        (&invocation.aws.store, &invocation.settings, invocation.revisions(key));
+        (&invocation.aws.store, &invocation.settings, invocation.state.revisions(key));
     let (bucket, place) = (&settings.state_bucket, key.state(&settings.prefix));
     let Some(old) = store.get(bucket, &object.key).await? else { return Ok(None) };
     let (_, Some(cleaned)) = knowledge.clean(&Kind::Revision(key.clone()), object, &old.body)? else {

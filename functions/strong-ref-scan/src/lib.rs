@@ -66,12 +66,12 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 async fn scan(producer: &RecordKey, exports: Option<&[String]>, invocation: &Invocation) -> Result<Value> {
     let view = View::new(invocation);
     let found = view.consumers(producer, exports).await?;
-    let documents = invocation.other_records().tree(producer, &[]).await?;
+    let documents = invocation.state.other_records().tree(producer, &[]).await?;
     let root = documents.merged();
     let records: Vec<&Record> = root.iter().chain(documents.nested().map(|(_, record)| record)).collect();
     let mut names = proxy::exports_of(records.iter().copied());
     names.retain(|name| exports.is_none_or(|asked| asked.contains(name)));
-    let importers = invocation.cloudformation_importers(producer, names).await?;
+    let importers = invocation.cloudformation.importers(producer, names).await?;
     let of_cdkd = refuse(producer, &found, exports.map_or(Intent::Destroy, |_| Intent::Withdraw(&[])));
     together([of_cdkd, proxy::refuse(producer, &importers)].into_iter().filter_map(Result::err).collect())?;
     if let (Some(root), None) = (&root, exports) {
@@ -112,19 +112,19 @@ async fn graph(format: Option<&str>, invocation: &Invocation) -> Result<Value> {
     let records = View::new(invocation).all_extracts().await?;
     let mut picture = picture::of(records.iter().flat_map(|region| region.iter()))?;
     for (key, export, importers) in picture.retired_in_proxies() {
-        let found = invocation.cloudformation_importers(&key, vec![export]).await?;
+        let found = invocation.cloudformation.importers(&key, vec![export]).await?;
         importers.extend(found.consumers.into_iter().map(|consumer| consumer.key));
     }
     let picture = picture.render(format);
     let key = format!("answers/strong-ref-scan/{}.{}", invocation.request_id, format.name());
     let answer = match picture {
         Value::String(text) if text.len() > LARGEST => {
-            invocation.write_text(&key, text).await?;
+            invocation.runs.write_text(&key, text).await?;
             None
         }
         Value::String(text) => Some(json!({ "format": format.name(), "graph": text })),
         document if document.to_string().len() > LARGEST => {
-            invocation.write_json(&key, &document).await?;
+            invocation.runs.write_json(&key, &document).await?;
             None
         }
         document => Some(document),

@@ -32,12 +32,12 @@ pub(crate) async fn handle(payload: Value, invocation: &Invocation) -> Result<Va
 }
 
 async fn check(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<()> {
-    let (documents, key) = (invocation.documents(run), stack.key());
+    let (documents, key) = (invocation.runs.documents(run), stack.key());
     let plan = documents.read_of::<PlanDocument>(stack).await?.into_plan();
     if !plan.steps().any(|step| step.is_exposed) {
         return Ok(());
     }
-    let record = invocation.records().tree(&key, &[]).await?.merged();
+    let record = invocation.state.records().tree(&key, &[]).await?.merged();
     let Some(removed) = record.map(|record| exposed_deletes(&plan, &record)).filter(|it| !it.is_empty())
     else {
         return Ok(());

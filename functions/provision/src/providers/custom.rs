@@ -59,7 +59,9 @@ impl Provider for CustomProvider<'_> {
             let Session { invocation, run, .. } = self.context.session;
             let stack_id = self.stack_id(&call.intent.logical_id);
             Ok(self.answered(
-                invocation.handlers().ask(&self.context.secrets.reader, call.intent, run, &stack_id).await?,
+                custom::Handlers::new(invocation)
+                    .ask(&self.context.secrets.reader, call.intent, run, &stack_id)
+                    .await?,
             ))
         })
     }
@@ -67,7 +69,7 @@ impl Provider for CustomProvider<'_> {
     fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<Answer<Progress>>> {
         Box::pin(async move {
             let Session { invocation, run, .. } = self.context.session;
-            Ok(self.answered(invocation.handlers().handler_answer(request_token, run).await?))
+            Ok(self.answered(custom::Handlers::new(invocation).handler_answer(request_token, run).await?))
         })
     }
 
@@ -79,7 +81,9 @@ impl Provider for CustomProvider<'_> {
     fn forget<'a>(&'a self, intent: &'a Intent) -> Pending<'a, ()> {
         Box::pin(async move {
             let Some(key) = self.answers.borrow_mut().remove(&intent.client_token) else { return };
-            if let Err(error) = self.context.session.invocation.handlers().forget_answer(&key).await {
+            if let Err(error) =
+                custom::Handlers::new(&self.context.session.invocation).forget_answer(&key).await
+            {
                 tracing::warn!(key, error = error.message(), "the answer of a handler could not be deleted");
             }
         })

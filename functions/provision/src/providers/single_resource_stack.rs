@@ -236,7 +236,7 @@ impl<'s> StackProvider<'s> {
             return Ok(schema::lookup(type_name));
         }
         let Session { invocation, key, .. } = self.context.session;
-        match invocation.registered_type(&key.region, type_name).await {
+        match invocation.cloudformation.registered_type(&key.region, type_name).await {
             Err(refused) if !refused.may_pass() => {
                 tracing::warn!(
                     type_name,

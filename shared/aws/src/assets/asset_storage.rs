@@ -1,12 +1,15 @@
 //! The asset storage of a region: reads and writes its marker, and checks whether the storage exists.
 
+use std::rc::Rc;
+
 use cdkd_core::assets::marker::{self, Marker};
 use cdkd_core::assets::table::Storage;
 use cdkd_core::name::Region;
 use cdkd_core::{Code, Error, Result};
 
+use crate::Aws;
 use crate::assets::registry::Repository;
-use crate::edge::Invocation;
+use crate::edge::settings::Settings;
 use crate::store::buckets::Bucket;
 use crate::store::{Condition, Written};
 
@@ -17,7 +20,14 @@ pub struct MadeStorage {
     pub repository: bool,
 }
 
-impl Invocation {
+/// The asset storage of all regions.
+#[derive(Clone)]
+pub struct AssetStorage {
+    pub(crate) aws: Rc<Aws>,
+    pub(crate) settings: Rc<Settings>,
+}
+
+impl AssetStorage {
     /// Reads the marker of a region. Returns `None` if there is no marker, and so no storage of cdkd's own.
     ///
     /// Fails with `InvalidBootstrapMarker`, and with `BucketUnavailable` if there is no state bucket.

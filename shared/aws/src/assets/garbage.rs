@@ -1,6 +1,7 @@
 //! Finds out which assets are in use, and changes the marks of those that are not. See [`cdkd_core::garbage`].
 
 use std::collections::BTreeSet;
+use std::rc::Rc;
 use std::time::Duration;
 
 use cdkd_core::Result;
@@ -13,9 +14,12 @@ use cdkd_core::state::lock::Lock;
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::sync::Semaphore;
 
+use crate::Aws;
 use crate::clients::executions::region_of;
-use crate::edge::{Invocation, settings};
+use crate::edge::settings::Settings;
+use crate::edge::{settings, time_left};
 use crate::store::Listed;
+use crate::store::state::StateBucket;
 use crate::tasks::try_concurrently;
 
 /// How many documents are read at the same time.
@@ -23,7 +27,16 @@ const IN_FLIGHT: usize = 128;
 /// How many kilobytes of documents are in memory at the same time.
 const KILOBYTES: u32 = 32_000;
 
-impl Invocation {
+/// Knows which assets are in use, and keeps the marks of the others.
+#[derive(Clone)]
+pub struct GarbageStore {
+    pub(crate) aws: Rc<Aws>,
+    pub(crate) settings: Rc<Settings>,
+    pub(crate) state: StateBucket,
+    pub(crate) deadline: i64,
+}
+
+impl GarbageStore {
     /// Takes the marks off assets on which a run relies, so that they are not deleted. This costs one read if none is
     /// marked.
     ///
@@ -48,14 +61,15 @@ impl Invocation {
 
     /// Changes the marks of a region. `change` is called again with the new marks if another writer was faster.
     pub async fn change_marks(&self, region: &Region, mut change: impl FnMut(&mut Marks)) -> Result<()> {
-        self.change_derived(&marks::place(region), async |body| {
-            let before = Marks::parse(body, region)?;
-            let mut marks = before.clone();
-            change(&mut marks);
-            Ok((marks != before).then(|| marks.to_bytes()))
-        })
-        .await
-        .map(drop)
+        self.state
+            .change_derived(&marks::place(region), async |body| {
+                let before = Marks::parse(body, region)?;
+                let mut marks = before.clone();
+                change(&mut marks);
+                Ok((marks != before).then(|| marks.to_bytes()))
+            })
+            .await
+            .map(drop)
     }
 
     /// Returns the hashes of all assets that are in use: those in records, revisions and journals, and in the documents
@@ -72,7 +86,7 @@ impl Invocation {
             if let Some(runs) = self.runs_at_work(&listed).await? {
                 break (listed, runs);
             }
-            if self.left(margin).is_zero() {
+            if time_left(self.deadline, margin).is_zero() {
                 return Ok(None);
             }
         };
@@ -84,7 +98,7 @@ impl Invocation {
             listed.iter().filter(is_document).filter(|object| !read.has(&object.key, &object.etag)).collect();
         let outcome = self.read_documents(bucket, &unread, &mut read, margin).await;
         if !unread.is_empty() {
-            self.change_derived(documents::READ, async |_| Ok(Some(read.to_bytes()))).await?;
+            self.state.change_derived(documents::READ, async |_| Ok(Some(read.to_bytes()))).await?;
         }
         if !outcome? {
             return Ok(None);
@@ -149,7 +163,7 @@ impl Invocation {
         margin: Duration,
     ) -> Result<bool> {
         let memory = Semaphore::new(KILOBYTES as usize);
-        let in_time = listed.iter().take_while(|_| !self.left(margin).is_zero());
+        let in_time = listed.iter().take_while(|_| !time_left(self.deadline, margin).is_zero());
         let reads = in_time.map(|object| async {
             let size = u32::try_from(object.size.div_ceil(1 << 10)).unwrap_or(u32::MAX);
             // The semaphore is never closed.

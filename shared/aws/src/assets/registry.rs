@@ -15,8 +15,8 @@ use cdkd_core::name::Region;
 use cdkd_core::{Code, Error, Result};
 use serde_json::{Value, json};
 
+use crate::assets::asset_storage::AssetStorage;
 use crate::clients::failure::Failure;
-use crate::edge::Invocation;
 
 /// How many images one request may name.
 const PAGE: usize = 100;
@@ -30,9 +30,9 @@ pub struct Repository<'a> {
 }
 
 impl<'a> Repository<'a> {
-    pub fn new(invocation: &'a Invocation, name: &'a str, region: &Region) -> Self {
-        let config = Builder::from(&invocation.aws.config).region(AwsRegion::new(region.to_string()));
-        let account = invocation.settings.account.as_str();
+    pub fn new(storage: &'a AssetStorage, name: &'a str, region: &Region) -> Self {
+        let config = Builder::from(&storage.aws.config).region(AwsRegion::new(region.to_string()));
+        let account = storage.settings.account.as_str();
         let partition = region.partition().name;
         let arn = format!("arn:{partition}:ecr:{region}:{account}:repository/{name}");
         Self { ecr: Client::from_conf(config.build()), name, account, arn }

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use cdkd_core::name::{Account, Region};
+use cdkd_core::name::{Account, RecordKey, Region};
+use cdkd_core::protocol::routing::Routing;
+use cdkd_core::run::config::RunConfig;
 use cdkd_core::{Code, Error, Result};
 
 pub use crate::system::{now, random};
@@ -76,6 +78,17 @@ impl Settings {
 }
 
 impl Settings {
+    /// Returns what decides about the providers for a stack. Both the installation and a deploy can switch service calls off.
+    pub fn routing(&self, key: &RecordKey, config: Option<&RunConfig>) -> Routing {
+        let is_wanted =
+            config.and_then(|config| config.deploy().ok()).is_none_or(|deploy| deploy.service_calls);
+        Routing {
+            account: self.account.clone(),
+            region: key.region.clone(),
+            service_calls: self.service_calls && is_wanted,
+        }
+    }
+
     /// Returns the buckets that are never used as asset storage (rule U2).
     pub fn reserved_buckets(&self) -> Vec<String> {
         let own = [self.state_bucket.clone(), self.runs_bucket.clone()];

@@ -43,9 +43,8 @@ use serde_json::{Map, Value, json};
 use crate::clients;
 use crate::clients::ec2;
 use crate::clients::failure::Failure;
-use crate::edge::Invocation;
 use crate::edge::settings;
-use crate::references::cloudformation::{TemplateSource, existing, is_missing};
+use crate::references::cloudformation::{CloudFormation, TemplateSource, existing, is_missing};
 use crate::system;
 use crate::tasks::{UNLIMITED, try_concurrently};
 
@@ -56,8 +55,8 @@ const HIDDEN: &str = "****";
 /// The time between two looks at a change set.
 const PAUSE: Duration = Duration::from_secs(1);
 
-impl Invocation {
-    fn cloudformation(&self, region: &Region) -> Client {
+impl CloudFormation {
+    fn client(&self, region: &Region) -> Client {
         Client::new(&clients::patient(&self.aws.config, region))
     }
 
@@ -65,12 +64,8 @@ impl Invocation {
     ///
     /// # Errors
     /// Fails with `CannotAdopt` if an operation on the stack is under way or has failed.
-    pub async fn cloudformation_stack(
-        &self,
-        region: &Region,
-        name: &str,
-    ) -> Result<Option<StackDescription>> {
-        let client = self.cloudformation(region);
+    pub async fn stack(&self, region: &Region, name: &str) -> Result<Option<StackDescription>> {
+        let client = self.client(region);
         let Some(stack) = describe(&client, name).await? else { return Ok(None) };
         let status = status(&stack);
         if let Some(hint) = unusable(status) {
@@ -95,16 +90,16 @@ impl Invocation {
     ///
     /// # Errors
     /// Fails if CloudFormation refuses to tell.
-    pub async fn cloudformation_stack_id(&self, region: &Region, name: &str) -> Result<Option<String>> {
-        Ok(describe(&self.cloudformation(region), name).await?.and_then(|stack| stack.stack_id))
+    pub async fn stack_id(&self, region: &Region, name: &str) -> Result<Option<String>> {
+        Ok(describe(&self.client(region), name).await?.and_then(|stack| stack.stack_id))
     }
 
     /// Whether CloudFormation has resources in a stack of this name.
     ///
     /// # Errors
     /// Fails if CloudFormation refuses to tell.
-    pub async fn is_in_cloudformation(&self, region: &Region, name: &str) -> Result<bool> {
-        let client = self.cloudformation(region);
+    pub async fn has_resources(&self, region: &Region, name: &str) -> Result<bool> {
+        let client = self.client(region);
         let status = describe(&client, name).await?.and_then(|stack| stack.stack_status);
         let has_none = [StackStatus::ReviewInProgress, StackStatus::RollbackComplete];
         if status.is_none_or(|status| has_none.contains(&status)) {
@@ -144,7 +139,7 @@ impl Invocation {
     ///
     /// # Errors
     /// Fails if CloudFormation refuses to tell.
-    pub fn cloudformation_importers<'f>(
+    pub fn importers<'f>(
         &'f self,
         producer: &'f RecordKey,
         exports: Vec<String>,
@@ -153,7 +148,7 @@ impl Invocation {
             if exports.is_empty() {
                 return Ok(Scan::default());
             }
-            let client = &self.cloudformation(&producer.region);
+            let client = &self.client(&producer.region);
             let lists = exports.into_iter().map(|export| async move {
                 let imports = client.list_imports().export_name(&export).into_paginator().items().send();
                 let names: Vec<String> = match imports.try_collect().await {
@@ -181,13 +176,8 @@ impl Invocation {
     ///
     /// # Errors
     /// Fails if CloudFormation refuses to tell.
-    pub async fn cloudformation_owner(
-        &self,
-        region: &Region,
-        type_name: &str,
-        physical_id: &str,
-    ) -> Result<Option<String>> {
-        let client = self.cloudformation(region);
+    pub async fn owner(&self, region: &Region, type_name: &str, physical_id: &str) -> Result<Option<String>> {
+        let client = self.client(region);
         match client.describe_stack_resources().physical_resource_id(physical_id).send().await {
             Ok(answer) => {
                 let mut resources = answer.stack_resources.unwrap_or_default().into_iter();
@@ -216,7 +206,7 @@ impl Invocation {
         StackTreeIds { region, ids, last_update, kept_outputs }: &StackTreeIds,
         updated: &mut BTreeSet<String>,
     ) -> Result<StackProgress> {
-        let client = self.cloudformation(region);
+        let client = self.client(region);
         // An update of a parent updates its nested stacks, so the parent comes first.
         let root = ids.first().map_or("", String::as_str);
         let mut waiting = vec![root.to_owned()];
@@ -317,7 +307,7 @@ impl Invocation {
         let create = create.change_set_name(format!("cdkd-adopt-{}", settings::now()));
         let create = create.set_tags(stack.tags.clone());
         let key = run.document(&format!("retained/{name}.json"));
-        let create = match self.template_source(&key, template).await? {
+        let create = match self.runs.template_source(&key, template).await? {
             TemplateSource::Body(body) => create.template_body(body),
             TemplateSource::Url(url) => create.template_url(url),
         };
@@ -360,7 +350,7 @@ impl Invocation {
         kept_outputs: &[String],
         updated: &mut BTreeSet<String>,
     ) -> Result<StackProgress> {
-        let client = self.cloudformation(region);
+        let client = self.client(region);
         let Some(stack) = describe(&client, stack_id).await? else { return Ok(StackProgress::Done) };
         let status = status(&stack);
         if status.ends_with("_IN_PROGRESS") {
@@ -393,7 +383,7 @@ impl Invocation {
             .filter(|it| !proxy.outputs.contains_key(it.output_key().unwrap_or_default()));
         let leaving = leaving.filter_map(|output| output.export_name.clone()).collect();
         let mut consumers = BTreeSet::new();
-        for Consumer { key, .. } in self.cloudformation_importers(&key, leaving).await?.consumers {
+        for Consumer { key, .. } in self.importers(&key, leaving).await?.consumers {
             // The list may still have a stack that was just deleted.
             if describe(&client, key.stack.as_str()).await?.is_some() {
                 consumers.insert(key.stack.to_string());
@@ -431,7 +421,7 @@ impl Invocation {
     ) -> Result<StackProgress> {
         let update = client.update_stack().stack_name(key.stack.as_str());
         let place = run.stack_document(key, "proxy.json");
-        let update = match self.template_source(&place, &proxy.template(&self.settings.prefix)).await? {
+        let update = match self.runs.template_source(&place, &proxy.template(&self.settings.prefix)).await? {
             TemplateSource::Body(body) => update.template_body(body),
             TemplateSource::Url(url) => update.template_url(url),
         };

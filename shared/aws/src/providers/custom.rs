@@ -169,13 +169,11 @@ fn said(body: &[u8], operation: Operation) -> std::result::Result<Said, String> 
 /// The handlers of custom resources, and what they have answered.
 pub struct Handlers<'a>(&'a Invocation);
 
-impl Invocation {
-    pub fn handlers(&self) -> Handlers<'_> {
-        Handlers(self)
+impl<'i> Handlers<'i> {
+    pub const fn new(invocation: &'i Invocation) -> Self {
+        Self(invocation)
     }
-}
 
-impl Handlers<'_> {
     /// Sends a call to the handler of a custom resource, unless the handler has answered it already. The
     /// intent must be stored before. `stack_id` is the id of the stack that has the resource.
     ///

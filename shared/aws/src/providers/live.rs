@@ -7,7 +7,7 @@ use cdkd_core::protocol::step::Answer;
 use cdkd_core::services;
 use serde_json::Value;
 
-use crate::edge::Invocation;
+use crate::Aws;
 use crate::providers::cloud_control::CloudControl;
 use crate::providers::schedules::Schedule;
 use crate::providers::service_apis::ServiceApis;
@@ -39,9 +39,9 @@ impl LiveResources<'_> {
     }
 }
 
-impl Invocation {
+impl Aws {
     /// Returns the APIs of services, which get the requests of the function's own role.
     pub fn own_service_apis(&self) -> Rc<ServiceApis> {
-        ServiceApis::with_own_role(&self.aws.config)
+        ServiceApis::with_own_role(&self.config)
     }
 }

@@ -26,6 +26,7 @@ use serde_json::{Map, Value, json};
 use crate::clients::failure::Failure;
 use crate::edge::{Invocation, settings};
 use crate::providers::cloud_control::{CloudControl, refused};
+use crate::references::cloudformation::CloudFormation;
 use crate::references::cloudformation::TemplateSource;
 use crate::system;
 
@@ -82,13 +83,13 @@ fn outputs(stack: &Value) -> Map<String, Value> {
     outputs.filter_map(named).collect()
 }
 
-impl Invocation {
+impl CloudFormation {
     /// Asks the registry of the account for a type. Returns `None` if it has none of this name, or has not activated it.
     pub async fn registered_type(&self, region: &Region, type_name: &str) -> Answer<Option<TypeSchema>> {
         let input = json!({ "Type": "RESOURCE", "TypeName": type_name });
         let request = ServiceRequest { service: Service::CloudFormation, action: "DescribeType", input };
         let doing = format!("ask CloudFormation for the type {type_name}");
-        match self.own_service_apis().ask(&request, region).await {
+        match self.aws.own_service_apis().ask(&request, region).await {
             Ok(answer) if answer["IsActivated"] == "false" => Ok(None),
             Ok(answer) => {
                 let schema = serde_json::from_str(answer["Schema"].as_str().unwrap_or_default());
@@ -112,7 +113,12 @@ impl SingleResourceStacks<'_> {
         else {
             return Ok(());
         };
-        let schema = self.invocation.registered_type(&self.key.region, type_name).await?.unwrap_or_default();
+        let schema = self
+            .invocation
+            .cloudformation
+            .registered_type(&self.key.region, type_name)
+            .await?
+            .unwrap_or_default();
         let change = compare_property(&schema, row.properties(), desired);
         // Where the old resource has to go first, CloudFormation may delete it at once.
         let RequiredChange::Replace { because } = change else { return Ok(()) };
@@ -270,7 +276,7 @@ impl SingleResourceStacks<'_> {
 
     async fn ask(&self, action: &'static str, input: Value) -> Result<Value, Failure> {
         let request = ServiceRequest { service: Service::CloudFormation, action, input };
-        self.invocation.own_service_apis().ask(&request, &self.key.region).await
+        self.invocation.aws.own_service_apis().ask(&request, &self.key.region).await
     }
 
     /// Begins an operation. `desired` are the properties that the resource shall have. `handle` is the handle of a wait
@@ -389,7 +395,7 @@ impl SingleResourceStacks<'_> {
     /// Returns the parameter of a request with a template, and its value.
     async fn source(&self, name: &str, template: &Value) -> Answer<(&'static str, String)> {
         let key = self.run.stack_document(self.key, &format!("templates/{name}.json"));
-        match self.invocation.template_source(&key, template).await {
+        match self.invocation.runs.template_source(&key, template).await {
             Ok(TemplateSource::Body(body)) => Ok(("TemplateBody", body)),
             Ok(TemplateSource::Url(url)) => Ok(("TemplateURL", url)),
             Err(error) => {

@@ -34,6 +34,6 @@ impl Invocation {
             roles: RefCell::default(),
             config,
         };
-        Ok(Self { aws: Rc::new(aws), settings: Rc::new(settings), ..self.clone() })
+        Ok(self.with(aws, settings))
     }
 }

@@ -71,7 +71,7 @@ impl Invocation {
             roles: std::cell::RefCell::default(),
             config,
         };
-        Ok(Self { aws: Rc::new(aws), settings: Rc::new(settings), ..self.clone() })
+        Ok(self.with(aws, settings))
     }
 
     async fn assume(&self, role: &RoleArn) -> Result<Assumed> {

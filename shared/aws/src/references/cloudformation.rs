@@ -6,6 +6,7 @@
 //! Source: AWS CloudFormation API Reference, `ListExports` and `DescribeStacks`.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use aws_config::SdkConfig;
 use aws_sdk_cloudformation::Client;
@@ -15,9 +16,11 @@ use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::template::for_cloudformation::{LONGEST_BODY, in_ascii};
 use serde_json::Value;
 
+use crate::Aws;
 use crate::clients;
 use crate::clients::failure::Failure;
-use crate::edge::Invocation;
+use crate::edge::settings::Settings;
+use crate::store::run::RunsBucket;
 
 /// The values of exports or outputs by name. A value that looks like a dynamic reference is ordinary text
 /// (rule S15).
@@ -29,15 +32,7 @@ pub(crate) enum TemplateSource {
     Url(String),
 }
 
-/// The answer of CloudFormation.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer<T> {
-    Known(T),
-    /// CloudFormation refused the request. The text says why, in one line.
-    Refused(String),
-}
-
-impl Invocation {
+impl RunsBucket {
     /// Returns a template as a request has it. A long one is written to the runs bucket, under `key`.
     pub(crate) async fn template_source(&self, key: &str, template: &Value) -> Result<TemplateSource> {
         let template = in_ascii(template);
@@ -49,22 +44,36 @@ impl Invocation {
         let suffix = region.partition().url_suffix;
         Ok(TemplateSource::Url(format!("https://s3.{region}.{suffix}/{bucket}/{key}")))
     }
+}
 
+/// The answer of CloudFormation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Answer<T> {
+    Known(T),
+    /// CloudFormation refused the request. The text says why, in one line.
+    Refused(String),
+}
+
+/// The stacks that CloudFormation manages.
+#[derive(Clone)]
+pub struct CloudFormation {
+    pub(crate) aws: Rc<Aws>,
+    pub(crate) settings: Rc<Settings>,
+    pub(crate) runs: RunsBucket,
+}
+
+impl CloudFormation {
     /// Returns the exports of this account in a region, without those of the stacks with these names.
     ///
     /// Fails only if the request may succeed later. A refusal is an answer.
-    pub(crate) async fn cloudformation_exports(
-        &self,
-        region: &Region,
-        without: &[&str],
-    ) -> Result<Answer<Published>> {
+    pub(crate) async fn exports(&self, region: &Region, without: &[&str]) -> Result<Answer<Published>> {
         list_exports(&self.aws.config, region, without).await
     }
 
     /// Returns the outputs of a stack, or `Known(None)` if CloudFormation has no such stack.
     ///
     /// Fails only if the request may succeed later. A refusal is an answer.
-    pub(crate) async fn cloudformation_outputs(&self, key: &RecordKey) -> Result<Answer<Option<Published>>> {
+    pub(crate) async fn outputs(&self, key: &RecordKey) -> Result<Answer<Option<Published>>> {
         let client = Client::new(&clients::patient(&self.aws.config, &key.region));
         let answer = client.describe_stacks().stack_name(key.stack.as_str()).send().await;
         match answer.map_err(|error| Failure::of(&error)) {

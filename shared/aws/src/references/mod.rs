@@ -4,6 +4,7 @@
 pub(crate) mod abroad;
 pub(crate) mod account;
 pub mod cloudformation;
+pub mod index;
 pub mod proxy;
 
 use std::cell::RefCell;
@@ -16,18 +17,17 @@ use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region, RoleArn};
 use cdkd_core::protocol::step::{Effect, Reply};
 use cdkd_core::references::export_state::{self, ReleasedExports};
-use cdkd_core::references::extract::{self, RecordReferences};
+use cdkd_core::references::extract::RecordReferences;
 use cdkd_core::references::forecast::{Ahead, Forecast};
 use cdkd_core::references::holders::{self, Holders};
 use cdkd_core::references::imported::{Foreign, Imported};
-use cdkd_core::references::index::{self, Index};
+use cdkd_core::references::index::{Index, IndexEntry};
 use cdkd_core::references::removed::RemovedResources;
 use cdkd_core::references::resolve::{self, Resolver};
 use cdkd_core::references::scan::{self, Scan};
 use cdkd_core::run::Run;
 use cdkd_core::run::config::DeployTask;
 use cdkd_core::run::prepare::ForeignExports;
-use cdkd_core::state::Record;
 use cdkd_core::state::lock::Lock;
 use cdkd_core::template::{self, OutputRead};
 use cdkd_core::{Code, Error, Result};
@@ -36,10 +36,9 @@ use tokio::sync::OnceCell;
 
 use crate::edge::{Invocation, settings};
 use crate::references::cloudformation::{Answer, Published};
-use crate::store::estate::{DeletedRecords, Estate, RegionReferences};
+use crate::store::estate::{Estate, RegionReferences};
 use crate::store::protocol::{EffectHandler, LockAndJournal, unknown};
 use crate::store::records::Loaded;
-use crate::store::{Condition, Written};
 use crate::system;
 use crate::tasks::{UNLIMITED, concurrently, try_concurrently};
 
@@ -72,7 +71,7 @@ impl EffectHandler for EstateEffects<'_> {
                     return ground.carry_out(effect.clone()).await;
                 }
                 Effect::ReadRecord { key, unless } => {
-                    Reply::Record(invocation.other_records().read_if_changed(&key, unless).await?)
+                    Reply::Record(invocation.state.other_records().read_if_changed(&key, unless).await?)
                 }
                 Effect::CheckOwners { own, names, released } => {
                     let _turn = self.turn.lock().await;
@@ -250,7 +249,7 @@ impl<'a> View<'a> {
         if self.fallback.is_none() {
             return Err(missing());
         }
-        match self.invocation.cloudformation_outputs(source).await? {
+        match self.invocation.cloudformation.outputs(source).await? {
             Answer::Known(Some(mut outputs)) => match outputs.remove(name) {
                 Some(value) => Ok(value),
                 None => Err(resolve::no_such_output(source, name, outputs.keys().map(String::as_str))),
@@ -302,14 +301,14 @@ impl<'a> View<'a> {
         if let Some(known) = self.foreign.borrow().get(region) {
             return Ok(Rc::clone(known));
         }
-        let answer = if let Some(kept) = self.invocation.documents(run).foreign_exports(region).await? {
+        let answer = if let Some(kept) = self.invocation.runs.documents(run).foreign_exports(region).await? {
             Answer::Known(kept.exports)
         } else {
             // A proxy stack may still have an export that its record has given up.
             let records = self.extracts_of(region).await?;
             let proxies = records.iter().filter(|(_, record)| record.as_ref().is_ok_and(|it| it.has_proxy));
             let proxies: Vec<&str> = proxies.map(|(key, _)| key.stack.as_str()).collect();
-            self.invocation.cloudformation_exports(region, &proxies).await?
+            self.invocation.cloudformation.exports(region, &proxies).await?
         };
         let answer = Rc::new(answer);
         self.foreign.borrow_mut().insert(region.clone(), Rc::clone(&answer));
@@ -323,7 +322,7 @@ impl<'a> View<'a> {
         for (region, answer) in foreign {
             if let Answer::Known(exports) = &*answer {
                 let exports = ForeignExports { execution: run.execution.clone(), exports: exports.clone() };
-                run = self.invocation.documents(&run).write_foreign_exports(&region, &exports).await?;
+                run = self.invocation.runs.documents(&run).write_foreign_exports(&region, &exports).await?;
             }
         }
         Ok(run)
@@ -342,13 +341,17 @@ impl<'a> View<'a> {
         let Some(first) = reads.first() else { return Ok(()) };
         let abroad = first.abroad(self.invocation.settings.account.as_str()).is_some();
         let there = self.invocation.through(role).await?;
-        let loaded =
-            there.other_records().read(source).await.map_err(|error| abroad::refused(error, first, role));
+        let loaded = there
+            .state
+            .other_records()
+            .read(source)
+            .await
+            .map_err(|error| abroad::refused(error, first, role));
         let has_no_record =
             loaded.as_ref().map_or_else(|error| error.code() == Code::AccessDenied, Option::is_none);
         if has_no_record
             && self.fallback.is_some()
-            && let Answer::Known(Some(outputs)) = there.cloudformation_outputs(source).await?
+            && let Answer::Known(Some(outputs)) = there.cloudformation.outputs(source).await?
         {
             for read in reads {
                 let missing =
@@ -412,26 +415,24 @@ impl<'a> View<'a> {
     async fn scan_exports(&self, own: &RecordKey, indexed: bool, resolver: &mut Resolver) -> Result<()> {
         let records = self.extracts_of(&own.region).await?;
         resolver.scan(records.iter())?;
-        let patches: Vec<(String, index::IndexEntry)> = resolver
+        let patches: Vec<(String, IndexEntry)> = resolver
             .all_found()
             .filter(|(_, found)| found.patch)
             .map(|(name, found)| {
-                let entry = index::IndexEntry {
-                    value: found.value.clone(),
-                    producer: found.producer.clone(),
-                    etag: None,
-                };
+                let entry =
+                    IndexEntry { value: found.value.clone(), producer: found.producer.clone(), etag: None };
                 (name.to_owned(), entry)
             })
             .collect();
         let readable = || records.iter().filter_map(|(key, record)| Some((key, record.ok()?, None)));
         // If there is no index, it is created. If another writer creates it first, that one is corrected.
-        if !indexed && self.invocation.make_index(Index::rebuild(&own.region, readable())).await {
+        if !indexed && self.invocation.index.make(Index::rebuild(&own.region, readable())).await {
             return Ok(());
         }
         let changed = self
             .invocation
-            .change_index(&own.region, async |index| {
+            .index
+            .change(&own.region, async |index| {
                 if !indexed && index.names().next().is_none() {
                     *index = Index::rebuild(&own.region, readable());
                 }
@@ -455,7 +456,7 @@ impl<'a> View<'a> {
         if let Some(index) = self.indexes.borrow().get(region) {
             return Ok(index.clone());
         }
-        let index = self.invocation.read_index(region).await?;
+        let index = self.invocation.index.read(region).await?;
         self.indexes.borrow_mut().insert(region.clone(), index.clone());
         Ok(index)
     }
@@ -464,7 +465,7 @@ impl<'a> View<'a> {
     async fn load(&self, keys: Vec<RecordKey>) {
         let missing: BTreeSet<RecordKey> =
             keys.into_iter().filter(|key| !self.records.borrow().contains_key(key)).collect();
-        let read = self.invocation.other_records().load(missing.into_iter().collect()).await;
+        let read = self.invocation.state.other_records().load(missing.into_iter().collect()).await;
         self.records.borrow_mut().extend(read.into_iter().map(|(key, read)| (key, Rc::new(read))));
     }
 
@@ -472,13 +473,13 @@ impl<'a> View<'a> {
         if let Some(known) = self.records.borrow().get(key) {
             return Rc::clone(known);
         }
-        let read = Rc::new(self.invocation.other_records().read(key).await);
+        let read = Rc::new(self.invocation.state.other_records().read(key).await);
         self.records.borrow_mut().insert(key.clone(), Rc::clone(&read));
         read
     }
 
     async fn estate(&self) -> Result<&Estate> {
-        self.estate.get_or_try_init(|| self.invocation.estate()).await
+        self.estate.get_or_try_init(|| self.invocation.estate.list()).await
     }
 
     /// Returns what the records of a region say about references.
@@ -487,9 +488,10 @@ impl<'a> View<'a> {
             if let Some(known) = self.extracts.borrow().get(region) {
                 return Ok(Rc::clone(known));
             }
-            let (estate, references) = futures::join!(self.estate(), self.invocation.references(region));
+            let (estate, references) =
+                futures::join!(self.estate(), self.invocation.estate.references(region));
             let listed = estate?.of_region(region);
-            let extracts = Rc::new(self.invocation.extracts(region, listed, references).await);
+            let extracts = Rc::new(self.invocation.estate.extracts(region, listed, references).await);
             self.extracts.borrow_mut().insert(region.clone(), Rc::clone(&extracts));
             Ok(extracts)
         })
@@ -501,7 +503,7 @@ impl<'a> View<'a> {
             let new = !self.extracts.borrow().contains_key(region);
             let extracts = self.extracts_of(region).await?;
             if new {
-                self.invocation.remember_extracts(&extracts).await;
+                self.invocation.estate.remember_extracts(&extracts).await;
             }
             Ok(extracts)
         });
@@ -525,15 +527,15 @@ impl<'a> View<'a> {
         let estate = self.estate().await?;
         // Locks are read before records. If another tool has released its lock by then, its record is already
         // written.
-        let locks =
-            self.locks
-                .get_or_init(|| async {
-                    let reads = estate.locks.iter().map(|key| async move {
-                        (key.clone(), self.invocation.records().read_lock(key).await)
-                    });
-                    concurrently(UNLIMITED, reads).await
-                })
-                .await;
+        let locks = self
+            .locks
+            .get_or_init(|| async {
+                let reads = estate.locks.iter().map(|key| async move {
+                    (key.clone(), self.invocation.state.records().read_lock(key).await)
+                });
+                concurrently(UNLIMITED, reads).await
+            })
+            .await;
         let held: Vec<_> = locks
             .iter()
             .filter_map(|(key, lock)| match lock {
@@ -562,128 +564,5 @@ impl<'a> View<'a> {
             .map(|(key, record)| Ok((key, record.map_err(Clone::clone)?)))
             .collect::<Result<_>>()?;
         export_state::conflicts(own, names, released, readable)
-    }
-}
-
-/// Creates an index. Without a record that cannot be read, the index would lack its exports.
-fn index_of(extracts: &RegionReferences) -> Result<Index> {
-    let records = extracts.iter().map(|(key, record)| Ok((key, record.map_err(Clone::clone)?, None)));
-    Ok(Index::rebuild(&extracts.region, records.collect::<Result<Vec<_>>>()?))
-}
-
-impl Invocation {
-    /// Reads the index of a region. Returns `None` if there is none or if it cannot be parsed.
-    pub async fn read_index(&self, region: &Region) -> Result<Option<Index>> {
-        let place = index::place(&self.settings.prefix, region);
-        let Some(object) = self.aws.store.get(&self.settings.state_bucket, &place).await? else {
-            return Ok(None);
-        };
-        Ok(match Index::parse(&object.body, region)? {
-            index::ParsedIndex::Index(index) => Some(index),
-            index::ParsedIndex::Corrupt => None,
-        })
-    }
-
-    /// Creates the index of a region if there is none. Returns whether it was created.
-    async fn make_index(&self, mut index: Index) -> bool {
-        let place = index::place(&self.settings.prefix, index.region());
-        index.touch(settings::now());
-        let (store, bucket) = (&self.aws.store, &self.settings.state_bucket);
-        matches!(store.put(bucket, &place, index.to_bytes(), Condition::Absent).await, Ok(Written::Yes(_)))
-    }
-
-    /// Changes the index of a region, and tries again if another writer was faster. The index is not written
-    /// if it still says the same (rule E6). Returns whether it was written.
-    ///
-    /// If a change depends on records, `change` should read them itself, after the index. Otherwise it could
-    /// replace the entry of a newer record by that of an older one.
-    pub async fn change_index(
-        &self,
-        region: &Region,
-        mut change: impl AsyncFnMut(&mut Index) -> Result<()>,
-    ) -> Result<bool> {
-        let place = index::place(&self.settings.prefix, region);
-        self.change_derived(&place, async |body| {
-            let (found, mut index) = match body.map(|body| Index::parse(body, region)).transpose()? {
-                Some(index::ParsedIndex::Index(index)) => (Some(index.clone()), index),
-                // The exports of the other stacks are only in their records now (rule E39).
-                Some(index::ParsedIndex::Corrupt) => (None, Box::pin(self.index_from_records(region)).await?),
-                None => (None, Index::new(region)),
-            };
-            change(&mut index).await?;
-            let same = match &found {
-                Some(found) => found.says_the_same(&index),
-                // An index without entries is not created. But it does replace one that cannot be parsed.
-                None => body.is_none() && index.names().next().is_none(),
-            };
-            if same {
-                return Ok(None);
-            }
-            index.touch(settings::now());
-            Ok(Some(index.to_bytes()))
-        })
-        .await
-    }
-
-    /// Creates the index of a region from its records.
-    async fn index_from_records(&self, region: &Region) -> Result<Index> {
-        let (estate, references) = futures::join!(self.estate(), self.references(region));
-        let extracts = self.extracts(region, estate?.of_region(region), references).await;
-        index_of(&extracts)
-    }
-
-    /// Creates the index of a region anew, without reading records that `references.json` knows, and deletes the old versions
-    /// of both documents.
-    pub async fn correct_index(&self, region: &Region) -> Result<()> {
-        let listed = self.estate().await?.of_region(region);
-        let known = self.references(region).await;
-        let extracts = self.extracts(region, listed, known).await;
-        self.change_index(region, async |index| {
-            *index = index_of(&extracts)?;
-            Ok(())
-        })
-        .await?;
-        self.change_references(region, &extracts.extracts, DeletedRecords::AllOthers).await?;
-        for place in
-            [index::place(&self.settings.prefix, region), extract::place(&self.settings.prefix, region)]
-        {
-            self.aws.store.purge(&self.settings.state_bucket, &place, true).await?;
-        }
-        Ok(())
-    }
-
-    /// Updates the entries of a stack and of its nested stacks in the index. The entries of records that are
-    /// gone (`None`) are removed. A failure is returned as a warning, because the index repairs itself.
-    pub async fn index_records(
-        &self,
-        root: &RecordKey,
-        records: &[(RecordKey, Option<&Record>)],
-    ) -> Option<String> {
-        let changed = self
-            .change_index(&root.region, async |index| {
-                // Entries of deleted records are removed first, because another of these stacks may export
-                // the same name now.
-                for (key, record) in records {
-                    match record {
-                        Some(_) => {}
-                        None => index.remove_for_stack(key),
-                    }
-                }
-                for (key, record) in records {
-                    if let Some(record) = record {
-                        index.update_for_stack(key, &RecordReferences::of(record), None);
-                    }
-                }
-                Ok(())
-            })
-            .await;
-        changed
-            .err()
-            .map(|error| format!("the index of exports was not brought up to {root}: {}", error.message()))
-    }
-
-    /// Searches for consumers with a new view, as [`View::consumers`].
-    pub async fn scan_consumers(&self, producer: &RecordKey, exports: Option<&[String]>) -> Result<Scan> {
-        View::new(self).consumers(producer, exports).await
     }
 }

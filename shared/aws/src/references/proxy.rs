@@ -38,7 +38,7 @@ impl ProxyStack<'_> {
     async fn ask(&self, action: &'static str, mut input: Value) -> std::result::Result<Value, Failure> {
         let Session { invocation, key, .. } = self.session;
         input["StackName"] = json!(key.stack);
-        let services = invocation.aws.services.clone().unwrap_or_else(|| invocation.own_service_apis());
+        let services = invocation.aws.services.clone().unwrap_or_else(|| invocation.aws.own_service_apis());
         services.ask(&ServiceRequest { service: Service::CloudFormation, action, input }, &key.region).await
     }
 
@@ -103,7 +103,7 @@ impl ProxyStack<'_> {
                 return Ok(found.map(|mut it| it.description["Outputs"].take()).unwrap_or_default());
             }
             // After a failure, this also finds a stack that has begun to import in the meantime.
-            proxy::refuse(key, &invocation.cloudformation_importers(key, present.touched_by(&next)).await?)?;
+            proxy::refuse(key, &invocation.cloudformation.importers(key, present.touched_by(&next)).await?)?;
             if was_sent {
                 let message = format!(
                     "CloudFormation could not change the proxy stack of {key}: {}",
@@ -131,7 +131,7 @@ impl ProxyStack<'_> {
         let Session { invocation, key, run, .. } = self.session;
         let (place, template) =
             (run.stack_document(key, "proxy.json"), content.template(&invocation.settings.prefix));
-        Ok(match invocation.template_source(&place, &template).await? {
+        Ok(match invocation.runs.template_source(&place, &template).await? {
             TemplateSource::Body(body) => json!({ "TemplateBody": body }),
             TemplateSource::Url(url) => json!({ "TemplateURL": url }),
         })

@@ -17,10 +17,12 @@ use std::rc::Rc;
 
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{Account, Region};
+use cdkd_core::run::stack::{BoundStack, StackInputs};
 use cdkd_core::schema;
 use cdkd_core::secrets::dynamic_reference;
 use cdkd_core::secrets::redactor::{KnownSecret, Redactor};
 use cdkd_core::secrets::reference::{self, Reference};
+use cdkd_core::state::Record;
 use cdkd_core::template::{Lookup, LookupResult, Lookups};
 use cdkd_core::value::{GeneratedSecret, Node, Piece, Secret, Text};
 use cdkd_core::{Code, Error, Result};
@@ -32,6 +34,7 @@ use crate::clients::failure::Failure;
 use crate::clients::secrets_manager::SecretsManager;
 use crate::clients::ssm::{Parameter, ParameterStore};
 use crate::edge::Invocation;
+use crate::edge::settings::Settings;
 use crate::providers::custom;
 use crate::references::account::AccountResources;
 use crate::secrets::plaintext::{Plaintext, wipe};
@@ -417,7 +420,49 @@ fn foreign(secret: &Secret) -> Error {
     .detail("account", account)
 }
 
-impl Invocation {
+/// Looks up what templates ask the account for.
+#[derive(Clone)]
+pub struct LookupService {
+    pub(crate) aws: Rc<Aws>,
+    pub(crate) settings: Rc<Settings>,
+}
+
+impl LookupService {
+    /// Gives the parameters of a stack their values, and looks up those of SSM types. `record` is the record
+    /// of the stack, `stack_id` is its `AWS::StackId`, and `lookups` are those with which it is evaluated later.
+    ///
+    /// Fails as [`StackInputs::bind`], [`BoundStack::new`] and [`Self::look_up`].
+    pub async fn bind(
+        &self,
+        inputs: StackInputs,
+        record: &Record,
+        stack_id: &str,
+        lookups: Lookups,
+    ) -> Result<BoundStack> {
+        let mut parameters = inputs.bind(record)?;
+        let region = &inputs.key.region;
+        self.evaluate(region, &lookups, || parameters.fill(&inputs.template, &lookups)).await?;
+        BoundStack::new(inputs, parameters, lookups, (&self.settings.account, stack_id))
+    }
+
+    /// Calls `evaluate` until it asks for nothing new. What it asks for is looked up in between.
+    ///
+    /// Fails with the error of the last call, and as [`Self::look_up`].
+    pub async fn evaluate<T>(
+        &self,
+        region: &Region,
+        lookups: &Lookups,
+        mut evaluate: impl FnMut() -> Result<T>,
+    ) -> Result<T> {
+        loop {
+            // Only the last result counts, because errors of earlier ones may come from missing answers.
+            let evaluated = evaluate();
+            if !self.look_up(region, lookups).await? {
+                return evaluated;
+            }
+        }
+    }
+
     /// Looks up what the last evaluation has asked for. Returns whether there was anything, because then the
     /// evaluation has to be repeated. No secret is decrypted (rule S3).
     ///
@@ -440,7 +485,7 @@ impl Invocation {
 
     /// Looks up the dynamic references to `ssm` for which the last evaluation has asked. Returns whether there were any.
     ///
-    /// Fails as [`Invocation::look_up`], and with `InternalError` if the evaluation has asked for anything else.
+    /// Fails as [`Self::look_up`], and with `InternalError` if the evaluation has asked for anything else.
     pub async fn look_up_references(&self, region: &Region, lookups: &Lookups) -> Result<bool> {
         let asked = lookups.take_asked();
         let any = !asked.is_empty();

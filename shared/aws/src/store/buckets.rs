@@ -15,6 +15,7 @@ use cdkd_core::name::Region;
 use cdkd_core::{Code, Error, Result};
 use serde_json::{Value, json};
 
+use crate::assets::asset_storage::AssetStorage;
 use crate::clients::failure::Failure;
 use crate::edge::Invocation;
 
@@ -68,11 +69,11 @@ impl<'a> Bucket<'a> {
     }
 
     /// Returns the bucket for the assets of a region.
-    pub fn of_assets(invocation: &'a Invocation, name: &'a str, region: &Region) -> Self {
+    pub fn of_assets(storage: &'a AssetStorage, name: &'a str, region: &Region) -> Self {
         Self {
-            s3: invocation.aws.store.client_in(region),
+            s3: storage.aws.store.client_in(region),
             name,
-            account: invocation.settings.account.as_str(),
+            account: storage.settings.account.as_str(),
             region: region.clone(),
             purpose: Purpose::Assets,
         }

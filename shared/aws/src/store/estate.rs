@@ -2,6 +2,7 @@
 //! these records.
 
 use std::collections::BTreeSet;
+use std::rc::Rc;
 use std::time::Duration;
 
 use cdkd_core::error::Kind;
@@ -11,9 +12,11 @@ use cdkd_core::references::extract::{self, RecordReferences, References};
 use cdkd_core::{Error, Result};
 use futures::StreamExt as _;
 
-use crate::edge::Invocation;
+use crate::Aws;
 use crate::edge::settings;
-use crate::store::{Condition, Object, Written};
+use crate::edge::settings::Settings;
+use crate::store::Object;
+use crate::store::state::StateBucket;
 use crate::system;
 
 /// How many records are read at the same time. S3 allows 5,500 reads per second for each prefix, so only the
@@ -76,9 +79,17 @@ impl Estate {
     }
 }
 
-impl Invocation {
+/// The stacks under the prefix, and what their records say about references.
+#[derive(Clone)]
+pub struct EstateStore {
+    pub(crate) aws: Rc<Aws>,
+    pub(crate) settings: Rc<Settings>,
+    pub(crate) state: StateBucket,
+}
+
+impl EstateStore {
     /// Lists the records and locks under the prefix. Other objects are ignored.
-    pub fn estate(&self) -> Pending<'_, Result<Estate>> {
+    pub fn list(&self) -> Pending<'_, Result<Estate>> {
         Box::pin(async move {
             let prefix = format!("{}/", self.settings.prefix);
             let mut estate = Estate::default();
@@ -104,7 +115,9 @@ impl Invocation {
             }
             for (stack, etag) in first_version {
                 // Only the record itself says in which region its stack is.
-                let Some(region) = self.records().region_of_first_version(&stack).await? else { continue };
+                let Some(region) = self.state.records().region_of_first_version(&stack).await? else {
+                    continue;
+                };
                 let key = RecordKey::new(stack, region);
                 if !estate.records.iter().any(|(other, _)| *other == key) {
                     estate.records.push((key, etag));
@@ -159,7 +172,7 @@ impl Invocation {
             let mut in_flight = IN_FLIGHT;
             for round in 0..=ROUNDS {
                 let reads = keys.drain(..).map(|key| async move {
-                    let read = self.other_records().read(&key).await;
+                    let read = self.state.other_records().read(&key).await;
                     (
                         key,
                         read.map(|loaded| {
@@ -202,31 +215,32 @@ impl Invocation {
     ) -> Result<usize> {
         let place = extract::place(&self.settings.prefix, region);
         let mut known = 0;
-        self.change_derived(&place, async |body| {
-            let found = body.and_then(|body| References::parse(body, region));
-            let mut changed = body.is_some() && found.is_none();
-            let mut references = found.unwrap_or_default();
-            for (key, etag, extract) in read {
-                changed |= match (etag, extract) {
-                    (Some(etag), Ok(extract)) => references.set(key, etag, extract),
-                    // Nothing is known about a record that could not be read.
-                    _ => references.remove(&key.stack),
-                };
-            }
-            match gone {
-                DeletedRecords::These(keys) => {
-                    for key in keys {
-                        changed |= references.remove(&key.stack);
+        self.state
+            .change_derived(&place, async |body| {
+                let found = body.and_then(|body| References::parse(body, region));
+                let mut changed = body.is_some() && found.is_none();
+                let mut references = found.unwrap_or_default();
+                for (key, etag, extract) in read {
+                    changed |= match (etag, extract) {
+                        (Some(etag), Ok(extract)) => references.set(key, etag, extract),
+                        // Nothing is known about a record that could not be read.
+                        _ => references.remove(&key.stack),
+                    };
+                }
+                match gone {
+                    DeletedRecords::These(keys) => {
+                        for key in keys {
+                            changed |= references.remove(&key.stack);
+                        }
+                    }
+                    DeletedRecords::AllOthers => {
+                        changed |= references.retain(read.iter().map(|(key, ..)| &key.stack));
                     }
                 }
-                DeletedRecords::AllOthers => {
-                    changed |= references.retain(read.iter().map(|(key, ..)| &key.stack));
-                }
-            }
-            known = references.len();
-            Ok(changed.then(|| references.to_bytes(region, settings::now())))
-        })
-        .await?;
+                known = references.len();
+                Ok(changed.then(|| references.to_bytes(region, settings::now())))
+            })
+            .await?;
         Ok(known)
     }
 
@@ -243,40 +257,6 @@ impl Invocation {
             .iter()
             .filter_map(|(key, etag, extract)| Some((key, etag.as_deref()?, extract.as_ref().ok()?)));
         let body = extract::document(region, settings::now(), known);
-        let _ = self.replace_derived(&place, body, extracts.document.as_deref()).await;
-    }
-
-    /// Writes a derived document if it still has the `ETag` in `earlier`, or does not exist if that is `None`. Returns `false` if
-    /// another writer was faster.
-    pub async fn replace_derived(&self, key: &str, body: Vec<u8>, earlier: Option<&str>) -> Result<bool> {
-        let (store, bucket) = (&self.aws.store, &self.settings.state_bucket);
-        let condition = earlier.map_or(Condition::Absent, Condition::Matches);
-        let is_written = matches!(store.put(bucket, key, body, condition).await?, Written::Yes(_));
-        if is_written && earlier.is_some() {
-            // Old versions are removed, so that they do not pile up (rule L10).
-            store.purge(bucket, key, true).await?;
-        }
-        Ok(is_written)
-    }
-
-    /// Changes a derived document, as [`Store::change`](crate::store::Store::change) does.
-    pub async fn change_derived(
-        &self,
-        key: &str,
-        mut change: impl AsyncFnMut(Option<&[u8]>) -> Result<Option<Vec<u8>>>,
-    ) -> Result<bool> {
-        let (store, bucket) = (&self.aws.store, &self.settings.state_bucket);
-        let mut is_there = false;
-        let is_written = store
-            .change(bucket, key, async |body| {
-                is_there = body.is_some();
-                change(body).await
-            })
-            .await?;
-        if is_written && is_there {
-            // Old versions are removed, so that they do not pile up (rule L10).
-            store.purge(bucket, key, true).await?;
-        }
-        Ok(is_written)
+        let _ = self.state.replace_derived(&place, body, extracts.document.as_deref()).await;
     }
 }

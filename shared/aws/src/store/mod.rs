@@ -19,6 +19,7 @@ pub mod run;
 pub mod s3;
 pub mod stack;
 pub mod stack_records;
+pub mod state;
 
 use std::rc::Rc;
 use std::time::Duration;

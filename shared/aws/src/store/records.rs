@@ -13,8 +13,8 @@ use cdkd_core::state::lock::Lock;
 use cdkd_core::state::tree::{key_of, merge, path_of};
 use serde::Deserialize;
 
-use crate::edge::Invocation;
 use crate::store::estate::IN_FLIGHT;
+use crate::store::state::StateBucket;
 use crate::store::{Changed, Object};
 use crate::tasks::concurrently;
 
@@ -61,25 +61,25 @@ impl RecordTree {
 /// the stack.
 #[derive(Clone, Copy)]
 pub struct Records<'a> {
-    invocation: &'a Invocation,
+    state: &'a StateBucket,
     parse: fn(&[u8], &RecordKey) -> Result<Record>,
 }
 
-impl Invocation {
+impl StateBucket {
     pub fn records(&self) -> Records<'_> {
-        Records { invocation: self, parse: Record::parse }
+        Records { state: self, parse: Record::parse }
     }
 
     /// Returns a reader for the records of stacks that the run does not work on ([`Record::parse_other`]).
     pub fn other_records(&self) -> Records<'_> {
-        Records { invocation: self, parse: Record::parse_other }
+        Records { state: self, parse: Record::parse_other }
     }
 }
 
 impl Records<'_> {
     /// Reads an object of the state bucket.
     async fn get(self, place: &str) -> Result<Option<Object>> {
-        self.invocation.aws.store.get(&self.invocation.settings.state_bucket, place).await
+        self.state.aws.store.get(&self.state.settings.state_bucket, place).await
     }
 
     /// Reads the record of a stack. If there is none, looks where version 1 stored it.
@@ -88,8 +88,8 @@ impl Records<'_> {
         Self: 'f,
     {
         Box::pin(async move {
-            let settings = &self.invocation.settings;
-            let (store, bucket) = (&self.invocation.aws.store, &settings.state_bucket);
+            let settings = &self.state.settings;
+            let (store, bucket) = (&self.state.aws.store, &settings.state_bucket);
             let place = key.state(&settings.prefix);
             let mut found = store.get_version(bucket, &place, None).await?;
             let mut listed = Vec::new();
@@ -126,7 +126,7 @@ impl Records<'_> {
         struct Body {
             region: Option<Region>,
         }
-        let place = format!("{}/{stack}/state.json", self.invocation.settings.prefix);
+        let place = format!("{}/{stack}/state.json", self.state.settings.prefix);
         let object = self.get(&place).await?;
         Ok(object.and_then(|object| serde_json::from_slice::<Body>(&object.body).ok()?.region))
     }
@@ -137,9 +137,8 @@ impl Records<'_> {
             let loaded = self.read(key).await?;
             return Ok(loaded.map_or(Seen::Gone, |loaded| Seen::Now(Box::new(loaded.record))));
         };
-        let (bucket, place) =
-            (&self.invocation.settings.state_bucket, key.state(&self.invocation.settings.prefix));
-        Ok(match self.invocation.aws.store.get_if_changed(bucket, &place, &etag).await? {
+        let (bucket, place) = (&self.state.settings.state_bucket, key.state(&self.state.settings.prefix));
+        Ok(match self.state.aws.store.get_if_changed(bucket, &place, &etag).await? {
             Changed::No => Seen::NotModified,
             Changed::Gone => Seen::Gone,
             Changed::Now(body) => Seen::Now(Box::new((self.parse)(&body, key)?)),
@@ -215,9 +214,9 @@ impl Records<'_> {
 
     /// Lists the records of all stacks nested in a stack, at any depth, whether or not a row leads to them.
     pub async fn nested(self, root: &RecordKey) -> Result<Vec<RecordKey>> {
-        let settings = &self.invocation.settings;
+        let settings = &self.state.settings;
         let folder = format!("{}/{}~", settings.prefix, root.stack);
-        let listed = self.invocation.aws.store.list(&settings.state_bucket, &folder).await?;
+        let listed = self.state.aws.store.list(&settings.state_bucket, &folder).await?;
         let keys = listed.iter().filter_map(|object| {
             let place = object.key.strip_prefix(&settings.prefix)?.strip_prefix('/')?;
             let (stack, region) = place.strip_suffix("/state.json")?.split_once('/')?;
@@ -228,15 +227,15 @@ impl Records<'_> {
 
     /// Whether a stack has a record, or the journal of a run that died before it saved one.
     pub async fn knows(self, key: &RecordKey) -> Result<bool> {
-        let settings = &self.invocation.settings;
+        let settings = &self.state.settings;
         let journal = key.journal(&settings.prefix);
         Ok(self.read(key).await?.is_some()
-            || !self.invocation.aws.store.list(&settings.state_bucket, &journal).await?.is_empty())
+            || !self.state.aws.store.list(&settings.state_bucket, &journal).await?.is_empty())
     }
 
     /// Reads the lock of a stack. Returns `None` if nobody holds it.
     pub async fn read_lock(self, key: &RecordKey) -> Result<Option<Lock>> {
-        let place = key.lock(&self.invocation.settings.prefix);
+        let place = key.lock(&self.state.settings.prefix);
         let object = self.get(&place).await?;
         object.map(|object| Lock::parse(&object.body, key)).transpose()
     }

@@ -11,7 +11,7 @@ use cdkd_core::scrub::inventory::{Kind, StoredObject};
 use cdkd_core::state::Record;
 use cdkd_core::state::stack_records::StackRecords;
 
-use crate::edge::Invocation;
+use crate::store::state::StateBucket;
 use crate::store::{Condition, Store};
 use crate::tasks::{UNLIMITED, try_concurrently};
 
@@ -27,7 +27,7 @@ pub struct Revisions<'a> {
 /// The objects that have been read, by their keys.
 pub type Fetched = BTreeMap<String, Vec<u8>>;
 
-impl Invocation {
+impl StateBucket {
     pub fn revisions<'a>(&'a self, key: &'a RecordKey) -> Revisions<'a> {
         let (bucket, prefix) = (&self.settings.state_bucket, &self.settings.prefix);
         Revisions { store: &self.aws.store, bucket, prefix, key }

@@ -1,26 +1,27 @@
 //! Reads and writes the documents of a run in the runs bucket. See [`cdkd_core::run`].
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::pin::pin;
+use std::rc::Rc;
 
 use cdkd_core::digest::Digest;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region};
-use cdkd_core::protocol::routing::Routing;
 use cdkd_core::run;
 use cdkd_core::run::config::{RunConfig, StackConfig};
 use cdkd_core::run::constructs::Constructs;
 use cdkd_core::run::prepare::ForeignExports;
 use cdkd_core::run::resolve::PlanDocument;
-use cdkd_core::run::stack::{BoundStack, PlannedStack, StackInputs};
+use cdkd_core::run::stack::{PlannedStack, StackInputs};
 use cdkd_core::run::{Document, Run, StackRef};
-use cdkd_core::state::Record;
 use cdkd_core::state::tree::key_of;
-use cdkd_core::template::Lookups;
 use cdkd_core::{Code, Error, Result};
 use futures::future::{self, Either};
 use serde::Serialize;
 
-use crate::edge::Invocation;
+use crate::Aws;
+use crate::edge::settings::Settings;
 use crate::store::{Condition, Written};
 use crate::tasks::{UNLIMITED, concurrently, try_concurrently};
 
@@ -34,24 +35,22 @@ const IN_FLIGHT: usize = 32;
 /// has no such digest. It counts if it names this execution.
 #[derive(Clone, Copy)]
 pub struct RunDocuments<'a> {
-    invocation: &'a Invocation,
+    runs: &'a RunsBucket,
     run: &'a Run,
 }
 
-impl Invocation {
-    pub fn documents<'a>(&'a self, run: &'a Run) -> RunDocuments<'a> {
-        RunDocuments { invocation: self, run }
-    }
+/// The bucket with the documents of runs.
+#[derive(Clone)]
+pub struct RunsBucket {
+    pub(crate) aws: Rc<Aws>,
+    pub(crate) settings: Rc<Settings>,
+    /// Documents of the run that were read before they are needed, by key.
+    pub(crate) read_ahead: Rc<RefCell<BTreeMap<String, Vec<u8>>>>,
+}
 
-    /// Returns what decides about the providers for a stack. Both the installation and a deploy can switch service calls off.
-    pub fn routing(&self, key: &RecordKey, config: Option<&RunConfig>) -> Routing {
-        let is_wanted =
-            config.and_then(|config| config.deploy().ok()).is_none_or(|deploy| deploy.service_calls);
-        Routing {
-            account: self.settings.account.clone(),
-            region: key.region.clone(),
-            service_calls: self.settings.service_calls && is_wanted,
-        }
+impl RunsBucket {
+    pub fn documents<'a>(&'a self, run: &'a Run) -> RunDocuments<'a> {
+        RunDocuments { runs: self, run }
     }
 
     /// Writes a text to the runs bucket.
@@ -64,41 +63,6 @@ impl Invocation {
     pub async fn write_json(&self, key: &str, document: &impl Serialize) -> Result<()> {
         let body = serde_json::to_vec_pretty(document).unwrap_or_default();
         self.aws.store.put(&self.settings.runs_bucket, key, body, Condition::Always).await.map(drop)
-    }
-
-    /// Gives the parameters of a stack their values, and looks up those of SSM types. `record` is the record
-    /// of the stack, `stack_id` is its `AWS::StackId`, and `lookups` are those with which it is evaluated later.
-    ///
-    /// Fails as [`StackInputs::bind`], [`BoundStack::new`] and [`Invocation::look_up`].
-    pub async fn bind(
-        &self,
-        inputs: StackInputs,
-        record: &Record,
-        stack_id: &str,
-        lookups: Lookups,
-    ) -> Result<BoundStack> {
-        let mut parameters = inputs.bind(record)?;
-        let region = &inputs.key.region;
-        self.evaluate(region, &lookups, || parameters.fill(&inputs.template, &lookups)).await?;
-        BoundStack::new(inputs, parameters, lookups, (&self.settings.account, stack_id))
-    }
-
-    /// Calls `evaluate` until it asks for nothing new. What it asks for is looked up in between.
-    ///
-    /// Fails with the error of the last call, and as [`Invocation::look_up`].
-    pub async fn evaluate<T>(
-        &self,
-        region: &Region,
-        lookups: &Lookups,
-        mut evaluate: impl FnMut() -> Result<T>,
-    ) -> Result<T> {
-        loop {
-            // Only the last result counts, because errors of earlier ones may come from missing answers.
-            let evaluated = evaluate();
-            if !self.look_up(region, lookups).await? {
-                return evaluated;
-            }
-        }
     }
 }
 
@@ -173,7 +137,7 @@ impl RunDocuments<'_> {
             let place = self.run.document(RunConfig::NAME);
             let Ok(body) = self.body(&place).await else { return };
             let config: Result<RunConfig> = run::read(&place, &body, self.run.documents.get(RunConfig::NAME));
-            self.invocation.read_ahead.borrow_mut().insert(place, body);
+            self.runs.read_ahead.borrow_mut().insert(place, body);
             if let Ok(config) = config {
                 self.read_templates_ahead(&config, &stack.key()).await;
             }
@@ -197,12 +161,12 @@ impl RunDocuments<'_> {
     /// Reads an object, and keeps it for its first use.
     async fn keep(&self, key: String) {
         if let Ok(Some(body)) = self.find(&key).await {
-            self.invocation.read_ahead.borrow_mut().insert(key, body);
+            self.runs.read_ahead.borrow_mut().insert(key, body);
         }
     }
 
     async fn body(&self, key: &str) -> Result<Vec<u8>> {
-        if let Some(body) = self.invocation.read_ahead.borrow_mut().remove(key) {
+        if let Some(body) = self.runs.read_ahead.borrow_mut().remove(key) {
             return Ok(body);
         }
         self.find(key).await?.ok_or_else(|| {
@@ -213,7 +177,7 @@ impl RunDocuments<'_> {
 
     /// Reads an object of the runs bucket.
     async fn find(&self, key: &str) -> Result<Option<Vec<u8>>> {
-        let Invocation { aws, settings, .. } = self.invocation;
+        let RunsBucket { aws, settings, .. } = self.runs;
         let object = aws.store.get(&settings.runs_bucket, key).await?;
         Ok(object.map(|object| object.body))
     }
@@ -308,12 +272,7 @@ impl RunDocuments<'_> {
     }
 
     async fn put_body(&self, key: &str, body: Vec<u8>, condition: Condition<'_>) -> Result<bool> {
-        let written = self
-            .invocation
-            .aws
-            .store
-            .put(&self.invocation.settings.runs_bucket, key, body, condition)
-            .await?;
+        let written = self.runs.aws.store.put(&self.runs.settings.runs_bucket, key, body, condition).await?;
         Ok(matches!(written, Written::Yes(_)))
     }
 
@@ -382,6 +341,6 @@ impl RunDocuments<'_> {
         let key = stack.key();
         let (plan, inputs) =
             futures::try_join!(self.read_of::<PlanDocument>(stack), Box::pin(self.inputs(config, &key)))?;
-        PlannedStack::new(plan.into_plan(), inputs, (&self.invocation.settings.account, stack_id))
+        PlannedStack::new(plan.into_plan(), inputs, (&self.runs.settings.account, stack_id))
     }
 }

@@ -216,7 +216,7 @@ impl Session {
     /// (rule L15). If a lock cannot be renewed now, a later step renews it, or the step that needs it finds
     /// that it is lost.
     async fn renew_waiting(&self) {
-        let config = self.invocation.documents(&self.run).read::<RunConfig>().await;
+        let config = self.invocation.runs.documents(&self.run).read::<RunConfig>().await;
         let stacks = config.map(|config| config.stacks()).unwrap_or_default();
         let renewals = stacks.into_iter().filter(|stack| *stack != self.key).map(|key| async move {
             let ground = LockAndJournal { invocation: &self.invocation, key: &key };

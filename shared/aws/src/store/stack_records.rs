@@ -55,7 +55,7 @@ impl StackRecordStore {
         changes: &'f [Change],
     ) -> Pending<'f, Result<Self>> {
         Box::pin(async move {
-            let documents = invocation.records().tree(key, changes).await?;
+            let documents = invocation.state.records().tree(key, changes).await?;
             let (mut stored, mut places) = (BTreeMap::new(), BTreeMap::new());
             for (path, Loaded { record, etag, legacy }) in documents.0 {
                 places.insert(path.clone(), Place { etag, legacy });
@@ -129,7 +129,7 @@ impl StackRecordStore {
                 let there = !path.is_empty() || root_is_there;
                 records.push((self.key_of(path), there.then_some(own)));
             }
-            self.invocation.index_records(&self.key_of(""), &records).await
+            self.invocation.index.update(&self.key_of(""), &records).await
         })
     }
 

@@ -58,7 +58,7 @@ impl Bench {
             }
             "forget" => self.forget().await,
             "gets" => records::get(&self.invocation, 0..self.count).await,
-            "lists" => self.invocation.estate().await.map(drop).map_err(|error| told(&error)),
+            "lists" => self.invocation.estate.list().await.map(drop).map_err(|error| told(&error)),
             "import" => self.import().await,
             "scan" => self.scan().await,
             "follow" => self.follow().await,
@@ -98,7 +98,8 @@ impl Bench {
     /// Scans for the consumers of a producer.
     async fn scan(&self) -> Result<(), StartupError> {
         let producer = key(1)?;
-        let found = self.invocation.scan_consumers(&producer, None).await.map_err(|error| told(&error))?;
+        let found =
+            View::new(&self.invocation).consumers(&producer, None).await.map_err(|error| told(&error))?;
         let expected = (0..self.count).filter(|number| producer_of(*number) == Some(1)).count();
         if found.consumers.len() == expected * OUTPUTS {
             return Ok(());

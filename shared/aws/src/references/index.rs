@@ -1,0 +1,141 @@
+//! Reads and changes the [index](cdkd_core::references::index) of exports.
+
+use std::rc::Rc;
+
+use cdkd_core::Result;
+use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::references::extract::{self, RecordReferences};
+use cdkd_core::references::index::{self, Index};
+use cdkd_core::state::Record;
+
+use crate::Aws;
+use crate::edge::settings::{self, Settings};
+use crate::store::estate::{DeletedRecords, EstateStore, RegionReferences};
+use crate::store::state::StateBucket;
+use crate::store::{Condition, Written};
+
+/// Creates an index. Without a record that cannot be read, the index would lack its exports.
+fn index_of(extracts: &RegionReferences) -> Result<Index> {
+    let records = extracts.iter().map(|(key, record)| Ok((key, record.map_err(Clone::clone)?, None)));
+    Ok(Index::rebuild(&extracts.region, records.collect::<Result<Vec<_>>>()?))
+}
+
+/// The index of exports in each region.
+#[derive(Clone)]
+pub struct IndexStore {
+    pub(crate) aws: Rc<Aws>,
+    pub(crate) settings: Rc<Settings>,
+    pub(crate) state: StateBucket,
+    pub(crate) estate: EstateStore,
+}
+
+impl IndexStore {
+    /// Reads the index of a region. Returns `None` if there is none or if it cannot be parsed.
+    pub async fn read(&self, region: &Region) -> Result<Option<Index>> {
+        let place = index::place(&self.settings.prefix, region);
+        let Some(object) = self.aws.store.get(&self.settings.state_bucket, &place).await? else {
+            return Ok(None);
+        };
+        Ok(match Index::parse(&object.body, region)? {
+            index::ParsedIndex::Index(index) => Some(index),
+            index::ParsedIndex::Corrupt => None,
+        })
+    }
+
+    /// Creates the index of a region if there is none. Returns whether it was created.
+    pub(super) async fn make(&self, mut index: Index) -> bool {
+        let place = index::place(&self.settings.prefix, index.region());
+        index.touch(settings::now());
+        let (store, bucket) = (&self.aws.store, &self.settings.state_bucket);
+        matches!(store.put(bucket, &place, index.to_bytes(), Condition::Absent).await, Ok(Written::Yes(_)))
+    }
+
+    /// Changes the index of a region, and tries again if another writer was faster. The index is not written
+    /// if it still says the same (rule E6). Returns whether it was written.
+    ///
+    /// If a change depends on records, `change` should read them itself, after the index. Otherwise it could
+    /// replace the entry of a newer record by that of an older one.
+    pub async fn change(
+        &self,
+        region: &Region,
+        mut change: impl AsyncFnMut(&mut Index) -> Result<()>,
+    ) -> Result<bool> {
+        let place = index::place(&self.settings.prefix, region);
+        self.state
+            .change_derived(&place, async |body| {
+                let (found, mut index) = match body.map(|body| Index::parse(body, region)).transpose()? {
+                    Some(index::ParsedIndex::Index(index)) => (Some(index.clone()), index),
+                    // The exports of the other stacks are only in their records now (rule E39).
+                    Some(index::ParsedIndex::Corrupt) => {
+                        (None, Box::pin(self.index_from_records(region)).await?)
+                    }
+                    None => (None, Index::new(region)),
+                };
+                change(&mut index).await?;
+                let same = match &found {
+                    Some(found) => found.says_the_same(&index),
+                    // An index without entries is not created. But it does replace one that cannot be parsed.
+                    None => body.is_none() && index.names().next().is_none(),
+                };
+                if same {
+                    return Ok(None);
+                }
+                index.touch(settings::now());
+                Ok(Some(index.to_bytes()))
+            })
+            .await
+    }
+
+    /// Creates the index of a region from its records.
+    async fn index_from_records(&self, region: &Region) -> Result<Index> {
+        let (estate, references) = futures::join!(self.estate.list(), self.estate.references(region));
+        let extracts = self.estate.extracts(region, estate?.of_region(region), references).await;
+        index_of(&extracts)
+    }
+
+    /// Creates the index of a region anew, without reading records that `references.json` knows, and deletes the old versions
+    /// of both documents.
+    pub async fn correct(&self, region: &Region) -> Result<()> {
+        let listed = self.estate.list().await?.of_region(region);
+        let known = self.estate.references(region).await;
+        let extracts = self.estate.extracts(region, listed, known).await;
+        self.change(region, async |index| {
+            *index = index_of(&extracts)?;
+            Ok(())
+        })
+        .await?;
+        self.estate.change_references(region, &extracts.extracts, DeletedRecords::AllOthers).await?;
+        for place in
+            [index::place(&self.settings.prefix, region), extract::place(&self.settings.prefix, region)]
+        {
+            self.aws.store.purge(&self.settings.state_bucket, &place, true).await?;
+        }
+        Ok(())
+    }
+
+    /// Updates the entries of a stack and of its nested stacks in the index. The entries of records that are
+    /// gone (`None`) are removed. A failure is returned as a warning, because the index repairs itself.
+    pub async fn update(&self, root: &RecordKey, records: &[(RecordKey, Option<&Record>)]) -> Option<String> {
+        let changed = self
+            .change(&root.region, async |index| {
+                // Entries of deleted records are removed first, because another of these stacks may export
+                // the same name now.
+                for (key, record) in records {
+                    match record {
+                        Some(_) => {}
+                        None => index.remove_for_stack(key),
+                    }
+                }
+                for (key, record) in records {
+                    if let Some(record) = record {
+                        index.update_for_stack(key, &RecordReferences::of(record), None);
+                    }
+                }
+                Ok(())
+            })
+            .await;
+        changed
+            .err()
+            .map(|error| format!("the index of exports was not brought up to {root}: {}", error.message()))
+    }
+}

@@ -1,0 +1,52 @@
+//! The state bucket, from which the stores of records, revisions and derived documents are made.
+
+use std::rc::Rc;
+
+use cdkd_core::Result;
+
+use crate::Aws;
+use crate::edge::settings::Settings;
+use crate::store::{Condition, Written};
+
+/// The bucket with the records of all stacks.
+#[derive(Clone)]
+pub struct StateBucket {
+    pub(crate) aws: Rc<Aws>,
+    pub(crate) settings: Rc<Settings>,
+}
+
+impl StateBucket {
+    /// Writes a derived document if it still has the `ETag` in `earlier`, or does not exist if that is `None`. Returns `false` if
+    /// another writer was faster.
+    pub async fn replace_derived(&self, key: &str, body: Vec<u8>, earlier: Option<&str>) -> Result<bool> {
+        let (store, bucket) = (&self.aws.store, &self.settings.state_bucket);
+        let condition = earlier.map_or(Condition::Absent, Condition::Matches);
+        let is_written = matches!(store.put(bucket, key, body, condition).await?, Written::Yes(_));
+        if is_written && earlier.is_some() {
+            // Old versions are removed, so that they do not pile up (rule L10).
+            store.purge(bucket, key, true).await?;
+        }
+        Ok(is_written)
+    }
+
+    /// Changes a derived document, as [`Store::change`](crate::store::Store::change) does.
+    pub async fn change_derived(
+        &self,
+        key: &str,
+        mut change: impl AsyncFnMut(Option<&[u8]>) -> Result<Option<Vec<u8>>>,
+    ) -> Result<bool> {
+        let (store, bucket) = (&self.aws.store, &self.settings.state_bucket);
+        let mut is_there = false;
+        let is_written = store
+            .change(bucket, key, async |body| {
+                is_there = body.is_some();
+                change(body).await
+            })
+            .await?;
+        if is_written && is_there {
+            // Old versions are removed, so that they do not pile up (rule L10).
+            store.purge(bucket, key, true).await?;
+        }
+        Ok(is_written)
+    }
+}
