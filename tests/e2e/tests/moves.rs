@@ -124,8 +124,12 @@ fn a_recreated_resource_is_a_new_one_and_the_stacks_downstream_are_named() {
     world
         .deploy_with(app(), json!({ "recreate": ["Jobs"], "stacks": ["RecreateP"] }))
         .refused("StackHasActiveImportsError");
-    let run = world.deploy_with(app(), json!({ "recreate": ["Jobs"] }));
-    assert!(run.answer()["warnings"].to_string().contains("RecreateC (us-east-1)"), "{}", run.outcome);
+    world.deploy(Stack::with(
+        "RecreateR",
+        &json!({ "P": setting(&cdkd_e2e::read("RecreateP", "Arn", None)) }),
+    ));
+    let warnings = world.deploy_with(app(), json!({ "recreate": ["Jobs"] })).answer()["warnings"].to_string();
+    assert!(warnings.contains("RecreateR (us-east-1)") && !warnings.contains("RecreateC"), "{warnings}");
     assert!(!world.queue_lives(&url) && world.queues("RecreateP") == 1 && world.held("RecreateC") != arn);
 }
 
