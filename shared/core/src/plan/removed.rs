@@ -24,8 +24,10 @@ impl Exposure {
         for record in records {
             exposure.is_unknown |= origins::lacks_any(record);
             exposure.fingerprints.extend(record.exposed());
-            let named = record.origins().into_values().flatten().flat_map(|provenance| provenance.resources);
-            exposure.fingerprints.extend(named.filter(|(_, chain)| chain.is_empty()).map(|(own, _)| own));
+            let named = record.origins().values().flatten().flat_map(|provenance| &provenance.resources);
+            exposure
+                .fingerprints
+                .extend(named.filter(|(_, chain)| chain.is_empty()).map(|(own, _)| own.clone()));
         }
         exposure
     }
@@ -110,7 +112,7 @@ impl RemovedResources {
         let (doomed, known) =
             (Self::new(before, [id.to_owned()].into(), &[(id, fingerprint(row), row)]), before.origins());
         let named = before.importable().into_iter().filter(|(name, value)| {
-            doomed.named((value, origins::find(&known, name, value)), references.of(name)).is_some()
+            doomed.named((value, origins::find(known, name, value)), references.of(name)).is_some()
         });
         named.map(|(name, _)| name).collect()
     }

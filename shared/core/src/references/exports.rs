@@ -285,7 +285,7 @@ pub fn difference(
         }
     }
     for (name, value) in &exported {
-        let resource = doomed.named((value, origins::find(&origins, name, value)), references.of(name));
+        let resource = doomed.named((value, origins::find(origins, name, value)), references.of(name));
         let why = if !names.contains(name.as_str()) {
             let stays = !before.says_exports() && now.rows.contains_key(name) && resource.is_none();
             if stays {
@@ -303,7 +303,7 @@ pub fn difference(
                 .is_some_and(|stored| same(&stored, value));
             // An earlier run may have replaced the resource, and ended before it published the new value.
             let replaced = references.of(name).find(|id| doomed.logical_ids().any(|old| old == *id));
-            let replaced = replaced.filter(|_| origins::find(&origins, name, value).is_none());
+            let replaced = replaced.filter(|_| origins::find(origins, name, value).is_none());
             let Some(id) = replaced.filter(|_| !same) else {
                 let is_doubted = now.may_change.get(name) == Some(&Doubt::Likely);
                 difference.changed.extend((!same || is_doubted).then(|| name.clone()));

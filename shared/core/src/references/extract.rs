@@ -109,7 +109,7 @@ impl RecordReferences {
             superseded: record.superseded().keys().cloned().collect(),
             withdrawn: record.withdrawing(),
             earlier: record.superseded(),
-            origins: record.origins(),
+            origins: record.origins().clone(),
             others,
             has_proxy: record.proxy().has_any(),
             built_on: built_on

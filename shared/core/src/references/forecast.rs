@@ -63,7 +63,7 @@ impl Forecast {
             .map(|record| record.importable().into_iter().map(|(name, _)| name).collect())
             .unwrap_or_default();
         let released = exported.difference(&names).cloned().collect();
-        let origins = before.map(Record::origins).unwrap_or_default();
+        let origins = before.map(Record::origins).cloned().unwrap_or_default();
         self.stacks.push(Member { key: key.clone(), names, released, origins, plan: Planned::NotYet });
     }
 

@@ -23,8 +23,7 @@ pub fn values(record: &Record) -> Vec<(String, Value)> {
 
 /// Whether a record has a value without saying where it comes from, as those of earlier releases and other tools do.
 pub fn lacks_any(record: &Record) -> bool {
-    let origins = record.origins();
-    values(record).iter().any(|(name, value)| find(&origins, name, value).is_none())
+    values(record).iter().any(|(name, value)| find(record.origins(), name, value).is_none())
 }
 
 /// Writes the origins of the values that a record has now. Those that a deploy has `traced` come first, then those on record, and
@@ -32,7 +31,7 @@ pub fn lacks_any(record: &Record) -> bool {
 pub fn update(record: &mut Record, traced: &Provenances, inferred: &Provenances) {
     let (before, mut origins) = (record.origins(), Provenances::new());
     for (name, value) in values(record) {
-        let found = [traced, &before, inferred].into_iter().find_map(|known| find(known, &name, &value));
+        let found = [traced, before, inferred].into_iter().find_map(|known| find(known, &name, &value));
         if let Some(found) = found.filter(|_| find(&origins, &name, &value).is_none()) {
             origins.entry(name).or_default().push(found.clone());
         }

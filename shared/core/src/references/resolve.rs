@@ -46,7 +46,7 @@ impl FoundValue {
     /// Combines the value of the output `name` with the note that the producer's record has about it.
     fn on_record(producer: &RecordKey, record: &Record, name: &str, value: Value, patch: bool) -> Self {
         let text = record.output_texts().shift_remove(name);
-        let provenance = origins::find(&record.origins(), name, &value).cloned();
+        let provenance = origins::find(record.origins(), name, &value).cloned();
         Self { producer: producer.clone(), value, text, provenance, patch }
     }
 

@@ -187,7 +187,7 @@ fn holders_and_owners(stacks: &[RecordKey], records: &[(usize, &Record)]) -> BTr
     }
     let mut pairs = BTreeSet::new();
     for &(at, record) in records {
-        let values = holds::of(record).into_values().chain(record.origins().into_values()).flatten();
+        let values = holds::of(record).into_values().chain(record.origins().values().cloned()).flatten();
         let of_resources =
             values.flat_map(|it| it.resources).filter_map(|(it, _)| owners.get(&(region(at), it)));
         let names = record.reads::<CfnImport>().unwrap_or_default().into_iter();

@@ -70,7 +70,7 @@ impl UnplannedStack {
             let (record, known) = (before(record), record.origins());
             for (name, importers) in &self.retire {
                 let Some(value) = record.export(name) else { continue };
-                let provenance = origins::find(&known, name, &value)
+                let provenance = origins::find(known, name, &value)
                     .or_else(|| origins::find(&plan.inferred, name, &value));
                 let named = provenance.into_iter().flat_map(|it| all.among(it)).map(|(id, _)| id);
                 let ids: BTreeSet<String> = named.filter(|id| !has_left(id)).map(str::to_owned).collect();

@@ -37,8 +37,8 @@ impl Provenance {
 impl Record {
     /// Returns where the values of the exports come from. An entry counts only for the value with its digest, because other tools
     /// change values and keep this field.
-    pub fn origins(&self) -> Provenances {
-        self.origins.get().cloned().unwrap_or_default()
+    pub fn origins(&self) -> &Provenances {
+        self.origins.get().unwrap_or(const { &Provenances::new() })
     }
 
     pub(crate) fn set_origins(&mut self, origins: Provenances) {

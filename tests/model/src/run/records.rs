@@ -252,7 +252,7 @@ impl Run {
             let record = world.records.get(producer);
             let value = record.and_then(|record| record.export(name));
             let (record, value) = record.zip(value).ok_or_else(|| Error::new(Code::ExportNotFound, *name))?;
-            let provenance = origins::find(&record.origins(), name, &value).cloned();
+            let provenance = origins::find(record.origins(), name, &value).cloned();
             let found =
                 FoundValue { producer: producer.clone(), value, text: None, provenance, patch: false };
             imported.exports.insert((*name).to_owned(), found);

@@ -1,7 +1,9 @@
 use serde_json::{Value, json};
 
 use super::*;
+use crate::input::pending::PendingOutputs;
 use crate::name::Account;
+use crate::plan::show;
 use crate::references::forecast::{Ahead, Forecast};
 use crate::references::imported::Imported;
 use crate::run::config::StackConfig;
@@ -150,6 +152,20 @@ fn e47_a_consumer_is_planned_with_what_follows_a_property() {
     };
     assert_eq!(steps("TracingConfig"), [Some("update"), None, None, None]);
     assert_eq!(steps("DisplayName"), [Some("update"), None, Some("update"), Some("replace")]);
+}
+
+#[test]
+fn e47_other_accounts_are_told_of_an_output_that_follows_an_unknown_value() {
+    let (producer, middle) = (stack("A", None), stack("Middle", Some("A-TopicArn")));
+    let (mut deployed, mut forecast) = (Forecast::default(), Forecast::default());
+    let records = [&producer, &middle].map(|it| Some(it.deploy(&mut deployed)));
+    let [of_producer, of_middle] = records;
+    producer.clone().with("TopicName", "other").plan((of_producer, &producer.template), &mut forecast);
+    let (stack, planned) = middle.plan((of_middle, &middle.template), &mut forecast);
+    let mut pending = PendingOutputs::default();
+    pending.add("123456789012", &[show::document(&planned.plan, &stack.around(&planned, &BTreeMap::new()))]);
+    let is_pending = |output| pending.has(&"123456789012".parse().unwrap(), stack.key(), output);
+    assert_eq!((is_pending("Display"), is_pending("Arn")), (true, false));
 }
 
 #[test]
