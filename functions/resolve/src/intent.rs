@@ -1,6 +1,7 @@
 //! This module carries out the handshake with other stacks: a run writes what it is about to do into its own
 //! records before it looks at those of others. See [`cdkd_core::run::intent`].
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use cdkd_aws::edge::Invocation;
@@ -81,8 +82,10 @@ pub(crate) async fn run_handshake(
     let looked = Session::work_on(invocation, run, stack, async |session| {
         let participant = Participant::open(session, stack, Some(planned)).await?;
         let effects = HandshakeEffects::new(invocation, vec![participant]);
-        // A refusal has left the records as they were, so for the session it is not a failure.
-        Ok(drive(&effects, Handshake::new(vec![planned.intent()], inside, released)).await)
+        let looked = drive(&effects, Handshake::new(vec![planned.intent()], inside, released)).await;
+        // A refusal has left the records as they were, so for the session it is not a failure. After a failed save, only the journal
+        // leads to the records of new nested stacks.
+        if effects.has_failed_save.get() { looked.map(Ok) } else { Ok(looked) }
     });
     let (looked, journal) = looked.await?;
     Ok((looked?.into_iter().next().unwrap_or_default(), stack.clone().with_journal(journal)))
@@ -158,11 +161,12 @@ impl<'a> Participant<'a> {
 pub(crate) struct HandshakeEffects<'a> {
     participants: Vec<Participant<'a>>,
     others: EstateEffects<'a>,
+    has_failed_save: Cell<bool>,
 }
 
 impl<'a> HandshakeEffects<'a> {
     pub fn new(invocation: &'a Invocation, participants: Vec<Participant<'a>>) -> Self {
-        Self { participants, others: EstateEffects::new(invocation) }
+        Self { participants, others: EstateEffects::new(invocation), has_failed_save: Cell::new(false) }
     }
 
     fn participant(&self, key: &RecordKey) -> Result<&Participant<'a>> {
@@ -177,8 +181,14 @@ impl EffectHandler for HandshakeEffects<'_> {
     fn carry_out(&self, effect: Effect) -> Pending<'_, Result<Reply>> {
         Box::pin(async move {
             match effect {
-                Effect::Save { key, draft: Draft::Intent } => self.participant(&key)?.write().await,
-                Effect::Save { key, draft: Draft::Found } => self.participant(&key)?.take_back().await,
+                Effect::Save { key, draft } => {
+                    let participant = self.participant(&key)?;
+                    let saved = match draft {
+                        Draft::Intent => participant.write().await,
+                        Draft::Found => participant.take_back().await,
+                    };
+                    saved.inspect_err(|_| self.has_failed_save.set(true))
+                }
                 Effect::Index(key) => {
                     self.participant(&key)?.index().await;
                     Ok(Reply::Done)
