@@ -202,3 +202,18 @@ fn e44_consumers_follow_an_adopted_producer_and_an_export_that_changes_stacks() 
     assert_eq!(moved.outcomes(), ["TakenNext deployed", "TakenUser unchanged"]);
     assert_eq!(world.writes(mark, "TakenUser/us-east-1/plan.json"), [""; 0]);
 }
+
+#[test]
+fn e29_an_export_moves_into_a_nested_stack_and_out_again() {
+    let world = world();
+    let user = || consumer("SinkUser", &["sink-x"]);
+    let flat = || App::from([stack("Sink", &["Outer"], &[("sink-x", url("Outer"))]), user()]);
+    let mut parent = template(&[], &[]);
+    parent["Resources"]["Inner"] = nested("inner.json", &json!({}));
+    let inner = template(&["Deep"], &[("sink-x", url("Deep"))]).to_string();
+    world.deploy(flat());
+    world.deploy(App::from([Stack::new("Sink", &parent), user()]).file("inner.json", inner.as_bytes()));
+    assert!(is_served(&world, "SinkUser") && world.imports("SinkUser") == ["sink-x<Sink~Inner"]);
+    world.deploy(flat());
+    assert!(is_served(&world, "SinkUser") && world.queues("Sink") == 1);
+}

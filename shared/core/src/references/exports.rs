@@ -221,6 +221,8 @@ impl Withdrawal {
 pub enum Why {
     /// The template does not export it any more. This includes an export name that is now skipped (rule E23).
     NotExported,
+    /// Another stack of the same tree exports it now, so consumers in the run keep the name.
+    Moves,
     /// Its value names the resource with this logical id, which is replaced or deleted (rule E24).
     Names(String),
     /// Its value changes, and the run has the option `onExportChange: refuse`.

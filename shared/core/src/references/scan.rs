@@ -173,6 +173,7 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
                 .filter(|gone| scan.consumers.iter().any(|consumer| consumer.export == gone.name))
                 .map(|gone| match &gone.why {
                     Why::NotExported => format!("`{}` is no longer exported", gone.name),
+                    Why::Moves => format!("`{}` goes to another nested stack, or to its parent", gone.name),
                     Why::Names(id) => {
                         format!("`{}` names `{id}`, which is replaced or deleted", gone.name)
                     }

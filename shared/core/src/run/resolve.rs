@@ -457,6 +457,7 @@ impl UnplannedStack {
             );
             parts.insert(path.clone(), gone);
         }
+        note_moving_exports(&mut parts);
         if self.on_export_change == OnExportChange::Refuse {
             parts.values_mut().for_each(|part| part.difference.refuse_changes());
         }
@@ -528,6 +529,17 @@ impl UnplannedStack {
             }));
         }
         around
+    }
+}
+
+/// Finds the exports that one stack of a tree gives up and another one takes. They are not held until the clean-up.
+fn note_moving_exports(parts: &mut IndexMap<String, StackChanges>) {
+    let exported: BTreeSet<String> =
+        parts.values().flat_map(|part| part.listing.export_names()).map(str::to_owned).collect();
+    for gone in parts.values_mut().flat_map(|part| &mut part.difference.withdrawn) {
+        if gone.why == Why::NotExported && exported.contains(&gone.name) {
+            gone.why = Why::Moves;
+        }
     }
 }
 
@@ -637,7 +649,11 @@ impl Planned {
     pub fn released(&self) -> ReleasedExports {
         let of = |(path, part): (&String, &StackChanges)| {
             let key = key_of(&self.plan.key, path);
-            let gone = part.difference.withdrawn.iter().filter(|gone| gone.why == Why::NotExported);
+            let gone = part
+                .difference
+                .withdrawn
+                .iter()
+                .filter(|gone| matches!(gone.why, Why::NotExported | Why::Moves));
             gone.map(|gone| (key.clone(), gone.name.clone())).collect::<Vec<_>>()
         };
         self.parts.iter().flat_map(of).collect()
