@@ -619,9 +619,9 @@ fn status(stack: &Stack) -> &str {
     stack.stack_status().map_or("", |status| status.as_str())
 }
 
-/// Whether CloudFormation has created a stack, or has imported its resources.
+/// Whether CloudFormation has created a stack, or has imported its resources. A proxy stack with nothing to import is only updated.
 fn is_complete(stack: &Stack) -> bool {
-    ["CREATE_COMPLETE", "IMPORT_COMPLETE"].contains(&status(stack))
+    ["CREATE_COMPLETE", "IMPORT_COMPLETE", "UPDATE_COMPLETE"].contains(&status(stack))
 }
 
 #[cfg(test)]
