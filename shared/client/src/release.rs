@@ -32,13 +32,21 @@ fn refused(message: String) -> Error {
 
 impl Client {
     /// Plans how a stack goes back to CloudFormation, and before it each of its nested stacks. Returns nothing if cdkd has
-    /// forgotten it already.
+    /// forgotten its resources already.
     ///
     /// # Errors
     /// Fails with `CannotRelease` if CloudFormation could not manage the stack.
     pub async fn plan_release(&self, root: &RecordKey) -> Result<Vec<HandBack>> {
         let records = self.records(root).await?;
-        if records.is_empty() {
+        let stack = self.released(&root.region, root.stack.as_str());
+        let is_forgotten = match records.get("") {
+            // The run that forgets the stack was stopped before it could delete the record.
+            Some(record) if record.is_empty() && stack.settled().await?.is_some() => {
+                stack.deployed().await?.is_some()
+            }
+            record => record.is_none(),
+        };
+        if is_forgotten {
             return Ok(Vec::new());
         }
         let revision = self.revision_of(root, &records).await?;

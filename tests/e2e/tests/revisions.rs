@@ -143,9 +143,21 @@ fn stacks_of_an_earlier_release_follow_and_are_redeployed_and_released() {
         world.aws.api().list_objects(world.aws.state_bucket(), "cdkd-templates/cdkd/Elder").unwrap();
     assert_eq!(current, [revision], "the revision is the one of the app, and the kept templates are gone");
     downgrade();
+    // The first try empties the record of `Base`, and cannot delete it.
+    let denied = Rule::on("s3", "DeleteObjects").body("cdkd-templates/cdkd/Base").answer(
+        403,
+        "AccessDenied",
+        "not now",
+    );
+    let denied = world.rule(denied);
+    assert!(!release(&world, &["Base", "Elder", "--yes"]).0);
+    drop(denied);
+    assert_eq!(world.record("Base")["resources"], json!({}));
     let (succeeded, said) = release(&world, &["Base", "Elder", "--yes"]);
     assert!(succeeded, "{said}");
     assert_eq!(status(world.aws.api(), "Elder").unwrap(), "UPDATE_COMPLETE");
+    world.check_not_on_record("Base");
+    assert!(lives(&world, "base-two"));
     assert_eq!((stored(&world, "Base"), stored(&world, "Elder")), (Vec::new(), Vec::new()));
 }
 

@@ -55,17 +55,21 @@ impl Release {
         let keys = self.stacks.iter().map(|stack| Ok(RecordKey::new(stack.parse()?, region.clone())));
         let keys: Vec<RecordKey> = keys.collect::<Result<_>>()?;
         let mut plans: BTreeMap<&RecordKey, Vec<HandBack>> = BTreeMap::new();
+        let mut on_record = Vec::new();
         for key in &keys {
             let plan = client.plan_release(key).await?;
             for plan in &plan {
                 terminal.print(&described(plan));
             }
             // An earlier try may have come so far that cdkd has forgotten the stack.
+            if !plan.is_empty() || client.record(key).await.is_ok() {
+                on_record.push(key);
+            }
             if !plan.is_empty() {
                 plans.insert(key, plan);
             }
         }
-        let consumers = consumers(&client, plans.keys().copied(), &keys).await?;
+        let consumers = consumers(&client, on_record.iter().copied(), &keys).await?;
         check_consumers(&consumers, self.alone, terminal)?;
         refuse_producers(&client, plans.values().flatten(), &keys).await?;
         let question = format!("Give {} back to CloudFormation?", self.stacks.join(", "));
@@ -76,16 +80,17 @@ impl Release {
         let begin = |plan: &HandBack| terminal.status(&format!("CloudFormation imports {}", plan.key));
         client.import_stacks(&all, begin).await?;
         for (key, plan) in &plans {
-            if client.plan_release(key).await? != *plan {
+            let now = client.plan_release(key).await?;
+            if !now.is_empty() && now != *plan {
                 let message = format!("{key} was deployed while CloudFormation has imported its resources");
                 return Err(cdkd_core::Error::new(Code::CannotRelease, message)
                     .hint("run the same command again")
                     .into());
             }
         }
-        if !plans.is_empty() {
+        if !on_record.is_empty() {
             let forget = StartDestroy {
-                stacks: plans.keys().map(|key| key.stack.to_string()).collect(),
+                stacks: on_record.iter().map(|key| key.stack.to_string()).collect(),
                 region: Some(region.to_string()),
                 retain_all: true,
                 hand_over: !consumers.is_empty(),

@@ -9,8 +9,8 @@ use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::resource_types::facts;
 use crate::revision::Revision;
-use crate::state::Record;
 use crate::state::tree::{id, key_of};
+use crate::state::{Deploy, Record, Remnant};
 
 /// Refuses a stack that cannot go back to CloudFormation as it is. `records` are those of the stack and its nested stacks, by path.
 ///
@@ -62,6 +62,14 @@ fn difference(record: &Record, template: &Value, is_left_over: impl Fn(&str) -> 
         rows.find(|(logical_id, row)| !is_declared(logical_id, row.resource_type()))
     {
         return Some(format!("its last successful deploy did not have `{logical_id}`"));
+    }
+    let mut replaced = record.pending_rows().filter(|(logical_id, old)| {
+        record.view(logical_id).is_some()
+            && Remnant::of(old).is_none()
+            && !is_left_over(&Deploy::pending_id(logical_id))
+    });
+    if let Some((logical_id, _)) = replaced.next() {
+        return Some(format!("a deploy that has not succeeded has replaced `{logical_id}`"));
     }
     let has_to_exist = |resource: &Value| {
         resource["Type"].as_str().is_some_and(|type_name| {
@@ -115,11 +123,18 @@ mod tests {
         assert!(
             refusal(json!({"resources": two, "deploy": {"stackId": "id", "leftOver": ["Old"]}})).is_none()
         );
+        let pending =
+            json!([{"logicalId": "Q", "resourceType": "AWS::SQS::Queue", "physicalId": "https://old"}]);
+        assert!(
+            refusal(json!({"pendingDeletes": pending, "deploy": {"stackId": "id", "leftOver": ["Q#"]}}))
+                .is_none()
+        );
         let mut arrived = queue.clone();
         arrived["metadata"] =
             json!({"cdkd": {"arrival": {"from": {"stack": "Old", "logicalId": "Q"}, "published": false}}});
         for (fields, why) in [
             (json!({"resources": two}), "did not have `Old`"),
+            (json!({"pendingDeletes": pending}), "has replaced `Q`"),
             (json!({"resources": {}}), "no longer has `Q`"),
             (json!({"resources": {"Q": arrived}}), "move of `Q`"),
             (json!({"retired": {"old": ["Q"]}}), "`old` is retired"),

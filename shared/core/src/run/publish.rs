@@ -36,7 +36,7 @@ pub struct Evaluation {
     leftovers: BTreeSet<String>,
     /// The fingerprints of the resources that the deploy has taken over, and that other stacks may hold from before.
     adopted: BTreeSet<String>,
-    /// The ids of the rows that the template no longer has.
+    /// What becomes [`Deploy::left_over`].
     unwanted: Vec<String>,
     /// What the stack is deployed from. It has to be stored before the records are.
     pub revision: Option<EncodedRevision>,
@@ -66,7 +66,8 @@ impl Evaluation {
             needs.chain(ancestors(id)).map(str::to_owned).collect()
         };
         let leftovers: BTreeSet<String> = reachable(first, sources).into_iter().collect();
-        let unwanted: Vec<String> = record.ids().filter(|id| !wanted(id)).map(str::to_owned).collect();
+        let pending = record.pending_rows().map(|(id, _)| Deploy::pending_id(id));
+        let unwanted = record.ids().filter(|id| !wanted(id)).map(str::to_owned).chain(pending).collect();
         Self {
             stacks,
             left_over: !leftovers.is_empty(),

@@ -130,7 +130,8 @@ pub struct Deploy {
     pub role: Option<RoleArn>,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Option::is_none")]
     pub attempt: Option<Attempt>,
-    /// The ids of the resources that the revision does not have, and that its deploy has yet to delete.
+    /// The ids of the resources that the revision does not have, and that its deploy has yet to delete. Pending deletes
+    /// have a [`Deploy::pending_id`].
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
     pub left_over: Vec<String>,
     /// Whether another tool has deployed the stack, and cdkd has published no revision since.
@@ -155,6 +156,13 @@ pub struct Deploy {
     /// The fields of later releases.
     #[serde(flatten)]
     pub unknown: Object,
+}
+
+impl Deploy {
+    /// Returns the id under which [`Self::left_over`] lists the pending deletes of a logical id.
+    pub fn pending_id(logical_id: &str) -> String {
+        format!("{logical_id}#")
+    }
 }
 
 /// A run that has made calls with another role than that of the stack, and has not published.
