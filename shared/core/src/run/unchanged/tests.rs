@@ -160,8 +160,8 @@ fn e47_other_accounts_are_told_of_an_output_that_follows_an_unknown_value() {
     let (mut deployed, mut forecast) = (Forecast::default(), Forecast::default());
     let records = [&producer, &middle].map(|it| Some(it.deploy(&mut deployed)));
     let [of_producer, of_middle] = records;
-    producer.clone().with("TopicName", "other").plan((of_producer, &producer.template), &mut forecast);
-    let (stack, planned) = middle.plan((of_middle, &middle.template), &mut forecast);
+    producer.clone().with("TopicName", "other").plan(of_producer, &mut forecast);
+    let (stack, planned) = middle.plan(of_middle, &mut forecast);
     let mut pending = PendingOutputs::default();
     pending.add("123456789012", &[show::document(&planned.plan, &stack.around(&planned, &BTreeMap::new()))]);
     let is_pending = |output| pending.has(&"123456789012".parse().unwrap(), stack.key(), output);
