@@ -5,6 +5,7 @@ use cdkd_aws::store::journal::read_journal;
 use cdkd_core::error::Cause;
 use cdkd_core::plan::diagnostics::check_properties;
 use cdkd_core::plan::{Plan, show};
+use cdkd_core::references::scan;
 use cdkd_core::run::config::RunConfig;
 use cdkd_core::run::destroy::DestroyOutlook;
 use cdkd_core::run::finish::{Answer, Outcome, RunResult, StackResult, StackSummary, first_items};
@@ -40,9 +41,10 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stacks: &[StackRe
             warnings.push(refusal_in_words(&cause));
         }
     };
-    let mut remarks = Vec::new();
+    let (mut remarks, mut in_use) = (Vec::new(), Vec::new());
     for (at, stack) in outlook.stacks.iter().enumerate() {
         let (prepared, mut errors) = outlook.prepare(stack).await?;
+        in_use.extend(errors.iter().filter(|it| it.code() == Code::StackHasActiveImportsError).cloned());
         let properties = check_properties(&stack.1.plan);
         errors.extend(properties.errors);
         errors.extend(names::taken(invocation, stack, outlook.stacks.get(..at).unwrap_or_default()).await);
@@ -52,6 +54,12 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stacks: &[StackRe
     }
     let mut warnings = review.refusals.iter().map(refusal_in_words).collect();
     refuse(outlook.refusals(), &mut warnings);
+    // A client reports the first refusal, so its hint has to name the consumers of all stacks.
+    if let (Err(all), Some(first)) = (scan::together(in_use), findings.refusals.first_mut())
+        && first.code == all.code().name()
+    {
+        first.hint = all.hint_text().map(str::to_owned);
+    }
     findings.warnings = warnings;
     findings.refusals.extend(review.refusals.iter().cloned());
     for ((_, planned), (held, warnings)) in outlook.stacks.iter_mut().zip(remarks) {

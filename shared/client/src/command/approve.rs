@@ -4,7 +4,6 @@ use cdkd_client::Result;
 use cdkd_core::input::execution::StartDeploy;
 use cdkd_core::input::options::{Approval, OnDataLoss, Options};
 use cdkd_core::plan::show::approval;
-use cdkd_core::references::scan;
 use cdkd_core::{Code, Error};
 use serde_json::json;
 
@@ -47,12 +46,9 @@ impl Approver {
         let predicted = [Code::InvalidTemplate, Code::ProvisioningFailed].map(Code::name);
         let (predictions, refusals): (Vec<_>, Vec<_>) =
             planned.refusals().into_iter().partition(|it| predicted.contains(&it.code.as_str()));
-        if let Some(first) = refusals.first() {
+        if let Some(refusal) = refusals.into_iter().next() {
             show();
-            // One hint has to name the consumers of all stacks.
-            let in_use = refusals.iter().take_while(|it| it.code == Code::StackHasActiveImportsError.name());
-            scan::together(in_use.map(|it| Error::from_cause(&json!(it))).collect())?;
-            return Err(first.clone().into());
+            return Err(refusal.into());
         }
         if !self.asks(terminal) {
             let Some(reason) = approval::reason(planned.shown(), self.demanded()) else { return Ok(()) };
