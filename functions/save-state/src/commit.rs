@@ -196,7 +196,7 @@ async fn deployed(
     Ok((Ended { execution: session.run.execution.clone(), row, report, without_handlers }, obsolete))
 }
 
-/// Saves the records, and updates what is derived from them. Returns whether more has changed than the revision.
+/// Saves the records, and updates what is derived from them. Returns whether more has changed than revision and provenance.
 async fn save(
     session: &Session,
     records: &mut StackRecordStore,

@@ -204,6 +204,19 @@ fn e44_consumers_follow_an_adopted_producer_and_an_export_that_changes_stacks() 
 }
 
 #[test]
+fn e48_stacks_that_only_gain_their_provenance_are_unchanged() {
+    let world = world();
+    let app = || {
+        App::from([stack("Gain", &["Queue"], &[("gain-x", url("Queue"))]), consumer("GainUser", &["gain-x"])])
+    };
+    world.deploy(app());
+    without_provenance(&world, "Gain");
+    without_provenance(&world, "GainUser");
+    assert_eq!(world.deploy(app()).outcomes(), ["Gain unchanged", "GainUser unchanged"]);
+    assert!(world.record("Gain")["origins"]["gain-x"].is_array());
+}
+
+#[test]
 fn e29_an_export_moves_into_a_nested_stack_and_out_again() {
     let world = world();
     let user = || consumer("SinkUser", &["sink-x"]);

@@ -63,11 +63,14 @@ impl StackRecords {
         self.is_intact = true;
     }
 
-    /// Whether the stored records differ from these earlier ones in more than their revision.
+    /// Whether the stored records differ from these earlier ones in more than their revision and the provenance of their values.
     pub fn differs_besides_revision(&self, earlier: &BTreeMap<String, Record>) -> bool {
         let untied = |record: &Record| {
             let mut record = record.clone();
             record.checksum.set(None);
+            record.origins.set(None);
+            record.exposed.set(None);
+            record.holds.set(None);
             if let Some(deploy) = record.deploy() {
                 record.set_deploy(&Deploy {
                     revision: None,
