@@ -210,7 +210,6 @@ fn settings_of(context: &Context<'_>, config: &RunConfig, action: Action) -> Set
         // The options of this run say nothing about the calls of an earlier one.
         routing: invocation.settings.routing(key, Some(config).filter(|_| action != Action::Recover)),
         permission_delay: millis(invocation.settings.permission_delay),
-        without: None,
     }
 }
 

@@ -7,6 +7,7 @@ use cdkd_core::input::moves::MoveResources;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Plan;
 use cdkd_core::references::export_state::ReleasedExports;
+use cdkd_core::references::forecast::Forecast;
 use cdkd_core::resource_types::facts;
 use cdkd_core::run::begin::note_deploy;
 use cdkd_core::run::destroy::{former_stacks, unfinished_move};
@@ -15,6 +16,7 @@ use cdkd_core::run::prepare::Prepared;
 use cdkd_core::run::resolve::UnplannedStack;
 use cdkd_core::run::review::Review;
 use cdkd_core::run::{Run, StackRef};
+use cdkd_core::safeguard::Safeguard;
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::key_of;
 use cdkd_core::{Error, Kind, Result};
@@ -117,6 +119,11 @@ async fn move_equal(
     Ok(())
 }
 
+/// Returns no exports, because one that the templates no longer have may be retired. The final plans refuse imports of those that go.
+fn released(forecast: &Forecast) -> ReleasedExports {
+    if Safeguard::MovesReadRetiredExports.is_on() { ReleasedExports::new() } else { forecast.released() }
+}
+
 /// Returns what the stacks would create after the moves so far.
 async fn newcomers(
     invocation: &Invocation,
@@ -125,8 +132,7 @@ async fn newcomers(
     mover: &Mover,
 ) -> Result<Vec<Newcomer>> {
     let mut forecast = forecast(stacks)?;
-    // An export that the templates no longer have may be retired. The final plans refuse imports of those that go.
-    let (released, mut newcomers) = (ReleasedExports::new(), Vec::new());
+    let (released, mut newcomers) = (released(&forecast), Vec::new());
     for stack in stacks {
         let imported = view.import(stack.key(), &stack.reads(), &forecast, &released).await?;
         let evaluate = || mover.evaluate(stack, &imported);
@@ -143,7 +149,7 @@ async fn newcomers(
 /// Returns the plans of the stacks that can be planned. The final plans report what is wrong with the others.
 async fn plans(invocation: &Invocation, view: &View<'_>, stacks: &[UnplannedStack]) -> Result<Vec<Plan>> {
     let mut forecast = forecast(stacks)?;
-    let (released, mut plans) = (ReleasedExports::new(), Vec::new());
+    let (released, mut plans) = (released(&forecast), Vec::new());
     for stack in stacks {
         let imported = view.import(stack.key(), &stack.reads(), &forecast, &released).await?;
         match read::plan(invocation, stack, &imported).await {

@@ -9,6 +9,7 @@ use cdkd_core::run::clean_up::exposed_deletes;
 use cdkd_core::run::config::RunConfig;
 use cdkd_core::run::resolve::PlanDocument;
 use cdkd_core::run::{Run, RunOperation, StackRef};
+use cdkd_core::safeguard::Safeguard;
 use cdkd_core::{Code, Error, Result};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -34,7 +35,7 @@ pub(crate) async fn handle(payload: Value, invocation: &Invocation) -> Result<Va
 async fn check(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<()> {
     let (documents, key) = (invocation.runs.documents(run), stack.key());
     let plan = documents.read_of::<PlanDocument>(stack).await?.into_plan();
-    if !plan.steps().any(|step| step.is_exposed) {
+    if !plan.steps().any(|step| step.is_exposed) || !Safeguard::ScanBeforeCleanUp.is_on() {
         return Ok(());
     }
     let record = invocation.state.records().tree(&key, &[]).await?.merged();

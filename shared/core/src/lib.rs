@@ -23,6 +23,7 @@ pub mod references;
 pub mod resource_types;
 pub mod revision;
 pub mod run;
+pub mod safeguard;
 pub mod schedule;
 pub mod schema;
 pub mod scrub;

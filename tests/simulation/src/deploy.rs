@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use cdkd_core::assets::table::AssetRedirections;
 use cdkd_core::input::options::Wait;
-use cdkd_core::lifecycle::{DeployOptions, Engine, Safeguard, Settings, Worked, needs_recovery};
+use cdkd_core::lifecycle::{DeployOptions, Engine, Settings, Worked, needs_recovery};
 use cdkd_core::name::{Account, RecordKey, Region};
 use cdkd_core::plan::{self, Plan, Recorded, Retained};
 use cdkd_core::protocol::call::Slice;
@@ -50,7 +50,6 @@ pub struct World {
     account: Account,
     /// Counts runs and requests, so that their names and durations differ.
     ticks: Cell<u64>,
-    without: Option<Safeguard>,
     transcript: Option<RefCell<Vec<String>>>,
 }
 
@@ -71,7 +70,7 @@ pub struct Played<'r> {
 }
 
 impl World {
-    pub fn new(without: Option<Safeguard>, has_transcript: bool) -> Self {
+    pub fn new(has_transcript: bool) -> Self {
         let stacks = ["One", "Two"].map(|name| {
             let key =
                 RecordKey::parse(name, "us-east-1").unwrap_or_else(|_| unreachable!("the names are valid"));
@@ -90,7 +89,6 @@ impl World {
             faults: RefCell::default(),
             account: "123456789012".parse().unwrap_or_else(|_| unreachable!("the account is valid")),
             ticks: Cell::new(0),
-            without,
             transcript: has_transcript.then(RefCell::default),
         }
     }
@@ -328,7 +326,6 @@ impl World {
                     service_calls: !run.no_service_calls,
                 },
                 permission_delay: 0,
-                without: self.without,
             };
             let host = Invocation::new(self, run);
             let engine = Engine::new(&host, settings, &found);

@@ -19,7 +19,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-use cdkd_core::lifecycle::Safeguard;
+use cdkd_core::safeguard::{self, Safeguard};
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 
@@ -48,7 +48,7 @@ pub fn search(seeds: Range<u64>, without: Option<Safeguard>) -> Result<Outcomes,
             if seed >= seeds.end {
                 return Ok(outcomes);
             }
-            match play(&World::new(without, false), &sequence(seed).current()) {
+            match play(&World::new(false), &sequence(seed).current(), without) {
                 Ok(played) => outcomes.extend(played),
                 Err(Violation(invariant, _)) => {
                     next.store(seeds.end, Ordering::Relaxed);
@@ -86,9 +86,9 @@ fn generate<S: Strategy>(seed: u64, strategy: &S) -> S::Tree {
     tree.unwrap_or_else(|_| unreachable!("no strategy rejects a value"))
 }
 
-fn play(world: &World, runs: &[Run]) -> Result<Vec<&'static str>, Violation> {
+fn play(world: &World, runs: &[Run], without: Option<Safeguard>) -> Result<Vec<&'static str>, Violation> {
     let mut app = app::App::default();
-    runs.iter().map(|run| world.play(&mut app, run)).collect()
+    safeguard::without(without, || runs.iter().map(|run| world.play(&mut app, run)).collect())
 }
 
 /// Shrinks the sequence, and tells what happens in the smallest one that breaks the same invariant.
@@ -98,15 +98,15 @@ impl fmt::Display for Counterexample {
         let (mut smallest, mut has_next) = (tree.current(), tree.simplify());
         while has_next {
             let runs = tree.current();
-            if play(&World::new(self.without, false), &runs).is_err_and(|found| found.0 == self.invariant) {
+            if play(&World::new(false), &runs, self.without).is_err_and(|found| found.0 == self.invariant) {
                 smallest = runs;
                 has_next = tree.simplify();
             } else {
                 has_next = tree.complicate();
             }
         }
-        let world = World::new(self.without, true);
-        let why = play(&world, &smallest).err().map(|found| found.1).unwrap_or_default();
+        let world = World::new(true);
+        let why = play(&world, &smallest, self.without).err().map(|found| found.1).unwrap_or_default();
         write!(f, "seed {} breaks {:?}: {why}\n{}", self.seed, self.invariant, world.transcript())
     }
 }

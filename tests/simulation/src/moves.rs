@@ -102,8 +102,8 @@ pub fn search(seeds: Range<u64>) -> std::result::Result<Outcomes, String> {
     let mut outcomes = Outcomes::new();
     for seed in seeds {
         let attempts = generate(seed, &vec(attempt(), 1..6)).current();
-        if play(&World::new(None, false), &attempts, &mut outcomes).is_err() {
-            let world = World::new(None, true);
+        if play(&World::new(false), &attempts, &mut outcomes).is_err() {
+            let world = World::new(true);
             let why = play(&world, &attempts, &mut outcomes).err().unwrap_or_default();
             return Err(format!("seed {seed}: {why}\n{}", world.transcript()));
         }

@@ -1,6 +1,6 @@
 //! The invariants hold in generated sequences of deploys, and each safeguard is needed for that.
 
-use cdkd_core::lifecycle::Safeguard;
+use cdkd_core::safeguard::Safeguard;
 use cdkd_simulation::search;
 
 const SEQUENCES: u64 = 5000;
@@ -53,5 +53,5 @@ fn each_safeguard_is_needed() {
             })
             .is_none()
     };
-    assert_eq!(Safeguard::ALL.into_iter().filter(is_needless).collect::<Vec<_>>(), []);
+    assert_eq!(Safeguard::OF_RESOURCES.into_iter().filter(is_needless).collect::<Vec<_>>(), []);
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use indexmap::IndexMap;
 use serde_json::{Value, json};
 
-use super::engine::{Engine, Holder, Safeguard, finish, put};
+use super::engine::{Engine, Holder, finish, put};
 use super::steps::StepEnd;
 use super::target::{Target, not_known};
 use crate::error::{Code, Error, Result, TemplateLocation};
@@ -19,6 +19,7 @@ use crate::protocol::call::{End, attributes};
 use crate::protocol::step::Fault;
 use crate::resource_types::facts;
 use crate::run::apply::Work;
+use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::secrets::placeholders::SecretPlaceholders;
 use crate::state::Row;
@@ -151,7 +152,7 @@ impl Deploy<'_> {
         // AWS also says `NotUpdatable` if it does not like a patch, so the schema has to agree (rule P32).
         let is_explained = !schema::is_listed(target.type_name())
             || target.schema.may_replace(&target.before(row), &target.desired)
-            || !engine.keeps(Safeguard::ReplaceAsPlanned);
+            || !Safeguard::ReplaceAsPlanned.is_on();
         if Fault::of(&error) != Fault::NotUpdatable || !is_explained || is_only_undo(row, target) {
             return self.fail_update(target, row, error).await;
         }
@@ -168,10 +169,7 @@ impl Deploy<'_> {
 
     /// Fails unless the plan has shown a replacement, and no stack outside of the run imports what names the resource.
     async fn allow_replacement(&self, step: &Step) -> Result<()> {
-        if step.operation != Operation::Replace
-            && !step.may_replace
-            && self.engine.keeps(Safeguard::ReplaceAsPlanned)
-        {
+        if step.operation != Operation::Replace && !step.may_replace && Safeguard::ReplaceAsPlanned.is_on() {
             let message = format!(
                 "`{}` ({}) would have to be replaced, which the plan did not show",
                 step.logical_id, step.type_name
@@ -181,7 +179,7 @@ impl Deploy<'_> {
                 .hint(hint)
                 .detail("logicalId", step.logical_id.as_str()));
         }
-        if !step.may_be_held() || !self.engine.keeps(Safeguard::ScanBeforeReplacement) {
+        if !step.may_be_held() || !Safeguard::ScanBeforeReplacement.is_on() {
             return Ok(());
         }
         self.engine.host.withdraw_exports(step).await

@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use super::engine::{Engine, Holder, Safeguard, finish, put};
+use super::engine::{Engine, Holder, finish, put};
 use super::target::{Target, with_placeholders};
 use crate::error::Result;
 use crate::plan::identity;
@@ -15,6 +15,7 @@ use crate::protocol::call::{End, Request, attributes_of_identifier};
 use crate::protocol::journal::Change;
 use crate::protocol::step::Fault;
 use crate::resource_types::facts;
+use crate::safeguard::Safeguard;
 use crate::schema::{self, PropertyPath};
 use crate::services::Operation;
 use crate::state::Row;
@@ -231,7 +232,7 @@ impl Engine<'_> {
     pub(super) async fn hand_over(&self, own: &Holder, holding: &Holding, request: Request) -> Result<End> {
         let then = request.then.clone();
         if holding.thing.is_attachment()
-            && self.keeps(Safeguard::HandOver)
+            && Safeguard::HandOver.is_on()
             && let Some(end) = self.write(own, None, holding, request).await?
         {
             return Ok(end);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::engine::{Engine, Holder, Locked, Safeguard, concerned, finish};
+use super::engine::{Engine, Holder, Locked, concerned, finish};
 use super::host::Pending;
 use super::provider::{Address, Sent};
 use crate::error::Result;
@@ -16,6 +16,7 @@ use crate::protocol::journal::{Change, Entry, Intent, Journal};
 use crate::protocol::routing::Question;
 use crate::protocol::step::{Answer, Effect, Fault, Machine, Next, Progress, Reply, Status, out_of_step};
 use crate::run::settling::{Settled, settled};
+use crate::safeguard::Safeguard;
 use crate::schedule::backoff;
 use crate::services::{self, Operation};
 use crate::state::Row;
@@ -243,7 +244,7 @@ impl Engine<'_> {
     }
 
     async fn store(&self, mut entries: Vec<Entry>, running: &mut Running) -> Result<()> {
-        if !self.keeps(Safeguard::UndoFailedUpdates) {
+        if !Safeguard::UndoFailedUpdates.is_on() {
             entries.retain(|entry| !matches!(entry, Entry::Change(Change::FailedUpdate { .. })));
         }
         // Nobody has to wait until it is stored that a call was accepted. Without that, the call is sent again under its token, and

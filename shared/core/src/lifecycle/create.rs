@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::apply::Deploy;
-use super::engine::{Engine, Holder, Safeguard, finish, put};
+use super::engine::{Engine, Holder, finish, put};
 use super::target::Target;
 use crate::error::{Error, Result};
 use crate::json;
@@ -14,6 +14,7 @@ use crate::plan::{self, Provisioner, RequiredChange, Step};
 use crate::protocol::call::{End, Request, failed_call};
 use crate::protocol::journal::Change;
 use crate::protocol::rollback::pending;
+use crate::safeguard::Safeguard;
 use crate::schema::{self, NameSeed};
 use crate::services::{self, Operation};
 use crate::state::tree::parts;
@@ -68,7 +69,7 @@ impl Deploy<'_> {
             account: &engine.settings.routing.account,
             region: &stack.key.region,
             stack: &stack.key.stack,
-            salt: if engine.keeps(Safeguard::FreshNames) { &engine.settings.slice.nonce } else { "" },
+            salt: if Safeguard::FreshNames.is_on() { &engine.settings.slice.nonce } else { "" },
             logical_id: &logical_id.parse()?,
             generation,
         };
@@ -96,7 +97,7 @@ impl Engine<'_> {
     async fn revivable(&self, target: &Target<'_>) -> Result<Option<Holder>> {
         let is_whole = matches!(target.by_type, Provisioner::CloudControl | Provisioner::Service);
         for earlier in
-            self.rows_of(target.logical_id).into_iter().filter(|_| is_whole && self.keeps(Safeguard::Revive))
+            self.rows_of(target.logical_id).into_iter().filter(|_| is_whole && Safeguard::Revive.is_on())
         {
             let row = &earlier.row;
             let fits = earlier.is_pending
@@ -203,7 +204,7 @@ impl Engine<'_> {
         let Described { thing, type_name, identifier, properties } = wanted;
         let schema = schema::lookup(type_name).unwrap_or_default();
         let overwrites = services::looks(type_name);
-        if !self.keeps(Safeguard::LookBeforeCreate) {
+        if !Safeguard::LookBeforeCreate.is_on() {
             return Ok(false);
         }
         // Two stacks could both find nothing, and no mark would tell later whose the thing is.

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use super::engine::{Engine, Holder, Safeguard, concerned, finish};
+use super::engine::{Engine, Holder, concerned, finish};
 use super::host::Reach;
 use super::steps::StepEnd;
 use super::target::with_placeholders;
@@ -17,6 +17,7 @@ use crate::protocol::journal::Change;
 use crate::protocol::routing::delete_options;
 use crate::protocol::step::Fault;
 use crate::run::apply::{Work, is_raised};
+use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::services::{self, Operation, deletes};
 use crate::state::Row;
@@ -149,7 +150,7 @@ impl Engine<'_> {
         then: Vec<Change>,
     ) -> Result<StepEnd> {
         let Holder { logical_id, row, .. } = holder;
-        let is_doubted = self.keeps(Safeguard::DoubtFailedDeletes) && keeper(row) != ProviderKind::Custom;
+        let is_doubted = Safeguard::DoubtFailedDeletes.is_on() && keeper(row) != ProviderKind::Custom;
         let request = Request {
             identifier: Some(holding.identifier.clone()),
             otherwise: if is_doubted {
@@ -159,7 +160,7 @@ impl Engine<'_> {
             },
             ..Request::new(Operation::Delete, logical_id, &holding.type_name, then)
         };
-        if self.keeps(Safeguard::KeepSharedThings) && !self.other_holders(&holding.thing, holder).is_empty() {
+        if Safeguard::KeepSharedThings.is_on() && !self.other_holders(&holding.thing, holder).is_empty() {
             return Ok(Box::pin(self.hand_over(holder, holding, request)).await?.did(Work::Note));
         }
         if !plan::is_deleting(policy, row.resource_type()) {
@@ -190,7 +191,7 @@ impl Engine<'_> {
     /// Finds out whether a thing on record is the stack's own. A name from a template may be somebody else's by now.
     pub(super) async fn ownership(&self, holder: &Holder, holding: &Holding) -> Result<Ownership> {
         let (row, remnant) = (&holder.row, holder.remnant());
-        if keeper(row).is_opaque() || !self.keeps(Safeguard::ProveOwnership) {
+        if keeper(row).is_opaque() || !Safeguard::ProveOwnership.is_on() {
             return Ok(Ownership::Own);
         }
         let schema = schema::lookup(&holding.type_name).unwrap_or_default();

@@ -19,6 +19,7 @@ use crate::protocol::journal::{Change, Entry, Journal, Open};
 use crate::protocol::rollback::pending;
 use crate::protocol::routing::Routing;
 use crate::resource_types::facts;
+use crate::safeguard::Safeguard;
 use crate::state::{Record, Row};
 
 /// What stays the same during an invocation.
@@ -28,59 +29,6 @@ pub struct Settings {
     pub routing: Routing,
     /// How long it takes until all services know a changed role or policy, in milliseconds (rule P25).
     pub permission_delay: i64,
-    /// A safeguard that is switched off. Only the simulation sets this, to show that each one is needed.
-    pub without: Option<Safeguard>,
-}
-
-/// A check without which one of the invariants breaks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Safeguard {
-    /// A delete needs proof that the stack owns the resource.
-    ProveOwnership,
-    /// A create that would overwrite looks first.
-    LookBeforeCreate,
-    /// A thing stays while another row stands for it.
-    KeepSharedThings,
-    /// It then gets the properties of that row.
-    HandOver,
-    /// Only one step at a time works on a thing.
-    LockThings,
-    KeepForeignTags,
-    /// Only what the plan names is replaced.
-    ReplaceAsPlanned,
-    /// A replacement that was not certain looks for consumers.
-    ScanBeforeReplacement,
-    /// An update that has failed half way is undone.
-    UndoFailedUpdates,
-    /// What a failed delete has left is read before it is used.
-    DoubtFailedDeletes,
-    /// A rollback that leaves a difference fails.
-    CompareAfterRollback,
-    /// A rollback keeps a replacement whose policy says so.
-    RetainOnRollback,
-    /// A generated name is never that of a retained resource.
-    FreshNames,
-    /// A template that is deployed again gets its replaced resource back.
-    Revive,
-}
-
-impl Safeguard {
-    pub const ALL: [Self; 14] = [
-        Self::ProveOwnership,
-        Self::LookBeforeCreate,
-        Self::KeepSharedThings,
-        Self::HandOver,
-        Self::LockThings,
-        Self::KeepForeignTags,
-        Self::ReplaceAsPlanned,
-        Self::ScanBeforeReplacement,
-        Self::UndoFailedUpdates,
-        Self::DoubtFailedDeletes,
-        Self::CompareAfterRollback,
-        Self::RetainOnRollback,
-        Self::FreshNames,
-        Self::Revive,
-    ];
 }
 
 /// Carries out the steps of one invocation on one stack.
@@ -194,10 +142,6 @@ impl<'h> Engine<'h> {
             locks: RefCell::default(),
             elsewhere: Mutex::default(),
         }
-    }
-
-    pub(super) fn keeps(&self, safeguard: Safeguard) -> bool {
-        self.settings.without != Some(safeguard)
     }
 
     pub(super) fn key(&self) -> &RecordKey {
@@ -330,7 +274,7 @@ impl<'h> Engine<'h> {
     /// Waits until no other step works on these things. They are taken in their order, so two steps never wait for each other.
     pub(super) async fn lock(&self, things: &BTreeSet<Thing>) -> Locked {
         let mut locked = Vec::new();
-        for thing in things.iter().filter(|_| self.keeps(Safeguard::LockThings)) {
+        for thing in things.iter().filter(|_| Safeguard::LockThings.is_on()) {
             let lock = Arc::clone(self.locks.borrow_mut().entry(thing.clone()).or_default());
             locked.push(lock.lock_owned().await);
         }

@@ -23,7 +23,7 @@ mod target;
 mod undo;
 mod update;
 
-pub use engine::{Engine, Safeguard, Settings};
+pub use engine::{Engine, Settings};
 pub use host::{Host, Pending, Reach};
 pub use phases::{DeployOptions, Worked};
 pub use recover::needs_recovery;

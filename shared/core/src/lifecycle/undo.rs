@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use super::create::Name;
-use super::engine::{Engine, Holder, Safeguard, concerned, finish, put};
+use super::engine::{Engine, Holder, concerned, finish, put};
 use super::steps::StepEnd;
 use super::target::Target;
 use crate::error::{Code, Error, Result};
@@ -15,6 +15,7 @@ use crate::protocol::call::End;
 use crate::protocol::journal::Change;
 use crate::protocol::rollback::{self, Undo, pending};
 use crate::run::apply::{OtherSteps, PlannedStep, Work, is_raised};
+use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::state::tree::NESTED;
 use crate::state::{self, Record, Row};
@@ -58,7 +59,7 @@ impl Engine<'_> {
         }
         let mut errors: Vec<Error> = undone.err().into_iter().chain(recreated.err()).collect();
         errors.extend(failed.take().into_values());
-        if self.keeps(Safeguard::CompareAfterRollback) {
+        if Safeguard::CompareAfterRollback.is_on() {
             let is_named = |id: &str| {
                 errors
                     .iter()
@@ -232,7 +233,7 @@ impl Engine<'_> {
             self.undo_revival(id, earlier, changes).await?
         } else if policies.contains(&Some(DeletionPolicy::Retain))
             && !self.is_shared(&new)
-            && self.keeps(Safeguard::RetainOnRollback)
+            && Safeguard::RetainOnRollback.is_on()
         {
             // The next deploy takes it into use, or names it and forgets it.
             let mut row = orphaned(replacement);

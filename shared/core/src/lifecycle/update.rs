@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::create::superseded;
-use super::engine::{Engine, Safeguard, put};
+use super::engine::{Engine, put};
 use super::target::{Target, with_placeholders};
 use crate::error::Result;
 use crate::plan::provider::ProviderKind;
@@ -11,6 +11,7 @@ use crate::plan::{self, Provisioner, custom};
 use crate::protocol::call::{End, Request};
 use crate::protocol::journal::Change;
 use crate::protocol::step::Fault;
+use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::services::Operation;
 use crate::state::Row;
@@ -134,7 +135,7 @@ impl Engine<'_> {
         patch: &mut Vec<Value>,
     ) -> Result<()> {
         plan::drop_refused_echoes(target.type_name(), live, &target.body, patch);
-        if self.keeps(Safeguard::KeepForeignTags) {
+        if Safeguard::KeepForeignTags.is_on() {
             plan::keep_tags_of_others(&target.schema, (&self.record(), row), live, patch)?;
         }
         plan::keep_items_of_others((&self.record(), row), live, patch)

@@ -5,6 +5,7 @@ use serde_json::Value;
 use super::{Operation, Step};
 use crate::json;
 use crate::resource_types::{facts, is_table_stream};
+use crate::safeguard::Safeguard;
 use crate::schema::{self, PropertyPath, TypeSchema};
 use crate::state::Row;
 use crate::template::Doubt;
@@ -83,7 +84,7 @@ impl Update {
         if is_unpredictable {
             return Outlook::Doubted(self.of_any_change());
         }
-        if is_identity(type_name, name) {
+        if is_identity(type_name, name) || !Safeguard::DoubtAttributes.is_on() {
             return Outlook::Stays;
         }
         if before.get(name).is_some_and(|property| value.is_none_or(|value| same(value, property))) {

@@ -12,6 +12,7 @@ use crate::references::contains_name;
 use crate::references::exports::OutputRows;
 use crate::references::extract::digest;
 use crate::references::imported::Imported;
+use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::state::{Provenance, Provenances, Record, Row};
 use crate::template::{Imports, OutputRead, Resources, StackTree, ValueSources};
@@ -68,6 +69,7 @@ impl Tracer<'_> {
     /// Adds a source of a value. An attribute that repeats what its resource was given also comes from there.
     fn add(self, source: &Source, value: &Value, provenance: &mut Provenance) {
         match source {
+            Source::Import(_) if !Safeguard::TraceImports.is_on() => {}
             Source::Import(export) => {
                 let passed = self.imports.provenance(export).unwrap_or_else(|| Provenance::unknown(None));
                 provenance.is_partial |= passed.is_partial;

@@ -9,6 +9,7 @@ use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::resource_types::facts;
 use crate::revision::Revision;
+use crate::safeguard::Safeguard;
 use crate::state::tree::{id, key_of};
 use crate::state::{Deploy, Record, Remnant};
 
@@ -22,7 +23,7 @@ pub fn check_releasable(
     revision: &Revision,
 ) -> Result<()> {
     let left_over = records.get("").and_then(Record::deploy).unwrap_or_default().left_over;
-    for (path, record) in records {
+    for (path, record) in records.iter().filter(|_| Safeguard::CheckBeforeRelease.is_on()) {
         let refuse = |why: String, hint: &str| {
             let message = format!("{} cannot go back to CloudFormation, because {why}", key_of(root, path));
             Err(Error::new(Code::CannotRelease, message).hint(hint))

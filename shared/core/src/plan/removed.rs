@@ -7,6 +7,7 @@ use super::{Operation, Step};
 use crate::references::exports::References;
 use crate::references::origins;
 use crate::references::removed::RemovedResources;
+use crate::safeguard::Safeguard;
 use crate::state::{Record, Row};
 
 /// The resources of a stack tree that others may hold. No other stack has to be looked at before the rest goes (rule E38).
@@ -34,7 +35,7 @@ impl Exposure {
 
     pub fn covers(&self, row: &Row) -> bool {
         self.is_unknown
-            || row.former_stack().is_some()
+            || row.former_stack().is_some() && Safeguard::ProtectMovedResources.is_on()
             || !self.fingerprints.is_empty() && self.fingerprints.contains(&fingerprint(row))
     }
 

@@ -18,6 +18,7 @@ use super::scan::{self, Consumer, Scan};
 use super::{abridged, origins};
 use crate::error::{Error, Result};
 use crate::name::RecordKey;
+use crate::safeguard::Safeguard;
 use crate::schedule::reachable;
 use crate::state::Provenance;
 
@@ -88,6 +89,7 @@ pub fn find<'r>(
         search.imports_of(stack, &mut found);
         found.holders.extend(search.exports_of(stack));
     }
+    found.holders.retain(|it| it.how != How::ImportedEarlier || Safeguard::ProtectEarlierValues.is_on());
     found.holders.sort();
     found.holders.dedup_by(|one, other| one.consumer == other.consumer);
     Ok(found)

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::imports::Reads;
+use crate::safeguard::Safeguard;
 use crate::state::{CURRENT_VERSION, CfnImport, Import, Provenance, Provenances, Record};
 
 /// Returns the values that a stack may hold. An import without an entry may have any value that its export has had.
@@ -36,6 +37,7 @@ fn imported(record: &Record) -> BTreeSet<String> {
 /// Until the deploy is applied, there are no `leftovers`, and all earlier values stay. Afterwards, they stay only for the resources
 /// with these ids.
 pub(super) fn with(record: &Record, now: &Reads, leftovers: Option<&BTreeSet<String>>) -> Provenances {
+    let leftovers = leftovers.filter(|_| Safeguard::ForgetEarlierValues.is_on());
     let (mut before, mut after) = (of(record), now.holds.clone());
     for name in
         now.imports.iter().map(|it| &it.export_name).chain(now.cfn_imports.iter().map(|it| &it.export_name))

@@ -15,6 +15,7 @@ use super::scan::{self, Scan};
 use super::{abridged, quoted};
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
+use crate::safeguard::Safeguard;
 use crate::state::{ProxySettings, Record};
 use crate::template::Template;
 use crate::template::account_readers::{READ_BY_OTHERS, has_reader_role};
@@ -233,6 +234,9 @@ impl Proxy {
     /// stored a secret there in plain text.
     #[must_use]
     pub fn rolled_back(&self, plan: &ProxyPlan, records: &[&Record]) -> Self {
+        if !Safeguard::RollBackProxyStack.is_on() {
+            return self.publishing(plan, records);
+        }
         let mut next = if plan.deployed.exports || plan.deployed.outputs {
             self.publishing(&ProxyPlan { settings: plan.deployed, ..plan.clone() }, records)
         } else {

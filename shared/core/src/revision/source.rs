@@ -7,6 +7,7 @@ use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
 use crate::format;
 use crate::name::RecordKey;
+use crate::safeguard::Safeguard;
 use crate::state::Record;
 use crate::state::stack_records::StackRecords;
 use crate::state::tree::{key_of, parts};
@@ -125,7 +126,12 @@ impl Kind {
         };
         match deploy.revision {
             _ if deploy.is_dissolving => Self::Nowhere("its resources have moved to other stacks"),
-            Some(digest) if records.values().all(|record| record.is_intact()) => Self::Stored(digest),
+            Some(digest)
+                if records.values().all(|record| record.is_intact())
+                    || !Safeguard::VerifyChecksum.is_on() =>
+            {
+                Self::Stored(digest)
+            }
             None if !deploy.deployed => Self::Nowhere("no deploy of it has succeeded"),
             // A deploy that publishes a revision deletes the kept templates. So those that exist are newer than it.
             named => Self::KeptTemplates {

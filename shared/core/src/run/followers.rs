@@ -10,6 +10,7 @@ use crate::name::{RecordKey, Region};
 use crate::references::export_state::lock_of;
 use crate::references::extract::RecordReferences;
 use crate::references::imports::Reads;
+use crate::safeguard::Safeguard;
 use crate::state::Provenance;
 
 /// For each stack, the other stacks from which it has values on record. A nested stack counts as its root.
@@ -52,6 +53,7 @@ impl Producers {
                 .chain(reads.cfn_imports.iter().map(|it| &it.export_name));
             let owners =
                 names.filter_map(|name| exporters.get(&(&key.region, name.as_str()))).flatten().cloned();
+            let owners = owners.filter(|_| Safeguard::FollowExportNames.is_on());
             let root = lock_of(key);
             let all: Vec<RecordKey> =
                 sources.chain(owners).map(|it| lock_of(&it)).filter(|it| *it != root).collect();
@@ -75,22 +77,25 @@ impl UnplannedStack {
 
     /// Whether the stack holds only the values that the plan imports, and has them from the same stacks.
     pub fn holds_current_values(&self, planned: &Planned) -> bool {
-        self.records().all(|(path, record)| {
-            let (Ok(before), Some(part)) = (Reads::of(record), planned.parts.get(path)) else { return false };
-            part.reads.imports.iter().all(|import| {
-                let name = &import.export_name;
-                let now = part.reads.holds.get(name).and_then(|values| values.first());
-                let is_current = |held: &Provenance| {
-                    now.is_some_and(|now| {
-                        held.value == now.value
-                            && held.resources.keys().all(|it| now.resources.contains_key(it))
-                    })
+        Safeguard::SpareCurrentConsumers.is_on()
+            && self.records().all(|(path, record)| {
+                let (Ok(before), Some(part)) = (Reads::of(record), planned.parts.get(path)) else {
+                    return false;
                 };
-                (before.imports.contains(import)
-                    || before.cfn_imports.iter().any(|it| it.export_name == *name))
-                    && before.holds.get(name).is_some_and(|values| values.iter().all(is_current))
+                part.reads.imports.iter().all(|import| {
+                    let name = &import.export_name;
+                    let now = part.reads.holds.get(name).and_then(|values| values.first());
+                    let is_current = |held: &Provenance| {
+                        now.is_some_and(|now| {
+                            held.value == now.value
+                                && held.resources.keys().all(|it| now.resources.contains_key(it))
+                        })
+                    };
+                    (before.imports.contains(import)
+                        || before.cfn_imports.iter().any(|it| it.export_name == *name))
+                        && before.holds.get(name).is_some_and(|values| values.iter().all(is_current))
+                })
             })
-        })
     }
 }
 

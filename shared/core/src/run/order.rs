@@ -10,6 +10,7 @@ use crate::name::RecordKey;
 use crate::plan::provenance::fingerprint;
 use crate::references::export_state::lock_of;
 use crate::references::holds;
+use crate::safeguard::Safeguard;
 use crate::state::{CfnImport, Import, OutputRead, Record};
 
 /// Returns the id of a stack within a run: `name/region`.
@@ -64,7 +65,8 @@ impl Uses {
         let (mut strong, mut weak) = (BTreeSet::new(), BTreeSet::new());
         let records: Vec<(usize, &Record)> =
             records.into_iter().filter_map(|(key, record)| Some((place(key)?, record))).collect();
-        let held = holders_and_owners(&stacks, &records);
+        let held =
+            holders_and_owners(&stacks, &records).into_iter().filter(|_| Safeguard::OrderByHolds.is_on());
         for (user, record) in records {
             let imports = record.reads::<Import>().unwrap_or_default();
             strong.extend(

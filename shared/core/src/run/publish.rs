@@ -19,6 +19,7 @@ use crate::references::exports::{self, Published};
 use crate::references::imports::{Reads, Save, record_imports};
 use crate::references::{export_state, origins};
 use crate::revision::EncodedRevision;
+use crate::safeguard::Safeguard;
 use crate::schedule::reachable;
 use crate::state::stack_records::StackRecords;
 use crate::state::tree::{ancestors, parts};
@@ -223,6 +224,7 @@ pub(super) fn record_deploy(
     evaluation: &Evaluation,
     deployed: bool,
 ) {
+    let earlier = records.revision();
     for (path, record) in records.own_mut() {
         let Some(stack) = evaluation.stacks.get(path) else { continue };
         let before = record.deploy().unwrap_or_default();
@@ -236,8 +238,9 @@ pub(super) fn record_deploy(
             ..stack.deploy.clone()
         });
     }
-    if let Some(revision) = &evaluation.revision {
-        records.switch_to(revision.digest.clone());
+    let earlier = earlier.filter(|_| !deployed && !Safeguard::SwitchRevisionWithOutputs.is_on());
+    if let Some(digest) = earlier.or_else(|| Some(evaluation.revision.as_ref()?.digest.clone())) {
+        records.switch_to(digest);
     }
 }
 

@@ -25,6 +25,7 @@ use crate::references::imports;
 use crate::references::proxy::ProxyPlan;
 use crate::references::removed::RemovedResources;
 use crate::revision::Revision;
+use crate::safeguard::Safeguard;
 use crate::state::tree::{NESTED, id, key_of};
 use crate::state::{Provenances, ProxySettings, Record, RetiredExports};
 use crate::template::{
@@ -178,7 +179,7 @@ impl Resolved {
             held: !(plan.held.is_empty() && plan.replaced.is_empty())
                 || plan.deletes.iter().any(Step::lets_go),
             scan: plan.steps().any(|step| step.is_exposed),
-            proxy: plan.proxy.is_some(),
+            proxy: plan.proxy.is_some() && Safeguard::PublishProxyStackEarly.is_on(),
             stack: StackRef { revision: None, ..stack },
         }
     }

@@ -6,13 +6,16 @@
 use super::begin::note_deploy;
 use crate::name::RoleArn;
 use crate::revision::Revision;
+use crate::safeguard::Safeguard;
 use crate::state::stack_records::StackRecords;
 use crate::state::tree::NESTED;
 use crate::state::{Attempt, Deploy, Record};
 
 /// Returns the role of a destroy. A stack without a revision has to be destroyed too, so the record has a copy of the role.
 pub fn of_destroy(record: &Record, revision: Option<Revision>) -> Option<RoleArn> {
-    revision.map_or_else(|| record.deploy()?.role, |revision| revision.role)
+    revision
+        .filter(|_| Safeguard::KeepRoleUntilPublished.is_on())
+        .map_or_else(|| record.deploy()?.role, |revision| revision.role)
 }
 
 /// Returns the role with which a run finishes the work of an earlier one. `has_open_calls` says whether that one has calls without an
@@ -37,7 +40,7 @@ pub fn note(records: &mut StackRecords, role: Option<&RoleArn>, stack_id: &str) 
     let is_new = !deploy.deployed
         && deploy.revision.is_none()
         && record.rows().all(|(_, row)| row.resource_type() == NESTED);
-    if is_new || deploy.role == role {
+    if is_new || deploy.role == role || !Safeguard::KeepRoleUntilPublished.is_on() {
         record.set_deploy(&Deploy { role, attempt: None, ..deploy });
     } else {
         record.set_deploy(&Deploy { attempt: Some(Attempt { role }), ..deploy });

@@ -26,6 +26,7 @@ use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, Region, StackName};
 use crate::plan::{Operation, Plan, identity, is_wanted_in, single_resource_stack};
 use crate::resource_types::holds_data;
+use crate::safeguard::Safeguard;
 use crate::state::tree::{self, NESTED, ancestors};
 use crate::state::{Place, Record, Row};
 use crate::template::Template;
@@ -164,6 +165,7 @@ impl Mover {
                 (false, true) => Membership::App(config.stage.clone()),
                 (false, false) => Membership::Repeated,
             };
+            let retired = stack.record.retired().into_values().flatten();
             Ok(MovingStack {
                 key: stack.key().clone(),
                 membership,
@@ -171,7 +173,7 @@ impl Mover {
                 pinned: templates
                     .flat_map(pinned)
                     .chain(config.do_not_refactor.iter().cloned())
-                    .chain(stack.record.retired().into_values().flatten())
+                    .chain(retired.filter(|_| Safeguard::PinRetiredResources.is_on()))
                     .collect(),
                 record: stack.record.clone(),
                 wanted: wanted.collect(),
@@ -189,7 +191,9 @@ impl Mover {
             ambiguities: Vec::new(),
             blocked: Vec::new(),
         };
-        mover.make(mover.unfinished());
+        if Safeguard::ResumeMoves.is_on() {
+            mover.make(mover.unfinished());
+        }
         mover.find_strays();
         Ok(mover)
     }
