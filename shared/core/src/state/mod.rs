@@ -5,18 +5,20 @@ mod field;
 pub mod lock;
 mod metadata;
 mod moves;
+mod policy;
 mod provenance;
 mod record;
 mod references;
-#[cfg(test)]
-mod round_trip;
 mod row;
 pub mod stack_records;
+#[cfg(test)]
+mod tests;
 pub mod tree;
 
 pub use field::Object;
 pub use metadata::Remnant;
 pub use moves::{Arrival, Place};
+pub use policy::DeletionPolicy;
 pub use provenance::{Provenance, Provenances};
 pub use record::{Attempt, CURRENT_VERSION, Deploy, PendingDelete, Record};
 pub use references::{CfnImport, Entry, Import, OutputRead, ProxySettings, RetiredExports};

@@ -5,9 +5,9 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::field::Field;
+use super::policy::DeletionPolicy;
 use super::{PendingDelete, Record, Row};
 use crate::name::StackName;
-use crate::template::DeletionPolicy;
 
 /// A place for a resource within a region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::Record;
+use super::field::{Field, Verbatim};
 
 /// The resources from which one value of an export comes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,28 +39,35 @@ impl Record {
     /// Returns where the values of the exports come from. An entry counts only for the value with its digest, because other tools
     /// change values and keep this field.
     pub fn origins(&self) -> &Provenances {
-        self.origins.get().unwrap_or(const { &Provenances::new() })
+        self.origins.get().map_or(const { &Provenances::new() }, |origins| origins)
     }
 
     pub(crate) fn set_origins(&mut self, origins: Provenances) {
-        self.origins.set(Some(origins).filter(|it| !it.is_empty()));
+        replace(&mut self.origins, origins);
     }
 
     /// Returns the imported values that resources of the stack may have, as they are stored.
     pub(crate) fn holds(&self) -> Provenances {
-        self.holds.get().cloned().unwrap_or_default()
+        self.holds.cloned().unwrap_or_default()
     }
 
     pub(crate) fn set_holds(&mut self, holds: Provenances) {
-        self.holds.set(Some(holds).filter(|it| !it.is_empty()));
+        replace(&mut self.holds, holds);
     }
 
     /// Returns the fingerprints of the tree's resources that an export has ever named. Only the record of a root has them.
     pub fn exposed(&self) -> BTreeSet<String> {
-        self.exposed.get().cloned().unwrap_or_default()
+        self.exposed.items().cloned().collect()
     }
 
     pub(crate) fn set_exposed(&mut self, fingerprints: BTreeSet<String>) {
-        self.exposed.set(Some(fingerprints).filter(|it| !it.is_empty()));
+        self.exposed.set_items(fingerprints);
+    }
+}
+
+/// Sets a field. One that says the same already keeps what later releases have added to it.
+fn replace(field: &mut Field<Verbatim<Provenances>>, values: Provenances) {
+    if field.get().is_none_or(|known| **known != values) {
+        field.set((!values.is_empty()).then(|| values.into()));
     }
 }

@@ -4,8 +4,6 @@
 //! A [`Record`] keeps the fields that it does not know, so that other tools can work on the same stacks. It is written back with
 //! the content that was read; only the order of fields may differ ([`super::field`]).
 
-use std::collections::BTreeSet;
-
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -65,11 +63,11 @@ pub struct Record {
     #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub(super) retired: Field<Verbatim<RetiredExports>>,
     #[serde(default, skip_serializing_if = "Field::is_absent")]
-    pub(super) origins: Field<Provenances>,
+    pub(super) origins: Field<Verbatim<Provenances>>,
     #[serde(default, skip_serializing_if = "Field::is_absent")]
-    pub(super) exposed: Field<BTreeSet<String>>,
+    pub(super) exposed: List<String>,
     #[serde(default, skip_serializing_if = "Field::is_absent")]
-    pub(super) holds: Field<Provenances>,
+    pub(super) holds: Field<Verbatim<Provenances>>,
     #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub(super) proxy_stack: Field<Verbatim<ProxySettings>>,
     #[serde(default, deserialize_with = "Field::strict", skip_serializing_if = "Field::is_absent")]

@@ -8,11 +8,11 @@ use serde_json::{Map, Value, json};
 
 use super::field::{Field, List, Object, convert, present};
 use super::metadata::{Attempted, Metadata, OwnMetadata, Part};
+use super::policy::DeletionPolicy;
 use crate::json;
 use crate::resource_types::facts;
 use crate::schema;
 use crate::schema::{changed, does_harm_again};
-use crate::template::DeletionPolicy;
 
 /// A row of a record. It stands for one resource.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

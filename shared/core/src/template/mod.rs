@@ -64,6 +64,7 @@ use serde_json::{Map, Value};
 pub use tree::{MovedAssets, NestedStack, OpenedStack, RootStack, StackTree, ValueSources, nest};
 
 use crate::error::{Result, TemplateLocation};
+pub use crate::state::DeletionPolicy;
 use crate::value::Node;
 
 /// A parsed template. A section that the document lacks is empty. Expressions are kept as they are written.
@@ -152,39 +153,6 @@ pub struct Resource {
     pub metadata: Value,
     pub update_policy: Value,
     pub creation_policy: Value,
-}
-
-/// What happens to a resource that is removed from its stack or replaced.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub enum DeletionPolicy {
-    Delete,
-    Retain,
-    RetainExceptOnCreate,
-    Snapshot,
-}
-
-impl DeletionPolicy {
-    pub const ALL: [Self; 4] = [Self::Delete, Self::Retain, Self::RetainExceptOnCreate, Self::Snapshot];
-
-    /// Returns the name that templates and records use.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Delete => "Delete",
-            Self::Retain => "Retain",
-            Self::RetainExceptOnCreate => "RetainExceptOnCreate",
-            Self::Snapshot => "Snapshot",
-        }
-    }
-
-    /// Whether the resource stays in AWS as it is.
-    pub const fn retains(self) -> bool {
-        matches!(self, Self::Retain | Self::RetainExceptOnCreate)
-    }
-
-    /// Finds the policy that has this [name](Self::name).
-    pub fn parse(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|policy| policy.name() == name)
-    }
 }
 
 /// An output of a template.

@@ -1,0 +1,34 @@
+//! The policies of a resource, as templates and records name them.
+
+/// What happens to a resource that is removed from its stack or replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum DeletionPolicy {
+    Delete,
+    Retain,
+    RetainExceptOnCreate,
+    Snapshot,
+}
+
+impl DeletionPolicy {
+    pub const ALL: [Self; 4] = [Self::Delete, Self::Retain, Self::RetainExceptOnCreate, Self::Snapshot];
+
+    /// Returns the name that templates and records use.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Delete => "Delete",
+            Self::Retain => "Retain",
+            Self::RetainExceptOnCreate => "RetainExceptOnCreate",
+            Self::Snapshot => "Snapshot",
+        }
+    }
+
+    /// Whether the resource stays in AWS as it is.
+    pub const fn retains(self) -> bool {
+        matches!(self, Self::Retain | Self::RetainExceptOnCreate)
+    }
+
+    /// Finds the policy that has this [name](Self::name).
+    pub fn parse(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|policy| policy.name() == name)
+    }
+}
