@@ -182,7 +182,8 @@ fn p33_a_stack_is_renamed_in_one_deploy() {
     cdkdctl(&world, &format!("deploy renamed-stack/2 Second --moves {file}"))
         .refuses("StackHasActiveImportsError");
     cdkdctl(&world, &format!("deploy renamed-stack/2 Second --moves {file} --retire-exports"))
-        .refuses("nothing would protect it");
+        .shows("is retired, and stays for RenamedReader");
+    run(world.aws.api(), &["destroy", "Second", "--yes"]).refuses("RenamedReader");
     cdkdctl(&world, &format!("deploy renamed-stack/2 --moves {file} --refuse-data-loss")).shows("deployed");
     check(2, ("First", "Second"), &file);
 

@@ -334,6 +334,15 @@ impl Scene {
                     *digest = json!(digest.is_string());
                 }
             }
+            if let Some(Value::Array(exposed)) = record.get_mut("exposed") {
+                exposed.fill(Value::Null);
+            }
+            let origins = record.get_mut("origins").and_then(Value::as_object_mut);
+            for provenance in
+                origins.into_iter().flat_map(|it| it.values_mut()).filter_map(Value::as_array_mut).flatten()
+            {
+                *provenance = json!(provenance["resources"].as_object().map(serde_json::Map::len));
+            }
             let id = record["deploy"]["stackId"].take();
             record["deploy"]["stackId"] =
                 json!(id.as_str().is_some_and(|id| id.starts_with("arn:aws:cloudformation:")));

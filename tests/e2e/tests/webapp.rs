@@ -96,8 +96,19 @@ fn check_record(world: &World, stack: &str) {
     let mut keys: Vec<&str> = record.as_object().unwrap().keys().map(String::as_str).collect();
     assert_eq!((&keys[..3], keys.last()), (&["version", "stackName", "region"][..], Some(&"lastModified")));
     keys.sort_unstable();
-    let known =
-        ["deploy", "exportNames", "lastModified", "outputs", "region", "resources", "stackName", "version"];
+    let known = [
+        "checksum",
+        "deploy",
+        "exportNames",
+        "exposed",
+        "lastModified",
+        "origins",
+        "outputs",
+        "region",
+        "resources",
+        "stackName",
+        "version",
+    ];
     assert_eq!(keys, known, "empty lists are omitted");
     assert_eq!(
         (&record["version"], &record["stackName"], &record["region"]),

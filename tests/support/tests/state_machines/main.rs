@@ -555,7 +555,10 @@ fn u4_digests_reach_every_later_step() {
     let run = machines.run("cdkd-destroy", &json!({"levels": levels("Web")}));
     let finish = run.whole_payloads("save-state", "finish").remove(0);
     assert_eq!(documents(&finish["run"]), "prepare");
-    assert_eq!(documents(&finish["stacks"][0]), "begin, resolve, provision cleanUp, save-state commit");
+    assert_eq!(
+        documents(&finish["stacks"][0]),
+        "begin, resolve, strong-ref-scan, provision cleanUp, save-state commit"
+    );
 }
 
 #[test]
