@@ -56,6 +56,19 @@ impl Failure {
         }
     }
 
+    /// Returns the failure of a request whose earlier try may have had an effect. A refusal for lack of a permission or a quota says
+    /// nothing about that effect, so it stays unknown.
+    pub(crate) fn after_lost_response(self) -> Self {
+        let is_beside_the_point = self.denied()
+            || !self.throttled() && ["LimitExceeded", "Quota"].iter().any(|it| self.code.contains(it));
+        if !is_beside_the_point {
+            return self;
+        }
+        let message =
+            format!("a try was not answered, and the next was refused with {}: {}", self.code, self.message);
+        Self { status: None, code: "Connection".into(), message }
+    }
+
     /// Whether AWS asks for fewer requests.
     pub fn throttled(&self) -> bool {
         self.status == Some(429)

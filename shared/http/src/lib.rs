@@ -6,6 +6,9 @@
 mod failure;
 pub mod xml;
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use aws_config::SdkConfig;
 use aws_runtime::auth::sigv4::{SCHEME_ID, SigV4AuthScheme};
 use aws_runtime::auth::{SigV4OperationSigningConfig, SigningOptions};
@@ -14,7 +17,9 @@ use aws_smithy_runtime::client::orchestrator::operation::Operation;
 use aws_smithy_runtime::client::retries::classifiers::{HttpStatusCodeClassifier, TransientErrorClassifier};
 use aws_smithy_runtime_api::client::auth::AuthSchemeOptionResolverParams;
 use aws_smithy_runtime_api::client::auth::static_resolver::StaticAuthSchemeOptionResolver;
+use aws_smithy_runtime_api::client::interceptors::context::InterceptorContext;
 use aws_smithy_runtime_api::client::orchestrator::{HttpRequest, HttpResponse, OrchestratorError};
+use aws_smithy_runtime_api::client::retries::classifiers::{ClassifyRetry, RetryAction};
 use aws_smithy_runtime_api::client::runtime_components::RuntimeComponentsBuilder;
 use aws_smithy_runtime_api::client::runtime_plugin::StaticRuntimePlugin;
 use aws_smithy_runtime_api::http::Headers;
@@ -64,6 +69,23 @@ pub fn needs_result(operation: &str) -> bool {
     ["BatchGet", "Describe", "Get", "List"].iter().any(|verb| action.starts_with(verb))
 }
 
+/// Notes whether a try of a request may have had an effect that no response has told.
+#[derive(Clone, Debug, Default)]
+struct LostResponses(Arc<AtomicBool>);
+
+impl ClassifyRetry for LostResponses {
+    fn classify_retry(&self, context: &InterceptorContext) -> RetryAction {
+        if context.response().is_none_or(|response| response.status().is_server_error()) {
+            self.0.store(true, Ordering::Relaxed);
+        }
+        RetryAction::NoActionIndicated
+    }
+
+    fn name(&self) -> &'static str {
+        "lost responses"
+    }
+}
+
 /// Sends a request, and repeats it if it was throttled or not answered.
 ///
 /// The request is signed for `service`, if there is one. `refusal` reads the code and the message of an error from the body
@@ -74,6 +96,7 @@ pub async fn send(
     request: Request,
     refusal: fn(&[u8]) -> ErrorMetadata,
 ) -> Result<Answer, Failure> {
+    let lost = LostResponses::default();
     let mut operation = Operation::builder()
         .service_name("AWS")
         .operation_name("request")
@@ -81,6 +104,7 @@ pub async fn send(
         .with_connection_poisoning()
         .retry_classifier(AwsErrorCodeClassifier::<ErrorMetadata>::new())
         .retry_classifier(TransientErrorClassifier::<ErrorMetadata>::new())
+        .retry_classifier(lost.clone())
         .retry_classifier(HttpStatusCodeClassifier::default())
         .serializer(|request: Request| {
             let mut wire = HttpRequest::new(SdkBody::from(request.body));
@@ -124,7 +148,10 @@ pub async fn send(
     if let Some(sleep) = config.sleep_impl() {
         operation = operation.sleep_impl(sleep);
     }
-    operation.build().invoke(request).await.map_err(|error| Failure::of(&error))
+    operation.build().invoke(request).await.map_err(|error| {
+        let failure = Failure::of(&error);
+        if lost.0.load(Ordering::Relaxed) { failure.after_lost_response() } else { failure }
+    })
 }
 
 /// Calls an operation of a service with the protocol AWS JSON. `operation` has the prefix of the service, such as
