@@ -95,7 +95,11 @@ impl<'a> RunPlans<'a> {
                 Err(error) => Err(error),
             };
             match &plan {
-                Ok(plan) if !moves.involve(stack.key()) && certainty.leave_alone(&stack, plan) => {
+                Ok(plan)
+                    if !moves.involve(stack.key())
+                        && !stack.lists_import_of(&released)
+                        && certainty.leave_alone(&stack, plan) =>
+                {
                     left_alone.push(stack.key().clone());
                     continue;
                 }

@@ -64,6 +64,10 @@ pub fn with_warnings(mut answer: Value, warnings: &[String]) -> Value {
 }
 
 impl Form {
+    pub const fn fields(&self) -> &'static [&'static str] {
+        self.fields
+    }
+
     /// Creates the error for a field that does not have the form `expected`.
     pub(crate) fn wrong_field(&self, path: &str, expected: &str) -> Error {
         Error::new(Code::InvalidInput, format!("field `{path}` of {} has to be {expected}", self.name))

@@ -45,8 +45,8 @@ impl Reads {
 /// The moment in a run at which a record is saved.
 #[derive(Clone, Copy, Debug)]
 pub enum Save<'a> {
-    /// Any save except those below: before provisioning, between the invocations of `provision`, after a
-    /// failure, or after a rollback.
+    /// Any save except those below: before provisioning, between the invocations of `provision`, or after a
+    /// failure.
     Midway,
     /// A save after all resources of the template have their values. `leftovers` are the ids of the resources through which others
     /// may still have earlier ones.
@@ -54,6 +54,8 @@ pub enum Save<'a> {
     /// The last save of a successful run. `wanted` are the logical ids of its template. If the record has any
     /// other resource, or one that still has to be deleted, resources of an earlier template are left.
     Success { wanted: &'a BTreeSet<String> },
+    /// The save after a rollback that has left nothing of the run. `now` is what the record has listed before the run.
+    RolledBack,
     /// The save after a run was refused before its first call, or after a first deploy was rolled back
     /// completely. `found` is the record as the run found it, if there was one.
     Undone { found: Option<&'a Record> },
@@ -81,6 +83,13 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Fate 
         Save::Undone { found: None } if record.is_empty() => return Fate::Delete,
         // Some resources of the first deploy are left. The imports with which they were created must stay.
         Save::Undone { found: None } | Save::Midway => unite(record, now, None, false),
+        Save::RolledBack if Reads::of(record).is_ok_and(|listed| listed == *now) => {}
+        Save::RolledBack => {
+            merge(record, &now.imports, true);
+            merge(record, &now.output_reads, true);
+            merge(record, &now.cfn_imports, true);
+            holds::set(record, now.holds.clone());
+        }
         Save::Applied { leftovers } => unite(record, now, Some(leftovers), false),
         Save::Success { wanted } => {
             let nothing_left = record.pending_deletes().is_empty()

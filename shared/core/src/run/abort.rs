@@ -9,6 +9,7 @@ use crate::error::{Code, Error};
 use crate::name::RecordKey;
 use crate::protocol::journal::{Change, Open};
 use crate::references::export_state;
+use crate::references::imports::{Save, record_imports};
 use crate::state::stack_records::StackRecords;
 use crate::state::{Deploy, Record, tree};
 
@@ -116,7 +117,7 @@ pub struct ClosedStack {
 
 /// Updates the records of a stack that the run did not finish.
 ///
-/// After a rollback, the exports that the run withdrew are restored, because nothing was deleted yet. After
+/// After a rollback, the imports are those from before the run, and the exports that it withdrew are restored, because nothing was deleted yet. After
 /// any other failure they stay withdrawn until a deploy publishes them again (rule E26). `begun` says which
 /// exports were withdrawn before the run. Without it, none are restored.
 pub fn close_unfinished(
@@ -125,10 +126,16 @@ pub fn close_unfinished(
     begun: Option<&Begun>,
 ) -> ClosedStack {
     let mut exports_again = false;
+    // A rollback undoes no move, and what waits for its delete may have been given a new value.
+    let is_as_before =
+        !records.record.has_unfinished_moves() && records.record.pending_rows().next().is_none();
     for (path, record) in records.own_mut() {
         export_state::unclaim(record);
         if let (Some(UnfinishedState::RolledBack), Some(begun)) = (left, begun) {
             exports_again |= !export_state::take_back_except(record, begun.withdrawn(path)).is_empty();
+            if let Some(found) = begun.reads.get(path).filter(|_| is_as_before) {
+                record_imports(record, found, Save::RolledBack);
+            }
         }
     }
     let record = &mut records.record;

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::document;
 use crate::digest::Digest;
 use crate::plan::Plan;
+use crate::references::imports::Reads;
 use crate::schema;
 use crate::state::stack_records::StackRecords;
 use crate::state::{CURRENT_VERSION, Deploy, Record};
@@ -30,6 +31,9 @@ pub struct Begun {
     /// The revision that the record has named.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Digest>,
+    /// What each stack has read from others, by its path. After a rollback, the resources are built on just that again.
+    #[serde(default)]
+    pub reads: BTreeMap<String, Reads>,
 }
 
 document!(Begun, "begun.json", execution);
@@ -45,6 +49,10 @@ impl Begun {
             withdrawing: records.own().map(|(path, record)| (path.to_owned(), withdrawing(record))).collect(),
             recovers: false,
             revision: records.revision(),
+            reads: records
+                .own()
+                .filter_map(|(path, record)| Some((path.to_owned(), Reads::of(record).ok()?)))
+                .collect(),
         }
     }
 

@@ -10,6 +10,7 @@ use indexmap::IndexMap;
 use serde_json::Value;
 
 use super::resolve::{UnplannedStack, before};
+use crate::assembly::forget::forgotten;
 use crate::error::{Code, Error, Result};
 use crate::plan::{Operation, Plan, Step};
 use crate::references::extract::digest;
@@ -95,6 +96,14 @@ impl UnplannedStack {
             }
         }
         let kept = keep(&mut plan.deletes, &plan.retired);
+        let to_forget = tree
+            .stacks()
+            .flat_map(|(path, stack)| forgotten(&stack.template).map(move |own| id(path, own.as_str())));
+        if let Some(id) = to_forget.into_iter().find(|id| kept.contains(id)) {
+            let message = format!("{key} cannot forget `{id}`, because a retired export keeps it");
+            return Err(Error::new(Code::StackHasActiveImportsError, message)
+                .hint("deploy the stacks that import it without that import first"));
+        }
         plan.warnings.extend((!kept.is_empty()).then(|| {
             format!(
                 "retired exports of {key} keep {}; the first deploy without importers removes them",
