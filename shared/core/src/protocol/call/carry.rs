@@ -21,6 +21,8 @@ use crate::{plan, schema};
 
 /// How often a read from AWS is repeated if it is throttled or not answered.
 const QUESTIONS: u32 = 5;
+/// How often a call that may have arrived is sent again if it is denied.
+const DENIALS: u32 = 2;
 /// The first wait for an outcome, in milliseconds. Each wait is 1.5 times as long as the one before, up to
 /// `LAST_LOOK`.
 const FIRST_LOOK: u64 = 100;
@@ -182,7 +184,9 @@ impl Carry {
 
     fn not_answered(mut self, now: i64, refused: Refused, tries: u32) -> Next<Self> {
         self.may_have_arrived |= refused.unknown && !refused.throttled;
-        if !(self.may_have_arrived && refused.may_pass()) {
+        // Only the same token leads to what an earlier try has made, so it is not given up at the first denial.
+        let may_pass = refused.may_pass() || refused.code.contains("AccessDenied") && tries < DENIALS;
+        if !(self.may_have_arrived && may_pass) {
             let may_have_changed = self.may_have_arrived;
             return self.fail(None, &refused.code, &refused.message, may_have_changed);
         }
