@@ -60,6 +60,7 @@ impl Client {
     /// Fails with `CannotRelease` if CloudFormation refuses a resource, or would replace one when it gets the template of the app.
     /// Then CloudFormation has none of the stacks.
     pub async fn import_stacks(&self, plans: &[&HandBack], begin: impl Fn(&HandBack)) -> Result<()> {
+        self.check_export_names(plans).await?;
         for (number, plan) in plans.iter().enumerate() {
             begin(plan);
             let imported = match self.import_stack(plan).await {
@@ -77,6 +78,37 @@ impl Client {
                     }
                 }
                 return imported;
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses an export whose name another stack of CloudFormation has. CloudFormation would notice that only after cdkd has forgotten
+    /// the stack.
+    async fn check_export_names(&self, plans: &[&HandBack]) -> Result<()> {
+        for plan in plans {
+            let own = self.record(&plan.key).await?.importable();
+            if own.is_empty() {
+                continue;
+            }
+            let stack = self.released(&plan.key.region, &plan.name);
+            let listed = stack.api.list_exports().into_paginator().items().send().try_collect().await;
+            let exports = match listed.map_err(|error| Failure::of(&error)) {
+                Ok(exports) => exports,
+                Err(failure) if failure.denied() => return Ok(()),
+                Err(failure) => return Err(Error::of_failure(failure, "list the exports of CloudFormation")),
+            };
+            for export in exports {
+                let name = export.name().unwrap_or_default();
+                let owner =
+                    export.exporting_stack_id().and_then(|id| id.split('/').nth(1)).unwrap_or_default();
+                if own.contains_key(name) && plans.iter().all(|plan| plan.name != owner) {
+                    let message = format!(
+                        "{} exports `{name}`, and so does the stack `{owner}` of CloudFormation",
+                        plan.key
+                    );
+                    return Err(refused(message).hint("give one of the exports another name first"));
+                }
             }
         }
         Ok(())
