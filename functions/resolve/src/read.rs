@@ -95,14 +95,12 @@ async fn stored_records(
     hint: Option<u64>,
 ) -> Result<(RecordTree, Vec<Change>)> {
     let stored = || invocation.state.records().tree(key, &[]);
-    if run.dry_run {
-        return Ok((stored().await?, Vec::new()));
-    }
-    let journal = if hint.is_some() {
+    let journal = if hint.is_some() || run.dry_run {
         let (journal, stored) = futures::join!(read_journal_with_hint(invocation, key, hint), stored());
         match journal? {
-            // Nobody has entered the stack since that step, so it does not matter which of the two was read first.
-            journal if hint == Some(journal.next) && journal.changes.is_empty() => {
+            // Nobody has entered the stack since that step, so it does not matter which of the two was read first. A dry run holds no
+            // lock, so what it reads may be outdated in any order.
+            journal if (run.dry_run || hint == Some(journal.next)) && journal.changes.is_empty() => {
                 return Ok((stored?, Vec::new()));
             }
             journal => journal,

@@ -2,7 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use cdkd_e2e::{App, Handler, QUEUE, Stack, World, import, setting, success, world};
+use cdkd_e2e::{App, Gate, Handler, QUEUE, Stack, World, import, setting, success, world};
+use cdkd_fault_proxy::{Rule, When};
 use serde_json::{Value, json};
 
 use crate::proxy_stacks::in_cloudformation;
@@ -88,4 +89,23 @@ fn e47_the_answer_of_a_handler_may_change_for_all_that_it_reaches() {
     handler.take();
     world.try_deploy(app("answer-2", 3)).refused(IN_USE);
     assert!(handler.take().is_empty() && world.aws.api().queue("answer-1").unwrap().is_some());
+}
+
+#[test]
+fn a_plan_knows_what_a_stopped_run_has_done() {
+    let world = world();
+    let queue = |policy: &str| json!({ "Type": QUEUE, "DeletionPolicy": policy });
+    world.deploy(Stack::with("CutShort", &json!({ "Queue": queue("Retain") })));
+    let mut last = setting(&json!("cut-short"));
+    last["DependsOn"] = json!("Queue");
+    let gate = Gate::new(&world, Rule::on("cloudcontrol", "CreateResource").body("cut-short"), When::Before);
+    let execution = world
+        .start_deploy(Stack::with("CutShort", &json!({ "Queue": queue("Delete"), "Last": last })), json!({}));
+    gate.wait();
+    world.aws.api().stop_execution(&execution).unwrap();
+    let without_queue = Stack::with("CutShort", &json!({ "Other": setting(&json!("other")) }));
+    let planned = world.deploy_with(without_queue, json!({ "options": { "dryRun": true } }));
+    let deletes = world.result(&planned)["plans"][0]["deletes"].take();
+    assert_eq!((&deletes[0]["logicalId"], &deletes[0]["operation"]), (&json!("Queue"), &json!("delete")));
+    drop(gate);
 }
