@@ -10,7 +10,7 @@ use cdkd_core::references::export_state::ReleasedExports;
 use cdkd_core::references::forecast::Forecast;
 use cdkd_core::resource_types::facts;
 use cdkd_core::run::begin::note_deploy;
-use cdkd_core::run::destroy::{former_stacks, unfinished_move};
+use cdkd_core::run::destroy::{destinations, former_stacks, unfinished_departure, unfinished_move};
 use cdkd_core::run::moves::{Ambiguity, Move, Mover, Newcomer, UnmadeEntries, changes};
 use cdkd_core::run::prepare::Prepared;
 use cdkd_core::run::resolve::UnplannedStack;
@@ -217,6 +217,11 @@ pub(crate) async fn refusals_of_destroy(
         errors.extend(
             there.and_then(|there| unfinished_move((key, record), (&former, &there), all.contains(&former))),
         );
+    }
+    // A new stack that is destroyed too has a refusal of its own.
+    for new in destinations(key, record).into_iter().filter(|new| !all.contains(new)) {
+        let there = read::records_with(invocation, &new, Vec::new()).await?.root;
+        errors.extend(there.and_then(|there| unfinished_departure((key, record), (&new, &there))));
     }
     Ok(errors)
 }

@@ -200,7 +200,10 @@ fn p33_a_stack_is_renamed_in_one_deploy() {
         world.aws.api().stop_execution(&execution).unwrap();
     };
     stopped_rename();
-    run(world.aws.api(), &["destroy", "Third", "--dry-run"]).refuses("is not finished");
+    run(world.aws.api(), &["destroy", "Third", "--dry-run"]).refuses("RenamedReader");
+    run(world.aws.api(), &["destroy", "RenamedReader", "Second", "Third", "--dry-run"])
+        .refuses("is not finished");
+    run(world.aws.api(), &["destroy", "RenamedReader", "Second", "--dry-run"]).refuses("is not finished");
     // Going back needs no file.
     cdkdctl(&world, "deploy renamed-stack/2 --wait-in-line 120").shows("deployed");
     assert!(live("Second") == before && world.aws.record("Third").unwrap().is_none());

@@ -10,7 +10,7 @@ use super::prepare::protection;
 use crate::error::{Cause, Code, Error, Result};
 use crate::name::{RecordKey, Region, StackName};
 use crate::plan::{self, Operation, Plan};
-use crate::state::Record;
+use crate::state::{Record, Row};
 use crate::text::wrap;
 
 /// What a destroy would do.
@@ -39,6 +39,11 @@ pub fn former_stacks(key: &RecordKey, record: &Record) -> BTreeSet<RecordKey> {
     names.map(|name| RecordKey::new(name, key.region.clone())).collect()
 }
 
+/// Returns the stacks for which resources have left in moves that are not finished.
+pub fn destinations(key: &RecordKey, record: &Record) -> BTreeSet<RecordKey> {
+    record.departures().into_iter().map(|(_, to)| RecordKey::new(to.stack, key.region.clone())).collect()
+}
+
 /// Refuses to destroy a stack with a resource that its former stack has not let go of, and may still use. `is_destroyed_too` says
 /// whether that stack goes in the same run. It lets go only of what the new stack has been deployed with.
 pub fn unfinished_move(
@@ -56,6 +61,22 @@ pub fn unfinished_move(
         Error::new(
             Code::CannotMove,
             format!("{key} cannot be destroyed, because the move of `{id}` from {former} is not finished"),
+        )
+        .hint("finish the move, or undo it: deploy the app first")
+    })
+}
+
+/// Refuses to destroy a stack while a resource that has left it waits for the deploy of its new stack. It may still need what is here.
+pub fn unfinished_departure(
+    (key, record): (&RecordKey, &Record),
+    (new, there): (&RecordKey, &Record),
+) -> Option<Error> {
+    let is_waiting =
+        |row: &Row| record.has_departure_of(row) && row.arrival().is_some_and(|it| !it.published);
+    there.rows().find(|(_, row)| is_waiting(row)).map(|(id, _)| {
+        Error::new(
+            Code::CannotMove,
+            format!("{key} cannot be destroyed, because the move of `{id}` to {new} is not finished"),
         )
         .hint("finish the move, or undo it: deploy the app first")
     })
