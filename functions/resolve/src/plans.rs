@@ -85,6 +85,7 @@ impl<'a> RunPlans<'a> {
         let mut keys: Vec<RecordKey> = stacks.iter().map(StackRef::key).collect();
         let paths = keys.iter().cloned().zip(paths).collect();
         let (mut planned, mut left_alone, mut certainty) = (Vec::new(), Vec::new(), Certainty::new(&keys));
+        let mut takes_away = !released.is_empty();
         for stack in unplanned {
             let plan = match view.import(stack.key(), &stack.reads(), &forecast, &released).await {
                 Ok(mut imported) => {
@@ -94,16 +95,18 @@ impl<'a> RunPlans<'a> {
                 }
                 Err(error) => Err(error),
             };
+            let has_to_let_go = || takes_away && stack.has_left_over_imports();
             match &plan {
                 Ok(plan)
                     if !moves.involve(stack.key())
-                        && !stack.lists_import_of(&released)
+                        && !has_to_let_go()
                         && certainty.leave_alone(&stack, plan) =>
                 {
                     left_alone.push(stack.key().clone());
                     continue;
                 }
                 Ok(plan) => {
+                    takes_away |= !plan.removed.is_empty();
                     certainty.add(&stack, plan, !plan.plan.has_steps());
                     for (path, part) in &plan.parts {
                         forecast.plan(&key_of(stack.key(), path), &part.listing);

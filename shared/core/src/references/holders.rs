@@ -329,8 +329,8 @@ impl Holders {
         };
         let chains: Vec<_> = self.holders.iter().take(scan::NAMED).map(|it| it.stacks(producer)).collect();
         let hint = format!(
-            "deploy these stacks first or in the same run, so that they get other values; `--update-consumers` does that for those \
-             that import. Or keep the resource with a policy `Retain`, or destroy them: {}",
+            "deploy these stacks first, so that they get other values; in a deploy, `--update-consumers` does that for those that \
+             import. Or keep the resource, with a policy `Retain` or with `destroy --retain`. Or destroy them: {}",
             scan::destroy_commands(self.holders.iter().map(|it| &it.consumer.key))
         );
         Err(scan::refusal(producer, &scan, message).hint(hint).detail("chains", chains))

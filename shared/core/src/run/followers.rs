@@ -7,7 +7,7 @@ use super::resolve::{Planned, UnplannedStack};
 use crate::assembly::SelectedStack;
 use crate::error::{Error, Result};
 use crate::name::{RecordKey, Region};
-use crate::references::export_state::{ReleasedExports, lock_of};
+use crate::references::export_state::lock_of;
 use crate::references::extract::RecordReferences;
 use crate::references::imports::Reads;
 use crate::safeguard::Safeguard;
@@ -75,15 +75,11 @@ impl UnplannedStack {
         self.stack.inputs.config.follows
     }
 
-    /// Whether a record of the stack lists an import of one of these exports. A failed deploy may have left it there.
-    pub fn lists_import_of(&self, exports: &ReleasedExports) -> bool {
-        let imports =
-            self.records().filter_map(|(_, record)| Reads::of(record).ok()).flat_map(|reads| reads.imports);
-        imports.into_iter().any(|import| {
-            exports
-                .iter()
-                .any(|(owner, name)| owner.region == self.key().region && *name == import.export_name)
-        })
+    /// Whether a record of the stack lists an import that its templates do not have, as a deploy leaves it that fails without a rollback.
+    pub fn has_left_over_imports(&self) -> bool {
+        let wanted = self.reads().exports;
+        let listed = self.records().filter_map(|(_, record)| Reads::of(record).ok());
+        listed.flat_map(|reads| reads.imports).any(|import| !wanted.contains_key(&import.export_name))
     }
 
     /// Whether the stack holds only the values that the plan imports, and has them from the same stacks.
