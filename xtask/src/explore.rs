@@ -45,10 +45,11 @@ pub fn run(arguments: &Arguments) -> Result<(), String> {
     edits(&[])
 }
 
-/// The profile `release` would compile the SDK again, so only the crates in which the time is spent are optimized.
 fn histories(options: &[OsString]) -> Result<(), String> {
     let mut cargo = workspace::cargo();
-    workspace::run(cargo.args(["run", "--config=.cargo/suite.toml", "--bin=cdkd-runs", "--"]).args(options))
+    workspace::run(
+        cargo.args(["run", "--config=.cargo/histories.toml", "--bin=cdkd-runs", "--"]).args(options),
+    )
 }
 
 fn edits(options: &[OsString]) -> Result<(), String> {

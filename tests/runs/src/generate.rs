@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::num::NonZero;
 
-use cdkd_core::input::options::{Approval, OnDataLoss, OnExportChange, OnExportRemoval, Options};
+use cdkd_core::input::options::{Approval, OnDataLoss, OnExportChange, OnExportRemoval, Options, Wait};
 use clap::ValueEnum;
 use fastrand::Rng;
 
@@ -12,7 +12,7 @@ use crate::app::{
     is_nested,
 };
 use crate::aws::faults::{Fault, Mishap, Target};
-use crate::history::{Action, Deploy, Destroy, History, Overlap, Redeploy, Release, Step};
+use crate::history::{Action, Deploy, Destroy, History, Overlap, Redeploy, Release, Step, ToolRecord};
 
 /// What histories have besides plain deploys and destroys. Each has only some of these, so that those meet often.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -43,6 +43,8 @@ pub enum Feature {
     Failures,
     Faults,
     Overlap,
+    /// Stacks that an earlier release has deployed.
+    Upgrade,
 }
 
 struct Generator {
@@ -65,7 +67,7 @@ pub fn history(seed: u64, without: &[Feature]) -> History {
     for _ in 0..generator.random.u8(4..10) {
         steps.extend(generator.steps());
     }
-    History { seed, steps }
+    History { seed, switched_off: None, steps }
 }
 
 impl Generator {
@@ -251,6 +253,9 @@ impl Generator {
             let faults = if self.chance(30) { self.faults() } else { Vec::new() };
             steps.push(Step { faults, ..self.step(Action::Deploy(Deploy { app, ..Deploy::default() })) });
         }
+        if self.has(Feature::Upgrade, 35) {
+            steps.push(self.step(Action::EarlierRelease));
+        }
         if self.has(Feature::Proxy, 60) {
             let count = self.random.usize(1..4);
             steps.push(self.step(Action::ImportInCloudFormation(count)));
@@ -330,6 +335,7 @@ impl Generator {
             service_calls: self.chance(75),
             previous_parameters: self.chance(92),
             stack_concurrency: NonZero::new(u32::from(self.chance(10))),
+            wait: if self.chance(5) { Wait::Settled } else { Wait::Usable },
             ..Options::default()
         };
         if self.has(Feature::Follow, 55) {
@@ -399,6 +405,7 @@ impl Generator {
             allow_data_loss: resource.filter(|_| self.has(Feature::Guards, 5)),
             parameter: self.chance(15).then(|| self.random.u8(..3)),
             tag: self.chance(4).then(|| self.random.u8(..3)),
+            notifies: self.chance(4),
             adopts_resources: self.has(Feature::Names, 60),
             is_planned: self.has(Feature::Plans, 60),
         }
@@ -485,7 +492,8 @@ impl Generator {
                     .collect()
             }
             33..39 if self.has(Feature::Tool, 100) => {
-                let format = if self.chance(65) { 16 } else { 9 };
+                let version = if self.chance(60) { 16 } else { 9 };
+                let format = ToolRecord { version, keeps_fields: self.chance(50) };
                 vec![Action::ToolDeploy(stack, format), Action::Adopt(vec![stack])]
             }
             39..47 if self.has(Feature::Upkeep, 100) => vec![self.upkeep(stack)],

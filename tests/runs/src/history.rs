@@ -3,6 +3,7 @@
 use std::fmt;
 
 use cdkd_core::input::options::Options;
+use cdkd_core::safeguard::Safeguard;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -13,6 +14,9 @@ use crate::aws::faults::Fault;
 pub struct History {
     /// This decides how long each request takes.
     pub seed: u64,
+    /// The safeguard that cdkd does without.
+    #[serde(default, rename = "switchedOff")]
+    pub switched_off: Option<Safeguard>,
     pub steps: Vec<Step>,
 }
 
@@ -20,7 +24,8 @@ pub struct History {
 impl fmt::Display for History {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let steps: Vec<String> = self.steps.iter().map(|step| json!(step).to_string()).collect();
-        write!(f, "{{\"seed\": {}, \"steps\": [\n{}\n]}}", self.seed, steps.join(",\n"))
+        let off = self.switched_off.map(|it| format!(" \"switchedOff\": {},", json!(it))).unwrap_or_default();
+        write!(f, "{{\"seed\": {},{off} \"steps\": [\n{}\n]}}", self.seed, steps.join(",\n"))
     }
 }
 
@@ -71,10 +76,22 @@ pub enum Action {
     Unlock(StackName),
     /// CloudFormation creates a stack that nobody has deployed.
     CdkDeploy(StackName),
-    /// The cdkd command line tool adds a queue and an export with a secret to a stack, and writes a record of this version.
-    ToolDeploy(StackName, u8),
+    /// The cdkd command line tool adds a queue and an export with a secret to a stack, and writes a record.
+    ToolDeploy(StackName, ToolRecord),
+    /// All stacks are stored as by a release without provenance and revisions.
+    EarlierRelease,
     /// A stack of CloudFormation imports this many of its exports from now on, in the order of their names.
     ImportInCloudFormation(usize),
+}
+
+/// How the cdkd command line tool writes a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ToolRecord {
+    pub version: u8,
+    /// Whether the fields stay that the tool does not know.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub keeps_fields: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -101,6 +118,8 @@ pub struct Deploy {
     pub parameter: Option<u8>,
     #[serde(skip_serializing_if = "is_default")]
     pub tag: Option<u8>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub notifies: bool,
     /// Whether queues of nobody are taken over if the app has their names.
     #[serde(skip_serializing_if = "is_default")]
     pub adopts_resources: bool,

@@ -21,9 +21,14 @@ use std::panic::{self, AssertUnwindSafe};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::{fmt, thread};
 
+use cdkd_core::safeguard::{self, Safeguard};
+
 pub use crate::check::{Invariant, Violation};
-pub use crate::generate::{Feature, history};
+pub use crate::generate::Feature;
 pub use crate::history::History;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// What histories have come across.
 #[derive(Debug, Default)]
@@ -51,6 +56,11 @@ impl History {
         self.play_in(&aws::Account::open(false), true)
     }
 
+    #[must_use]
+    pub fn with_all_safeguards(&self) -> Self {
+        Self { switched_off: None, ..self.clone() }
+    }
+
     /// Plays the history, and returns what has happened in it.
     pub fn transcript(&self) -> String {
         let account = aws::Account::open(true);
@@ -64,7 +74,7 @@ impl History {
     fn play_in(&self, account: &aws::Account, finishes: bool) -> Result<Coverage, Violation> {
         let played =
             AssertUnwindSafe(|| runtime::run(self.seed, Box::pin(play::play(account, self, finishes))));
-        panic::catch_unwind(played).unwrap_or_else(|panic| {
+        safeguard::without(self.switched_off, || panic::catch_unwind(played)).unwrap_or_else(|panic| {
             let text =
                 panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
             Err(Violation::new(Invariant::NoInternalError, "a panic", text.unwrap_or_default()))
@@ -89,6 +99,7 @@ impl Counterexample {
         let fails = |it: &History| {
             it.play_in(&aws::Account::open(false), finishes)
                 .is_err_and(|found| found.kind() == self.violation.kind())
+                && (it.switched_off.is_none() || it.with_all_safeguards().play().is_ok())
         };
         let history = shrink::shrink(history, fails);
         Self { violation: history.play().err().unwrap_or_else(|| self.violation.clone()), history }
@@ -101,9 +112,24 @@ impl fmt::Display for Counterexample {
     }
 }
 
-/// Plays the history of each seed, on all processors. Returns those that fail, by their seeds. Unless the search `goes_on`, it ends
-/// soon after the first.
-pub fn search(seeds: Range<u64>, without: &[Feature], goes_on: bool) -> (Coverage, Vec<Counterexample>) {
+/// How a search differs from the ordinary one.
+#[derive(Clone, Debug, Default)]
+pub struct Search {
+    /// What the histories leave out.
+    pub without: Vec<Feature>,
+    pub switched_off: Option<Safeguard>,
+    /// Whether it plays all histories. Otherwise it ends soon after the first that fails.
+    pub goes_on: bool,
+}
+
+impl Search {
+    pub fn history(&self, seed: u64) -> History {
+        History { switched_off: self.switched_off, ..generate::history(seed, &self.without) }
+    }
+}
+
+/// Plays the history of each seed, on all processors. Returns those that fail, by their seeds.
+pub fn search(seeds: Range<u64>, how: &Search) -> (Coverage, Vec<Counterexample>) {
     let (next, has_ended) = (AtomicU64::new(seeds.start), AtomicBool::new(false));
     let work = || {
         let (mut coverage, mut found) = (Coverage::default(), Vec::new());
@@ -112,11 +138,13 @@ pub fn search(seeds: Range<u64>, without: &[Feature], goes_on: bool) -> (Coverag
             if seed >= seeds.end {
                 break;
             }
-            let history = history(seed, without);
+            let history = how.history(seed);
             match history.play() {
                 Ok(played) => coverage.add(played),
+                // This history says nothing about the safeguard.
+                Err(_) if how.switched_off.is_some() && history.with_all_safeguards().play().is_err() => {}
                 Err(violation) => {
-                    has_ended.store(!goes_on, Ordering::Relaxed);
+                    has_ended.store(!how.goes_on, Ordering::Relaxed);
                     found.push(Counterexample { history, violation });
                 }
             }

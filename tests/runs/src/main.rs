@@ -7,7 +7,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use cdkd_runs::{Counterexample, Feature, History, history, search};
+use cdkd_core::safeguard::Safeguard;
+use cdkd_runs::{Counterexample, Feature, History, Search, search};
 use clap::Parser;
 
 /// Plays histories of whole runs against AWS in memory, and shrinks the first that fails
@@ -22,6 +23,9 @@ struct Arguments {
     /// What the histories leave out
     #[arg(long, value_delimiter = ',')]
     without: Vec<Feature>,
+    /// A safeguard to do without, such as `trace-imports`, to see a history fail
+    #[arg(long, value_name = "SAFEGUARD", value_parser = safeguard)]
+    switch_off: Option<Safeguard>,
     /// Goes on after a failure, and lists the seeds for each kind of failure instead of shrinking one
     #[arg(long)]
     keep_going: bool,
@@ -33,22 +37,28 @@ struct Arguments {
     case: Option<PathBuf>,
 }
 
+fn safeguard(name: &str) -> serde_json::Result<Safeguard> {
+    serde_json::from_value(name.into())
+}
+
 fn tell(history: &History) -> ExitCode {
     println!("{history}\n{}", history.transcript());
     if history.play().is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn main() -> Result<ExitCode, Box<dyn std::error::Error>> {
-    let Arguments { histories, seed, without, keep_going, case, tell: only_tells } = Arguments::parse();
+    let Arguments { histories, seed, without, switch_off, keep_going, case, tell: only_tells } =
+        Arguments::parse();
+    let how = Search { without, switched_off: switch_off, goes_on: keep_going };
     if let Some(file) = case {
         let text = std::fs::read(&file).map_err(|error| format!("{}: {error}", file.display()))?;
         return Ok(tell(&serde_json::from_value(serde_json::from_slice(&text)?)?));
     }
     if only_tells {
-        return Ok(tell(&history(seed, &without)));
+        return Ok(tell(&how.history(seed)));
     }
     let begun = Instant::now();
-    let (coverage, found) = search(seed..seed.saturating_add(histories), &without, keep_going);
+    let (coverage, found) = search(seed..seed.saturating_add(histories), &how);
     for (end, count) in &coverage.ends {
         println!("{count:>8} {end}");
     }

@@ -1,12 +1,13 @@
-//! What CloudFormation and the cdkd command line tool do beside cdkd.
+//! What CloudFormation, the cdkd command line tool and earlier releases do beside cdkd.
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
-use crate::app::{Export, Kind, Resource, SLOTS, Source, Stack, StackName, is_nested};
+use crate::app::{Export, Kind, Resource, SLOTS, STACKS, Source, Stack, StackName, is_nested};
 use crate::aws::cloud::{Actor, PARAMETER, QUEUE};
 use crate::aws::cloudformation::Request;
-use crate::aws::{Account, CDK_BUCKET, LEAKED, STATE_BUCKET, role_arn};
+use crate::aws::{Account, CDK_BUCKET, LEAKED, REGION, STATE_BUCKET, role_arn};
 use crate::check::view::record_key;
+use crate::history::ToolRecord;
 use crate::synthesis::{NOTHING, TAG, Templates, VERSION, role_name};
 
 /// The stack of CloudFormation that only imports.
@@ -60,6 +61,35 @@ pub fn import_in_cloudformation(account: &Account, count: usize) {
     }
 }
 
+/// Stores all stacks as releases without provenance and revisions do: with a template beside each record.
+pub fn store_as_earlier_release(account: &Account) {
+    let mut s3 = account.s3.borrow_mut();
+    for root in STACKS {
+        let folder = |name: &str| format!("cdkd-templates/cdkd/{name}/{REGION}/");
+        let revisions = format!("{}revisions/", folder(&root.to_string()));
+        let Some((key, revision)) = s3.list((STATE_BUCKET, &revisions)).next() else { continue };
+        let (key, version) = (key.to_owned(), revision.version.clone());
+        let revision: Value = serde_json::from_slice(&revision.body).unwrap_or_default();
+        s3.delete(STATE_BUCKET, &(key, version));
+        for (path, template) in revision["templates"].as_object().into_iter().flatten() {
+            let name = if path.is_empty() { root.to_string() } else { format!("{root}~{path}") };
+            let Some(stored) = s3.current(STATE_BUCKET, &record_key(&name)) else { continue };
+            let mut record: Map<String, Value> = serde_json::from_slice(&stored.body).unwrap_or_default();
+            record.retain(|field, _| !["origins", "holds", "exposed", "checksum"].contains(&field.as_str()));
+            if let Some(Value::Object(deploy)) = record.get_mut("deploy") {
+                deploy.shift_remove("revision");
+            }
+            s3.write(STATE_BUCKET, &record_key(&name), json!(record).to_string().into_bytes(), None);
+            s3.write(
+                STATE_BUCKET,
+                &format!("{}template.json", folder(&name)),
+                template.to_string().into_bytes(),
+                None,
+            );
+        }
+    }
+}
+
 /// What the tool adds to a stack.
 pub struct Addition {
     pub slot: u8,
@@ -78,8 +108,13 @@ impl Addition {
         })
     }
 
-    /// Creates the queue, and writes the record as the tool does: with its own fields only, and with the secret in plain text.
-    pub fn deploy(&self, account: &Account, name: StackName, (output, format): (&str, u8)) -> Option<()> {
+    /// Creates the queue, and writes the record as the tool does: with the secret in plain text.
+    pub fn deploy(
+        &self,
+        account: &Account,
+        name: StackName,
+        (output, format): (&str, ToolRecord),
+    ) -> Option<()> {
         let key = record_key(&name.to_string());
         let mut record: Value =
             serde_json::from_slice(&account.s3.borrow().current(STATE_BUCKET, &key)?.body).ok()?;
@@ -89,8 +124,10 @@ impl Addition {
         let url = cloud.create(&actor, QUEUE, properties.clone()).ok()?;
         let attributes =
             ["Arn", "QueueUrl", "QueueName"].map(|name| (name, cloud.resources[&url].attribute(&url, name)));
-        record.as_object_mut()?.retain(|field, _| FIELDS_OF_TOOL.contains(&field.as_str()));
-        record["version"] = json!(format);
+        record
+            .as_object_mut()?
+            .retain(|field, _| format.keeps_fields || FIELDS_OF_TOOL.contains(&field.as_str()));
+        record["version"] = json!(format.version);
         record["resources"][self.queue.logical_id(self.slot)] = json!({
             "physicalId": url, "resourceType": QUEUE, "properties": properties, "attributes": Value::from_iter(attributes),
             "dependencies": [], "deletionPolicy": "Delete", "updateReplacePolicy": "Delete",

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::app::{Apps, Edit, Kind, STACKS, Setting, Slot, Source, Stack, StackName, app_of, is_nested};
 use crate::aws::cloud::queue_url;
 use crate::aws::faults::{Fault, Faults};
-use crate::aws::{Account, REGION, UPLOADS_BUCKET};
+use crate::aws::{ACCOUNT, Account, REGION, UPLOADS_BUCKET};
 use crate::check::{Checker, Invariant, Reason, Violation};
 use crate::history::{Action, Deploy, Destroy, History, Redeploy, Step};
 use crate::others::{self, Addition};
@@ -201,6 +201,13 @@ impl Player<'_> {
                 "save-state",
                 json!({ "action": "unlock", "stack": stack, "region": REGION }),
             ),
+            Action::EarlierRelease => {
+                if self.checker.is_at_rest() {
+                    others::store_as_earlier_release(self.account);
+                    self.checker.note_earlier_release(self.account);
+                }
+                None
+            }
             Action::CdkDeploy(_) | Action::ToolDeploy(..) | Action::ImportInCloudFormation(_) => {
                 self.account.faults.take();
                 if let Some(intent) = self.let_others_act(action) {
@@ -339,6 +346,7 @@ impl Player<'_> {
             "assembly": assembly, "stacks": named, "options": deploy.options, "adopt": existing,
             "parameters": parameter.as_ref().map(|word| json!({ "*": { WORD: word } })),
             "stackTags": deploy.tag.map(|tag| json!({ TAG: format!("t{tag}") })),
+            "notificationArns": deploy.notifies.then(|| [format!("arn:aws:sns:{REGION}:{ACCOUNT}:deploys")]),
             "recreate": recreate.as_ref().map(|it| [&it.0]), "allowDataLoss": may_lose.as_ref().map(|it| [&it.0]),
             "moveResources": moves.then(|| tidied(json!({ "auto": deploy.moves_equal, "resources": mapping }))),
         });
@@ -349,6 +357,7 @@ impl Player<'_> {
             options: deploy.options.clone(),
             recreate: deploy.recreate.filter(|_| recreate.is_some()),
             may_lose: may_lose.map(|(_, id)| id),
+            listed: mapping.into_keys().collect(),
             ..Intent { stacks, versions, former, parameter, moves, adopted, ..Intent::default() }
         })
     }
@@ -364,7 +373,7 @@ impl Player<'_> {
         for from in STACKS
             .into_iter()
             .filter(|name| selected.iter().any(|it| app_of(*it) == app_of(*name)))
-            .filter(is_in_run)
+            .filter(|name| is_in_run(name) && self.checker.view.stack(*name).has_record)
         {
             for (slot, resource) in
                 self.checker.published(from).into_iter().flat_map(|stack| &stack.resources)
@@ -457,16 +466,18 @@ impl Player<'_> {
         self.account.cloud.borrow_mut().allows_all = true;
         let of_tool = self.those(&STACKS, |it| it.is_of_newer_tool).into_iter().collect();
         self.step(&Step { action: Action::Adopt(of_tool), ..Step::default() }).await?;
+        let mut are_deployed = true;
         for app in [0, 1] {
-            self.deploy_last_or_the_one_before(app).await?;
+            are_deployed &= self.deploy_last_or_the_one_before(app).await?;
         }
         self.account.tell(|| "---- everything is destroyed".to_owned());
         self.checker.remove_stacks_of_cloudformation(self.account);
         if let Some(intent) = self.destroy(&Destroy { stacks: STACKS.to_vec(), ..Destroy::default() })
             && let (Run { failure: Some(failure), .. }, _) = self.run(intent, None, &[]).await?
         {
-            // The checker has confirmed the protection. The app that could lift it no longer has the stack, or is refused.
-            if failure.code == "TerminationProtected" {
+            // The checker has confirmed the reason. The app that could lift the protection no longer has the stack or is refused, and
+            // only an app that can be deployed finishes or undoes a move.
+            if failure.code == "TerminationProtected" || failure.code == "CannotMove" && !are_deployed {
                 return Ok(());
             }
             let what = format!("the destroy of all stacks fails with {}", failure.code);
@@ -475,7 +486,8 @@ impl Player<'_> {
         self.checker.check_nothing_is_left(self.account)
     }
 
-    async fn deploy_last_or_the_one_before(&mut self, app: usize) -> Result<(), Violation> {
+    /// Returns `false` if the app is refused for a lasting reason.
+    async fn deploy_last_or_the_one_before(&mut self, app: usize) -> Result<bool, Violation> {
         let options = Options {
             on_export_change: OnExportChange::Follow,
             on_export_removal: OnExportRemoval::Retire,
@@ -491,11 +503,11 @@ impl Player<'_> {
             self.apps.edit(repairs.as_flattened());
             let Some(intent) = self.deploy(&Deploy { moves_equal, moves_listed: true, ..deploy.clone() })
             else {
-                return Ok(());
+                return Ok(true);
             };
             match self.run(intent, None, &[]).await? {
                 (Run { failure: Some(failure), .. }, Some(Reason::Unfinished)) => failures.push(failure),
-                _ => return Ok(()),
+                (run, _) => return Ok(run.failure.is_none()),
             }
         }
         Err(Violation::new(

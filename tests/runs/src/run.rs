@@ -46,6 +46,8 @@ pub struct Intent {
     pub parameter: Option<String>,
     pub options: Options,
     pub moves: bool,
+    /// The old places in its mapping file.
+    pub listed: BTreeSet<String>,
     pub recreate: Option<(StackName, Slot)>,
     /// The physical ids of the resources that it takes over, with their stacks.
     pub adopted: BTreeMap<String, StackName>,

@@ -48,8 +48,7 @@ pub fn shrink(mut history: History, still_fails: impl Fn(&History) -> bool) -> H
         for depth in 0..7 {
             let mut tried = 0;
             while let Some(steps) = smaller(&json!(history.steps), depth).get(tried) {
-                let candidate =
-                    Vec::deserialize(steps).ok().map(|steps| History { seed: history.seed, steps });
+                let candidate = Vec::deserialize(steps).ok().map(|steps| History { steps, ..history });
                 match candidate.filter(|candidate| *candidate != history && still_fails(candidate)) {
                     Some(candidate) => history = candidate,
                     None => tried += 1,

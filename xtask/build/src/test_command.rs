@@ -30,7 +30,7 @@ const TEST_THREADS: &str = "RUST_TEST_THREADS";
 /// How many end-to-end tests run on each processor. With more, functions get too little time to renew their leases.
 const TESTS_PER_PROCESSOR: usize = 3;
 /// The test programs that need an optimized core.
-const SEARCHES: [&str; 3] = ["fuzz", "lifecycle", "search"];
+const SEARCHES: [&str; 4] = ["fuzz", "histories", "lifecycle", "search"];
 /// The niceness of tests that only compute. They give way to those that have time limits.
 const COMPUTING: u8 = 5;
 

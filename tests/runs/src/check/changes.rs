@@ -29,6 +29,7 @@ impl Scene<'_> {
             if let &[run] = runs.as_slice() {
                 self.check_rollback(run, stack)?;
                 self.check_destroy(run, stack)?;
+                self.check_retired(run, stack)?;
             }
         }
         Ok(())
@@ -143,6 +144,35 @@ impl Scene<'_> {
         ensure(are_equal, as_before("the exports in CloudFormation differ"), || {
             format!("{stack}: {before:?} and {after:?}")
         })
+    }
+
+    /// What a stack keeps only for a retired export moves only if a mapping file says so.
+    fn check_retired(&self, run: &Run, stack: StackName) -> Checked {
+        let (before, known) = (self.before.stack(stack), self.checker.known(stack));
+        let Some(published) =
+            self.checker.published(stack).filter(|_| known.attempts.is_empty() && !before.has_journal)
+        else {
+            return Ok(());
+        };
+        let is_kept = |(path, id): &(&String, &String)| {
+            published.resources.iter().all(|(slot, it)| it.path(*slot) != **path)
+                && before
+                    .retired
+                    .iter()
+                    .any(|export| known.origins.get(export).is_some_and(|ids| ids.contains(*id)))
+                && !run.intent.listed.contains(&format!("{stack}.{path}"))
+        };
+        let has_moved = |(path, id): &(&String, &String)| {
+            STACKS.iter().any(|other| {
+                self.after.stack(*other).ids.iter().any(|it| it.1 == *id && (*other, it.0) != (stack, *path))
+            })
+        };
+        let moved = before.ids.iter().filter(is_kept).find(has_moved);
+        ensure(
+            moved.is_none(),
+            (Invariant::Ownership, "the resource of a retired export is taken for a new one"),
+            || format!("{stack}: {moved:?}"),
+        )
     }
 
     fn check_destroy(&self, run: &Run, stack: StackName) -> Checked {

@@ -103,6 +103,8 @@ pub struct Checker {
     owners: BTreeMap<u64, BTreeSet<StackName>>,
     /// The serials of the resources that may stay in AWS without an owner.
     may_stay: BTreeSet<u64>,
+    /// Whether an earlier release has stored the stacks, so that records may lack their provenance.
+    has_earlier_records: bool,
 }
 
 /// One run, or two that overlap, with the account before and after.
@@ -146,6 +148,20 @@ impl Checker {
             && !seen.has_journal
             && seen.retired.is_empty()
             && self.known(stack).forgotten.is_empty()
+    }
+
+    /// Whether cdkd has deployed all stacks to their end, and each has the values that its imports have now.
+    pub fn is_at_rest(&self) -> bool {
+        let is_current = |(export, values): (&String, &BTreeSet<String>)| {
+            values.iter().all(|value| self.view.export(export).is_some_and(|(_, now)| now == value))
+        };
+        STACKS.into_iter().filter(|it| self.view.stack(*it).exists()).all(|it| {
+            self.is_plain(it) && self.can_follow(it) && self.known(it).imports.iter().all(is_current)
+        })
+    }
+
+    pub fn note_earlier_release(&mut self, account: &Account) {
+        (self.view, self.has_earlier_records) = (View::of(account), true);
     }
 
     /// Returns the version that a stack has published, and those that may have left traces.

@@ -95,7 +95,9 @@ impl<'a> Forecast<'a> {
             "TerminationProtected" => any(&|it| checker.traces(*it).any(|stack| stack.is_protected)),
             "DeployedByCloudFormation" => any(&|it| seen(it).is_in_cloudformation),
             "UnsupportedStateVersion" => any(&|it| seen(it).is_of_newer_tool),
-            "StackNotFound" => intent.command == Command::Redeploy && any(&|it| !checker.can_follow(*it)),
+            "StackNotFound" | "RevisionMismatch" => {
+                intent.command == Command::Redeploy && any(&|it| !checker.can_follow(*it))
+            }
             "PlanOutdated" => intent.is_outdated == Some(true),
             "DataLossRefused" => {
                 Scene::refuses_loss(self.run)
@@ -106,7 +108,9 @@ impl<'a> Forecast<'a> {
                     && (self.going().next().is_some() || self.drops_nested())
             }
             // Whether a listed or an equal resource can move is tested in the core. Here it only has to be one that would go.
-            "CannotMove" => intent.moves && self.going().next().is_some() && !is_moving,
+            "CannotMove" => {
+                intent.moves && self.going().next().is_some() && (!is_moving || !intent.former.is_empty())
+            }
             "CannotAdopt" => self.cannot_be_adopted(),
             "CannotRelease" => self.cannot_be_released(),
             _ => false,
@@ -115,16 +119,31 @@ impl<'a> Forecast<'a> {
             "CannotMove" => is_moving || intent.moves && is_unsettled,
             "CannotRelease" => is_unsettled,
             // A follower, or a stack that forgets, would lose what a failed deploy has left.
-            "InvalidInput" | "DataLossRefused" | "StateConflict" => {
-                self.planned.keys().any(|it| !intent.versions.contains_key(it) && !checker.is_plain(*it))
+            "InvalidInput"
+            | "DataLossRefused"
+            | "StateConflict"
+            | "RevisionMismatch"
+            | "StackHasActiveImportsError" => {
+                let repeats = |it: &&StackName| {
+                    intent.command != Command::Destroy
+                        && !intent.versions.contains_key(it)
+                        && !intent.former.contains(it)
+                };
+                self.planned.keys().filter(repeats).any(|it| {
+                    !checker.is_settled(*it)
+                        || seen(it).has_journal
+                        || code != "StackHasActiveImportsError" && !checker.is_plain(*it)
+                })
             }
-            "ProducerBeingDestroyedError" => {
+            "ProducerBeingDestroyedError" | "ExportNotFound" => {
                 self.imports().any(|(_, name)| STACKS.iter().any(|it| seen(it).withdrawn.contains(name)))
             }
             _ => false,
         };
         // A stack outside of the run that is unfinished is mended by its own deploy.
-        let is_of_others = code == "ProducerBeingDestroyedError" || code == "InvalidInput";
+        let is_of_others =
+            ["InvalidInput", "ProducerBeingDestroyedError", "RevisionMismatch", "StackHasActiveImportsError"]
+                .contains(&code);
         match (is_lasting, is_unfinished) {
             (false, false) => None,
             (false, true) if !is_of_others => Some(Reason::Unfinished),
@@ -246,6 +265,13 @@ impl<'a> Forecast<'a> {
         };
         let (retired, removed): (BTreeSet<&str>, BTreeSet<&str>) =
             removed.into_iter().partition(stays_for_importers);
+        // A stack that forgets a resource gives up its exports.
+        let is_forgotten = |id: &String| intent.command == Command::Redeploy && intent.kept.contains(id);
+        if STACKS.iter().any(|it| checker.known(*it).holds.iter().any(is_forgotten))
+            || !retired.is_empty() && !intent.kept.is_empty()
+        {
+            return true;
+        }
         // A resource that a retired export names stays, unless it is replaced or moves.
         let is_spared = |id: &String| {
             let has_slot = |(name, stack): (&StackName, &Stack)| {
@@ -389,7 +415,12 @@ impl<'a> Forecast<'a> {
                 .iter()
                 .any(|(export, it)| it.is_nested && before.proxied(*name).contains_key(export.as_str()));
             let is_retired = !before.stack(*name).retired.is_empty();
-            !checker.can_follow(*name)
+            let is_taken = before
+                .cloudformation
+                .exports()
+                .any(|(export, owner, _)| stack.exports.contains_key(export) && owner.parse() != Ok(*name));
+            is_taken
+                || !checker.can_follow(*name)
                 || checker.known(*name).imports.keys().any(stays)
                 || proxies_nested
                 || is_retired

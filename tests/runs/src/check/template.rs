@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cdkd_core::input::options::OnExportChange;
 use serde_json::json;
 
+use super::view::View;
 use super::{COMPLETE, Checked, Invariant, Scene, ensure};
 use crate::app::{Kind, Resource, STACKS, Slot, Source, Stack, StackName};
 use crate::aws::cloud::text;
@@ -218,7 +219,12 @@ impl Scene<'_> {
         let plain = |(export, value): (&String, &String)| {
             (revealed(value) == *value && value != LEAKED.1).then(|| (export.clone(), value.clone()))
         };
-        let is_settled = |export: &str| !is_pending || stack.exports.contains_key(export);
+        // A retired export stays in the proxy stack, and does not enter it.
+        let had = self.before.proxied(name);
+        let is_settled = |export: &str| {
+            stack.exports.contains_key(export)
+                || !is_pending && (had.contains_key(export) || !seen.retired.contains(export))
+        };
         let wanted: BTreeMap<_, _> =
             seen.exports.iter().filter(|(it, _)| has_exports && is_settled(it)).filter_map(plain).collect();
         let found = self.after.proxied(name).into_iter().filter(|(export, _)| is_settled(export));
@@ -252,6 +258,23 @@ impl Scene<'_> {
             }
             _ => earlier,
         }
+    }
+
+    /// Whether a consumer has to note that an export comes from another stack or from other resources now, or does not know that.
+    fn has_other_origin(&self, consumer: StackName, export: &str) -> bool {
+        let place = |view: &View| {
+            let (exporter, _) = view.export(export)?;
+            let stack = self.checker.versions.get(view.stack(exporter).version?)?;
+            Some((exporter, stack.exports.get(export)?.is_nested))
+        };
+        let holds = &self.checker.known(consumer).holds;
+        let is_other = |id: &String| !holds.contains(id);
+        let earlier =
+            self.before.export(export).and_then(|(from, _)| self.checker.known(from).origins.get(export));
+        let now = self.origins_of_export(export);
+        place(self.before) != place(self.after)
+            || now.iter().any(is_other)
+            || earlier.is_some_and(|it| *it != now)
     }
 
     /// Checks what a run has done for the stacks that import from it.
@@ -290,7 +313,8 @@ impl Scene<'_> {
                 let has_followed = run.outcome(name) == "deployed";
                 ensure(has_followed || stale.is_none(), success("a consumer does not follow"), detail)?;
                 let may_be_stale =
-                    stack.imports().iter().any(is_new) || imports.values().any(|values| values.len() != 1);
+                    stack.imports().iter().any(|it| is_new(it) || self.has_other_origin(name, it))
+                        || imports.values().any(|values| values.len() != 1);
                 ensure(
                     !has_followed || may_be_stale || self.has_faults,
                     success("a consumer without an old value is deployed"),

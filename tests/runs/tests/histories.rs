@@ -1,0 +1,94 @@
+//! The invariants hold in generated histories of whole runs, these have every option, and each safeguard is needed for that.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use std::fs;
+use std::path::Path;
+
+use cdkd_core::input::{Form, forms};
+use cdkd_core::safeguard::Safeguard;
+use cdkd_runs::{History, Search, search};
+
+const HISTORIES: u64 = 200;
+
+/// The state machines and functions that change stacks or their storage, with their inputs.
+const INPUTS: [(&str, Form); 7] = [
+    ("deploy", forms::DEPLOY),
+    ("destroy", forms::DESTROY),
+    ("drift", forms::DRIFT),
+    ("scrub", forms::SCRUB),
+    ("collect-garbage", forms::COLLECT_GARBAGE),
+    ("rebuild-index", forms::REBUILD_INDEX),
+    ("save-state", forms::UNLOCK),
+];
+
+/// The fields that no history has to have, by the reason.
+const HARMLESS: [(&str, &[&str]); 4] = [
+    (
+        "it makes a run change nothing",
+        &["deploy options.dryRun", "destroy dryRun", "scrub dryRun", "collect-garbage dryRun"],
+    ),
+    ("it only decides how a run is reported", &["deploy options.fail", "drift fail", "scrub fail"]),
+    (
+        "it only makes a plan assume less, or a collection delete less",
+        &["deploy pendingOutputs", "collect-garbage keep"],
+    ),
+    (
+        "it only selects among regions, and a history has one",
+        &["drift region", "scrub region", "rebuild-index region"],
+    ),
+];
+
+#[test]
+fn e48_e50_e51_all_invariants_hold_whatever_options_meet() {
+    let (coverage, found) = search(0..HISTORIES, &Search::default());
+    if let Some(first) = found.first() {
+        panic!("{}", first.shrunk());
+    }
+    let fields =
+        INPUTS.iter().flat_map(|(name, form)| form.fields().iter().map(move |it| format!("{name} {it}")));
+    let is_harmless = |field: &String| HARMLESS.iter().any(|(_, fields)| fields.contains(&field.as_str()));
+    let missed: Vec<_> =
+        fields.filter(|field| !coverage.fields.contains(field) && !is_harmless(field)).collect();
+    assert_eq!(missed, [""; 0], "these options are neither an action of a history nor listed as harmless");
+    let commands = ["Deploy", "Redeploy", "Destroy", "Adopt", "Release", "Scrub", "Plan", "Upkeep"];
+    let others = [
+        "Deploy stopped",
+        "Deploy ProvisioningFailed",
+        "Deploy StackHasActiveImportsError",
+        "Destroy StackHasActiveImportsError",
+    ];
+    for end in commands.map(|it| format!("{it} succeeded")).into_iter().chain(others.map(String::from)) {
+        assert!(
+            coverage.ends.get(&end).is_some_and(|runs| *runs >= 5),
+            "few runs end as `{end}`: {:?}",
+            coverage.ends
+        );
+    }
+}
+
+/// Returns the histories in a folder below `cases`, with their names. Each is a failure that a search has found and shrunk.
+fn cases(folder: &str) -> Vec<(String, History)> {
+    let files = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("cases").join(folder)).unwrap();
+    let read = |path: &Path| {
+        serde_json::from_value(serde_json::from_slice(&fs::read(path).unwrap()).unwrap()).unwrap()
+    };
+    files.map(|file| file.unwrap().path()).map(|path| (path.display().to_string(), read(&path))).collect()
+}
+
+#[test]
+fn histories_that_have_failed_pass() {
+    let play = |(name, history): (String, History)| history.play().err().map(|why| format!("{name}: {why}"));
+    assert_eq!(cases("mended").into_iter().filter_map(play).collect::<Vec<_>>(), [""; 0]);
+}
+
+#[test]
+fn each_safeguard_is_needed() {
+    let cases = cases("safeguards");
+    for (name, history) in &cases {
+        assert!(history.play().is_err(), "{name} passes without its safeguard");
+        history.with_all_safeguards().play().unwrap_or_else(|why| panic!("{name}: {why}"));
+    }
+    let lacks_case = |safeguard: &Safeguard| cases.iter().all(|(_, it)| it.switched_off != Some(*safeguard));
+    assert_eq!(Safeguard::OF_RUNS.into_iter().filter(lacks_case).collect::<Vec<_>>(), []);
+}
