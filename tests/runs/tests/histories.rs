@@ -67,7 +67,7 @@ fn e48_e50_e51_all_invariants_hold_whatever_options_meet() {
     }
 }
 
-/// Returns the histories in a folder below `cases`, with their names. Each is a failure that a search has found and shrunk.
+/// Returns the histories in a folder below `cases`, with their names.
 fn cases(folder: &str) -> Vec<(String, History)> {
     let files = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("cases").join(folder)).unwrap();
     let read = |path: &Path| {

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::view::View;
 use super::{COMPLETE, Checked, Invariant, Scene, ensure};
 use crate::app::{Kind, Resource, STACKS, Slot, Source, Stack, StackName};
-use crate::aws::cloud::text;
+use crate::aws::cloud::{Operation, text};
 use crate::aws::{LEAKED, SECRET, revealed};
 use crate::run::{Command, Run};
 use crate::synthesis::{DEFAULT_WORD, NOTHING, TAG, asset_of};
@@ -277,15 +277,38 @@ impl Scene<'_> {
             || earlier.is_some_and(|it| *it != now)
     }
 
+    /// A run that only adds resources leaves a consumer as a failed deploy has left it, if that has given it no other values.
+    fn check_left_alone(&self, run: &Run, (name, stack): (StackName, &Stack)) -> Checked {
+        let (own, others): (Vec<_>, Vec<_>) =
+            self.changes.iter().partition(|it| it.actor.stack.starts_with(name));
+        let is_current = |(import, values): (&String, &BTreeSet<String>)| {
+            stack.imports().contains(import.as_str())
+                && !self.has_other_origin(name, import)
+                && values.iter().all(|value| self.after.export(import).is_some_and(|(_, now)| now == value))
+        };
+        let is_spared = self.is_calm()
+            && !run.intent.moves
+            && !self.checker.has_earlier_records
+            && STACKS.iter().all(|it| *it == name || self.checker.is_settled(*it))
+            && !self.before.stack(name).has_journal
+            && others.iter().all(|it| it.operation == Operation::Create)
+            && self.checker.known(name).imports.iter().all(is_current);
+        ensure(!is_spared || own.is_empty(), success("a consumer without an old value is deployed"), || {
+            format!("{own:?}")
+        })
+    }
+
     /// Checks what a run has done for the stacks that import from it.
     fn check_consumers(&self, run: &Run) -> Checked {
         let members = self.checker.members(run);
         for name in
             STACKS.into_iter().filter(|it| !run.intent.stacks.contains(it) && !run.intent.former.contains(it))
         {
-            let Some(stack) = self.checker.published(name).filter(|_| self.checker.is_plain(name)) else {
+            let Some(stack) = self.checker.published(name) else { continue };
+            if !self.checker.is_plain(name) {
+                self.check_left_alone(run, (name, stack))?;
                 continue;
-            };
+            }
             let imports = &self.checker.known(name).imports;
             let is_new = |import: &&str| {
                 let now = self.after.export(import).map(|(_, value)| value);
