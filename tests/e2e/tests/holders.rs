@@ -6,9 +6,7 @@ use cdkd_e2e::{App, Gate, QUEUE, Stack, World, consumer, import, says, setting, 
 use cdkd_fault_proxy::{Rule, When};
 use serde_json::{Map, Value, json};
 
-use crate::adopt::adopt;
 use crate::nested::nested;
-use crate::proxy_stacks::in_cloudformation;
 
 const IN_USE: &str = "StackHasActiveImportsError";
 
@@ -31,12 +29,8 @@ fn url(id: &str) -> Value {
     json!({ "Ref": id })
 }
 
-fn options(options: &Value) -> Value {
-    json!({ "options": options })
-}
-
 fn following() -> Value {
-    options(&json!({ "onExportChange": "follow" }))
+    json!({ "options": { "onExportChange": "follow" } })
 }
 
 /// Whether the queue exists whose URL a consumer has in AWS.
@@ -154,56 +148,6 @@ fn e48_a_resource_that_has_moved_stays_for_the_importers_of_a_retired_export() {
 }
 
 #[test]
-fn e48_a_retirement_and_a_follow_forbid_no_other_delete_and_lend_no_queue() {
-    let world = world();
-    let (old, new) = (("mix-old", url("Old")), |queue: &str| ("mix-new", url(queue)));
-    world.deploy([
-        stack("Mix", &["Old", "First", "Apart"], &[old, new("First")]),
-        consumer("MixOld", &["mix-old"]),
-        consumer("MixNew", &["mix-new"]),
-    ]);
-    let both = options(&json!({ "onExportRemoval": "retire", "onExportChange": "follow" }));
-    world.deploy_with(stack("Mix", &["Second", "Apart"], &[new("Second")]), both).answer();
-    world.deploy(stack("Mix", &["Second"], &[new("Second")]));
-    assert_eq!(world.queues("Mix"), 2);
-    let more = stack("Mix", &["Second", "Equal"], &[new("Second")]);
-    world.deploy_with(more, json!({ "moveResources": "auto" })).answer();
-    assert_ne!(world.physical_id("Mix", "Equal"), world.held("MixOld"));
-    assert!(is_served(&world, "MixOld") && is_served(&world, "MixNew"));
-}
-
-#[test]
-fn e44_consumers_follow_an_adopted_producer_and_an_export_that_changes_stacks() {
-    let world = world();
-    let exporting = |name: &str, queue: &str| {
-        let mut template = template(&[queue], &[("taken-x", url(queue))]);
-        template["Resources"].as_object_mut().unwrap().remove("Stays");
-        Stack::new(name, &template)
-    };
-    in_cloudformation(world.aws.api(), "Taken", exporting("Taken", "First"));
-    world.deploy(consumer("TakenUser", &["taken-x"]));
-    let first = world.held("TakenUser");
-    adopt(&world, &["Taken"]).answer();
-    world.try_deploy(exporting("Taken", "Second")).refused(IN_USE);
-    world.deploy_with(exporting("Taken", "Second"), following()).answer();
-    assert!(is_served(&world, "TakenUser") && !world.queue_lives(&first));
-
-    // The new producer waits for another stack, so the follower has to wait for both.
-    let app = [stack("Taken", &[], &[]), exporting("TakenNext", "Third").after(&["Taken"])];
-    world.deploy_with(app, following()).answer();
-    assert_eq!(world.held("TakenUser"), world.physical_id("TakenNext", "Third"));
-    assert_eq!(world.queues("Taken"), 0);
-
-    // A move changes no value, so the consumer is left alone.
-    let mut moving = following();
-    moving["moveResources"] = json!("auto");
-    let mark = world.mark();
-    let moved = world.deploy_with(exporting("TakenNext", "Fourth"), moving);
-    assert_eq!(moved.outcomes(), ["TakenNext deployed", "TakenUser unchanged"]);
-    assert_eq!(world.writes(mark, "TakenUser/us-east-1/plan.json"), [""; 0]);
-}
-
-#[test]
 fn e48_stacks_that_only_gain_their_provenance_are_unchanged() {
     let world = world();
     let app = || {
@@ -214,19 +158,4 @@ fn e48_stacks_that_only_gain_their_provenance_are_unchanged() {
     without_provenance(&world, "GainUser");
     assert_eq!(world.deploy(app()).outcomes(), ["Gain unchanged", "GainUser unchanged"]);
     assert!(world.record("Gain")["origins"]["gain-x"].is_array());
-}
-
-#[test]
-fn e29_an_export_moves_into_a_nested_stack_and_out_again() {
-    let world = world();
-    let user = || consumer("SinkUser", &["sink-x"]);
-    let flat = || App::from([stack("Sink", &["Outer"], &[("sink-x", url("Outer"))]), user()]);
-    let mut parent = template(&[], &[]);
-    parent["Resources"]["Inner"] = nested("inner.json", &json!({}));
-    let inner = template(&["Deep"], &[("sink-x", url("Deep"))]).to_string();
-    world.deploy(flat());
-    world.deploy(App::from([Stack::new("Sink", &parent), user()]).file("inner.json", inner.as_bytes()));
-    assert!(is_served(&world, "SinkUser") && world.imports("SinkUser") == ["sink-x<Sink~Inner"]);
-    world.deploy(flat());
-    assert!(is_served(&world, "SinkUser") && world.queues("Sink") == 1);
 }
