@@ -154,12 +154,14 @@ impl<'s> Search<'s> {
         }
         let former =
             removed.former_stacks.iter().map(|name| RecordKey::new(name.clone(), producer.region.clone()));
-        // A retired export outlives the import that it passes on.
+        let downstream_of =
+            |first: Vec<RecordKey>| reachable(first, |key| importers.get(key).cloned().unwrap_or_default());
+        // A retired export outlives the import that it passes on. But it does not come from a stack that imports from its own.
         let retiring =
             here().filter(|stack| !stack.record.retired.is_empty()).map(|stack| lock_of(stack.key));
-        let first = former.chain(retiring).chain([producer.clone()]);
+        let retiring = retiring.filter(|key| !downstream_of(vec![key.clone()]).contains(producer));
         search.downstream =
-            reachable(first, |key| importers.get(key).cloned().unwrap_or_default()).into_iter().collect();
+            downstream_of(former.chain(retiring).chain([producer.clone()]).collect()).into_iter().collect();
         search
     }
 
