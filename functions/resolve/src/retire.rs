@@ -18,7 +18,7 @@ pub(crate) async fn decide(
     forecast: &Forecast,
     stacks: &mut [UnplannedStack],
 ) -> Result<ReleasedExports> {
-    let (released, mut retired, mut all) = (forecast.released(), ReleasedExports::new(), Vec::new());
+    let (released, mut found) = (forecast.released(), Vec::new());
     for stack in &*stacks {
         let (key, before) = (stack.key(), stack.record.retired());
         // An export that moves to another stack stays by itself.
@@ -28,24 +28,35 @@ pub(crate) async fn decide(
         let given_up: Vec<_> =
             released.iter().filter(|(owner, name)| lock_of(owner) == *key && may_stay(name)).collect();
         let names: Vec<String> = given_up.iter().map(|(_, name)| name.clone()).collect();
-        let mut importers: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        let mut consumers = (Vec::new(), Vec::new());
         if !names.is_empty() {
+            let of_cdkd = view.consumers(key, Some(&names)).await?.consumers;
+            let in_proxy = if stack.record.proxy().exports { names } else { Vec::new() };
+            consumers = (of_cdkd, invocation.cloudformation.importers(key, in_proxy).await?.consumers);
+        }
+        found.push((given_up, consumers));
+    }
+    // A stack that retires an export keeps resources, and with them its earlier imports. So one retirement may call for another.
+    let mut has_changed = true;
+    while std::mem::take(&mut has_changed) {
+        for (at, (_, (of_cdkd, of_cloudformation))) in found.iter().enumerate() {
             let leaves = |consumer: &Consumer| {
                 let mut of_run = stacks.iter().filter(|other| *other.key() == lock_of(&consumer.key));
-                of_run.any(|other| !other.reads().exports.contains_key(&consumer.export))
+                of_run.any(|other| {
+                    other.retire.is_empty() && !other.reads().exports.contains_key(&consumer.export)
+                })
             };
-            let of_cdkd = view.consumers(key, Some(&names)).await?.without(leaves);
-            let in_proxy = if stack.record.proxy().exports { names } else { Vec::new() };
-            let of_cloudformation = invocation.cloudformation.importers(key, in_proxy).await?;
-            for consumer in of_cdkd.consumers.into_iter().chain(of_cloudformation.consumers) {
-                importers.entry(consumer.export).or_default().push(consumer.key.to_string());
+            let mut importers: BTreeMap<String, Vec<String>> = BTreeMap::new();
+            for consumer in of_cdkd.iter().filter(|it| !leaves(it)).chain(of_cloudformation) {
+                importers.entry(consumer.export.clone()).or_default().push(consumer.key.to_string());
+            }
+            if let Some(stack) = stacks.get_mut(at).filter(|stack| stack.retire != importers) {
+                (stack.retire, has_changed) = (importers, true);
             }
         }
-        retired.extend(given_up.into_iter().filter(|(_, name)| importers.contains_key(name)).cloned());
-        all.push(importers);
     }
-    for (stack, importers) in stacks.iter_mut().zip(all) {
-        stack.retire = importers;
-    }
-    Ok(retired)
+    let retired = found.into_iter().zip(&*stacks).flat_map(|((given_up, _), stack)| {
+        given_up.into_iter().filter(|(_, name)| stack.retire.contains_key(name)).cloned()
+    });
+    Ok(retired.collect())
 }
