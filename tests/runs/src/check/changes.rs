@@ -95,7 +95,8 @@ impl Scene<'_> {
         if change.actor.recovers || of(run).is_none() {
             versions.extend(self.runs.iter().filter_map(of));
         }
-        let has_lost_role = of(run).is_none() && self.checker.known(stack).was_released;
+        let known = self.checker.known(stack);
+        let has_lost_role = of(run).is_none() && (known.was_released || known.is_of_tool);
         has_lost_role || versions.iter().any(|version| role_name(version.role) == change.actor.role)
     }
 

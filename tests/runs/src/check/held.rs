@@ -24,6 +24,9 @@ impl Scene<'_> {
             let is_left = self.checker.may_stay.contains(&resource.serial)
                 && !STACKS.iter().any(has_it)
                 && !is_imported;
+            // As in CloudFormation, a rollback retains a new resource although it deletes another that this one names.
+            let is_new = [id, &named].iter().all(|it| !self.before.resources.contains_key(*it));
+            let is_left = is_left || is_new && self.checker.may_stay.contains(&resource.serial);
             let holder = self.checker.owners.get(&resource.serial);
             let owner = self.before.resources.get(&named).and_then(|it| self.checker.owners.get(&it.serial));
             let what = match owner {

@@ -84,7 +84,7 @@ impl<'a> Forecast<'a> {
         let refused = |why: Refusal| self.scene.changes.iter().any(|change| change.result == Err(why));
         let is_lasting = match code {
             "StackHasActiveImportsError" => self.is_blocked(),
-            "ExportNotFound" => self.lacks_import(),
+            "ExportNotFound" => self.lacks_import() || self.forgets_what_is_held(),
             "ExportNameTakenError" => self.has_taken_name(),
             "ProvisioningFailed" | "AccessDenied" => {
                 [Refusal::AccessDenied, Refusal::InvalidRequest, Refusal::AlreadyExists]
@@ -265,11 +265,7 @@ impl<'a> Forecast<'a> {
         };
         let (retired, removed): (BTreeSet<&str>, BTreeSet<&str>) =
             removed.into_iter().partition(stays_for_importers);
-        // A stack that forgets a resource gives up its exports.
-        let is_forgotten = |id: &String| intent.command == Command::Redeploy && intent.kept.contains(id);
-        if STACKS.iter().any(|it| checker.known(*it).holds.iter().any(is_forgotten))
-            || !retired.is_empty() && !intent.kept.is_empty()
-        {
+        if self.forgets_what_is_held() || !retired.is_empty() && !intent.kept.is_empty() {
             return true;
         }
         // A resource that a retired export names stays, unless it is replaced or moves.
@@ -335,6 +331,13 @@ impl<'a> Forecast<'a> {
         in_cloudformation || holds_retired || STACKS.iter().any(blocks)
     }
 
+    /// A stack that forgets a resource gives up the exports that name it.
+    fn forgets_what_is_held(&self) -> bool {
+        let intent = &self.run.intent;
+        let mut held = STACKS.iter().flat_map(|it| &self.scene.checker.known(*it).holds);
+        intent.command == Command::Redeploy && held.any(|id| intent.kept.contains(id))
+    }
+
     fn lacks_import(&self) -> bool {
         let (before, intent) = (self.scene.before, &self.run.intent);
         self.imports().any(|(name, import)| {
@@ -349,7 +352,7 @@ impl<'a> Forecast<'a> {
             let is_retired = seen.retired.contains(import);
             let stays = (is_retired || intent.options.on_export_removal == OnExportRemoval::Retire) && has_it;
             match self.planned.get(&from) {
-                Some(stack) => !stays || stack.resources.is_empty(),
+                Some(stack) => !stays || stack.resources.is_empty() || seen.withdrawn.contains(import),
                 None => {
                     is_retired && !has_it
                         || seen.withdrawn.contains(import)
