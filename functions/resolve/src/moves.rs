@@ -119,7 +119,8 @@ async fn move_equal(
     Ok(())
 }
 
-/// Returns no exports, because one that the templates no longer have may be retired. The final plans refuse imports of those that go.
+/// Returns the exports that the search for moves treats as removed. There are none, because a removed export may be retired and so
+/// stay. The final plans refuse imports of those that do not stay.
 fn released(forecast: &Forecast) -> ReleasedExports {
     if Safeguard::MovesReadRetiredExports.is_on() { ReleasedExports::new() } else { forecast.released() }
 }
@@ -218,7 +219,7 @@ pub(crate) async fn refusals_of_destroy(
             there.and_then(|there| unfinished_move((key, record), (&former, &there), all.contains(&former))),
         );
     }
-    // A new stack that is destroyed too has a refusal of its own.
+    // If the destination is destroyed in the same run, its own check above refuses that.
     for new in destinations(key, record).into_iter().filter(|new| !all.contains(new)) {
         let there = read::records_with(invocation, &new, Vec::new()).await?.root;
         errors.extend(there.and_then(|there| unfinished_departure((key, record), (&new, &there))));

@@ -99,7 +99,7 @@ async fn stored_records(
         let (journal, stored) = futures::join!(read_journal_with_hint(invocation, key, hint), stored());
         match journal? {
             // Nobody has entered the stack since that step, so it does not matter which of the two was read first. A dry run holds no
-            // lock, so what it reads may be outdated in any order.
+            // lock, so no order of the two reads would be safer.
             journal if (run.dry_run || hint == Some(journal.next)) && journal.changes.is_empty() => {
                 return Ok((stored?, Vec::new()));
             }

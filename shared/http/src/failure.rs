@@ -59,9 +59,9 @@ impl Failure {
     /// Returns the failure of a request whose earlier try may have had an effect. A refusal for lack of a permission or a quota says
     /// nothing about that effect, so it stays unknown.
     pub(crate) fn after_lost_response(self) -> Self {
-        let is_beside_the_point = self.denied()
+        let leaves_effect_unknown = self.denied()
             || !self.throttled() && ["LimitExceeded", "Quota"].iter().any(|it| self.code.contains(it));
-        if !is_beside_the_point {
+        if !leaves_effect_unknown {
             return self;
         }
         let message =

@@ -156,7 +156,8 @@ impl<'s> Search<'s> {
             removed.former_stacks.iter().map(|name| RecordKey::new(name.clone(), producer.region.clone()));
         let downstream_of =
             |first: Vec<RecordKey>| reachable(first, |key| importers.get(key).cloned().unwrap_or_default());
-        // A retired export outlives the import that it passes on. But it does not come from a stack that imports from its own.
+        // A retired export may pass on an import that its record no longer lists, so its stack counts as downstream. That is ruled out
+        // if the producer itself imports from that stack.
         let retiring =
             here().filter(|stack| !stack.record.retired.is_empty()).map(|stack| lock_of(stack.key));
         let retiring = retiring.filter(|key| !downstream_of(vec![key.clone()]).contains(producer));

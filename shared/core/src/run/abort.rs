@@ -117,16 +117,16 @@ pub struct ClosedStack {
 
 /// Updates the records of a stack that the run did not finish.
 ///
-/// After a rollback, the imports are those from before the run, and the exports that it withdrew are restored, because nothing was deleted yet. After
-/// any other failure they stay withdrawn until a deploy publishes them again (rule E26). `begun` says which
-/// exports were withdrawn before the run. Without it, none are restored.
+/// After a rollback, the exports that the run withdrew are restored, because nothing was deleted yet. After
+/// any other failure they stay withdrawn until a deploy publishes them again (rule E26). A rollback also removes the imports that
+/// the run has added. `begun` says what the records had before the run. Without it, nothing is restored.
 pub fn close_unfinished(
     records: &mut StackRecords,
     left: Option<UnfinishedState>,
     begun: Option<&Begun>,
 ) -> ClosedStack {
     let mut exports_again = false;
-    // A rollback undoes no move, and what waits for its delete may have been given a new value.
+    // A moved resource or a pending delete survives the rollback, and may use one of the new imports.
     let is_as_before =
         !records.record.has_unfinished_moves() && records.record.pending_rows().next().is_none();
     for (path, record) in records.own_mut() {

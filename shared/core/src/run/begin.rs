@@ -31,7 +31,7 @@ pub struct Begun {
     /// The revision that the record has named.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Digest>,
-    /// What each stack has read from others, by its path. After a rollback, the resources are built on just that again.
+    /// What each stack had read from others before the run, by its path. A rollback restores it.
     #[serde(default)]
     pub reads: BTreeMap<String, Reads>,
 }

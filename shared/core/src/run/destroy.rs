@@ -39,7 +39,7 @@ pub fn former_stacks(key: &RecordKey, record: &Record) -> BTreeSet<RecordKey> {
     names.map(|name| RecordKey::new(name, key.region.clone())).collect()
 }
 
-/// Returns the stacks for which resources have left in moves that are not finished.
+/// Returns the destination stacks of the unfinished moves out of a stack.
 pub fn destinations(key: &RecordKey, record: &Record) -> BTreeSet<RecordKey> {
     record.departures().into_iter().map(|(_, to)| RecordKey::new(to.stack, key.region.clone())).collect()
 }
@@ -66,7 +66,8 @@ pub fn unfinished_move(
     })
 }
 
-/// Refuses to destroy a stack while a resource that has left it waits for the deploy of its new stack. It may still need what is here.
+/// Refuses to destroy the source stack of a move until the destination has been deployed. Until then, the moved resource may depend
+/// on resources of the source.
 pub fn unfinished_departure(
     (key, record): (&RecordKey, &Record),
     (new, there): (&RecordKey, &Record),

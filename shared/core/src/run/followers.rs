@@ -75,7 +75,8 @@ impl UnplannedStack {
         self.stack.inputs.config.follows
     }
 
-    /// Whether a record of the stack lists an import that its templates do not have, as a deploy leaves it that fails without a rollback.
+    /// Whether a record of the stack lists an import that its templates do not have. A deploy that fails without a rollback leaves such
+    /// imports.
     pub fn has_left_over_imports(&self) -> bool {
         let wanted = self.reads().exports;
         let listed = self.records().filter_map(|(_, record)| Reads::of(record).ok());

@@ -74,7 +74,7 @@ impl UnplannedStack {
                 let provenance = origins::find(known, name, &value)
                     .or_else(|| origins::find(&plan.inferred, name, &value));
                 let named = provenance.into_iter().flat_map(|it| all.among(it)).map(|(id, _)| id);
-                // The export is in the record of its nested stack, which so has to stay too.
+                // A removed nested stack has to stay too, because the export is stored in its record.
                 let nested = tree.stack(path).is_err().then_some(path);
                 let ids: BTreeSet<String> =
                     named.filter(|id| !has_left(id)).chain(nested).map(str::to_owned).collect();

@@ -184,7 +184,7 @@ impl Carry {
 
     fn not_answered(mut self, now: i64, refused: Refused, tries: u32) -> Next<Self> {
         self.may_have_arrived |= refused.unknown && !refused.throttled;
-        // Only the same token leads to what an earlier try has made, so it is not given up at the first denial.
+        // Only a repeat with the same token finds what an earlier try has created, so a denied repeat is tried again.
         let may_pass = refused.may_pass() || refused.code.contains("AccessDenied") && tries < DENIALS;
         if !(self.may_have_arrived && may_pass) {
             let may_have_changed = self.may_have_arrived;
