@@ -109,7 +109,15 @@ impl Player<'_> {
         let (first, second) = futures::join!(Box::pin(perform(intent)), Box::pin(second));
         let mut runs: Vec<Run> = [first].into_iter().chain(second).collect();
         let reason = self.check(&runs).await?;
-        Ok((runs.swap_remove(0), reason))
+        let first = runs.swap_remove(0);
+        let is_unknown = first.failure.as_ref().is_some_and(|it| it.code == "UnknownOutcome");
+        match first.outcomes.iter().find(|(_, outcome)| is_unknown && *outcome == "failed") {
+            Some((stack, _)) if self.checker.view.stack(*stack).has_journal => {
+                self.checker.discard_journal(self.account, *stack);
+                Box::pin(self.run(Intent { plans: None, ..first.intent }, None, &[])).await
+            }
+            _ => Ok((first, reason)),
+        }
     }
 
     async fn check(&mut self, runs: &[Run]) -> Result<Option<Reason>, Violation> {
@@ -319,10 +327,8 @@ impl Player<'_> {
                 .resources
                 .get(&slot)
                 .filter(|it| it.kind == Kind::Queue && it.name == Source::Nothing)?;
-            Some((
-                format!("{stack}.{}", resource.path(slot)),
-                view.stack(stack).ids.get(&resource.path(slot))?.clone(),
-            ))
+            let seen = Some(view.stack(stack)).filter(|seen| seen.has_record)?;
+            Some((format!("{stack}.{}", resource.path(slot)), seen.ids.get(&resource.path(slot))?.clone()))
         };
         let (recreate, may_lose) = (queue(deploy.recreate), queue(deploy.allow_data_loss));
         let (mapping, former) =
@@ -358,6 +364,10 @@ impl Player<'_> {
             recreate: deploy.recreate.filter(|_| recreate.is_some()),
             may_lose: may_lose.map(|(_, id)| id),
             listed: mapping.into_keys().collect(),
+            unfinished: STACKS
+                .into_iter()
+                .filter(|it| app_of(*it) == deploy.app && !app.contains_key(it) && view.stack(*it).is_moving)
+                .collect(),
             ..Intent { stacks, versions, former, parameter, moves, adopted, ..Intent::default() }
         })
     }
@@ -385,7 +395,12 @@ impl Player<'_> {
                     places.filter(|(.., it)| (it.kind, it.mark) == (resource.kind, resource.mark)).collect();
                 let &[(to, new, _)] = places.as_slice() else { continue };
                 let has = |stack, slot| self.checker.view.stack(stack).ids.contains_key(&resource.path(slot));
-                if has(from, *slot) && !has(to, new) {
+                // A logical id can be used again only in a later deploy (docs/moves.md).
+                let is_in_use = app
+                    .get(&from)
+                    .and_then(|it| it.resources.get(slot))
+                    .is_some_and(|it| it.kind == resource.kind);
+                if has(from, *slot) && !has(to, new) && !is_in_use {
                     mapping.insert(
                         format!("{from}.{}", resource.path(*slot)),
                         format!("{to}.{}", resource.path(new)),

@@ -43,6 +43,8 @@ pub struct Intent {
     pub versions: BTreeMap<StackName, usize>,
     /// The stacks that the app no longer has, and out of which resources are to move.
     pub former: BTreeSet<StackName>,
+    /// The other stacks that the app no longer has, and that a move which is not finished may bring into the run.
+    pub unfinished: BTreeSet<StackName>,
     pub parameter: Option<String>,
     pub options: Options,
     pub moves: bool,
@@ -137,6 +139,8 @@ impl Run {
         run.outcomes = rows
             .filter_map(|row| Some((text(row, "stack").parse().ok()?, text(row, "outcome").into())))
             .collect();
+        let has_joined = |stack: &&StackName| run.outcomes.is_empty() || run.outcomes.contains_key(stack);
+        run.intent.former.extend(run.intent.unfinished.iter().filter(has_joined));
         account().tell(|| format!("{} ends: {:?} {:?}", run.name(), run.outcomes, run.failure));
         // An event may get lost.
         if !run.has_succeeded() && fastrand::u8(..4) > 0 {

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::cloud::{Actor, Cloud, QUEUE, Refusal, queue_url, text};
 use super::faults::failure;
-use super::{Account, LEAKED, SECRET};
+use super::{ACCOUNT, Account, LEAKED, SECRET};
 use crate::runtime;
 
 /// The requests that Cloud Control has accepted, each as its last event, by their client tokens.
@@ -17,6 +17,11 @@ pub struct Requests(BTreeMap<String, Value>);
 
 pub fn unknown(action: &str) -> ! {
     panic!("the simulation does not know the action `{action}`")
+}
+
+/// AWS names the caller that it denies.
+fn denial(actor: &Actor) -> String {
+    format!("User: arn:aws:sts::{ACCOUNT}:assumed-role/{}/cdkd is not authorized", actor.role)
 }
 
 fn document(input: &Value, name: &str) -> Value {
@@ -73,7 +78,8 @@ pub fn cloud_control(
             event["OperationStatus"] = json!("FAILED");
             event["ErrorCode"] = json!(format!("{code:?}"));
             // AWS repeats what it was sent.
-            event["StatusMessage"] = json!(format!("{refusal:?}: {}", text(input, "DesiredState")));
+            let why = if refusal == Refusal::AccessDenied { denial(actor) } else { format!("{refusal:?}") };
+            event["StatusMessage"] = json!(format!("{why}: {}", text(input, "DesiredState")));
         }
     }
     requests.0.insert(token.to_owned(), event);
@@ -123,7 +129,7 @@ pub fn sqs(cloud: &mut Cloud, actor: &Actor, action: &str, input: &Value) -> Res
         _ => unknown(action),
     };
     done.map_err(|refusal| match refusal {
-        Refusal::AccessDenied => failure(403, "AccessDenied", "The role may not do this."),
+        Refusal::AccessDenied => failure(403, "AccessDenied", &denial(actor)),
         Refusal::AlreadyExists => failure(400, "QueueNameExists", "A queue with this name already exists."),
         Refusal::NotFound => failure(400, "QueueDoesNotExist", "The specified queue does not exist."),
         _ => failure(400, "InvalidAttributeValue", &format!("Invalid value in {}.", input["Attributes"])),

@@ -9,8 +9,11 @@ pub mod view;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use serde_json::json;
+
 pub use self::refusals::Reason;
 use self::view::View;
+
 use crate::app::{STACKS, Source, Stack, StackName};
 use crate::aws::cloud::{Change, Operation, named_by};
 use crate::aws::{Account, STATE_BUCKET};
@@ -82,6 +85,8 @@ struct Known {
     holds: BTreeSet<String>,
     /// The physical ids of the resources from which each of its exports comes.
     origins: BTreeMap<String, BTreeSet<String>>,
+    /// Where each import was exported when the last deploy came to its end.
+    exporters: BTreeMap<String, Option<(StackName, bool)>>,
     /// Whether the cdkd command line tool has deployed it last, so that nobody has its template.
     is_of_tool: bool,
     /// Whether it has been with CloudFormation since its app was deployed last. CloudFormation does not get its role.
@@ -103,6 +108,8 @@ pub struct Checker {
     owners: BTreeMap<u64, BTreeSet<StackName>>,
     /// The serials of the resources that may stay in AWS without an owner.
     may_stay: BTreeSet<u64>,
+    /// The serials of the resources that were taken over as they are.
+    adopted: BTreeSet<u64>,
     /// Whether an earlier release has stored the stacks, so that records may lack their provenance.
     has_earlier_records: bool,
 }
@@ -238,6 +245,15 @@ impl Checker {
             }
         }
         self.may_stay.extend(&account.cloud.borrow().retained);
+        // What was still to be deleted does not go to CloudFormation (docs/release.md).
+        for stack in STACKS.into_iter().filter(|it| after.stack(*it).is_in_cloudformation) {
+            let seen = self.view.stack(stack);
+            let is_left = |id: &String| seen.lists(id) && !after.stack(stack).ids.values().any(|it| it == id);
+            if !self.is_plain(stack) {
+                self.may_stay
+                    .extend(after.resources.iter().filter(|(id, _)| is_left(id)).map(|(_, it)| it.serial));
+            }
+        }
         for run in runs.iter().filter(|run| run.intent.changes_resources()) {
             let (members, intent) = (self.members(run), &run.intent);
             let warnings = format!("{} {}", run.result["warnings"], run.result["error"]);
@@ -247,9 +263,21 @@ impl Checker {
                     owners.extend(&intent.stacks);
                 }
                 owners.extend(intent.adopted.get(id));
+                self.adopted.extend(intent.adopted.get(id).map(|_| resource.serial));
+                // The template that replaces a resource decides whether the old one stays.
+                let is_retained_now = intent.versions.iter().any(|(stack, version)| {
+                    let mut retained =
+                        self.versions[*version].resources.iter().filter(|(_, it)| it.is_retained);
+                    retained.any(|(slot, it)| self.view.stack(*stack).ids.get(&it.path(*slot)) == Some(id))
+                });
+                let is_replaced = !STACKS.iter().any(|it| after.stack(*it).ids.values().any(|it| it == id));
                 let is_named = warnings.split('`').any(|quoted| quoted == id)
                     && !STACKS.iter().any(|it| after.stack(*it).lists(id));
-                if intent.kept.contains(id) || is_named {
+                // Beside another run, the logical id to retain may stand for a new resource.
+                let is_retained = runs.len() > 1
+                    && (intent.input.get("retain").is_some() || intent.input.get("retainAll").is_some())
+                    && owners.iter().any(|it| intent.stacks.contains(it) && !after.stack(*it).lists(id));
+                if intent.kept.contains(id) || is_named || is_retained || is_retained_now && is_replaced {
                     self.may_stay.insert(resource.serial);
                 }
             }
@@ -271,6 +299,18 @@ impl Checker {
         }
     }
 
+    /// Does what the page of `UnknownOutcome` says: deletes the journal of a stack, and the resources that its record lacks.
+    pub fn discard_journal(&mut self, account: &Account, stack: StackName) {
+        let is_listed = |id: &String| STACKS.iter().any(|it| self.view.stack(*it).lists(id));
+        let lost: Vec<String> = self.owned_by(stack).filter(|id| !is_listed(id)).collect();
+        account.cloud.borrow_mut().resources.retain(|id, _| !lost.contains(id));
+        let (mut s3, journal) = (account.s3.borrow_mut(), format!("cdkd-journal/cdkd/{stack}/"));
+        let keys: Vec<String> = s3.list((STATE_BUCKET, &journal)).map(|(key, _)| key.to_owned()).collect();
+        keys.into_iter().for_each(|key| s3.delete(STATE_BUCKET, &(key, None)));
+        drop(s3);
+        self.view = View::of(account);
+    }
+
     /// Removes the stacks that CloudFormation manages, whoever imports from them.
     pub fn remove_stacks_of_cloudformation(&mut self, account: &Account) {
         let mut stacks = account.cloudformation.borrow_mut();
@@ -284,7 +324,17 @@ impl Checker {
             self.known.remove(stack);
         }
         let exports: Vec<String> = stacks.exports().map(|(name, ..)| name.to_owned()).collect();
-        stacks.by_name.values_mut().for_each(|stack| stack.imports.retain(|name, _| exports.contains(name)));
+        for stack in stacks.by_name.values_mut() {
+            stack.imports.retain(|name, _| exports.contains(name));
+            if let Some(outputs) = stack.template.get_mut("Outputs").and_then(|it| it.as_object_mut()) {
+                outputs.retain(|_, it| {
+                    it["Value"]["Fn::ImportValue"]
+                        .as_str()
+                        .is_none_or(|name| stack.imports.contains_key(name))
+                });
+            }
+        }
+        stacks.by_name.retain(|_, stack| stack.template["Outputs"] != json!({}));
         drop(stacks);
         account.cloud.borrow_mut().changes.clear();
         self.view = View::of(account);
@@ -401,7 +451,11 @@ impl<'a> Scene<'a> {
             "rolledBack" => {
                 self.before.stack(stack).ids != self.after.stack(stack).ids || self.runs.len() > 1
             }
-            "failed" => has_calls || run.intent.command == Command::Destroy,
+            "failed" => {
+                has_calls
+                    || run.intent.command == Command::Destroy
+                    || self.before.stack(stack).ids != self.after.stack(stack).ids
+            }
             outcome => !["", "notStarted", "unchanged"].contains(&outcome),
         }
     }
@@ -420,6 +474,9 @@ impl<'a> Scene<'a> {
                 (known.imports, known.holds) = Default::default();
             }
             deployed.extend(seen.version);
+            let imports = self.published(name).map(Stack::imports).unwrap_or_default();
+            known.exporters =
+                imports.into_iter().map(|it| (it.to_owned(), self.exporter(self.after, it))).collect();
         }
         for run in runs.iter().filter(|run| !self.is_complete(name) && self.has_touched(run, name)) {
             let versions = [self.before.stack(name).version, run.intent.versions.get(&name).copied()];

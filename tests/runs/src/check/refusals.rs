@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_core::input::options::{Approval, OnDataLoss, OnExportChange, OnExportRemoval};
+use cdkd_core::protocol::journal::TOKEN_LIFE;
 
-use super::{Invariant, Scene, Violation};
+use super::{COMPLETE, Invariant, Scene, Violation};
 use crate::app::{Kind, STACKS, Slot, Source, Stack, StackName};
-use crate::aws::cloud::{QUEUE, Refusal, named_by, text};
+use crate::aws::cloud::{PARAMETER, QUEUE, Refusal, named_by, text};
 use crate::aws::{CDK_BUCKET, LEAKED, SECRET, reference_to};
 use crate::run::{Command, Run};
+use crate::runtime;
 use crate::synthesis::{DEFAULT_WORD, NOTHING, asset_of};
 
 /// Why a run has failed.
@@ -58,7 +60,9 @@ struct Forecast<'a> {
 impl<'a> Forecast<'a> {
     fn new(scene: &'a Scene<'a>, run: &'a Run) -> Self {
         let (checker, intent) = (scene.checker, &run.intent);
-        let planned = checker.members(run).into_iter().map(|name| {
+        let mut members = checker.members(run);
+        members.extend(run.outcomes.keys());
+        let planned = members.into_iter().map(|name| {
             let goes = intent.command == Command::Destroy || intent.former.contains(&name);
             let stack = intent
                 .versions
@@ -80,11 +84,17 @@ impl<'a> Forecast<'a> {
                 .iter()
                 .filter(|stack| checker.owns(**stack, it.serial) && !checker.is_settled(**stack));
             listed.count() > 1 && any(&|name| checker.owns(*name, it.serial))
-        });
+        }) && any(&|it| seen(it).is_moving);
         let refused = |why: Refusal| self.scene.changes.iter().any(|change| change.result == Err(why));
         let is_lasting = match code {
             "StackHasActiveImportsError" => self.is_blocked(),
-            "ExportNotFound" => self.lacks_import() || self.forgets_what_is_held(),
+            "ExportNotFound" => {
+                // An earlier release has kept a template that does not show what the tool has deployed since.
+                let repeats_tool = intent.follows() && STACKS.iter().any(|it| checker.known(*it).is_of_tool);
+                self.lacks_import()
+                    || self.forgets_what_is_held()
+                    || repeats_tool && checker.has_earlier_records && self.is_blocked()
+            }
             "ExportNameTakenError" => self.has_taken_name(),
             "ProvisioningFailed" | "AccessDenied" => {
                 [Refusal::AccessDenied, Refusal::InvalidRequest, Refusal::AlreadyExists]
@@ -92,15 +102,21 @@ impl<'a> Forecast<'a> {
                     .any(refused)
                     || self.wants_taken_queue()
             }
-            "TerminationProtected" => any(&|it| checker.traces(*it).any(|stack| stack.is_protected)),
+            "TerminationProtected" => any(&|it| {
+                // A stack that has left the app and stays for a retired export has no version.
+                checker.traces(*it).any(|stack| stack.is_protected)
+                    || seen(it).version.is_none() && seen(it).is_protected
+            }),
             "DeployedByCloudFormation" => any(&|it| seen(it).is_in_cloudformation),
             "UnsupportedStateVersion" => any(&|it| seen(it).is_of_newer_tool),
             "StackNotFound" | "RevisionMismatch" => {
                 intent.command == Command::Redeploy && any(&|it| !checker.can_follow(*it))
             }
-            "PlanOutdated" => intent.is_outdated == Some(true),
+            // Finishing the calls of a run that died changes the records from which the plan was made.
+            "PlanOutdated" => intent.is_outdated.is_some_and(|is| is || is_unsettled),
             "DataLossRefused" => {
-                Scene::refuses_loss(self.run)
+                // A resource whose move is not finished is guarded without any option.
+                (Scene::refuses_loss(self.run) || any(&|it| seen(it).is_moving || seen(it).has_journal))
                     && self.going().any(|id| self.scene.before.resources[&id].type_name == QUEUE)
             }
             "ApprovalRequired" => {
@@ -110,6 +126,9 @@ impl<'a> Forecast<'a> {
             // Whether a listed or an equal resource can move is tested in the core. Here it only has to be one that would go.
             "CannotMove" => {
                 intent.moves && self.going().next().is_some() && (!is_moving || !intent.former.is_empty())
+            }
+            "UnknownOutcome" => {
+                any(&|it| seen(it).has_journal) && runtime::now() - runtime::BEGINNING > TOKEN_LIFE
             }
             "CannotAdopt" => self.cannot_be_adopted(),
             "CannotRelease" => self.cannot_be_released(),
@@ -144,6 +163,13 @@ impl<'a> Forecast<'a> {
         let is_of_others =
             ["InvalidInput", "ProducerBeingDestroyedError", "RevisionMismatch", "StackHasActiveImportsError"]
                 .contains(&code);
+        let follows = |it: &StackName| {
+            intent.command == Command::Deploy && !intent.stacks.contains(it) && !intent.former.contains(it)
+        };
+        let is_of_others = is_of_others
+            || self.run.outcomes.iter().any(|(it, outcome)| {
+                follows(it) && outcome != "notStarted" && !COMPLETE.contains(&outcome.as_str())
+            });
         match (is_lasting, is_unfinished) {
             (false, false) => None,
             (false, true) if !is_of_others => Some(Reason::Unfinished),
@@ -258,9 +284,10 @@ impl<'a> Forecast<'a> {
         let stays_for_importers = |export: &&str| {
             let is_retired = STACKS.iter().any(|it| before.stack(*it).retired.contains(*export));
             // A stack that goes cannot keep anything, and neither can one whose export another takes.
-            let can_stay =
-                before.export(export).is_some_and(|(from, _)| !self.planned[&from].resources.is_empty())
-                    && self.exporter(export).is_none();
+            let can_stay = before
+                .export(export)
+                .is_some_and(|(from, _)| self.planned.get(&from).is_some_and(|it| !it.resources.is_empty()))
+                && self.exporter(export).is_none();
             (is_retired || intent.options.on_export_removal == OnExportRemoval::Retire) && can_stay
         };
         let (retired, removed): (BTreeSet<&str>, BTreeSet<&str>) =
@@ -277,11 +304,23 @@ impl<'a> Forecast<'a> {
                     .any(|(slot, it)| before.stack(*name).ids.get(&it.path(*slot)) == Some(id))
             };
             let is_named = |export: &&str| {
-                STACKS
-                    .iter()
-                    .any(|it| checker.known(*it).origins.get(*export).is_some_and(|ids| ids.contains(id)))
+                let imports = |it: &StackName| match self.planned.get(it) {
+                    Some(stack) => stack.imports().contains(export),
+                    None => checker.known(*it).imports.contains_key(*export),
+                };
+                let names = |it: &StackName| {
+                    checker.owns(*it, before.resources[id].serial)
+                        && checker.known(*it).origins.get(*export).is_some_and(|ids| ids.contains(id))
+                };
+                STACKS.iter().any(names)
+                    && (STACKS.iter().any(imports) || !before.cloudformation.importers(export).is_empty())
             };
-            retired.iter().any(is_named) && !self.planned.iter().any(has_slot) && !intent.moves
+            // Without its template, only the text of an export says which resources of the tool's stack it comes from.
+            let is_traced = !STACKS
+                .iter()
+                .any(|it| checker.known(*it).is_of_tool && checker.owns(*it, before.resources[id].serial))
+                || before.resources[id].type_name != PARAMETER;
+            retired.iter().any(is_named) && is_traced && !self.planned.iter().any(has_slot) && !intent.moves
         };
         let going: BTreeSet<String> = self.going().filter(|id| !is_spared(id)).collect();
         let in_cloudformation = before.cloudformation.by_name.iter().any(|(name, stack)| {
@@ -316,11 +355,26 @@ impl<'a> Forecast<'a> {
             let own = checker.owned_by(*name).filter_map(|id| named_by(before.resources[&id].value()));
             let is_foreign =
                 |id: &String| going.contains(id) && !checker.owns(*name, before.resources[id].serial);
+            // A value that stays the same may come from other resources by now, and an export may name a resource that has moved away.
+            let current = known.imports.iter().filter_map(|(export, values)| {
+                let (from, _) = before.export(export).filter(|(_, value)| values.contains(*value))?;
+                checker.known(from).origins.get(export)
+            });
+            let is_lost = |id: &String| going.contains(id) && !seen.ids.values().any(|it| it == id);
+            let names_lost = current.chain(known.origins.values()).flatten().any(is_lost);
+            // A record of an earlier release does not say what an old value names, so it may name anything.
+            let is_old = |(export, values): (&String, &BTreeSet<String>)| {
+                values.iter().any(|value| before.export(export).is_none_or(|it| it.1 != value))
+            };
+            let may_hold =
+                checker.has_earlier_records && !going.is_empty() && known.imports.iter().any(is_old);
             (planned.is_none() || keeps)
                 && (known
                     .imports
                     .keys()
                     .any(|it| removed.contains(it.as_str()) || refuses && changed.contains(it.as_str()))
+                    || names_lost
+                    || may_hold
                     || known.holds.iter().cloned().chain(own).any(|id| is_foreign(&id)))
         };
         // Stacks of the run that go on importing a retired export hold its resources too.

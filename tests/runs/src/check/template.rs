@@ -107,9 +107,18 @@ impl Scene<'_> {
                 // Another run may have changed the export since.
                 let views =
                     [Some(self.after), (self.runs.len() > 1).then_some(self.before)].into_iter().flatten();
-                return views.filter_map(|view| Some(revealed(view.export(export)?.1))).collect();
+                // After a rollback of the stack that an export was to leave, two stacks have it.
+                let values =
+                    views.flat_map(|view| STACKS.iter().filter_map(|it| view.stack(*it).exports.get(export)));
+                return values.map(|value| revealed(value)).collect();
             }
         }]
+    }
+
+    /// Whether an import may have had a value between two runs that have both changed its stack.
+    fn is_fleeting(&self, source: &Source) -> bool {
+        let Source::Import(export) = source else { return false };
+        self.after.export(export).is_some_and(|(exporter, _)| self.runs_of(exporter).len() > 1)
     }
 
     fn check_resources(&self, run: &Run, (name, stack): (StackName, &Stack)) -> Checked {
@@ -127,7 +136,7 @@ impl Scene<'_> {
             })?;
             // An adoption changes nothing, and the tool has only added to the stack.
             let is_untouched = matches!(run.intent.command, Command::Adopt | Command::Other);
-            if !is_untouched && found.is_none_or(|(id, _)| !run.intent.adopted.contains_key(id)) {
+            if !is_untouched && found.is_none_or(|(_, it)| !self.checker.adopted.contains(&it.serial)) {
                 self.check_properties((name, stack), (*slot, resource))?;
             }
         }
@@ -163,7 +172,7 @@ impl Scene<'_> {
         } else {
             live.value().to_owned()
         };
-        let has_value = values(&resource.value).contains(&value);
+        let has_value = values(&resource.value).contains(&value) || self.is_fleeting(&resource.value);
         let has_tag = live.tags().get(TAG).cloned() == stack.tag.map(|tag| json!(format!("t{tag}")));
         let fits = match resource.kind {
             Kind::Layer => text(&properties["Content"], "S3Key") == asset_of(resource),
@@ -198,9 +207,11 @@ impl Scene<'_> {
                 .value
                 .slot()
                 .is_some_and(|slot| !run.intent.adopted.is_empty() || is_forgotten(slot));
-            ensure(fits || is_untouched, success("an export has another value than its template"), || {
-                format!("{export} of {name} is {found:?}, and should be {values:?}")
-            })?;
+            ensure(
+                fits || is_untouched || self.is_fleeting(&definition.value),
+                success("an export has another value than its template"),
+                || format!("{export} of {name} is {found:?}, and should be {values:?}"),
+            )?;
         }
         let is_pending = run.outcome(name) == "deletesPending";
         let extra = seen
@@ -225,6 +236,11 @@ impl Scene<'_> {
             stack.exports.contains_key(export)
                 || !is_pending && (had.contains_key(export) || !seen.retired.contains(export))
         };
+        // An export that changes stacks enters the new proxy stack only if the old one has let go of it.
+        let is_elsewhere = |export: &str| {
+            STACKS.iter().any(|it| *it != name && self.after.proxied(*it).contains_key(export))
+        };
+        let is_settled = |export: &str| is_settled(export) && !(is_pending && is_elsewhere(export));
         let wanted: BTreeMap<_, _> =
             seen.exports.iter().filter(|(it, _)| has_exports && is_settled(it)).filter_map(plain).collect();
         let found = self.after.proxied(name).into_iter().filter(|(export, _)| is_settled(export));
@@ -260,19 +276,23 @@ impl Scene<'_> {
         }
     }
 
+    /// Returns the stack that has an export, and whether it is in the nested stack.
+    pub(super) fn exporter(&self, view: &View, export: &str) -> Option<(StackName, bool)> {
+        let (exporter, _) = view.export(export)?;
+        let stack = self.checker.versions.get(view.stack(exporter).version?)?;
+        Some((exporter, stack.exports.get(export)?.is_nested))
+    }
+
     /// Whether a consumer has to note that an export comes from another stack or from other resources now, or does not know that.
     fn has_other_origin(&self, consumer: StackName, export: &str) -> bool {
-        let place = |view: &View| {
-            let (exporter, _) = view.export(export)?;
-            let stack = self.checker.versions.get(view.stack(exporter).version?)?;
-            Some((exporter, stack.exports.get(export)?.is_nested))
-        };
+        let place = |view: &View| self.exporter(view, export);
         let holds = &self.checker.known(consumer).holds;
         let is_other = |id: &String| !holds.contains(id);
         let earlier =
             self.before.export(export).and_then(|(from, _)| self.checker.known(from).origins.get(export));
         let now = self.origins_of_export(export);
         place(self.before) != place(self.after)
+            || self.checker.known(consumer).exporters.get(export).is_some_and(|it| *it != place(self.after))
             || now.iter().any(is_other)
             || earlier.is_some_and(|it| *it != now)
     }

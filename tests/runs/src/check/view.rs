@@ -27,6 +27,9 @@ pub struct Seen {
     /// Whether CloudFormation has a stack of this name that is no proxy stack.
     pub is_in_cloudformation: bool,
     pub has_proxy: bool,
+    /// Whether a resource is on its way into the stack or out of it.
+    pub is_moving: bool,
+    pub is_protected: bool,
     pub version: Option<usize>,
     pub parameter: String,
     /// The physical ids by the paths of the resources.
@@ -65,7 +68,10 @@ impl Seen {
             .extend(exports.map(|(name, it)| (name.to_owned(), it.as_str().unwrap_or_default().to_owned())));
         self.withdrawn.extend(fields("withdrawing").map(|(name, _)| name.clone()));
         self.retired.extend(fields("retired").map(|(name, _)| name.clone()));
-        self.rows.push_str(&record.to_string());
+        let text = record.to_string();
+        self.is_moving |= text.contains("\"departure\":") || text.contains("\"arrival\":");
+        self.is_protected |= record["deploy"]["terminationProtection"] == true;
+        self.rows.push_str(&text);
     }
 }
 
@@ -94,11 +100,13 @@ impl View {
         &self.stacks[&name]
     }
 
-    /// Returns the stack that has an export, with its value.
+    /// Returns the stack that has an export, with its value. A record comes before CloudFormation.
     pub fn export(&self, name: &str) -> Option<(StackName, &str)> {
         let exporters =
             self.stacks.iter().filter_map(|(stack, it)| Some((*stack, it, it.exports.get(name)?.as_str())));
-        exporters.min_by_key(|(_, it, _)| it.withdrawn.contains(name)).map(|(stack, _, value)| (stack, value))
+        exporters
+            .min_by_key(|(_, it, _)| (it.withdrawn.contains(name), !it.has_record))
+            .map(|(stack, _, value)| (stack, value))
     }
 
     /// Returns the exports that CloudFormation has in the stack of this name.
