@@ -1,4 +1,4 @@
-//! Says what an update in place does to an attribute of its resource (rule E47).
+//! Says what a step does to an attribute of its resource (rule E47).
 
 use serde_json::Value;
 
@@ -39,15 +39,15 @@ pub(super) struct Update {
     desired: Value,
     /// The properties that get another value.
     changed: Vec<String>,
-    /// The least doubt with which the desired properties count as unknown.
-    doubt: Doubt,
+    /// The least doubt with which the desired properties count as unknown, unless they are certain.
+    doubt: Option<Doubt>,
     pub changes_arn: bool,
 }
 
 /// What is known of an attribute after an update.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Outlook {
-    /// The attribute is part of the identity of the resource.
+    /// The attribute is part of the identity of the resource, or repeats a property that is certain to stay.
     Stays,
     /// The attribute is unknown with this doubt. With less, it has the value on record.
     Doubted(Doubt),
@@ -57,7 +57,7 @@ pub(super) enum Outlook {
 
 impl Update {
     /// `doubt` is the least one with which a value counts as unknown that the step was planned with.
-    pub fn of(step: &Step, doubt: Doubt) -> Option<Self> {
+    pub fn of(step: &Step, doubt: Option<Doubt>) -> Option<Self> {
         let is_in_place = matches!(step.operation, Operation::Update | Operation::Check);
         is_in_place.then(|| Self {
             desired: step.desired.clone(),
@@ -69,7 +69,7 @@ impl Update {
 
     /// Returns the least doubt with which a value counts as unknown that every change renews, such as a version.
     pub fn of_any_change(&self) -> Doubt {
-        if self.changed.is_empty() { self.doubt } else { self.doubt.min(Doubt::Likely) }
+        if self.changed.is_empty() { self.doubt.unwrap_or(Doubt::Remote) } else { Doubt::Likely }
     }
 
     pub fn attribute(&self, row: &Row, name: &str) -> Outlook {
@@ -89,8 +89,12 @@ impl Update {
         }
         if before.get(name).is_some_and(|property| value.is_none_or(|value| same(value, property))) {
             return match self.desired.get(name) {
-                _ if self.changed.iter().all(|changed| changed != name) => Outlook::Doubted(self.doubt),
-                Some(desired) if is_plain(desired) => Outlook::Becomes(Node::literal(desired), self.doubt),
+                _ if self.changed.iter().all(|changed| changed != name) => {
+                    self.doubt.map_or(Outlook::Stays, Outlook::Doubted)
+                }
+                Some(desired) if is_plain(desired) => {
+                    Outlook::Becomes(Node::literal(desired), self.doubt.unwrap_or(Doubt::Remote))
+                }
                 _ => Outlook::Doubted(Doubt::Likely),
             };
         }
@@ -104,6 +108,34 @@ impl Update {
             && !VOLATILE.iter().any(|word| name.contains(word));
         let stays = is_locator && !self.changed.iter().any(is_made_from);
         Outlook::Doubted(if stays { Doubt::Remote } else { self.of_any_change() })
+    }
+}
+
+/// What a plan knows of a resource that it creates, also as a replacement.
+#[derive(Clone, Debug)]
+pub(super) struct Creation {
+    type_name: String,
+    /// The desired properties. Unknown parts are replaced by their reason in parentheses.
+    desired: Value,
+    /// The least doubt with which the desired properties count as unknown, unless they are certain.
+    pub doubt: Option<Doubt>,
+}
+
+impl Creation {
+    pub fn of(step: &Step, doubt: Option<Doubt>) -> Option<Self> {
+        let is_new = matches!(step.operation, Operation::Create | Operation::Replace);
+        is_new.then(|| Self { type_name: step.type_name.clone(), desired: step.desired.clone(), doubt })
+    }
+
+    /// Returns the value of an attribute that repeats a property. Names and versions stay unknown, because AWS may rewrite them.
+    pub fn attribute(&self, name: &str) -> Option<Node> {
+        let value = self.desired.get(name).filter(|value| value.is_string() && is_plain(value))?;
+        let (schema, path) = (schema::lookup(&self.type_name)?, PropertyPath::new([name]));
+        let may_differ = schema::is_custom(&self.type_name)
+            || schema.primary_identifier.contains(&path)
+            || schema.name.is_some_and(|rule| rule.property == name)
+            || VOLATILE.iter().any(|word| name.contains(word));
+        (!may_differ).then(|| Node::literal(value))
     }
 }
 
@@ -177,8 +209,41 @@ mod tests {
                 desired[property] = json!(value);
                 changed.push(property.to_owned());
             }
-            let found = Update { desired, changed, doubt, changes_arn: false }.attribute(&row, name);
+            let found =
+                Update { desired, changed, doubt: Some(doubt), changes_arn: false }.attribute(&row, name);
             assert_eq!(found, expected, "{type_name}.{name} after {change:?}");
+        }
+    }
+
+    #[test]
+    fn e47_an_attribute_that_repeats_a_certain_property_stays() {
+        let mut row = Row::new("AWS::SSM::Parameter", "id");
+        row.set_properties(json!({"Value": "one", "Description": "a"}));
+        let (desired, changed) =
+            (json!({"Value": "one", "Description": "b"}), vec!["Description".to_owned()]);
+        assert_eq!(
+            Update { desired, changed, doubt: None, changes_arn: false }.attribute(&row, "Value"),
+            Stays
+        );
+    }
+
+    #[test]
+    fn e47_of_a_new_resource_only_attributes_are_known_that_repeat_a_known_property() {
+        let parameter = "AWS::SSM::Parameter";
+        let table = [
+            (parameter, "Value", "one", true),
+            (parameter, "Value", "(known after `Queue`)", false),
+            (parameter, "Value", "{{resolve:secretsmanager:s}}", false),
+            ("AWS::EC2::Subnet", "VpcId", "vpc-1", true),
+            ("AWS::RDS::DBInstance", "DBInstanceIdentifier", "Orders", false),
+            ("AWS::RDS::DBInstance", "EngineVersion", "8.0", false),
+            ("Custom::Any", "Value", "one", false),
+        ];
+        for (type_name, name, value, is_known) in table {
+            let creation =
+                Creation { type_name: type_name.into(), desired: json!({ name: value }), doubt: None };
+            assert_eq!(creation.attribute(name), is_known.then(|| Node::text(value)), "{type_name}.{name}");
+            assert_eq!(creation.attribute("Arn"), None);
         }
     }
 }

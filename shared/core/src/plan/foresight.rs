@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 
-use super::attributes::{Outlook, Update};
+use super::attributes::{Creation, Outlook, Update};
 use super::recorded::{attribute, can_be_read, pending, reference};
 use super::{Operation, Plan, Step};
 use crate::error::Result;
@@ -22,7 +22,7 @@ pub(super) enum Fate {
     MayChange,
     /// The resource [may be replaced](Step::may_replace) or gets another ARN, so any of its values may change.
     MayBeReplaced,
-    /// The resource is created or replaced, so nothing of it is known.
+    /// The resource is created or replaced, so only what it is given is known.
     New,
 }
 
@@ -31,6 +31,7 @@ pub struct PlannedResources<'a> {
     record: &'a Record,
     fates: RefCell<HashMap<String, Fate>>,
     updates: RefCell<HashMap<String, Update>>,
+    creations: RefCell<HashMap<String, Creation>>,
     /// The least doubt with which a value that the evaluation has used counts as unknown.
     pub(super) met: Cell<Option<Doubt>>,
     /// The doubt of the evaluation. Without one, all values that may change count as unchanged.
@@ -43,6 +44,7 @@ impl<'a> PlannedResources<'a> {
             record,
             fates: RefCell::default(),
             updates: RefCell::default(),
+            creations: RefCell::default(),
             met: Cell::default(),
             doubt: Cell::default(),
         }
@@ -59,7 +61,8 @@ impl<'a> PlannedResources<'a> {
 
     /// `doubt` is the least one with which a value counts as unknown that the step was planned with.
     pub(super) fn note(&self, step: &Step, doubt: Option<Doubt>) {
-        let update = Update::of(step, doubt.unwrap_or(Doubt::Remote));
+        self.creations.borrow_mut().extend(Creation::of(step, doubt).map(|it| (step.logical_id.clone(), it)));
+        let update = Update::of(step, doubt);
         let fate = match step.operation {
             Operation::Create | Operation::Adopt | Operation::Replace => Fate::New,
             _ if step.may_replace || update.as_ref().is_some_and(|it| it.changes_arn) => Fate::MayBeReplaced,
@@ -85,6 +88,14 @@ impl<'a> PlannedResources<'a> {
     /// Returns imports whose values count as those of resources do, if an earlier stack of the run may change them.
     pub fn with_imports(&'a self, imports: &'a dyn Imports) -> impl Imports + 'a {
         PlannedImports { resources: self, imports }
+    }
+
+    /// Returns an attribute of a new resource that repeats one of its properties, unless that counts as unknown.
+    fn given(&self, logical_id: &str, name: &str) -> Option<Node> {
+        let creations = self.creations.borrow();
+        let creation = creations.get(logical_id)?;
+        let value = creation.attribute(name)?;
+        (!self.is_unknown(creation.doubt)).then_some(value)
     }
 
     /// Notes that the evaluation uses a value which is unknown from a doubt on, and returns whether it counts as unknown.
@@ -125,7 +136,7 @@ impl Resources for PlannedResources<'_> {
     fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
         let fate = self.fate(logical_id);
         let Some(row) = self.record.view(logical_id).filter(|_| fate != Fate::New) else {
-            return Ok(pending(logical_id, Some(name)));
+            return Ok(self.given(logical_id, name).unwrap_or_else(|| pending(logical_id, Some(name))));
         };
         let known = attribute(logical_id, row, name);
         let may_come = || {
