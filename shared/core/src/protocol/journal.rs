@@ -394,8 +394,8 @@ pub enum RecoveryStep {
     /// the resource. But if it arrived, its outcome has to be known, so it is looked for among the requests
     /// of Cloud Control.
     LookFor,
-    /// The call is too old to be repeated, and nobody can tell what became of it.
-    Unknown,
+    /// The call is too old to be repeated, so only the resource can tell what became of it.
+    Inspect,
 }
 
 /// Decides how to recover an open call (rules P1, P10).
@@ -407,8 +407,16 @@ pub fn next_recovery_step(open: &Open, now: i64) -> RecoveryStep {
         None if schema::is_custom(&open.intent.type_name) => RecoveryStep::SendAgain,
         None if open.intent.operation == Operation::Delete => RecoveryStep::LookFor,
         None if now - open.intent.at < TOKEN_LIFE => RecoveryStep::SendAgain,
-        None => RecoveryStep::Unknown,
+        None if is_repeated_by_name(&open.intent) => RecoveryStep::SendAgain,
+        None => RecoveryStep::Inspect,
     }
+}
+
+/// Whether a create goes straight to its service, which finds an earlier try by its name and needs no token for that.
+fn is_repeated_by_name(intent: &Intent) -> bool {
+    intent.operation == Operation::Create
+        && intent.provider == Some(ProviderKind::Service)
+        && schema::lookup(&intent.type_name).is_some_and(|schema| schema.name.is_some())
 }
 
 /// Returns a client token: 64 characters of `[0-9a-f]`, made from the nonce of the run's lock, the stack, the
@@ -618,8 +626,12 @@ pub(crate) mod tests {
         assert_eq!(next_recovery_step(&open(Operation::Delete, None), 2000), RecoveryStep::LookFor);
         assert_eq!(
             next_recovery_step(&open(Operation::Create, None), 1000 + TOKEN_LIFE),
-            RecoveryStep::Unknown
+            RecoveryStep::Inspect
         );
+        let mut direct = open(Operation::Create, None);
+        (direct.intent.provider, direct.intent.type_name) =
+            (Some(ProviderKind::Service), "AWS::SQS::Queue".into());
+        assert_eq!(next_recovery_step(&direct, 1000 + TOKEN_LIFE), RecoveryStep::SendAgain);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use super::{Slice, TRIES, mark};
 use crate::error::Error;
 use crate::input::options::Wait;
 use crate::plan::provider::ProviderKind;
-use crate::protocol::journal::{Change, Entry, Intent, Outcome};
+use crate::protocol::journal::{Change, Entry, Intent, Open, Outcome, RecoveryStep, next_recovery_step};
 use crate::protocol::step::{
     Answer, Effect, Fault, Machine, Next, Progress, Refused, Reply, Status, all, out_of_step,
 };
@@ -63,6 +63,7 @@ enum Carrying {
     Send,
     Follow(Asked),
     Find,
+    Inspect,
     /// The call is sent under its one client token until it is answered.
     Sending {
         tries: u32,
@@ -142,26 +143,22 @@ impl Carry {
         }
     }
 
-    /// Sends a call again under its own token.
-    pub fn send_again(slice: Slice, intent: Intent) -> Self {
-        Self { may_have_arrived: true, ..Self::send(slice, intent) }
-    }
-
     /// Sets when the call ends. See [`super::Request::wait`].
     pub fn until(self, wait: Wait) -> Self {
         Self { wait, ..self }
     }
 
-    /// Follows a call that Cloud Control has accepted.
-    pub fn follow(slice: Slice, intent: Intent, request_token: String, identifier: Option<String>) -> Self {
-        let asked = Asked::new(request_token, identifier);
-        Self { doing: Carrying::Follow(asked), ..Self::send(slice, intent) }
-    }
-
-    /// Looks for a delete that may or may not have been sent. If Cloud Control has accepted it, follows it to
-    /// its end.
-    pub fn look_for(slice: Slice, intent: Intent) -> Self {
-        Self { doing: Carrying::Find, ..Self::send(slice, intent) }
+    /// Continues a call that an earlier invocation has left open.
+    pub fn resume(slice: Slice, open: &Open, now: i64) -> Self {
+        let new = Self::send(slice, open.intent.clone());
+        match next_recovery_step(open, now) {
+            RecoveryStep::Poll { request_token } => {
+                Self { doing: Carrying::Follow(Asked::new(request_token, open.identifier.clone())), ..new }
+            }
+            RecoveryStep::SendAgain => Self { may_have_arrived: true, ..new },
+            RecoveryStep::LookFor => Self { doing: Carrying::Find, ..new },
+            RecoveryStep::Inspect => Self { doing: Carrying::Inspect, ..new },
+        }
     }
 
     fn on(mut self, doing: Carrying, effect: Effect) -> Next<Self> {
@@ -257,10 +254,42 @@ impl Carry {
                 // resource is gone by then, it counts as deleted.
                 match self.intent.operation {
                     Operation::Delete => self.not_sent(),
-                    Operation::Create | Operation::Update => Next::failed(unknown(&self.intent)),
+                    Operation::Create | Operation::Update => {
+                        self.intent.identifier = asked.identifier.or(self.intent.identifier);
+                        self.inspect()
+                    }
                 }
             }
             Err(refused) => Next::failed(refused.error),
+        }
+    }
+
+    /// Continues a create or an update that AWS no longer remembers. An update counts as one that has failed half way, so the next
+    /// plan sends all that it may have changed. The resource of a create is read, if its identifier is known.
+    fn inspect(self) -> Next<Self> {
+        let is_readable =
+            self.intent.part.is_empty() && !self.intent.provider.is_some_and(ProviderKind::is_opaque);
+        match self.intent.operation {
+            Operation::Update if is_readable => {
+                self.fail(None, "NotKnown", "AWS no longer remembers the request", true)
+            }
+            Operation::Create if is_readable && self.intent.identifier.is_some() => self.see(0),
+            _ => Next::failed(unknown(&self.intent)),
+        }
+    }
+
+    /// Takes the resource that has the identifier of a call without an outcome. Only its mark shows that a create has made it.
+    fn seen(self, model: Option<&Value>) -> Next<Self> {
+        let identifier = self.own_identifier();
+        match (self.intent.operation, model) {
+            (Operation::Delete, None) => self.done(&identifier, None),
+            (Operation::Delete, Some(_)) | (_, None) => self.not_sent(),
+            (_, Some(model)) => match schema::lookup(&self.intent.type_name) {
+                Some(schema) if plan::is_marked(&schema, model, mark(&self.intent.client_token)) => {
+                    self.done(&identifier, Some(&attributes(&schema, model)))
+                }
+                _ => Next::failed(unknown(&self.intent)),
+            },
         }
     }
 
@@ -461,6 +490,7 @@ impl Machine for Carry {
             Carrying::Send => return self.try_to_send(0),
             Carrying::Follow(asked) => return self.pause(asked),
             Carrying::Find => return self.find(0),
+            Carrying::Inspect => return self.inspect(),
             _ => {}
         }
         let reply = match all(replies) {
@@ -504,16 +534,13 @@ impl Machine for Carry {
                 }
             }
             (Carrying::PausingToFind { tries }, Reply::Done) => self.find(tries),
-            (Carrying::Seeing { .. }, Reply::Model(Ok(None))) => {
-                let identifier = self.own_identifier();
-                self.done(&identifier, None)
-            }
-            (Carrying::Seeing { .. }, Reply::Model(Ok(Some(_)))) => self.not_sent(),
+            (Carrying::Seeing { .. }, Reply::Model(Ok(model))) => self.seen(model.as_ref()),
             (Carrying::Seeing { tries }, Reply::Model(Err(refused))) => {
                 match self.ask_again(now, &refused, tries) {
                     Some((tries, pause)) => self.on(Carrying::PausingToSee { tries }, pause),
                     None if refused.may_pass() => Next::failed(refused.error),
-                    None => self.not_sent(),
+                    None if self.intent.operation == Operation::Delete => self.not_sent(),
+                    None => Next::failed(unknown(&self.intent)),
                 }
             }
             (Carrying::PausingToSee { tries }, Reply::Done) => self.see(tries),

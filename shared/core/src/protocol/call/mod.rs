@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use self::carry::{Carried, Carry};
-use self::verdict::{Again, FailedCall, again, note_answer, note_mark, unknown};
+use self::verdict::{Again, FailedCall, again, note_answer, note_mark};
 pub use self::verdict::{attributes, is_refused_as_too_many};
 pub(crate) use self::verdict::{attributes_of_identifier, failed_call};
-use super::journal::{self, Change, Entry, Intent, Open, client_token};
+use super::journal::{Change, Entry, Intent, Open, client_token};
 use super::step::{Effect, Machine, Next, Reply, all, inside, only, out_of_step};
 use crate::error::Error;
 use crate::input::options::Wait;
@@ -345,24 +345,7 @@ impl Machine for Recover {
         let Self { slice, open, carry, may_fail } = self;
         let (operation, lasts) = (open.intent.operation, now - open.intent.at);
         let (is_in_time, acting_role) = (now < slice.in_use_until, slice.acting_role.clone());
-        let carry = carry.map_or_else(
-            || {
-                let intent = open.intent.clone();
-                Ok(match journal::next_recovery_step(&open, now) {
-                    journal::RecoveryStep::Poll { request_token } => {
-                        Carry::follow(slice.clone(), intent, request_token, open.identifier.clone())
-                    }
-                    journal::RecoveryStep::SendAgain => Carry::send_again(slice.clone(), intent),
-                    journal::RecoveryStep::LookFor => Carry::look_for(slice.clone(), intent),
-                    journal::RecoveryStep::Unknown => return Err(unknown(&intent)),
-                })
-            },
-            |carry| Ok(*carry),
-        );
-        let carry = match carry {
-            Ok(carry) => carry,
-            Err(error) => return Next::failed(error),
-        };
+        let carry = carry.map_or_else(|| Carry::resume(slice.clone(), &open, now), |carry| *carry);
         inside(
             carry.step(now, replies),
             |carry| Self { slice, open, carry: Some(Box::new(carry)), may_fail },

@@ -486,8 +486,28 @@ fn p1_p10_what_a_dead_invocation_left_is_settled() {
     }
     let (said, end) = settled(Operation::Create, None, NOW - 36 * 60 * 60 * 1000, vec![]);
     assert_eq!((said.len(), end.unwrap_err().code()), (0, Code::UnknownOutcome));
-    let (_, end) = settled(Operation::Update, Some("t"), NOW, vec![gone()]);
-    assert_eq!(end.unwrap_err().code(), Code::UnknownOutcome);
+    let (said, end) = settled(Operation::Update, Some("t"), NOW, vec![gone()]);
+    assert_eq!((said.last().unwrap().as_str(), end), ("failed NotKnown+maybe changed", Ok(End::Done)));
+}
+
+#[test]
+fn p10_a_create_that_aws_has_forgotten_is_found_by_its_identifier_and_its_mark() {
+    let (_, effects) = storing(Operation::Create, NOW - 36 * 60 * 60 * 1000);
+    let Some(Effect::Append(entries)) = effects.into_iter().next() else { panic!("stores") };
+    let Some(Entry::Intent(intent)) = entries.into_iter().next() else { panic!("an intent") };
+    let marked =
+        |token: &str| Some(json!({"QueueUrl": "url", "Tags": [{"Key": "cdkd:token", "Value": token}]}));
+    let table = [
+        (marked(mark(&intent.client_token)), "done url+put url", Ok(End::Done)),
+        (None, "failed NotSent", Ok(End::Done)),
+        (marked("other"), "read url", Err(Code::UnknownOutcome)),
+    ];
+    for (model, last, expected) in table {
+        let mut open = Open { intent: intent.clone(), request_token: None, identifier: None };
+        open.intent.identifier = Some("url".into());
+        let (said, end) = play(Recover::new(slice(), open), vec![Reply::Model(Ok(model))]);
+        assert_eq!((said.last().unwrap().as_str(), end.map_err(|error| error.code())), (last, expected));
+    }
 }
 
 #[test]
