@@ -59,9 +59,10 @@ impl Forecast {
         names: impl IntoIterator<Item = &'n str>,
     ) {
         let names: BTreeSet<String> = names.into_iter().map(str::to_owned).collect();
-        let exported: BTreeSet<String> = before
-            .map(|record| record.importable().into_iter().map(|(name, _)| name).collect())
-            .unwrap_or_default();
+        // A claim on record is that of a run that died, and this run clears it.
+        let owned =
+            |record: &Record| record.importable().into_iter().map(|(name, _)| name).chain(record.claims());
+        let exported: BTreeSet<String> = before.into_iter().flat_map(owned).collect();
         let released = exported.difference(&names).cloned().collect();
         let origins = before.map(Record::origins).cloned().unwrap_or_default();
         self.stacks.push(Member { key: key.clone(), names, released, origins, plan: Planned::NotYet });
