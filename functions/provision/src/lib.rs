@@ -234,7 +234,7 @@ async fn work(
                 delete.await
             }
         }
-        Action::PublishProxy => match Box::pin(publish_proxy(host, config, stack)).await {
+        Action::PublishProxy => match Box::pin(publish_proxy(host, config, stack, action)).await {
             Ok(_) => Ok(Worked::Done { deletes: 0 }),
             Err(error) => Err(error.detail("outcome", UnfinishedState::DeletesPending.name())),
         },
@@ -290,14 +290,19 @@ fn options_of<'a>(session: &'a Session, config: &'a RunConfig) -> Result<DeployO
 }
 
 /// Gives the proxy stack, if there is one, what the stack has published. Returns the stack with its plan.
-async fn publish_proxy(host: &AwsHost<'_>, config: &RunConfig, stack: &StackRef) -> Result<PlannedStack> {
+async fn publish_proxy(
+    host: &AwsHost<'_>,
+    config: &RunConfig,
+    stack: &StackRef,
+    action: Action,
+) -> Result<PlannedStack> {
     let mut planned = planned(host, config, stack).await?;
     // The stack of CloudFormation becomes the proxy stack only at the end of an adoption.
     if config.deploy()?.stack(&host.exports.session.key)?.adopted.is_some() {
         planned.plan.proxy = None;
     }
     if let Some(proxy) = &planned.plan.proxy {
-        Box::pin(host.exports.publish_proxy(&planned.plan, proxy)).await?;
+        Box::pin(host.exports.publish_proxy(&planned.plan, proxy, action == Action::CleanUp)).await?;
     }
     Ok(planned)
 }
@@ -308,7 +313,8 @@ async fn delete_left_over(
     config: &RunConfig,
     stack: &StackRef,
 ) -> Result<Worked> {
-    let (exports, planned) = (&host.exports, Box::pin(publish_proxy(host, config, stack)).await?);
+    let (exports, planned) =
+        (&host.exports, Box::pin(publish_proxy(host, config, stack, Action::CleanUp)).await?);
     let (plan, proxy) = (&planned.plan, planned.plan.proxy.as_ref());
     exports.withdraw_held(stack, &plan.held).await?;
     let options = options_of(exports.session, config)?;

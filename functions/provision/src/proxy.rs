@@ -68,11 +68,18 @@ impl Exports<'_> {
         Ok(())
     }
 
-    /// Gives the proxy stack what the records publish, except the exports that are only held until the clean-up.
-    pub async fn publish_proxy(&self, plan: &Plan, proxy: &ProxyPlan) -> Result<()> {
+    /// Gives the proxy stack what the records publish, except the exports that are only held until the clean-up. Before the
+    /// clean-up, it also lacks those that come from other stacks.
+    pub async fn publish_proxy(&self, plan: &Plan, proxy: &ProxyPlan, cleans_up: bool) -> Result<()> {
         let records = self.records.lock().await;
         let published: Vec<&Record> = records.own().map(|(_, record)| record).collect();
-        let change = |present: &Proxy| present.publishing(proxy, &published).without(&plan.held);
+        let change = |present: &Proxy| {
+            let (mut later, has) = (plan.held.clone(), present.exports());
+            later.extend(
+                proxy.arriving.iter().filter(|name| !cleans_up && !has.contains_key(name.as_str())).cloned(),
+            );
+            present.publishing(proxy, &published).without(&later)
+        };
         self.proxy().change(&change).await.map(drop)
     }
 

@@ -160,6 +160,7 @@ async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<
     if let Some(bound) = &of_stack.bound {
         bound.check(&planned.plan)?;
     }
+    planned.note_arriving_exports(&released);
     released.extend(planned.released());
     planned.hold(of_stack);
     let mut stack = stack.clone();

@@ -181,9 +181,15 @@ impl<'s> Search<'s> {
         if scan::is_redacted(export) {
             return self.exporters.iter().flat_map(with_name).filter(|(_, stack)| is_source(stack)).collect();
         }
-        // The owner of a name counts even if the name has come to it from another stack.
-        let named = self.exporters.get_key_value(export).into_iter().flat_map(with_name);
-        named.filter(|(_, stack)| stack.record.says_exports || is_source(stack)).collect()
+        // The owner of a name counts even if the name has come to it from another stack. While a name changes stacks, both have it,
+        // and only the one counts from which it was read.
+        let named: Vec<_> = self.exporters.get_key_value(export).into_iter().flat_map(with_name).collect();
+        let is_with_source =
+            named.iter().any(|(_, stack)| is_source(stack) && stack.record.exports.contains_key(export));
+        named
+            .into_iter()
+            .filter(|(_, stack)| is_source(stack) || stack.record.says_exports && !is_with_source)
+            .collect()
     }
 
     fn imports_of(&self, stack: &Stack<'_>, found: &mut Holders) {

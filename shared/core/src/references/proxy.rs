@@ -33,6 +33,9 @@ pub struct ProxyPlan {
     pub settings: ProxySettings,
     /// The exports that leave the proxy stack before any resource is touched.
     pub leaving: Vec<String>,
+    /// The exports that other stacks of the run give up. They enter only in the clean-up, when they have left the other proxy stacks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub arriving: Vec<String>,
     /// The name of the output for each export of the root stack.
     pub keys: BTreeMap<String, String>,
     /// The settings that this deploy adds to the record. A rollback takes them off again.
@@ -88,6 +91,7 @@ impl ProxyPlan {
         Self {
             settings,
             leaving,
+            arriving: Vec::new(),
             keys: exports.map(|(name, row)| (name.clone(), row.output.clone())).collect(),
             added: settings.without(before),
             deployed: ProxySettings::default(),

@@ -62,7 +62,7 @@ impl Committed<'_> {
     }
 
     fn outcome(&self) -> Outcome {
-        if !self.cleaned && self.left_over {
+        if !self.cleaned && (self.left_over || self.plan.awaits_exports()) {
             return Outcome::DeletesPending;
         }
         // A check may turn out to change nothing. If it has changed something, `steps` says so.

@@ -2,6 +2,8 @@
 
 use super::resolve::{Planned, UnplannedStack, before};
 use crate::error::{Code, Error, Result};
+use crate::plan::Plan;
+use crate::references::export_state::{ReleasedExports, lock_of};
 use crate::references::exports::OutputRow;
 use crate::references::proxy::{self, ProxyPlan};
 use crate::template::Template;
@@ -36,6 +38,26 @@ impl UnplannedStack {
         }));
         planned.plan.proxy = Some(ProxyPlan { deployed: self.deployed.proxy.unwrap_or_default(), ..plan });
         Ok(())
+    }
+}
+
+impl Planned {
+    /// Notes which exports of the proxy stack come from other stacks of the run. CloudFormation allows one owner for a name.
+    pub fn note_arriving_exports(&mut self, released: &ReleasedExports) {
+        let key = &self.plan.key;
+        let Some(proxy) = self.plan.proxy.as_mut().filter(|proxy| proxy.settings.exports) else { return };
+        let is_exported =
+            |name: &str| self.parts.values().any(|part| part.listing.export_names().any(|it| it == name));
+        let of_others =
+            released.iter().filter(|(owner, _)| owner.region == key.region && lock_of(owner) != *key);
+        proxy.arriving = of_others.map(|(_, name)| name.clone()).filter(|name| is_exported(name)).collect();
+    }
+}
+
+impl Plan {
+    /// Whether the proxy stack is complete only after a clean-up that has waited for the other stacks of the run.
+    pub fn awaits_exports(&self) -> bool {
+        self.proxy.as_ref().is_some_and(|proxy| !proxy.arriving.is_empty())
     }
 }
 

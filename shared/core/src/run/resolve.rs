@@ -26,7 +26,7 @@ use crate::references::proxy::ProxyPlan;
 use crate::references::removed::RemovedResources;
 use crate::revision::Revision;
 use crate::safeguard::Safeguard;
-use crate::state::tree::{NESTED, id, key_of};
+use crate::state::tree::{NESTED, id, is_inside, key_of};
 use crate::state::{Provenances, ProxySettings, Record, RetiredExports};
 use crate::template::{
     self, Answers, BoundParameters, Doubt, Imports, OutputRead, Reads, Resources, StackTree, Template,
@@ -177,6 +177,7 @@ impl Resolved {
             applies: plan.applies.len().max(usize::from(plan.publishes || plan.proxy.is_some())),
             deletes: plan.deletes.len(),
             held: !(plan.held.is_empty() && plan.replaced.is_empty())
+                || plan.awaits_exports()
                 || plan.deletes.iter().any(Step::lets_go),
             scan: plan.steps().any(|step| step.is_exposed),
             proxy: plan.proxy.is_some() && Safeguard::PublishProxyStackEarly.is_on(),
@@ -322,12 +323,16 @@ impl UnplannedStack {
         all
     }
 
-    /// Returns the paths of the nested stacks that the run will create.
+    /// Returns the paths of the nested stacks that the run will create. Those are left out that a run which died has emptied,
+    /// and whose records it has not deleted yet.
     pub fn new_nested(&self) -> impl Iterator<Item = &str> {
         self.own_reads
             .keys()
             .map(String::as_str)
             .filter(|path| !path.is_empty() && self.record.row(path).is_none())
+            .filter(|path| {
+                !self.nested.contains_key(*path) || self.record.ids().any(|id| is_inside(id, path))
+            })
     }
 
     /// Returns the records by their paths. That of the root has the rows of nested stacks.
