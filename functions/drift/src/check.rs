@@ -7,6 +7,7 @@ use cdkd_aws::edge::{Invocation, settings};
 use cdkd_aws::providers::call_rates::CallRates;
 use cdkd_aws::providers::live::LiveResources;
 use cdkd_aws::providers::schedules::Schedule;
+use cdkd_aws::store::stack::Session;
 use cdkd_aws::system;
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::drift::observations::{self, Observations};
@@ -67,7 +68,10 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
             if !stack.busy || settings::now() >= until {
                 break stack;
             }
-            system::sleep(settings::jitter(Duration::from_secs(1))).await;
+            // Taking the lock frees a stack whose run has died.
+            if Box::pin(Session::alone(invocation, &batch.run, key, async |_| Ok(()))).await.is_err() {
+                system::sleep(settings::jitter(Duration::from_secs(1))).await;
+            }
         };
         // All resources are read again to accept their changes.
         let is_too_late =
