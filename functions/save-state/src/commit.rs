@@ -167,7 +167,7 @@ async fn deployed(
     let left_over = commit::commit(&mut records, plan, &evaluation, cleaned);
     let without_handlers = !begun.may_call_handlers(plan);
     if planned.stack.inputs.config.is_former && cleaned && !left_over {
-        warnings.extend(remove(session, &begun, &mut records).await?);
+        warnings.extend(remove(session, &mut records).await?);
         let counts = Some(plan.counts_after(&records.record, &steps));
         let row = StackSummary { counts, ..StackSummary::new(key, Outcome::Destroyed) };
         let report = StackReport { warnings, steps, ..StackReport::default() };
@@ -236,7 +236,7 @@ async fn destroyed(
         records.save().await?;
         return Err(error);
     }
-    let of_index = remove(session, &begun, &mut records).await?;
+    let of_index = remove(session, &mut records).await?;
     let counts = Some(plan.counts_after(&records.record, &steps));
     let mut warnings = plan.warnings.clone();
     warnings.extend(plan.retained_unreported(&records.record, &steps));
@@ -249,12 +249,10 @@ async fn destroyed(
 }
 
 /// Deletes the revisions and records of an empty stack. Returns a warning if the index still has its exports.
-async fn remove(session: &Session, begun: &Begun, records: &mut StackRecordStore) -> Result<Option<String>> {
+async fn remove(session: &Session, records: &mut StackRecordStore) -> Result<Option<String>> {
     // The revisions are deleted before the record, because a next run finds them through it.
     let revisions = session.invocation.state.revisions(&session.key);
-    let listed =
-        if begun.nested().next().is_some() { revisions.list_all().await } else { revisions.list().await };
-    revisions.delete(&listed?).await?;
+    revisions.delete(&revisions.list_all().await?).await?;
     records.delete().await?;
     Ok(records.index().await)
 }
