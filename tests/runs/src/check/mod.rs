@@ -306,7 +306,9 @@ impl Checker {
         account.cloud.borrow_mut().resources.retain(|id, _| !lost.contains(id));
         let (mut s3, journal) = (account.s3.borrow_mut(), format!("cdkd-journal/cdkd/{stack}/"));
         let keys: Vec<String> = s3.list((STATE_BUCKET, &journal)).map(|(key, _)| key.to_owned()).collect();
-        keys.into_iter().for_each(|key| s3.delete(STATE_BUCKET, &(key, None)));
+        for key in keys {
+            s3.delete(STATE_BUCKET, &(key, None));
+        }
         drop(s3);
         self.view = View::of(account);
     }
