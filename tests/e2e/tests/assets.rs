@@ -354,11 +354,12 @@ fn a28_a_reference_that_is_known_only_during_the_deploy_is_refused_before_its_ca
     let world = world();
     let region = Region::new(&world, "ca-central-1");
     region.bootstrap();
-    let qualifier = json!({"Fn::GetAtt": ["Qualifier", "Value"]});
+    let mut named = parameter(&json!("v"));
+    named["Properties"]["Name"] = json!("hnb659fds");
+    let qualifier = json!({"Ref": "Qualifier"});
     let late =
         json!({"Fn::Join": ["", ["s3://cdk-", qualifier, format!("-assets-{ACCOUNT}-ca-central-1/x")]]});
-    let template =
-        json!({"Resources": {"Qualifier": parameter(&json!("hnb659fds")), "Late": parameter(&late)}});
+    let template = json!({"Resources": {"Qualifier": named, "Late": parameter(&late)}});
     let app = || with_asset(Stack::new("Late", &template).environment(&region.environment()), "Late");
     let mark = world.mark();
     let run = world.try_deploy(app());
