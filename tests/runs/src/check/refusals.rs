@@ -115,9 +115,10 @@ impl<'a> Forecast<'a> {
             // Finishing the calls of a run that died changes the records from which the plan was made.
             "PlanOutdated" => intent.is_outdated.is_some_and(|is| is || is_unsettled),
             "DataLossRefused" => {
-                // A resource whose move is not finished is guarded without any option.
-                (Scene::refuses_loss(self.run) || any(&|it| seen(it).is_moving || seen(it).has_journal))
-                    && self.going().any(|id| self.scene.before.resources[&id].type_name == QUEUE)
+                // A resource whose move is not finished is guarded without any option, unless it can go back.
+                let may_be_moving = any(&|it| seen(it).is_moving || seen(it).has_journal);
+                let mut queues = self.going().filter(|id| self.scene.before.resources[id].type_name == QUEUE);
+                queues.any(|id| Scene::refuses_loss(self.run) || may_be_moving && !self.is_wanted_back(&id))
             }
             "ApprovalRequired" => {
                 intent.options.require_approval != Approval::Never
@@ -242,6 +243,16 @@ impl<'a> Forecast<'a> {
             let staying: Vec<_> =
                 stack.resources.keys().filter_map(|slot| self.staying(*name, *slot)).collect();
             self.scene.checker.owned_by(*name).filter(move |id| !staying.contains(&id))
+        })
+    }
+
+    /// Whether the run has a queue at the place where its stack has published it.
+    fn is_wanted_back(&self, id: &str) -> bool {
+        let mark = &self.scene.before.resources[id].properties["DelaySeconds"];
+        self.planned.iter().any(|(name, stack)| {
+            let published = self.scene.checker.published(*name).into_iter().flat_map(|it| &it.resources);
+            let mut places = published.filter(|(_, it)| it.kind == Kind::Queue && *mark == it.mark);
+            places.any(|(slot, it)| stack.resources.get(slot) == Some(it))
         })
     }
 
