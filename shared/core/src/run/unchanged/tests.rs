@@ -122,9 +122,11 @@ fn a_stack_is_unchanged_only_if_no_step_of_the_run_can_change_what_it_imports() 
         stack("Apart", None),
     ];
     assert_eq!(unchanged(&app, |same| same), ["A", "OfArn", "OfDisplay", "Third", "Apart"]);
-    // An update keeps the ARN, but may change other attributes. A replacement changes all, but `OfDisplay` is only updated.
-    assert_eq!(unchanged(&app, only("A", |it| it.with("TracingConfig", "Active"))), ["OfArn", "Apart"]);
-    assert_eq!(unchanged(&app, only("A", |it| it.with("TopicName", "other"))), ["Third", "Apart"]);
+    // An update keeps the ARN and the properties that it does not name. A replacement gives all exports another origin.
+    let changed = |property: &'static str| unchanged(&app, only("A", move |it| it.with(property, "Active")));
+    assert_eq!(changed("TracingConfig"), ["OfArn", "OfDisplay", "Third", "Apart"]);
+    assert_eq!(changed("DisplayName"), ["OfArn", "Apart"]);
+    assert_eq!(changed("TopicName"), ["Apart"]);
     assert_eq!(
         unchanged(&app, only("Third", |it| it.with("TopicName", "other"))),
         ["A", "OfArn", "OfDisplay", "Apart"]
