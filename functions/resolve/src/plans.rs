@@ -240,7 +240,13 @@ impl<'a> RunPlans<'a> {
             stacks.any(|it| *it.key() == lock_of(&consumer.key) && it.retire.contains_key(&consumer.export))
         };
         match check_consumers(&self.view, planned, inside, is_retired).await {
-            Ok(held) => of.held = held,
+            Ok(held) => {
+                // Holding such an export could keep the other stack from its clean-up, for which this one waits.
+                let others =
+                    || self.stacks.iter().filter(|(it, _)| it.key() != key && it.key().region == key.region);
+                (of.taken_over, of.held) =
+                    held.into_iter().partition(|name| others().any(|(_, it)| it.keeps_export(name)));
+            }
             Err(error) => errors.push(error),
         }
         (of, errors)

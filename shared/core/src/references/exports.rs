@@ -221,7 +221,7 @@ impl Withdrawal {
 pub enum Why {
     /// The template does not export it any more. This includes an export name that is now skipped (rule E23).
     NotExported,
-    /// Another stack of the same tree exports it now, so consumers in the run keep the name.
+    /// Another stack of the same tree exports it now, or another of the run has it already. So consumers in the run keep the name.
     Moves,
     /// Its value names the resource with this logical id, which is replaced or deleted (rule E24).
     Names(String),

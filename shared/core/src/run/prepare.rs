@@ -40,6 +40,9 @@ pub struct ReleasedExport {
 pub struct PreparedStack {
     /// The exports that stay until the clean-up, because other stacks of the run import them on record.
     pub held: Vec<String>,
+    /// The exports that need not stay for their importers, because another stack of the run has them already.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub taken_over: Vec<String>,
     pub warnings: Vec<String>,
     /// The ids of the resources to replace although they have not changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -665,11 +665,24 @@ impl Planned {
         self.parts.iter().flat_map(of).collect()
     }
 
+    /// Whether the stack has an export on record, and goes on exporting it.
+    pub fn keeps_export(&self, name: &str) -> bool {
+        self.parts.values().any(|part| {
+            part.listing.export_names().any(|it| it == name)
+                && part.difference.added.iter().all(|it| it != name)
+        })
+    }
+
     /// Keeps exports on record until the clean-up if other stacks of the run still import them.
     pub fn hold(&mut self, prepared: PreparedStack) {
         let held: BTreeSet<&String> = prepared.held.iter().collect();
         for part in self.parts.values_mut() {
             part.difference.withdrawn.retain(|withdrawal| !held.contains(&withdrawal.name));
+            for gone in
+                part.difference.withdrawn.iter_mut().filter(|it| prepared.taken_over.contains(&it.name))
+            {
+                gone.why = Why::Moves;
+            }
         }
         self.plan.held = prepared.held;
         self.plan.warnings.extend(prepared.warnings);
