@@ -47,7 +47,9 @@ pub fn exposed_deletes(plan: &Plan, record: &Record) -> RemovedResources {
             record.pending_rows().any(|(id, row)| id == step.logical_id && row.is_same_resource(old))
         })
     };
-    let steps = plan.applies.iter().filter(is_waiting).chain(&plan.deletes);
+    // A step may have taken the resource of a pending delete into use again.
+    let deletes = plan.deletes.iter().filter(|step| step.id == step.logical_id || is_waiting(step));
+    let steps = plan.applies.iter().filter(is_waiting).chain(deletes);
     RemovedResources::of_steps(steps.filter(|step| step.is_exposed), record)
 }
 
