@@ -6,6 +6,7 @@
 //! Sources: AWS CloudFormation User Guide, "Import AWS resources into a CloudFormation stack" and "Nesting an existing stack",
 //! and API Reference.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use aws_sdk_cloudformation::Client as CloudFormation;
@@ -83,11 +84,21 @@ impl Client {
         Ok(())
     }
 
-    /// Refuses an export whose name another stack of CloudFormation has. CloudFormation would notice that only after cdkd has forgotten
-    /// the stack.
+    /// Refuses an export whose name another stack of CloudFormation or of the release has. CloudFormation would notice that only after
+    /// cdkd has forgotten the stack.
     async fn check_export_names(&self, plans: &[&HandBack]) -> Result<()> {
+        let mut exporters = BTreeMap::new();
         for plan in plans {
-            let own = self.record(&plan.key).await?.importable();
+            let record = self.record(&plan.key).await?;
+            let own = record.importable();
+            for name in record.export_names() {
+                if let Some(other) = exporters.insert((&plan.key.region, name.clone()), &plan.key) {
+                    let message = format!("both {other} and {} export `{name}`", plan.key);
+                    return Err(
+                        refused(message).hint("deploy the app first, so that the export has one stack")
+                    );
+                }
+            }
             if own.is_empty() {
                 continue;
             }

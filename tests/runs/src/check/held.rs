@@ -34,7 +34,11 @@ impl Scene<'_> {
                 Some(_) if owner == holder => "a resource is deleted under another of its stack",
                 Some(_) => "a resource is deleted under a consumer",
             };
-            ensure(is_left || was_lost, held(what), || format!("{id} of {holder:?} has {named}"))?;
+            // cdkd does not know the values of a resource that it has taken over as it is.
+            let is_unknown = self.checker.adopted.contains(&resource.serial);
+            ensure(is_left || was_lost || is_unknown, held(what), || {
+                format!("{id} of {holder:?} has {named}")
+            })?;
         }
         let lacking = self.changes.iter().find(|change| change.result == Err(Refusal::NoAsset));
         ensure(lacking.is_none(), held("an asset is missing"), || format!("{lacking:?}"))?;

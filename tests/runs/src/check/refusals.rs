@@ -138,6 +138,9 @@ impl<'a> Forecast<'a> {
         let is_unfinished = match code {
             "CannotMove" => is_moving || intent.moves && is_unsettled,
             "CannotRelease" => is_unsettled,
+            "StackHasActiveImportsError" if intent.command == Command::Release => {
+                STACKS.iter().any(|it| seen(it).is_moving)
+            }
             // A follower, or a stack that forgets, would lose what a failed deploy has left.
             "InvalidInput"
             | "DataLossRefused"
@@ -487,7 +490,11 @@ impl<'a> Forecast<'a> {
                 .cloudformation
                 .exports()
                 .any(|(export, owner, _)| stack.exports.contains_key(export) && owner.parse() != Ok(*name));
+            let is_shared = stacks.iter().any(|other| {
+                other != name && before.stack(*other).exports.keys().any(|it| stack.exports.contains_key(it))
+            });
             is_taken
+                || is_shared
                 || !checker.can_follow(*name)
                 || checker.known(*name).imports.keys().any(stays)
                 || proxies_nested
