@@ -241,7 +241,7 @@ impl<'a> RunPlans<'a> {
         };
         match check_consumers(&self.view, planned, inside, is_retired).await {
             Ok(held) => {
-                // Holding such an export could keep the other stack from its clean-up, for which this one waits.
+                // An export that another stack has already is not held. Otherwise each clean-up could wait for the other.
                 let others =
                     || self.stacks.iter().filter(|(it, _)| it.key() != key && it.key().region == key.region);
                 (of.taken_over, of.held) =

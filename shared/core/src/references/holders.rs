@@ -182,7 +182,7 @@ impl<'s> Search<'s> {
             return self.exporters.iter().flat_map(with_name).filter(|(_, stack)| is_source(stack)).collect();
         }
         // The owner of a name counts even if the name has come to it from another stack. While a name changes stacks, both have it,
-        // and only the one counts from which it was read.
+        // and only the stack that the consumer has read it from counts.
         let named: Vec<_> = self.exporters.get_key_value(export).into_iter().flat_map(with_name).collect();
         let is_with_source =
             named.iter().any(|(_, stack)| is_source(stack) && stack.record.exports.contains_key(export));

@@ -323,8 +323,8 @@ impl UnplannedStack {
         all
     }
 
-    /// Returns the paths of the nested stacks that the run will create. Those are left out that a run which died has emptied,
-    /// and whose records it has not deleted yet.
+    /// Returns the paths of the nested stacks that the run will create. A nested stack does not count if a dead run has
+    /// emptied it and left its record behind.
     pub fn new_nested(&self) -> impl Iterator<Item = &str> {
         self.own_reads
             .keys()

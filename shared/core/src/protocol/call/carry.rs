@@ -278,7 +278,7 @@ impl Carry {
         }
     }
 
-    /// Takes the resource that has the identifier of a call without an outcome. Only its mark shows that a create has made it.
+    /// Decides the outcome of an open call from a read of its resource. A create has succeeded only if the resource has its mark.
     fn seen(self, model: Option<&Value>) -> Next<Self> {
         let identifier = self.own_identifier();
         match (self.intent.operation, model) {
