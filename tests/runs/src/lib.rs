@@ -61,14 +61,19 @@ impl History {
         Self { switched_off: None, ..self.clone() }
     }
 
-    /// Plays the history, and returns what has happened in it.
+    /// Plays the history, and returns what has happened in it, with the records that it has left.
     pub fn transcript(&self) -> String {
         let account = aws::Account::open(true);
         let end = self
             .play_in(&account, true)
             .map_or_else(|violation| violation.to_string(), |_| "passed".to_owned());
         let lines = account.transcript.iter().flat_map(std::cell::RefCell::take);
-        lines.chain([end]).collect::<Vec<_>>().join("\n")
+        let s3 = account.s3.borrow();
+        let records = s3.list((aws::STATE_BUCKET, "cdkd/")).filter(|(key, _)| key.ends_with("/state.json"));
+        let records = records.filter_map(|(key, it)| {
+            Some(format!("{key}: {}", serde_json::from_slice::<serde_json::Value>(&it.body).ok()?))
+        });
+        lines.chain(records).chain([end]).collect::<Vec<_>>().join("\n")
     }
 
     fn play_in(&self, account: &aws::Account, finishes: bool) -> Result<Coverage, Violation> {

@@ -108,6 +108,14 @@ impl Player<'_> {
         };
         let (first, second) = futures::join!(Box::pin(perform(intent)), Box::pin(second));
         let mut runs: Vec<Run> = [first].into_iter().chain(second).collect();
+        if runs.len() > 1 {
+            // The other run may have begun the move that brings a stack into this one.
+            for Run { intent, outcomes, .. } in &mut runs {
+                intent.former.extend(
+                    intent.absent.iter().filter(|it| outcomes.get(it).is_some_and(|it| it == "destroyed")),
+                );
+            }
+        }
         let reason = self.check(&runs).await?;
         let first = runs.swap_remove(0);
         let is_unknown = first.failure.as_ref().is_some_and(|it| it.code == "UnknownOutcome");
@@ -347,6 +355,8 @@ impl Player<'_> {
             }
         }
         let parameter = deploy.parameter.map(|number| format!("p{number}"));
+        let absent: BTreeSet<_> =
+            STACKS.into_iter().filter(|it| app_of(*it) == deploy.app && !app.contains_key(it)).collect();
         let moves = deploy.moves_equal || !mapping.is_empty();
         let input = json!({
             "assembly": assembly, "stacks": named, "options": deploy.options, "adopt": existing,
@@ -364,10 +374,12 @@ impl Player<'_> {
             recreate: deploy.recreate.filter(|_| recreate.is_some()),
             may_lose: may_lose.map(|(_, id)| id),
             listed: mapping.into_keys().collect(),
-            unfinished: STACKS
-                .into_iter()
-                .filter(|it| app_of(*it) == deploy.app && !app.contains_key(it) && view.stack(*it).is_moving)
+            unfinished: absent
+                .iter()
+                .copied()
+                .filter(|it| stacks.iter().any(|own| view.are_partners(*it, *own)))
                 .collect(),
+            absent,
             ..Intent { stacks, versions, former, parameter, moves, adopted, ..Intent::default() }
         })
     }
@@ -518,12 +530,19 @@ impl Player<'_> {
             self.apps.edit(repairs.as_flattened());
             let Some(intent) = self.deploy(&Deploy { moves_equal, moves_listed: true, ..deploy.clone() })
             else {
+                // Only an app that has the stacks finishes or undoes their move.
+                if STACKS.iter().any(|it| app_of(*it) == app && self.checker.view.stack(*it).is_moving) {
+                    continue;
+                }
                 return Ok(true);
             };
             match self.run(intent, None, &[]).await? {
                 (Run { failure: Some(failure), .. }, Some(Reason::Unfinished)) => failures.push(failure),
                 (run, _) => return Ok(run.failure.is_none()),
             }
+        }
+        if failures.len() < 2 {
+            return Ok(false);
         }
         Err(Violation::new(
             Invariant::NoDeadEnd,

@@ -41,6 +41,8 @@ pub struct Intent {
     pub stacks: BTreeSet<StackName>,
     /// The versions that a deploy gives them.
     pub versions: BTreeMap<StackName, usize>,
+    /// The stacks of the app that it does not have now.
+    pub absent: BTreeSet<StackName>,
     /// The stacks that the app no longer has, and out of which resources are to move.
     pub former: BTreeSet<StackName>,
     /// The other stacks that the app no longer has, and that a move which is not finished may bring into the run.
@@ -155,7 +157,9 @@ impl Run {
             .map_or_else(|| format!("runs/{}/result.json", run.name()), str::to_owned);
         let result =
             account().s3.borrow().current(RUNS_BUCKET, &key).map(|it| serde_json::from_slice(&it.body));
-        Self { result: result.and_then(Result::ok).unwrap_or_default(), ..run }
+        let result: Value = result.and_then(Result::ok).unwrap_or_default();
+        account().tell(|| format!("  warnings: {}", result["warnings"]));
+        Self { result, ..run }
     }
 
     fn name(&self) -> &str {

@@ -110,6 +110,8 @@ pub struct Checker {
     may_stay: BTreeSet<u64>,
     /// The serials of the resources that were taken over as they are.
     adopted: BTreeSet<u64>,
+    /// The stacks that cdkd has forgotten with their proxy stacks.
+    forgotten: BTreeSet<String>,
     /// Whether an earlier release has stored the stacks, so that records may lack their provenance.
     has_earlier_records: bool,
 }
@@ -256,6 +258,9 @@ impl Checker {
         }
         for run in runs.iter().filter(|run| run.intent.changes_resources()) {
             let (members, intent) = (self.members(run), &run.intent);
+            let forgotten =
+                members.iter().filter(|it| intent.input["retainAll"] == true && after.stack(**it).has_proxy);
+            self.forgotten.extend(forgotten.map(char::to_string));
             let warnings = format!("{} {}", run.result["warnings"], run.result["error"]);
             for (id, resource) in self.view.resources.iter().chain(&after.resources) {
                 let owners = self.owners.entry(resource.serial).or_default();
@@ -265,9 +270,10 @@ impl Checker {
                 owners.extend(intent.adopted.get(id));
                 self.adopted.extend(intent.adopted.get(id).map(|_| resource.serial));
                 // The template that replaces a resource decides whether the old one stays.
-                let is_retained_now = intent.versions.iter().any(|(stack, version)| {
-                    let mut retained =
-                        self.versions[*version].resources.iter().filter(|(_, it)| it.is_retained);
+                let is_retained_now = members.iter().any(|stack| {
+                    let version = intent.versions.get(stack).copied().or(self.view.stack(*stack).version);
+                    let resources = version.into_iter().flat_map(|it| &self.versions[it].resources);
+                    let mut retained = resources.filter(|(_, it)| it.is_retained);
                     retained.any(|(slot, it)| self.view.stack(*stack).ids.get(&it.path(*slot)) == Some(id))
                 });
                 let is_replaced = !STACKS.iter().any(|it| after.stack(*it).ids.values().any(|it| it == id));
@@ -347,7 +353,7 @@ impl Checker {
         ensure(left.is_none(), (Invariant::NoDeadEnd, "a resource is left at the end"), || {
             format!("{left:?}")
         })?;
-        let left = self.view.cloudformation.by_name.keys().next();
+        let left = self.view.cloudformation.by_name.keys().find(|name| !self.forgotten.contains(*name));
         ensure(left.is_none(), (Invariant::NoDeadEnd, "a proxy stack is left at the end"), || {
             format!("{left:?}")
         })?;
@@ -492,7 +498,7 @@ impl<'a> Scene<'a> {
             } else {
                 vec![self.before, self.after]
             };
-            let values = views.iter().filter_map(|view| Some(view.export(import)?.1.to_owned()));
+            let values = views.iter().flat_map(|view| view.values_of(import)).cloned();
             known.imports.entry(import.to_owned()).or_default().extend(values);
             known.holds.extend(self.origins_of_export(import));
             let earlier =

@@ -101,6 +101,7 @@ impl<'a> Forecast<'a> {
                     .into_iter()
                     .any(refused)
                     || self.wants_taken_queue()
+                    || self.wants_taken_proxy_export()
             }
             "TerminationProtected" => any(&|it| {
                 // A stack that has left the app and stays for a retired export has no version.
@@ -125,13 +126,19 @@ impl<'a> Forecast<'a> {
                     && (self.going().next().is_some() || self.drops_nested())
             }
             // Whether a listed or an equal resource can move is tested in the core. Here it only has to be one that would go.
+            "CannotMove" if self.is_kept_by_move() => true,
             "CannotMove" => {
                 intent.moves && self.going().next().is_some() && (!is_moving || !intent.former.is_empty())
             }
             "UnknownOutcome" => {
                 any(&|it| seen(it).has_journal) && runtime::now() - runtime::BEGINNING > TOKEN_LIFE
             }
-            "CannotAdopt" => self.cannot_be_adopted(),
+            // A move may fill the place of a resource to take over.
+            "CannotAdopt" => self.cannot_be_adopted() || intent.moves && !intent.adopted.is_empty(),
+            // The resource to recreate may be gone after a run that died, or since the plan was saved.
+            "InvalidInput" => intent
+                .recreate
+                .is_some_and(|(it, _)| seen(&it).has_journal || intent.is_outdated == Some(true)),
             "CannotRelease" => self.cannot_be_released(),
             _ => false,
         };
@@ -141,6 +148,8 @@ impl<'a> Forecast<'a> {
             "StackHasActiveImportsError" if intent.command == Command::Release => {
                 STACKS.iter().any(|it| seen(it).is_moving)
             }
+            // The old stack of a move may export the resource until its own clean-up, which comes after that of the new stack.
+            "StackHasActiveImportsError" if self.drops_moving_resource() => true,
             // A follower, or a stack that forgets, would lose what a failed deploy has left.
             "InvalidInput"
             | "DataLossRefused"
@@ -170,7 +179,8 @@ impl<'a> Forecast<'a> {
         let follows = |it: &StackName| {
             intent.command == Command::Deploy && !intent.stacks.contains(it) && !intent.former.contains(it)
         };
-        let is_of_others = is_of_others
+        let is_of_others = is_of_others && !self.drops_moving_resource()
+            || code == "ExportNotFound" && any(&|it| follows(it) && !seen(it).withdrawn.is_empty())
             || self.run.outcomes.iter().any(|(it, outcome)| {
                 follows(it) && outcome != "notStarted" && !COMPLETE.contains(&outcome.as_str())
             });
@@ -179,6 +189,38 @@ impl<'a> Forecast<'a> {
             (false, true) if !is_of_others => Some(Reason::Unfinished),
             _ => Some(Reason::Lasting),
         }
+    }
+
+    /// Whether a move that is not finished rules the run out: the app has both of its places, or the resource is to go and its old
+    /// stack is not in the run.
+    fn is_kept_by_move(&self) -> bool {
+        let has = |name: &StackName, path: &str| {
+            self.planned
+                .get(name)
+                .is_some_and(|stack| stack.resources.iter().any(|(slot, it)| it.path(*slot) == path))
+        };
+        STACKS.iter().any(|name| {
+            self.scene.before.stack(*name).departures.iter().any(|it| {
+                has(name, &it.from) && has(&it.to.0, &it.to.1)
+                    || !self.planned.contains_key(name) && self.going().any(|id| id == it.id)
+            })
+        })
+    }
+
+    /// Whether the clean-up has not deleted a resource whose move between two stacks of the run is not finished.
+    fn drops_moving_resource(&self) -> bool {
+        let mut departures = self.planned.keys().flat_map(|it| &self.scene.before.stack(*it).departures);
+        departures
+            .any(|it| self.run.outcome(it.to.0) == "deletesPending" && self.going().any(|id| id == it.id))
+    }
+
+    /// Whether a proxy stack is to get an export that a stack of CloudFormation has.
+    fn wants_taken_proxy_export(&self) -> bool {
+        self.scene.before.cloudformation.exports().any(|(export, owner, _)| {
+            let owner = owner.chars().next().filter(|it| !self.planned.contains_key(it));
+            owner.is_some()
+                && self.exporter(export).is_some_and(|it| self.run.outcome(it) == "deletesPending")
+        })
     }
 
     fn imports(&self) -> impl Iterator<Item = (StackName, &str)> {
@@ -420,7 +462,12 @@ impl<'a> Forecast<'a> {
             let is_retired = seen.retired.contains(import);
             let stays = (is_retired || intent.options.on_export_removal == OnExportRemoval::Retire) && has_it;
             match self.planned.get(&from) {
-                Some(stack) => !stays || stack.resources.is_empty() || seen.withdrawn.contains(import),
+                Some(stack) => {
+                    !stays
+                        || !seen.has_record && !intent.options.cfn_fallback
+                        || stack.resources.is_empty()
+                        || seen.withdrawn.contains(import)
+                }
                 None => {
                     is_retired && !has_it
                         || seen.withdrawn.contains(import)
@@ -493,8 +540,12 @@ impl<'a> Forecast<'a> {
             let is_shared = stacks.iter().any(|other| {
                 other != name && before.stack(*other).exports.keys().any(|it| stack.exports.contains_key(it))
             });
+            let is_old = |(export, values): (&String, &BTreeSet<String>)| {
+                values.iter().any(|value| before.values_of(export).any(|now| now != value))
+            };
             is_taken
                 || is_shared
+                || checker.known(*name).imports.iter().any(is_old)
                 || !checker.can_follow(*name)
                 || checker.known(*name).imports.keys().any(stays)
                 || proxies_nested

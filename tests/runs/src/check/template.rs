@@ -107,10 +107,7 @@ impl Scene<'_> {
                 // Another run may have changed the export since.
                 let views =
                     [Some(self.after), (self.runs.len() > 1).then_some(self.before)].into_iter().flatten();
-                // After a rollback of the stack that an export was to leave, two stacks have it.
-                let values =
-                    views.flat_map(|view| STACKS.iter().filter_map(|it| view.stack(*it).exports.get(export)));
-                return values.map(|value| revealed(value)).collect();
+                return views.flat_map(|view| view.values_of(export)).map(|value| revealed(value)).collect();
             }
         }]
     }
@@ -181,6 +178,7 @@ impl Scene<'_> {
             }
             Kind::Queue => {
                 let has_name = resource.name == Source::Nothing
+                    || self.is_fleeting(&resource.name)
                     || values(&resource.name)
                         .iter()
                         .any(|word| properties["QueueName"] == resource.queue_name(word));
@@ -238,7 +236,11 @@ impl Scene<'_> {
         };
         // An export that changes stacks enters the new proxy stack only if the old one has let go of it.
         let is_elsewhere = |export: &str| {
-            STACKS.iter().any(|it| *it != name && self.after.proxied(*it).contains_key(export))
+            STACKS.iter().any(|it| {
+                *it != name
+                    && (self.after.proxied(*it).contains_key(export)
+                        || self.before.stack(*it).exports.contains_key(export))
+            })
         };
         let is_settled = |export: &str| is_settled(export) && !(is_pending && is_elsewhere(export));
         let wanted: BTreeMap<_, _> =

@@ -29,6 +29,10 @@ pub struct Seen {
     pub has_proxy: bool,
     /// Whether a resource is on its way into the stack or out of it.
     pub is_moving: bool,
+    /// The resources that have left for other stacks, and that it has not let go of.
+    pub departures: Vec<Departure>,
+    /// The other stacks in its moves that are not finished.
+    partners: BTreeSet<StackName>,
     pub is_protected: bool,
     pub version: Option<usize>,
     pub parameter: String,
@@ -40,6 +44,13 @@ pub struct Seen {
     pub retired: BTreeSet<String>,
     /// The rows of its records, as a text.
     rows: String,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Departure {
+    pub id: String,
+    pub from: String,
+    pub to: (StackName, String),
 }
 
 impl Seen {
@@ -68,6 +79,20 @@ impl Seen {
             .extend(exports.map(|(name, it)| (name.to_owned(), it.as_str().unwrap_or_default().to_owned())));
         self.withdrawn.extend(fields("withdrawing").map(|(name, _)| name.clone()));
         self.retired.extend(fields("retired").map(|(name, _)| name.clone()));
+        let stack_of = |place: &Value| text(place, "stack").chars().next();
+        for row in record["pendingDeletes"].as_array().into_iter().flatten() {
+            let to = &row["metadata"]["cdkd"]["departure"]["to"];
+            let Some(stack) = stack_of(to) else { continue };
+            self.partners.insert(stack);
+            self.departures.push(Departure {
+                id: text(row, "physicalId").to_owned(),
+                from: format!("{path}{}", text(row, "logicalId")),
+                to: (stack, text(to, "logicalId").to_owned()),
+            });
+        }
+        let sources =
+            fields("resources").filter_map(|(_, row)| stack_of(&row["metadata"]["cdkd"]["arrival"]["from"]));
+        self.partners.extend(sources);
         let text = record.to_string();
         self.is_moving |= text.contains("\"departure\":") || text.contains("\"arrival\":");
         self.is_protected |= record["deploy"]["terminationProtection"] == true;
@@ -98,6 +123,17 @@ impl View {
 
     pub fn stack(&self, name: StackName) -> &Seen {
         &self.stacks[&name]
+    }
+
+    /// Whether a move between two stacks is not finished.
+    pub fn are_partners(&self, one: StackName, other: StackName) -> bool {
+        one != other
+            && (self.stack(one).partners.contains(&other) || self.stack(other).partners.contains(&one))
+    }
+
+    /// Returns the values of an export. After a rollback of the stack that it was to leave, two stacks have it.
+    pub fn values_of(&self, name: &str) -> impl Iterator<Item = &String> {
+        self.stacks.values().filter_map(move |it| it.exports.get(name))
     }
 
     /// Returns the stack that has an export, with its value. A record comes before CloudFormation.
