@@ -220,7 +220,7 @@ async fn save(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
         }
         _ => None,
     };
-    let down = abort::close_unfinished(&mut records, left, begun.as_ref());
+    let down = abort::close_unfinished(&mut records, left, begun.as_ref(), &session.found.open);
     if down.exports_again {
         records.index().await;
     }

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use super::begin::Begun;
+use super::begin::{Begun, retained};
 use super::finish::{Outcome, StackSummary};
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
@@ -120,15 +120,19 @@ pub struct ClosedStack {
 /// After a rollback, the exports that the run withdrew are restored, because nothing was deleted yet. After
 /// any other failure they stay withdrawn until a deploy publishes them again (rule E26). A rollback also removes the imports that
 /// the run has added. `begun` says what the records had before the run. Without it, nothing is restored.
+///
+/// An `open` call may have created a resource. The record then stays even if it is empty, because it has the imports and the role.
 pub fn close_unfinished(
     records: &mut StackRecords,
     left: Option<UnfinishedState>,
     begun: Option<&Begun>,
+    open: &[Open],
 ) -> ClosedStack {
     let mut exports_again = false;
-    // A moved resource or a pending delete survives the rollback, and may use one of the new imports.
-    let is_as_before =
-        !records.record.has_unfinished_moves() && records.record.pending_rows().next().is_none();
+    // A moved or retained resource and a pending delete survive the rollback, and may use one of the new imports.
+    let is_as_before = !records.record.has_unfinished_moves()
+        && records.record.pending_rows().next().is_none()
+        && begun.is_some_and(|begun| retained(&records.record).is_subset(&begun.retained));
     for (path, record) in records.own_mut() {
         export_state::unclaim(record);
         if let (Some(UnfinishedState::RolledBack), Some(begun)) = (left, begun) {
@@ -148,7 +152,7 @@ pub fn close_unfinished(
         }
         _ => {}
     }
-    ClosedStack { exports_again, gone: !record.was_deployed() && record.is_empty() }
+    ClosedStack { exports_again, gone: !record.was_deployed() && record.is_empty() && open.is_empty() }
 }
 
 #[cfg(test)]
@@ -272,7 +276,7 @@ mod tests {
         for (deployed, filled, left, exports, exports_again, counts, gone) in table {
             let what = format!("{deployed} {filled} {left:?}");
             let (mut records, begun) = begun_and_worked_on(deployed, filled);
-            let found = close_unfinished(&mut records, left, Some(&begun));
+            let found = close_unfinished(&mut records, left, Some(&begun), &[]);
             assert_eq!(found, ClosedStack { exports_again, gone }, "{what}");
             let record = &records.record;
             assert_eq!((record.export_names().join(" ").as_str(), record.was_deployed()), (exports, counts));
@@ -283,7 +287,7 @@ mod tests {
     #[test]
     fn e26_nothing_is_exported_again_if_what_the_run_has_found_is_not_known() {
         let (mut records, _) = begun_and_worked_on(true, true);
-        assert!(!close_unfinished(&mut records, Some(UnfinishedState::RolledBack), None).exports_again);
+        assert!(!close_unfinished(&mut records, Some(UnfinishedState::RolledBack), None, &[]).exports_again);
         assert_eq!(records.record.withdrawing().len(), 2);
     }
 

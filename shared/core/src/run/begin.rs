@@ -1,6 +1,6 @@
 //! `begin` locks a stack and reads its records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +10,7 @@ use crate::plan::Plan;
 use crate::references::imports::Reads;
 use crate::schema;
 use crate::state::stack_records::StackRecords;
-use crate::state::{CURRENT_VERSION, Deploy, Record};
+use crate::state::{CURRENT_VERSION, DeletionPolicy, Deploy, Record};
 
 /// The document `begun.json` of a stack, which describes its records as the run found them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +34,9 @@ pub struct Begun {
     /// What each stack had read from others before the run, by its path. A rollback restores it.
     #[serde(default)]
     pub reads: BTreeMap<String, Reads>,
+    /// The ids of the resources with the policy `Retain`. Any other that a rollback finds with this policy is new.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub retained: BTreeSet<String>,
 }
 
 document!(Begun, "begun.json", execution);
@@ -48,6 +51,7 @@ impl Begun {
             version: records.stored("").map(Record::version),
             withdrawing: records.own().map(|(path, record)| (path.to_owned(), withdrawing(record))).collect(),
             recovers: false,
+            retained: retained(&records.record),
             revision: records.revision(),
             reads: records
                 .own()
@@ -79,6 +83,12 @@ impl Begun {
         let from = self.version.filter(|version| *version < CURRENT_VERSION)?;
         Some(format!("{from}→{CURRENT_VERSION}"))
     }
+}
+
+/// Returns the ids of the resources with the deletion policy `Retain`.
+pub(super) fn retained(record: &Record) -> BTreeSet<String> {
+    let rows = record.rows().filter(|(_, row)| row.deletion_policy() == Some(DeletionPolicy::Retain));
+    rows.map(|(id, _)| id.to_owned()).collect()
 }
 
 /// Returns the `AWS::StackId` on record, or `made` if there is none.

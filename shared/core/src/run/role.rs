@@ -76,7 +76,7 @@ mod tests {
         }
         let mut destroyed = records.clone();
         assert!(note(&mut destroyed, role("team").as_ref(), "id"));
-        close_unfinished(&mut records, Some(UnfinishedState::RolledBack), None);
+        close_unfinished(&mut records, Some(UnfinishedState::RolledBack), None, &[]);
         assert_eq!((&records.record, &destroyed.record), (&before, &before));
     }
 }

@@ -438,7 +438,7 @@ impl Run {
             Keep::Attempt(left) => Some(left),
         };
         let begun = self.part().begun.clone();
-        let down = abort::close_unfinished(self.records_mut(), left, begun.as_deref());
+        let down = abort::close_unfinished(self.records_mut(), left, begun.as_deref(), &[]);
         self.memory.gone = down.gone;
     }
 }
