@@ -69,7 +69,7 @@ impl Engine<'_> {
     ) -> Result<Worked> {
         let deletes = || {
             let mut deletes = plan::deletes_in(tree, &self.record())?;
-            retirement::keep(&mut deletes, &plan.retired);
+            retirement::keep_as_planned(&mut deletes, plan);
             Ok::<_, crate::Error>(deletes)
         };
         // An earlier slice may have made the deployment, and not yet given it to the stage.

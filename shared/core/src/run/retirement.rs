@@ -12,16 +12,65 @@ use serde_json::Value;
 use super::resolve::{UnplannedStack, before};
 use crate::assembly::forget::forgotten;
 use crate::error::{Code, Error, Result};
+use crate::name::RecordKey;
 use crate::plan::{Operation, Plan, Step};
+use crate::references::export_state::lock_of;
 use crate::references::extract::digest;
 use crate::references::imported::Imported;
 use crate::references::imports::Reads;
 use crate::references::removed::RemovedResources;
+use crate::references::scan::Consumer;
 use crate::references::{export_state, origins};
 use crate::schedule::reachable;
 use crate::state::tree::id;
-use crate::state::{Provenance, Provenances, Record, RetiredExports};
+use crate::state::{Provenance, Provenances, Record};
 use crate::template::StackTree;
+
+/// A stack of a run, with the stacks that import the exports which it may retire.
+#[derive(Clone, Debug)]
+pub struct Candidate {
+    key: RecordKey,
+    /// The names that its templates import.
+    imports: BTreeSet<String>,
+    /// The stacks of cdkd that have these exports on record as imports.
+    pub consumers: Vec<Consumer>,
+    /// The stacks of CloudFormation that import them.
+    pub importers: Vec<Consumer>,
+}
+
+impl Candidate {
+    pub fn new(key: &RecordKey, imports: impl Iterator<Item = String>) -> Self {
+        Self { key: key.clone(), imports: imports.collect(), consumers: Vec::new(), importers: Vec::new() }
+    }
+}
+
+/// Returns for each stack the exports to retire, each with the stacks that go on importing it.
+///
+/// A stack that retires an export keeps resources, and with them its earlier imports. So one retirement may call for another.
+pub fn decide(stacks: &[Candidate]) -> Vec<BTreeMap<String, Vec<String>>> {
+    let mut retired = vec![BTreeMap::new(); stacks.len()];
+    loop {
+        let gives_up = |consumer: &&Consumer| {
+            stacks.iter().zip(&retired).any(|(stack, retired)| {
+                stack.key == lock_of(&consumer.key)
+                    && retired.is_empty()
+                    && !stack.imports.contains(&consumer.export)
+            })
+        };
+        let of = |stack: &Candidate| {
+            let mut exports: BTreeMap<String, Vec<String>> = BTreeMap::new();
+            for consumer in stack.consumers.iter().filter(|it| !gives_up(it)).chain(&stack.importers) {
+                exports.entry(consumer.export.clone()).or_default().push(consumer.key.to_string());
+            }
+            exports
+        };
+        let next: Vec<_> = stacks.iter().map(of).collect();
+        if next == retired {
+            return retired;
+        }
+        retired = next;
+    }
+}
 
 /// Returns a record as a plan sees it that leaves these exports alone.
 pub fn without<'n>(mut record: Record, retired: impl IntoIterator<Item = &'n String>) -> Record {
@@ -31,8 +80,7 @@ pub fn without<'n>(mut record: Record, retired: impl IntoIterator<Item = &'n Str
 
 /// Takes the resources that retired exports name out of the steps of a clean-up, and returns their ids. All that would be deleted
 /// before or after them stays too: a subnet needs its VPC, and is of no use without its route table.
-pub fn keep(deletes: &mut Vec<Step>, retired: &RetiredExports) -> Vec<String> {
-    let named: BTreeSet<&String> = retired.values().flatten().collect();
+pub fn keep(deletes: &mut Vec<Step>, named: &BTreeSet<String>) -> Vec<String> {
     let removes = |step: &&Step| !named.is_empty() && step.operation != Operation::Note;
     let mut neighbours: BTreeMap<&str, Vec<&str>> =
         deletes.iter().filter(removes).map(|it| (&*it.id, Vec::new())).collect();
@@ -52,6 +100,17 @@ pub fn keep(deletes: &mut Vec<Step>, retired: &RetiredExports) -> Vec<String> {
         step.needs.retain(|need| !kept.contains(need));
     }
     kept
+}
+
+/// Takes what a plan has kept out of the steps of its clean-up. Updates may have removed the dependencies for which it was kept.
+pub fn keep_as_planned(deletes: &mut Vec<Step>, plan: &Plan) {
+    if plan.retired.is_empty() {
+        return;
+    }
+    let planned: BTreeSet<&String> = plan.steps().map(|step| &step.logical_id).collect();
+    let unplanned = deletes.iter().map(|step| &step.logical_id).filter(|id| !planned.contains(id));
+    let named = plan.retired.values().flatten().chain(unplanned).cloned().collect();
+    keep(deletes, &named);
 }
 
 impl UnplannedStack {
@@ -98,7 +157,7 @@ impl UnplannedStack {
                 plan.retired.insert(name.clone(), ids);
             }
         }
-        let kept = keep(&mut plan.deletes, &plan.retired);
+        let kept = keep(&mut plan.deletes, &plan.retired.values().flatten().cloned().collect());
         let to_forget = tree
             .stacks()
             .flat_map(|(path, stack)| forgotten(&stack.template).map(move |own| id(path, own.as_str())));
@@ -197,6 +256,23 @@ mod tests {
     use crate::references::testing::{key, record};
 
     #[test]
+    fn e46_a_stack_that_retires_an_export_goes_on_importing() {
+        let stack = |name: &str, consumer: Option<(&str, &str)>| Candidate {
+            consumers: Vec::from_iter(
+                consumer.map(|(stack, export)| Consumer { key: key(stack), export: export.into() }),
+            ),
+            ..Candidate::new(&key(name), std::iter::empty())
+        };
+        let retired = |stacks: &[Candidate]| -> Vec<String> {
+            decide(stacks).into_iter().flat_map(BTreeMap::into_keys).collect()
+        };
+        let chain =
+            [stack("Net", Some(("Mid", "net"))), stack("Mid", Some(("Far", "mid"))), stack("Far", None)];
+        assert!(retired(&chain).is_empty());
+        assert_eq!(retired(&chain[..2]), ["net", "mid"]);
+    }
+
+    #[test]
     fn e46_what_is_deleted_before_or_after_a_named_resource_stays_with_it() {
         let row = |needs: &[&str]| json!({ "physicalId": "p", "resourceType": "AWS::SQS::Queue", "dependencies": needs });
         let rows = json!({
@@ -205,8 +281,7 @@ mod tests {
         });
         let record = record("Net", json!({ "resources": rows }));
         let mut deletes = plan::deletes(&key("Net"), &record, |id| id == "Stays").unwrap();
-        let retired = RetiredExports::from([("X".into(), ["Subnet".into(), "Stays".into()].into())]);
-        let mut kept = keep(&mut deletes, &retired);
+        let mut kept = keep(&mut deletes, &["Subnet".into(), "Stays".into()].into());
         kept.sort();
         assert_eq!(kept, ["Association", "Subnet", "Table", "Vpc"]);
         assert_eq!(deletes.iter().map(|step| &*step.id).collect::<BTreeSet<_>>(), ["Apart", "Policy"].into());

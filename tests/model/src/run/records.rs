@@ -288,7 +288,7 @@ impl Run {
         let retired = self.retired(world, &records.record);
         let mut deletes =
             plan::deletes(self.key(), &records.record, |id| template.has(id)).unwrap_or_default();
-        retirement::keep(&mut deletes, &retired);
+        retirement::keep(&mut deletes, &retired.values().flatten().cloned().collect());
         deletes.extend(replaced.clone().map(|row| replace(&queue, row)));
         Exposure::of(records.own().map(|(_, record)| record)).mark(&mut deletes);
         let doomed = RemovedResources::of(&deletes, &records.record);
