@@ -24,13 +24,13 @@ struct Wanted {
     physical_id: String,
 }
 
-/// The records of the selected stacks, as far as they have any.
+/// The records of the selected stacks with the rows of their nested stacks, as far as they have any.
 pub(crate) type Records = Vec<(RecordKey, Option<Record>)>;
 
 pub(crate) async fn records(invocation: &Invocation, selection: &Selection) -> Result<Records> {
     let reads = selection.stacks.iter().map(SelectedStack::key).map(|key| async {
-        let loaded = invocation.state.records().read(&key).await?;
-        Ok((key, loaded.map(|loaded| loaded.record)))
+        let record = invocation.state.records().tree(&key, &[]).await?.merged();
+        Ok((key, record))
     });
     try_concurrently(IN_FLIGHT, reads).await
 }

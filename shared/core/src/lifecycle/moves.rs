@@ -6,6 +6,7 @@ use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, StackName};
 use crate::resource_types::facts;
 use crate::run::apply::Work;
+use crate::run::moves::old_id_in_use;
 use crate::state::{Place, Record, Row};
 
 impl Engine<'_> {
@@ -25,7 +26,14 @@ impl Engine<'_> {
         if there.rows().any(|(_, own)| is_waiting(own)) {
             let message =
                 format!("`{logical_id}` has moved to `{to}`, and that stack has not been deployed since");
-            return Err(self.unfinished(logical_id, &to.stack, message));
+            let hint = format!(
+                "finish the move, or undo it: deploy `{}` and `{}` in one run, or the one that the app still has",
+                self.key().stack,
+                to.stack
+            );
+            return Err(Error::new(Code::CannotMove, message)
+                .hint(hint)
+                .detail("logicalId", logical_id.as_str()));
         }
         Ok(self.change(left.leaves()).await?.did(Work::Note))
     }
@@ -35,11 +43,8 @@ impl Engine<'_> {
         for Holder { row, .. } in self.rows_of(logical_id) {
             let Some(to) = row.destination() else { continue };
             if self.partner(&to.stack).await?.is_some_and(|there| there.owns(&row)) {
-                return Err(self.unfinished(
-                    logical_id,
-                    &to.stack,
-                    format!("`{logical_id}` has moved to `{to}`"),
-                ));
+                let from = Place { stack: self.key().stack.clone(), logical_id: logical_id.to_owned() };
+                return Err(old_id_in_use(&from, &to).detail("logicalId", logical_id));
             }
         }
         Ok(())
@@ -51,20 +56,17 @@ impl Engine<'_> {
         let Some(former) = former else { return Ok(()) };
         if self.partner(&former).await?.is_some_and(|there| there.has_departure_of(row)) {
             let message = format!("`{logical_id}` has come from `{former}`, which may still use it");
-            return Err(self.unfinished(logical_id, &former, message));
+            let hint = format!(
+                "finish the move first: deploy `{former}`, or destroy it if the app no longer has it"
+            );
+            return Err(Error::new(Code::CannotMove, message)
+                .hint(hint)
+                .detail("logicalId", logical_id.as_str()));
         }
         Ok(())
     }
 
     async fn partner(&self, stack: &StackName) -> Result<Option<Record>> {
         self.host.other_stack(&RecordKey::new(stack.clone(), self.key().region.clone())).await
-    }
-
-    fn unfinished(&self, logical_id: &str, partner: &StackName, message: String) -> Error {
-        let hint = format!(
-            "finish the move, or undo it: deploy `{}` and `{partner}` in one run, or the one that the app still has",
-            self.key().stack
-        );
-        Error::new(Code::CannotMove, message).hint(hint).detail("logicalId", logical_id)
     }
 }

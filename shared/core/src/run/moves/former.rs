@@ -11,7 +11,7 @@ use crate::name::StackName;
 use crate::references::abridged;
 use crate::resource_types::{holds_data, snapshot};
 use crate::state::Record;
-use crate::state::tree::NESTED;
+use crate::state::tree::{NESTED, parts};
 
 /// How many resources a refusal names.
 const NAMED: usize = 10;
@@ -25,8 +25,14 @@ pub fn partners(record: &Record) -> Vec<StackName> {
 /// Whether a stack that the app does not have is needed to finish or undo a move with a stack of the run. Otherwise it may belong to
 /// another app by now.
 pub fn is_needed((name, record): (&StackName, &Record), (selected, own): (&SelectedStack, &Record)) -> bool {
-    let is_wanted_back = |logical_id: &str| {
-        let template: Value = serde_json::from_slice(&selected.template).unwrap_or_default();
+    let is_wanted_back = |id: &str| {
+        let (path, logical_id) = parts(id);
+        let body = if path.is_empty() {
+            Some(&selected.template)
+        } else {
+            selected.nested.get(path).map(|it| &it.template)
+        };
+        let template: Value = body.and_then(|body| serde_json::from_slice(body).ok()).unwrap_or_default();
         template["Resources"].get(logical_id).is_some()
     };
     partners(record).contains(&selected.name)

@@ -28,7 +28,7 @@ use crate::plan::{Operation, Plan, identity, is_wanted_in, single_resource_stack
 use crate::resource_types::holds_data;
 use crate::safeguard::Safeguard;
 use crate::state::tree::{self, NESTED, ancestors};
-use crate::state::{Place, Record, Row};
+use crate::state::{PendingDelete, Place, Record, Row};
 use crate::template::Template;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,6 +83,16 @@ impl Move {
 
 fn refused(from: &Place, to: &Place, why: &str) -> Error {
     Error::new(Code::CannotMove, format!("`{from}` cannot move to `{to}`, because {why}"))
+}
+
+/// Returns the error for a resource that would be created again while its move to another stack is not finished.
+pub fn old_id_in_use(from: &Place, to: &Place) -> Error {
+    let message = format!("`{from}` cannot be created, because its move to `{to}` is not finished");
+    let hint = format!(
+        "deploy `{}` and `{}` in one run, with only one of the two resources in the app; the other can be added afterwards",
+        from.stack, to.stack
+    );
+    Error::new(Code::CannotMove, message).hint(hint)
 }
 
 /// Why a stack is in the run.
@@ -280,7 +290,21 @@ impl Mover {
             }));
         }
         errors.extend(self.refusals_of_former_stacks(allowed));
+        errors.extend(self.stacks.iter().flat_map(|stack| self.refusals_of_old_ids(stack)));
         errors
+    }
+
+    /// Refuses templates that have the old id of a resource which has arrived in another stack and does not go back.
+    fn refusals_of_old_ids(&self, stack: &MovingStack) -> Vec<Error> {
+        if !matches!(stack.membership, Membership::App(_)) {
+            return Vec::new();
+        }
+        let refusal = |(left, to): (PendingDelete, Place)| {
+            let has_arrived = self.record_of(&to.stack, &stack.key.region)?.owns(&left.row);
+            let is_created = stack.vacancy(&left.logical_id).is_some();
+            (has_arrived && is_created).then(|| old_id_in_use(&stack.place(&left.logical_id), &to))
+        };
+        stack.record.departures().into_iter().filter_map(refusal).collect()
     }
 
     /// Returns the records after the moves, in the order of the stacks.

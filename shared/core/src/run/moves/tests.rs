@@ -119,6 +119,21 @@ fn p33_equal_resources_move_with_those_that_refer_to_them() {
 }
 
 #[test]
+fn p33_the_old_id_of_an_unfinished_move_is_not_used_for_another_resource() {
+    let (none, jobs) = (json!({}), json!({"Jobs": queue(1)}));
+    let mover = auto(&mut [stack("Api", &jobs, &none), stack("Data", &none, &jobs)]);
+    let next = |of_data: &Value| {
+        let mut stacks = [stack("Api", &none, &jobs), stack("Data", &none, of_data)];
+        stacks.iter_mut().zip(mover.records()).for_each(|(stack, record)| stack.record = record.clone());
+        outcome(&mut stacks, json!("auto"))
+    };
+    assert_eq!(next(&none), "Data.Jobs Api.Jobs");
+    assert!(
+        next(&jobs).contains("`Api.Jobs` cannot be created, because its move to `Data.Jobs` is not finished")
+    );
+}
+
+#[test]
 fn p33_ambiguity_is_never_guessed() {
     let mut stacks =
         [stack("Api", &json!({"A": queue(1), "B": queue(1)}), &json!({"C": queue(1), "D": queue(1)}))];
