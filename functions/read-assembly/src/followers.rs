@@ -38,6 +38,12 @@ pub(crate) async fn add(invocation: &Invocation, selection: &mut Selection) -> R
                 }
                 kept => kept?,
             };
+            if let Some(id) = kept.deleted {
+                selection
+                    .notices
+                    .push(format!("{key} cannot follow: a run that has failed has deleted `{id}`"));
+                continue;
+            }
             followers.extend(as_selected(invocation, &key, kept.stack)?);
             repeated.insert(key.clone(), kept.repeat);
             last.insert(key);

@@ -17,6 +17,7 @@ use cdkd_core::name::{LogicalId, RecordKey, Region};
 use cdkd_core::plan::Recorded;
 use cdkd_core::revision::{Revision, is_lacking};
 use cdkd_core::run::Run;
+use cdkd_core::run::followers::deleted_resource;
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};
 
@@ -35,6 +36,8 @@ pub(crate) struct Repeat {
 pub(crate) struct Kept {
     pub stack: StackDescription,
     pub repeat: Repeat,
+    /// A resource of the revision that a failed run has deleted.
+    pub deleted: Option<String>,
     /// The logical ids of the resources that were left out.
     forgotten: Vec<String>,
 }
@@ -115,7 +118,12 @@ pub(crate) async fn read_stack(
     for (path, template) in &mut revision.templates {
         forgotten.extend(Forgotten { ids: forget, known, path }.remove_from(template)?);
     }
-    Ok(Kept { stack: revision.description(), repeat, forgotten })
+    Ok(Kept {
+        stack: revision.description(),
+        repeat,
+        deleted: deleted_resource(&record, &revision),
+        forgotten,
+    })
 }
 
 /// Returns the record with the rows of nested stacks, and the revision that belongs to it.

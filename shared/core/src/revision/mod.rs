@@ -19,6 +19,7 @@ use crate::digest::Digest;
 use crate::format::{self, Format};
 use crate::input::options::is_default;
 use crate::name::RoleArn;
+use crate::resource_types::facts;
 use crate::state::ProxySettings;
 use crate::state::tree::{NESTED, id};
 use crate::template::parse_document;
@@ -100,6 +101,19 @@ impl Revision {
         let nested = nested.map(|own| (own.to_owned(), self.templates_below(&id(path, own)))).collect();
         StackDescription { template, nested, ..StackDescription::default() }
     }
+}
+
+/// Returns the logical ids of the resources that a stack has after every deploy of a template, whatever its conditions are.
+pub fn required_resources(template: &Value) -> impl Iterator<Item = &str> {
+    let is_required = |resource: &Value| {
+        resource["Type"].as_str().is_some_and(|type_name| {
+            let is_passed_over =
+                facts(type_name).is_passed_over.is_some_and(|is| is(&resource["Properties"]));
+            resource.get("Condition").is_none() && !is_passed_over
+        })
+    };
+    let resources = template["Resources"].as_object().into_iter().flatten();
+    resources.filter(move |(_, resource)| is_required(resource)).map(|(logical_id, _)| logical_id.as_str())
 }
 
 /// Returns the logical ids of the stacks that are nested directly in a template.

@@ -180,6 +180,17 @@ fn a_revision_is_built_from_what_an_earlier_release_has_kept() {
 }
 
 #[test]
+fn e44_a_stack_does_not_follow_while_a_resource_of_its_revision_is_deleted() {
+    let mut record = Record::new(&key());
+    let deleted = |record: &Record| crate::run::followers::deleted_resource(record, &revision());
+    assert_eq!(deleted(&record).unwrap(), "Child");
+    record.put_row("Child", Row::new(NESTED, "child"));
+    assert_eq!(deleted(&record).unwrap(), "Child~Q");
+    record.put_row("Child~Q", Row::new("AWS::SQS::Queue", "q"));
+    assert_eq!(deleted(&record), None);
+}
+
+#[test]
 fn a_repeated_deploy_has_the_same_revision() {
     let stacks = [(key(), revision().description())].into();
     let files = assembly(&"123456789012".parse().unwrap(), &stacks);

@@ -10,8 +10,10 @@ use crate::name::{RecordKey, Region};
 use crate::references::export_state::lock_of;
 use crate::references::extract::RecordReferences;
 use crate::references::imports::Reads;
+use crate::revision::{Revision, required_resources};
 use crate::safeguard::Safeguard;
-use crate::state::Provenance;
+use crate::state::tree::id;
+use crate::state::{Provenance, Record};
 
 /// For each stack, the other stacks from which it has values on record. A nested stack counts as its root.
 #[derive(Clone, Debug, Default)]
@@ -68,6 +70,20 @@ impl Producers {
     ) -> impl Iterator<Item = &'p RecordKey> {
         self.0.iter().filter(|(_, producers)| !producers.is_disjoint(stacks)).map(|(key, _)| key)
     }
+}
+
+/// Returns a resource that a failed destroy or deploy has deleted. Following would create it again, so the stack does not follow.
+/// `record` has the rows of nested stacks.
+pub fn deleted_resource(record: &Record, revision: &Revision) -> Option<String> {
+    // A moved resource goes back, and accepted drift is meant to be undone.
+    if record.has_unfinished_moves() || record.deploy().is_some_and(|deploy| deploy.has_accepted_changes) {
+        return None;
+    }
+    let templates =
+        revision.templates.iter().filter(|(path, _)| path.is_empty() || record.view(path).is_some());
+    let mut ids =
+        templates.flat_map(|(path, template)| required_resources(template).map(|own| id(path, own)));
+    ids.find(|id| record.view(id).is_none())
 }
 
 impl UnplannedStack {

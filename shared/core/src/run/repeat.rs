@@ -8,7 +8,8 @@ use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::plan::{Operation, Step};
 use crate::revision::Revision;
-use crate::state::tree::parts;
+use crate::state::tree::{NESTED, parts};
+use crate::template::Template;
 
 /// Refuses to repeat a revision that is no longer the deployed one. It was read before the stack was locked (rule E45).
 ///
@@ -37,14 +38,17 @@ impl UnplannedStack {
         let (tree, left_over) = (self.tree()?, self.record.deploy().unwrap_or_default().left_over);
         let is_asked_for = |step: &Step| {
             let (path, logical_id) = parts(&step.logical_id);
-            let is_forgotten = tree
-                .stack(path)
-                .is_ok_and(|stack| forgotten(&stack.template).any(|it| it.as_str() == logical_id));
+            let lists = |template: &Template| forgotten(template).any(|it| it.as_str() == logical_id);
+            // If the revision lists the id already, an earlier run has forgotten it, and this is another resource.
+            let is_forgotten = tree.stack(path).is_ok_and(|stack| lists(&stack.template))
+                && !self.deployed.templates.get(path).is_some_and(lists);
             // Other values of parameters may make conditions false.
             is_forgotten || !config.parameters.run.is_empty() || config.parameters.ignores_previous
         };
         let is_unknown = |step: &&Step| {
-            matches!(step.operation, Operation::Delete | Operation::Retain)
+            // The resources of a nested stack that is deleted have steps of their own.
+            (step.operation == Operation::Retain
+                || step.operation == Operation::Delete && step.type_name != NESTED)
                 && step.id == step.logical_id
                 && !left_over.contains(&step.id)
                 && !is_asked_for(step)
