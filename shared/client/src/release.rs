@@ -6,7 +6,7 @@
 //! Sources: AWS CloudFormation User Guide, "Import AWS resources into a CloudFormation stack" and "Nesting an existing stack",
 //! and API Reference.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use aws_sdk_cloudformation::Client as CloudFormation;
@@ -18,6 +18,8 @@ use cdkd_core::Code;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::plan::{self, Deployed, HandBack, ImportedResource, InlinePolicy};
 use cdkd_core::references::proxy::{self, Proxy};
+use cdkd_core::state::Import;
+use cdkd_core::state::tree::key_of;
 use cdkd_core::template::for_cloudformation::{LONGEST_BODY, in_ascii, is_retained, retained};
 use cdkd_http::Failure;
 use serde_json::{Map, Value, json};
@@ -50,9 +52,37 @@ impl Client {
         if is_forgotten {
             return Ok(Vec::new());
         }
+        // A release that was stopped may have left a journal too, but then CloudFormation has imported the stack.
+        if self.has_journal(root).await?
+            && (stack.settled().await?.is_none() || stack.deployed().await?.is_none())
+        {
+            return Err(refused(format!("a run is at work on {root}, or has stopped before its end"))
+                .hint("wait for the run; if it has stopped, deploy the app with cdkd first"));
+        }
         let revision = self.revision_of(root, &records).await?;
         let revision = revision.map_err(|error| error.with_code(Code::CannotRelease))?;
-        Ok(plan::release(&self.account.parse()?, root, &records, &revision)?)
+        let plans = plan::release(&self.account.parse()?, root, &records, &revision)?;
+        for (path, record) in &records {
+            let imports = record.reads::<Import>().unwrap_or_default();
+            let producers =
+                imports.iter().filter_map(|it| RecordKey::parse(&it.source_stack, &it.source_region).ok());
+            let exports = self.exports_of(&producers.collect::<BTreeSet<_>>()).await?;
+            plan::check_current_imports(&key_of(root, path), record, &exports)?;
+        }
+        Ok(plans)
+    }
+
+    /// Returns the exports of those of the stacks that cdkd has on record.
+    async fn exports_of(&self, stacks: impl IntoIterator<Item = &RecordKey>) -> Result<Map<String, Value>> {
+        let mut exports = Map::new();
+        for key in stacks {
+            match self.record(key).await {
+                Ok(record) => exports.extend(record.importable()),
+                Err(error) if error.code == Code::StackNotFound.name() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(exports)
     }
 
     /// Makes CloudFormation import the resources of stacks. It may not change them until [`Client::finish_release`].
@@ -86,7 +116,10 @@ impl Client {
 
     /// Refuses an export whose name another stack of CloudFormation or of the release has. CloudFormation would notice that only after
     /// cdkd has forgotten the stack.
-    async fn check_export_names(&self, plans: &[&HandBack]) -> Result<()> {
+    ///
+    /// # Errors
+    /// Fails with `CannotRelease`.
+    pub async fn check_export_names(&self, plans: &[&HandBack]) -> Result<()> {
         let mut exporters = BTreeMap::new();
         for plan in plans {
             let record = self.record(&plan.key).await?;
@@ -128,15 +161,7 @@ impl Client {
     /// Checks that CloudFormation can give a stack that it has imported the template of the app, and would replace no resource.
     async fn check_template(&self, plan: &HandBack) -> Result<()> {
         let Some(deployed) = Deployed::of_template(&plan.template) else { return Ok(()) };
-        let mut exports = Map::new();
-        for need in &deployed.needs {
-            match self.record(need).await {
-                Ok(record) => exports.extend(record.importable()),
-                // CloudFormation has it.
-                Err(error) if error.code == Code::StackNotFound.name() => {}
-                Err(error) => return Err(error),
-            }
-        }
+        let exports = self.exports_of(&deployed.needs).await?;
         let stack = self.released(&plan.key.region, &plan.name);
         let change_set = &change_set_name();
         let changes = stack

@@ -136,6 +136,12 @@ impl Client {
         Ok(records)
     }
 
+    /// Whether a stack has a journal, so that its record may lack what a run has done.
+    pub(crate) async fn has_journal(&self, key: &RecordKey) -> Result<bool> {
+        let storage = self.state_storage().await?;
+        Ok(!self.times(&storage, &key.journal(&storage.prefix)).await?.is_empty())
+    }
+
     /// Reads the revision that belongs to these records. The inner error says why there is none.
     pub(crate) async fn revision_of(
         &self,

@@ -73,10 +73,13 @@ impl Release {
         check_consumers(&consumers, self.alone, terminal)?;
         refuse_producers(&client, plans.values().flatten(), &keys).await?;
         let question = format!("Give {} back to CloudFormation?", self.stacks.join(", "));
-        if self.dry_run || !self.yes && !terminal.confirm(&question)? {
+        let all: Vec<&HandBack> = plans.values().flatten().collect();
+        if self.dry_run {
+            return client.check_export_names(&all).await;
+        }
+        if !self.yes && !terminal.confirm(&question)? {
             return Ok(());
         }
-        let all: Vec<&HandBack> = plans.values().flatten().collect();
         let begin = |plan: &HandBack| terminal.status(&format!("CloudFormation imports {}", plan.key));
         client.import_stacks(&all, begin).await?;
         for (key, plan) in &plans {

@@ -52,6 +52,7 @@ pub use nested::{dependents_to_undo, new_stack_id};
 pub use order::{dependencies_first, typical_seconds, weights};
 pub use permissions::{gives_permissions, with_new_dependencies, with_new_permissions};
 pub use recorded::{Recorded, identifiers, located, unread_attributes};
+pub use releasable::check_current_imports;
 pub use release::{
     Deployed, HandBack, ImportedResource, InlinePolicy, MovedResource, copied_policies, release,
 };

@@ -7,11 +7,12 @@ use serde_json::{Map, Value};
 
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
-use crate::resource_types::facts;
-use crate::revision::Revision;
+use crate::references::extract::digest;
+use crate::references::holds;
+use crate::revision::{Revision, required_resources};
 use crate::safeguard::Safeguard;
 use crate::state::tree::{id, key_of};
-use crate::state::{Deploy, Record, Remnant};
+use crate::state::{Deploy, Provenance, Record, Remnant};
 
 /// Refuses a stack that cannot go back to CloudFormation as it is. `records` are those of the stack and its nested stacks, by path.
 ///
@@ -53,6 +54,23 @@ pub fn check_releasable(
     Ok(())
 }
 
+/// Refuses a stack that has an earlier value of an import. CloudFormation would give it the current one after cdkd has forgotten it,
+/// and so change or replace resources without a plan. `exports` are those of the stacks from which it imports.
+///
+/// # Errors
+/// Returns `CannotRelease`.
+pub fn check_current_imports(key: &RecordKey, record: &Record, exports: &Map<String, Value>) -> Result<()> {
+    let is_old = |(name, values): &(String, Vec<Provenance>)| {
+        exports
+            .get(name)
+            .is_some_and(|now| values.iter().filter_map(|it| it.value.as_ref()).any(|it| *it != digest(now)))
+    };
+    let Some((name, _)) = holds::of(record).into_iter().find(is_old) else { return Ok(()) };
+    let message =
+        format!("{key} cannot go back to CloudFormation, because it has an earlier value of `{name}`");
+    Err(Error::new(Code::CannotRelease, message).hint("deploy its app with cdkd first"))
+}
+
 /// Describes a resource or an export that only one of the record and the template has. The template is not evaluated, so what
 /// depends on a condition or a transform passes.
 fn difference(record: &Record, template: &Value, is_left_over: impl Fn(&str) -> bool) -> Option<String> {
@@ -72,15 +90,9 @@ fn difference(record: &Record, template: &Value, is_left_over: impl Fn(&str) -> 
     if let Some((logical_id, _)) = replaced.next() {
         return Some(format!("a deploy that has not succeeded has replaced `{logical_id}`"));
     }
-    let has_to_exist = |resource: &Value| {
-        resource["Type"].as_str().is_some_and(|type_name| {
-            let is_passed_over =
-                facts(type_name).is_passed_over.is_some_and(|is| is(&resource["Properties"]));
-            resource.get("Condition").is_none() && !is_passed_over
-        })
-    };
-    let mut declared = resources.as_object().into_iter().flatten().filter(|(_, it)| has_to_exist(it));
-    if let Some((logical_id, _)) = declared.find(|(logical_id, _)| record.view(logical_id).is_none()) {
+    if let Some(logical_id) =
+        required_resources(template).find(|logical_id| record.view(logical_id).is_none())
+    {
         return Some(format!("it no longer has `{logical_id}`, which CloudFormation would create"));
     }
     let outputs = template["Outputs"].as_object().into_iter().flat_map(Map::values);
@@ -144,5 +156,15 @@ mod tests {
             let error = refusal(fields).unwrap();
             assert!(error.code() == Code::CannotRelease && error.message().contains(why), "{error}");
         }
+    }
+
+    #[test]
+    fn e51_a_stack_with_an_earlier_value_of_an_import_does_not_go_back() {
+        let key = RecordKey::parse("Web", "eu-west-1").unwrap();
+        let record = json!({"version": 9, "resources": {}, "deploy": {"stackId": "id", "builtOn": {"Url": digest(&json!("old"))}}});
+        let record = Record::parse(record.to_string().as_bytes(), &key).unwrap();
+        let check = |exports: Value| check_current_imports(&key, &record, exports.as_object().unwrap());
+        assert!(check(json!({"Url": "old", "Other": "new"})).is_ok() && check(json!({})).is_ok());
+        assert!(check(json!({"Url": "new"})).unwrap_err().message().contains("earlier value of `Url`"));
     }
 }
