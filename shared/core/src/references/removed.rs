@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::exports::{Why, Withdrawal};
 use super::identities::{Remaining, contains_name};
 use crate::name::StackName;
-use crate::state::{Provenance, Record, Row};
+use crate::state::{Provenance, Provenances, Record, Row};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RemovedResources {
@@ -56,6 +56,18 @@ impl RemovedResources {
         for Withdrawal { name, why } in withdrawals {
             if let Why::Names(id) = why {
                 self.exports.insert(name.clone(), id.clone());
+            }
+        }
+        self
+    }
+
+    /// Adds the exports that go to another stack of the tree, if they seem to come from these resources.
+    #[must_use]
+    pub fn inferred(mut self, withdrawals: &[Withdrawal], inferred: &Provenances) -> Self {
+        for Withdrawal { name, .. } in withdrawals.iter().filter(|it| it.why == Why::Moves) {
+            let named = inferred.get(name).into_iter().flatten().find_map(|it| self.among(it).next());
+            if let Some(id) = named.map(|(id, _)| id.to_owned()) {
+                self.exports.insert(name.clone(), id);
             }
         }
         self

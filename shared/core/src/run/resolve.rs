@@ -628,7 +628,9 @@ impl StackChanges {
         self.certain = undoubted;
         let lost = self.difference.lost();
         let at_risk = plan.applies.iter().flat_map(|step| &step.exports);
-        for name in lost.iter().map(|lost| &lost.name).chain(&self.difference.changed).chain(at_risk) {
+        // An export that comes from another stack may have the same value, and name other resources.
+        let others = self.difference.changed.iter().chain(&self.difference.added);
+        for name in lost.iter().map(|lost| &lost.name).chain(others).chain(at_risk) {
             self.certain.remove(name);
         }
     }
@@ -637,7 +639,9 @@ impl StackChanges {
 impl Planned {
     pub fn new(plan: Plan, parts: IndexMap<String, StackChanges>, record: &Record) -> Self {
         let withdrawn: Vec<_> = parts.values().flat_map(|part| part.difference.withdrawn.clone()).collect();
-        let removed = RemovedResources::exposed(plan.steps(), record).named_by(&withdrawn);
+        let removed = RemovedResources::exposed(plan.steps(), record)
+            .named_by(&withdrawn)
+            .inferred(&withdrawn, &plan.inferred);
         Self { plan, parts, removed }
     }
 
