@@ -84,14 +84,15 @@ pub fn fixed_identity(schema: &TypeSchema, before: &Value, desired: &Value) -> V
 }
 
 /// Returns the properties on record that the desired ones are compared with. Properties that were changed by hand, or maybe by a
-/// failed update, count as changed, and so do those in which a masked text now stands for another secret (rule S18).
+/// failed update, count as changed, and so do those in which the same stored text now stands for another secret.
 pub fn comparable<'r>(row: &'r Row, desired: &Node) -> Cow<'r, Value> {
     let before = row.properties();
-    let has_minted = desired.secrets().iter().any(|secret| secret.minted.is_some());
-    if !has_minted && !row.may_deviate() {
+    let has_notes = row.own().texts.is_some();
+    let may_differ = desired.secrets().iter().any(|secret| has_notes || secret.minted.is_some());
+    if !may_differ && !row.may_deviate() {
         return Cow::Borrowed(before);
     }
-    let anew = if has_minted { minted_anew(&row.lifted(), desired) } else { Vec::new() };
+    let anew = if may_differ { other_secrets(&row.lifted(), desired) } else { Vec::new() };
     let mut before = before.clone();
     if let Some(properties) = before.as_object_mut() {
         properties.retain(|name, _| !anew.contains(name));
@@ -118,11 +119,14 @@ fn set_apart(value: &mut Value) {
     }
 }
 
-/// Returns the properties whose masked secret now comes from another resource than the one on record. Both
-/// are stored as [`MASK`], so their stored forms do not differ (rule S18).
-fn minted_anew(before: &Node, desired: &Node) -> Vec<String> {
+/// Returns the properties that get another secret although their stored forms do not differ. A [`MASK`] may stand for the secret of
+/// another resource (rule S18), and a dynamic reference may take the place of a text that only looks like it (rule S15).
+fn other_secrets(before: &Node, desired: &Node) -> Vec<String> {
     fn anew(before: Option<&Node>, desired: &Node) -> bool {
         match (before, desired) {
+            (Some(text), Node::Text(_)) if text.as_plain().is_some_and(|it| it.contains("{{resolve:")) => {
+                !desired.secrets().is_empty()
+            }
             (Some(Node::Text(before)), Node::Text(desired)) => {
                 // A mask without a note comes from another tool. Nobody can tell which secret it was, so it
                 // is taken to be the same.
@@ -674,23 +678,31 @@ mod tests {
     }
 
     #[test]
+    fn s15_a_secret_in_the_place_of_a_text_that_looks_like_it_is_a_change() {
+        let stored = json!({"Key": "{{resolve:secretsmanager:password}}"});
+        let (text, secret) = (Node::literal(&stored), crate::secrets::placeholders::lift(&stored, None));
+        assert_eq!(other_secrets(&text, &secret), ["Key"]);
+        assert!(other_secrets(&text, &text).is_empty() && other_secrets(&secret, &secret).is_empty());
+    }
+
+    #[test]
     fn s18_a_secret_of_another_resource_is_a_change_though_both_are_masked() {
         let minted = |identifier: &str| {
             let note = json!({"$text": [{"secret": "***", "minted": {"type": "T", "identifier": identifier, "attribute": "A"}}]});
             Node::from_document(&json!({"Env": {"Variables": {"KEY": note}}, "Other": "x"})).unwrap()
         };
         let masked = Node::literal(&json!({"Env": {"Variables": {"KEY": "***"}}, "Other": "y"}));
-        assert_eq!(minted_anew(&minted("a"), &minted("b")), ["Env"]);
-        assert_eq!(minted_anew(&minted("a"), &minted("a")), [""; 0]);
-        assert_eq!(minted_anew(&masked, &minted("b")), [""; 0]);
+        assert_eq!(other_secrets(&minted("a"), &minted("b")), ["Env"]);
+        assert_eq!(other_secrets(&minted("a"), &minted("a")), [""; 0]);
+        assert_eq!(other_secrets(&masked, &minted("b")), [""; 0]);
         let both = |identifiers: [&str; 2]| {
             let secrets = identifiers.map(
                 |it| json!({"secret": "***", "minted": {"type": "T", "identifier": it, "attribute": "A"}}),
             );
             Node::from_document(&json!({"Env": {"$text": secrets}})).unwrap()
         };
-        assert_eq!(minted_anew(&both(["a", "b"]), &both(["a", "b"])), [""; 0]);
-        assert_eq!(minted_anew(&both(["a", "b"]), &both(["b", "a"])), ["Env"]);
+        assert_eq!(other_secrets(&both(["a", "b"]), &both(["a", "b"])), [""; 0]);
+        assert_eq!(other_secrets(&both(["a", "b"]), &both(["b", "a"])), ["Env"]);
     }
 
     #[test]
