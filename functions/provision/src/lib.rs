@@ -221,7 +221,11 @@ async fn work(
 ) -> Result<Worked> {
     let Session { run, key, .. } = host.exports.session;
     match action {
-        Action::Recover => engine.recover().await,
+        // All stacks of a run are recovered in one state, so only the error can say which has failed.
+        Action::Recover => engine
+            .recover()
+            .await
+            .map_err(|error| error.detail("stack", key.stack.as_str()).detail("region", key.region.as_str())),
         Action::Apply => Box::pin(apply((engine, host), config, stack)).await,
         Action::CleanUp if run.operation == RunOperation::Destroy => {
             let task = config.destroy()?;
