@@ -104,9 +104,9 @@ impl<'a> Forecast<'a> {
                     || self.wants_taken_proxy_export()
             }
             "TerminationProtected" => any(&|it| {
-                // A stack that has left the app and stays for a retired export has no version.
+                // A stack that has left the app and stays for a retired export has no version, and the tool may keep the setting.
                 checker.traces(*it).any(|stack| stack.is_protected)
-                    || seen(it).version.is_none() && seen(it).is_protected
+                    || (seen(it).version.is_none() || checker.known(*it).is_of_tool) && seen(it).is_protected
             }),
             "DeployedByCloudFormation" => any(&|it| seen(it).is_in_cloudformation),
             "UnsupportedStateVersion" => any(&|it| seen(it).is_of_newer_tool),
