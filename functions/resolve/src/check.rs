@@ -30,7 +30,8 @@ async fn try_check(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> R
         return Ok(run.clone().into());
     }
     let unlocked = Run { dry_run: true, ..run.clone() };
-    let plans = Box::pin(RunPlans::new(invocation, &unlocked, &config, stacks)).await?;
+    let without_journals: Vec<StackRef> = stacks.iter().map(|stack| stack.clone().with_journal(0)).collect();
+    let plans = Box::pin(RunPlans::new(invocation, &unlocked, &config, &without_journals)).await?;
     let unchanged = Box::pin(find_unchanged(invocation, run, &plans, stacks)).await;
     let is_unfinished = plans
         .stacks

@@ -95,6 +95,10 @@ async fn stored_records(
     hint: Option<u64>,
 ) -> Result<(RecordTree, Vec<Change>)> {
     let stored = || invocation.state.records().tree(key, &[]);
+    // A step without locks that has seen no journal says so with this hint.
+    if run.dry_run && hint == Some(0) {
+        return Ok((stored().await?, Vec::new()));
+    }
     let journal = if hint.is_some() || run.dry_run {
         let (journal, stored) = futures::join!(read_journal_with_hint(invocation, key, hint), stored());
         match journal? {
