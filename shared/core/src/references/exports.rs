@@ -196,7 +196,7 @@ pub struct Difference {
     /// version 9. A scan looks for their consumers, which would lose the name. The outputs stay on record,
     /// because the resources that they name stay and others can still read them (rule L8).
     pub demoted: Vec<Withdrawal>,
-    /// The names in `changed`, if `onExportChange` forbids to change what stacks outside of the run import.
+    /// The names whose values change, if `onExportChange` forbids to change what stacks outside of the run import.
     pub forbidden_changes: Vec<Withdrawal>,
     /// The exported names that the stack does not own yet. It claims them before it provisions (rule E4).
     pub claims: Vec<String>,
@@ -247,7 +247,8 @@ impl Difference {
 
     /// Treats a changed value like one that consumers lose (rule T20).
     pub fn refuse_changes(&mut self) {
-        let changed = self.changed.iter();
+        let replaced = self.withdrawn.iter().filter(|it| !it.affects_all_importers()).map(|it| &it.name);
+        let changed = self.changed.iter().chain(replaced);
         self.forbidden_changes =
             changed.map(|name| Withdrawal { name: name.clone(), why: Why::Changes }).collect();
     }
