@@ -503,8 +503,13 @@ impl Player<'_> {
             && let (Run { failure: Some(failure), .. }, _) = self.run(intent, None, &[]).await?
         {
             // The checker has confirmed the reason. The app that could lift the protection no longer has the stack or is refused, and
-            // only an app that can be deployed finishes or undoes a move.
-            if failure.code == "TerminationProtected" || failure.code == "CannotMove" && !are_deployed {
+            // only an app that can be deployed and has one of its stacks finishes or undoes a move.
+            let absent = STACKS.into_iter().filter(|it| !self.apps.valid(app_of(*it)).contains_key(it));
+            let is_abandoned =
+                absent.clone().any(|one| absent.clone().any(|it| self.checker.view.are_partners(one, it)));
+            if failure.code == "TerminationProtected"
+                || failure.code == "CannotMove" && (!are_deployed || is_abandoned)
+            {
                 return Ok(());
             }
             let what = format!("the destroy of all stacks fails with {}", failure.code);
@@ -530,19 +535,12 @@ impl Player<'_> {
             self.apps.edit(repairs.as_flattened());
             let Some(intent) = self.deploy(&Deploy { moves_equal, moves_listed: true, ..deploy.clone() })
             else {
-                // Only an app that has the stacks finishes or undoes their move.
-                if STACKS.iter().any(|it| app_of(*it) == app && self.checker.view.stack(*it).is_moving) {
-                    continue;
-                }
                 return Ok(true);
             };
             match self.run(intent, None, &[]).await? {
                 (Run { failure: Some(failure), .. }, Some(Reason::Unfinished)) => failures.push(failure),
                 (run, _) => return Ok(run.failure.is_none()),
             }
-        }
-        if failures.len() < 2 {
-            return Ok(false);
         }
         Err(Violation::new(
             Invariant::NoDeadEnd,

@@ -62,7 +62,9 @@ pub fn unfinished_move(
             Code::CannotMove,
             format!("{key} cannot be destroyed, because the move of `{id}` from {former} is not finished"),
         )
-        .hint("finish the move, or undo it: deploy the app first")
+        .hint(
+            "finish the move, or undo it: first deploy an app that has the resource in one of the two stacks",
+        )
     })
 }
 
@@ -79,7 +81,9 @@ pub fn unfinished_departure(
             Code::CannotMove,
             format!("{key} cannot be destroyed, because the move of `{id}` to {new} is not finished"),
         )
-        .hint("finish the move, or undo it: deploy the app first")
+        .hint(
+            "finish the move, or undo it: first deploy an app that has the resource in one of the two stacks",
+        )
     })
 }
 

@@ -141,8 +141,10 @@ impl Scene<'_> {
             return Ok(());
         }
         let is_extra = |(id, it): &(&String, &crate::aws::cloud::Resource)| {
-            let is_elsewhere =
-                STACKS.iter().any(|other| *other != name && self.after.stack(*other).lists(id));
+            let is_elsewhere = STACKS.iter().any(|other| {
+                let seen = self.after.stack(*other);
+                *other != name && (seen.lists(id) || seen.has_journal && self.checker.owns(*other, it.serial))
+            });
             let has_other_owner = self.checker.owners.get(&it.serial).is_some_and(|owners| owners.len() > 1);
             self.checker.owns(name, it.serial)
                 && !bound.contains(id)
