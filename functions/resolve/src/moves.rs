@@ -9,7 +9,7 @@ use cdkd_core::plan::Plan;
 use cdkd_core::references::export_state::ReleasedExports;
 use cdkd_core::references::forecast::Forecast;
 use cdkd_core::resource_types::facts;
-use cdkd_core::run::begin::note_deploy;
+use cdkd_core::run::begin::note_first_deploy;
 use cdkd_core::run::destroy::{destinations, former_stacks, unfinished_departure, unfinished_move};
 use cdkd_core::run::moves::{Ambiguity, Move, Mover, Newcomer, UnmadeEntries, changes};
 use cdkd_core::run::prepare::Prepared;
@@ -199,9 +199,7 @@ pub(crate) async fn make(invocation: &Invocation, run: &Run, stacks: &[StackRef]
 }
 
 async fn save(session: &Session, records: &mut StackRecordStore) -> Result<()> {
-    if records.stored("").is_none() && !records.record.is_empty() {
-        note_deploy(&mut records.record, false, &session.stack_id);
-    }
+    note_first_deploy(records, &session.stack_id);
     records.save().await.map(drop)
 }
 

@@ -7,7 +7,7 @@ use cdkd_core::lifecycle::Pending;
 use cdkd_core::protocol::fence::{Enter, Entered, Lease, TakeOver};
 use cdkd_core::protocol::journal::Entry;
 use cdkd_core::protocol::step::{Effect, Reply};
-use cdkd_core::run::begin::note_deploy;
+use cdkd_core::run::begin::note_first_deploy;
 use tokio::sync::Mutex;
 
 use crate::edge::Invocation;
@@ -96,11 +96,7 @@ impl EffectHandler for Effects<'_> {
                 Effect::Rewrite => {
                     let mut read = self.records.lock().await;
                     let (records, stack_id) = read.as_mut().ok_or_else(|| unknown(&Effect::Rewrite))?;
-                    if records.stored("").is_none() && !records.record.is_empty() {
-                        // A first deploy died before it saved the record. The rows come from its journal, so no
-                        // other tool has deployed the stack.
-                        note_deploy(&mut records.record, false, stack_id);
-                    }
+                    note_first_deploy(records, stack_id);
                     self.in_time(Box::pin(records.rewrite())).await.map(|()| Reply::Done)
                 }
                 other => LockAndJournal { invocation, key }.carry_out(other).await,

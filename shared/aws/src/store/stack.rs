@@ -16,6 +16,7 @@ use cdkd_core::protocol::fence::{Close, Entered, JournalRemainder, Lease};
 use cdkd_core::protocol::journal::{Change, Entry, Journal};
 use cdkd_core::protocol::lock::{Acquire, Broken, Hold, Release, Unlock};
 use cdkd_core::run::StackRef;
+use cdkd_core::run::begin::note_first_deploy;
 use cdkd_core::run::config::RunConfig;
 use cdkd_core::run::stack::new_stack_id;
 use cdkd_core::state::lock::Holder;
@@ -267,10 +268,12 @@ impl Session {
 
     /// Reads the records of the stack and its nested stacks, and applies the changes of the journal to them.
     pub async fn record(&self) -> Result<StackRecordStore> {
-        match self.records.take() {
-            Some(records) => Ok(records),
-            None => StackRecordStore::open(&self.invocation, &self.key, &self.found.changes).await,
-        }
+        let mut records = match self.records.take() {
+            Some(records) => records,
+            None => StackRecordStore::open(&self.invocation, &self.key, &self.found.changes).await?,
+        };
+        note_first_deploy(&mut records, &self.stack_id);
+        Ok(records)
     }
 
     /// Changes rows, first in the journal and then in memory.
