@@ -57,7 +57,7 @@ impl Engine<'_> {
         if self.partner(&former).await?.is_some_and(|there| there.has_departure_of(row)) {
             let message = format!("`{logical_id}` has come from `{former}`, which may still use it");
             let hint = format!(
-                "finish the move first: deploy `{former}`, or destroy it if the app no longer has it"
+                "deploy `{former}`, or destroy it if the app no longer has it; then start this run again"
             );
             return Err(Error::new(Code::CannotMove, message)
                 .hint(hint)

@@ -379,6 +379,11 @@ impl Step {
         self.phase == Phase::CleanUp && self.before.as_ref().is_some_and(|row| row.destination().is_some())
     }
 
+    /// Whether the resource of the step has come from another stack in a deploy that has not succeeded.
+    pub fn has_moved_here(&self) -> bool {
+        self.before.as_ref().is_some_and(|row| row.former_stack().is_some() && row.arrival().is_some())
+    }
+
     /// Whether the policy of the step leaves the old resource in AWS.
     pub fn retains(&self) -> bool {
         self.policy.is_some_and(DeletionPolicy::retains)

@@ -51,8 +51,8 @@ impl Uses {
     /// Records of stacks outside the run are ignored. So are records that do not say what they import (rule E35)
     /// and entries that cannot be read, because the scan for consumers protects the producers, not this order.
     ///
-    /// References are added in the order of the keys: imports, then resources that are held in other ways, then output reads. One that would close a
-    /// circle is ignored.
+    /// References are added in the order of the keys: imports, then resources that are held in other ways, then unfinished
+    /// moves, then output reads. One that would close a circle is ignored.
     pub fn on_record<'r>(
         stacks: impl IntoIterator<Item = RecordKey>,
         records: impl IntoIterator<Item = (&'r RecordKey, &'r Record)>,
@@ -62,7 +62,7 @@ impl Uses {
         let stacks: Vec<RecordKey> = stacks.into_iter().collect();
         let place = |key: &RecordKey| stacks.binary_search(&lock_of(key)).ok();
         let source = |stack: &str, region: &str| place(&RecordKey::parse(stack, region).ok()?);
-        let (mut strong, mut weak) = (BTreeSet::new(), BTreeSet::new());
+        let (mut strong, mut moving, mut weak) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         let records: Vec<(usize, &Record)> =
             records.into_iter().filter_map(|(key, record)| Some((place(key)?, record))).collect();
         let held =
@@ -74,6 +74,10 @@ impl Uses {
                     .iter()
                     .filter_map(|import| Some((user, source(&import.source_stack, &import.source_region)?))),
             );
+            // The old stack of a move has to let go before the new one may delete the resource.
+            let destinations = record.departures().into_iter().map(|(_, to)| to.stack);
+            let region = stacks.get(user).map_or("", |key| key.region.as_str());
+            moving.extend(destinations.filter_map(|to| Some((user, source(to.as_str(), region)?))));
             if reads == Reads::All {
                 let outputs = record.reads::<OutputRead>().unwrap_or_default();
                 weak.extend(
@@ -86,7 +90,7 @@ impl Uses {
         let empty = vec![BTreeSet::new(); stacks.len()];
         let mut uses =
             Self { producers: empty.clone(), users: empty.clone(), reach: empty, ranks: Vec::new(), stacks };
-        for (user, producer) in strong.into_iter().chain(held).chain(weak) {
+        for (user, producer) in strong.into_iter().chain(held).chain(moving).chain(weak) {
             if !uses.reaches(producer, user) {
                 uses.add(user, producer);
             }

@@ -178,7 +178,7 @@ impl Resolved {
             deletes: plan.deletes.len(),
             held: !(plan.held.is_empty() && plan.replaced.is_empty())
                 || plan.awaits_exports()
-                || plan.deletes.iter().any(Step::lets_go),
+                || plan.deletes.iter().any(|step| step.lets_go() || step.has_moved_here()),
             scan: plan.steps().any(|step| step.is_exposed),
             proxy: plan.proxy.is_some() && Safeguard::PublishProxyStackEarly.is_on(),
             stack: StackRef { revision: None, ..stack },

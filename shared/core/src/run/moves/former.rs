@@ -10,8 +10,8 @@ use crate::error::{Code, Error};
 use crate::name::StackName;
 use crate::references::abridged;
 use crate::resource_types::{holds_data, snapshot};
-use crate::state::Record;
 use crate::state::tree::{NESTED, parts};
+use crate::state::{Record, Row};
 
 /// How many resources a refusal names.
 const NAMED: usize = 10;
@@ -40,8 +40,8 @@ pub fn is_needed((name, record): (&StackName, &Record), (selected, own): (&Selec
 }
 
 impl Mover {
-    /// Refuses to delete what stays behind in former stacks, unless the mapping renames the whole stack. Then that is an ordinary
-    /// edit, but a resource with data goes only if it is among the `allowed`.
+    /// Refuses to delete what stays behind in former stacks, unless the mapping renames the whole stack or it was never deployed.
+    /// Then that is an ordinary edit, but a resource with data goes only if it is among the `allowed`.
     pub(super) fn refusals_of_former_stacks(&self, allowed: &[String]) -> Vec<Error> {
         let former = self.stacks.iter().filter(|stack| stack.membership == Membership::Former);
         former.filter_map(|stack| self.refusal_of(stack, allowed)).collect()
@@ -52,7 +52,19 @@ impl Mover {
         let departures = stack.record.departures();
         let mut left: Vec<_> = stack.record.rows().collect();
         left.retain(|(_, row)| row.resource_type() != NESTED && snapshot(row.resource_type()).is_none());
+        let keep_data = |left: &mut Vec<(&str, &Row)>| {
+            left.retain(|(id, row)| {
+                holds_data(row.resource_type()) && !allowed.contains(&stack.place(id).to_string())
+            });
+            let flags: Vec<_> =
+                left.iter().map(|(id, _)| format!("--allow-data-loss {}", stack.place(id))).collect();
+            flags.join(" ")
+        };
         let (why, hint) = match &stack.successor {
+            None if !stack.record.was_deployed() && departures.is_empty() => (
+                "its first deploy has failed, and has left data in".to_owned(),
+                format!("keep these resources in the app, or give them up with `{}`", keep_data(&mut left)),
+            ),
             None => {
                 let moved = self.moves.iter().find(|it| it.leaves(&stack.key)).map(|it| &it.to);
                 let new =
@@ -72,20 +84,13 @@ impl Mover {
                 "list their moves, or deploy the old stack with `terminationProtection: false` first"
                     .to_owned(),
             ),
-            Some(new) => {
-                left.retain(|(id, row)| {
-                    holds_data(row.resource_type()) && !allowed.contains(&stack.place(id).to_string())
-                });
-                let flags: Vec<_> =
-                    left.iter().map(|(id, _)| format!("--allow-data-loss {}", stack.place(id))).collect();
-                (
-                    format!("`{new}` cannot take over the data in"),
-                    format!(
-                        "list their moves, and keep the names that they have in AWS; or give them up with `{}`",
-                        flags.join(" ")
-                    ),
-                )
-            }
+            Some(new) => (
+                format!("`{new}` cannot take over the data in"),
+                format!(
+                    "list their moves, and keep the names that they have in AWS; or give them up with `{}`",
+                    keep_data(&mut left)
+                ),
+            ),
         };
         let ids: Vec<String> = left.iter().map(|(id, _)| format!("`{id}`")).collect();
         let message =

@@ -322,6 +322,17 @@ fn p33_a_former_stack_loses_only_what_the_mapping_gives_up() {
 }
 
 #[test]
+fn p33_a_new_stack_whose_deploy_has_failed_goes_unless_it_has_data() {
+    let topic = json!({"Type": "AWS::SNS::Topic", "Properties": {}});
+    let mut stacks = [former("New", &json!({"Jobs": queue(1), "News": topic}))];
+    stacks[0].record.set_deploy(&crate::state::Deploy::default());
+    let mover = Mover::new(&stacks).unwrap();
+    let [refusal] = &mover.refusals(&[])[..] else { panic!("there is not exactly one refusal") };
+    assert!(refusal.hint_text().unwrap().ends_with("`--allow-data-loss New.Jobs`"), "{refusal}");
+    assert!(mover.refusals(&["New.Jobs".to_owned()]).is_empty());
+}
+
+#[test]
 fn p34_only_named_resources_may_lose_their_data() {
     let topic = json!({"Type": "AWS::SNS::Topic", "Properties": {}});
     let stack = stack(
