@@ -33,12 +33,18 @@ fn refused(message: String) -> Error {
     cdkd_core::Error::new(Code::CannotRelease, message).into()
 }
 
+fn unknown(key: &RecordKey) -> Error {
+    let error =
+        cdkd_core::Error::new(Code::StackNotFound, format!("neither cdkd nor CloudFormation has {key}"));
+    error.hint("`cdkdctl status` lists all stacks with their regions").into()
+}
+
 impl Client {
     /// Plans how a stack goes back to CloudFormation, and before it each of its nested stacks. Returns nothing if cdkd has
     /// forgotten its resources already.
     ///
     /// # Errors
-    /// Fails with `CannotRelease` if CloudFormation could not manage the stack.
+    /// Fails with `CannotRelease` if CloudFormation could not manage the stack, and with `StackNotFound` if nobody has it.
     pub async fn plan_release(&self, root: &RecordKey) -> Result<Vec<HandBack>> {
         let records = self.records(root).await?;
         let stack = self.released(&root.region, root.stack.as_str());
@@ -47,6 +53,7 @@ impl Client {
             Some(record) if record.is_empty() && stack.settled().await?.is_some() => {
                 stack.deployed().await?.is_some()
             }
+            None if stack.settled().await?.is_none() => return Err(unknown(root)),
             record => record.is_none(),
         };
         if is_forgotten {
@@ -226,9 +233,7 @@ impl Client {
     /// Fails with `CannotRelease` if CloudFormation cannot update the stack, or has not imported it.
     pub async fn finish_release(&self, key: &RecordKey, waiting: &[RecordKey]) -> Result<Vec<RecordKey>> {
         let stack = self.released(&key.region, key.stack.as_str());
-        stack.settled().await?.ok_or_else(|| {
-            cdkd_core::Error::new(Code::StackNotFound, format!("neither cdkd nor CloudFormation has {key}"))
-        })?;
+        stack.settled().await?.ok_or_else(|| unknown(key))?;
         let template = stack.template().await?;
         if template.as_ref().is_some_and(proxy::is_proxy) {
             return Err(refused(format!(

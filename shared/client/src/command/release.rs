@@ -67,6 +67,8 @@ impl Release {
             }
             if !plan.is_empty() {
                 plans.insert(key, plan);
+            } else if self.dry_run {
+                terminal.print(&format!("CloudFormation has the resources of {key} already. A release finishes what is left to do."));
             }
         }
         let consumers = consumers(&client, on_record.iter().copied(), &keys).await?;

@@ -103,7 +103,7 @@ fn difference(record: &Record, template: &Value, is_left_over: impl Fn(&str) -> 
         exports.iter().filter(|export| names.iter().all(|name| name != export)).collect();
     (!has_transform && others.len() > computed).then(|| {
         let others: Vec<String> = others.iter().map(|name| format!("`{name}`")).collect();
-        format!("an export that its template no longer has would vanish, among {}", others.join(", "))
+        format!("its template no longer has all of these exports: {}", others.join(", "))
     })
 }
 
