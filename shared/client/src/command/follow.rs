@@ -143,9 +143,8 @@ pub async fn follow(client: &Client, execution: &str, terminal: &Terminal) -> Re
         work.constructs = constructs(client, &folder).await;
     }
     // The last steps, and all of a quick run, were never in a document of the progress.
-    for stack in items(&ended.result["stacks"]) {
-        let name = format!("{}/{}", text(&stack["stack"]), text(&stack["region"]));
-        work.tell_ended(&name, stack, terminal);
+    for line in work.last_news(&ended.result["stacks"], terminal) {
+        terminal.row(&line);
     }
     Ok(ended)
 }
@@ -258,7 +257,8 @@ impl RunView {
     fn news(&mut self, stack: &str, progress: &Progress, now: i64, terminal: &Terminal) -> Vec<String> {
         let ended = progress.ended.iter().map(|step| (step, false));
         let ended = ended.chain(progress.failed.iter().map(|step| (step, true)));
-        let mut lines = self.ended(stack, ended, terminal);
+        let mut lines: Vec<String> =
+            self.ended(stack, ended, terminal).into_iter().map(|(_, line)| line).collect();
         let is_hidden = !terminal.is_interactive();
         for step in progress.running.iter().filter(|step| is_hidden && now - step.started > LONG) {
             if self.told.insert((stack.to_owned(), step.logical_id.clone(), -step.started)) {
@@ -274,34 +274,39 @@ impl RunView {
         lines
     }
 
-    /// Returns a line for each of these steps that was not told yet.
+    /// Returns a line for each of these steps that was not told yet, with the time of its end.
     fn ended<'s>(
         &mut self,
         stack: &str,
         steps: impl Iterator<Item = (&'s DoneStep, bool)>,
         terminal: &Terminal,
-    ) -> Vec<String> {
+    ) -> Vec<(i64, String)> {
         let mut steps: Vec<(&DoneStep, bool)> = steps.collect();
         steps.sort_by_key(|(step, _)| step.started + step.milliseconds);
         let new = steps
             .into_iter()
             .filter(|(step, _)| self.told.insert((stack.to_owned(), step.logical_id.clone(), step.started)));
         new.filter_map(|(step, has_failed)| {
-            line((name_of(stack), self.constructs.name(stack, &step.logical_id)), step, has_failed, terminal)
+            let names = (name_of(stack), self.constructs.name(stack, &step.logical_id));
+            Some((step.started + step.milliseconds, line(names, step, has_failed, terminal)?))
         })
         .collect()
     }
 
-    /// Tells the steps of a stack that has come to its end, as `result.json` has them.
-    fn tell_ended(&mut self, stack: &str, result: &Value, terminal: &Terminal) {
+    /// Returns the lines for the remaining steps of the stacks in `result.json`, in the order in which they have ended.
+    fn last_news(&mut self, stacks: &Value, terminal: &Terminal) -> Vec<String> {
         let read = |list: &Value| {
             items(list).filter_map(|step| DoneStep::deserialize(step).ok()).collect::<Vec<_>>()
         };
-        let (done, failed) = (read(&result["steps"]), read(&result["failed"]));
-        let steps = done.iter().map(|step| (step, false)).chain(failed.iter().map(|step| (step, true)));
-        for line in self.ended(stack, steps, terminal) {
-            terminal.row(&line);
+        let mut lines = Vec::new();
+        for stack in items(stacks) {
+            let name = format!("{}/{}", text(&stack["stack"]), text(&stack["region"]));
+            let (done, failed) = (read(&stack["steps"]), read(&stack["failed"]));
+            let steps = done.iter().map(|step| (step, false)).chain(failed.iter().map(|step| (step, true)));
+            lines.extend(self.ended(&name, steps, terminal));
         }
+        lines.sort_by_key(|(ended, _)| *ended);
+        lines.into_iter().map(|(_, line)| line).collect()
     }
 
     /// Describes what is done at the moment: the resources at work, of which the one that has begun first stands at the
@@ -433,11 +438,12 @@ mod tests {
         assert_eq!(view.news("Web/eu-west-1", &first, 30_000, &plain), long);
         assert_eq!(view.news("Web/eu-west-1", &first, 60_000, &plain), [""; 0]);
 
-        let last: Vec<DoneStep> = [step("B", "create", 5, 1250), step("D", "delete", 9, 80)]
-            .map(|it| DoneStep::deserialize(&it).unwrap())
-            .into();
-        let told = view.ended("Web/eu-west-1", last.iter().map(|step| (step, false)), &plain);
-        assert_eq!(told, ["Web  deleted    0.0 s  D  AWS::SQS::Queue"]);
+        let stacks = json!([
+            {"stack": "Net", "region": "eu-west-1", "steps": [step("E", "delete", 90, 80)]},
+            {"stack": "Web", "region": "eu-west-1", "steps": [step("B", "create", 5, 1250), step("D", "delete", 9, 80)]},
+        ]);
+        let told = ["Web  deleted    0.0 s  D  AWS::SQS::Queue", "Net  deleted    0.0 s  E  AWS::SQS::Queue"];
+        assert_eq!(view.last_news(&stacks, &plain), told);
 
         view.progress.insert("Web/eu-west-1".to_owned(), first);
         let shown = view.status(Duration::from_secs(62), &plain);
