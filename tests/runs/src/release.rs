@@ -28,7 +28,8 @@ async fn steps(run: &mut Run, alone: bool) -> Result<(), Error> {
         plans.extend(client.plan_release(key).await?);
         for consumer in client.consumers(key).await?.0 {
             let root = RecordKey::parse(consumer.stack.split('~').next().unwrap_or_default(), REGION)?;
-            has_consumers |= !keys.contains(&root) && client.record(&root).await.is_ok();
+            let own = RecordKey::parse(&consumer.stack, REGION)?;
+            has_consumers |= !keys.contains(&root) && client.record(&own).await.is_ok();
         }
     }
     if has_consumers && !alone {

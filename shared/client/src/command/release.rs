@@ -167,11 +167,11 @@ async fn consumers(
     for key in released {
         let (consumers, _) = client.consumers(key).await?;
         for Consumer { stack, region, .. } in consumers {
+            // A stack without a record is one of CloudFormation, and goes on importing as before.
+            let record = client.record(&RecordKey::parse(&stack, &region)?).await;
             // Nested stacks are released with their parents.
             let stack = stack.split('~').next().unwrap_or_default();
             let is_it = |key: &RecordKey| key.stack.as_str() == stack && key.region.as_str() == region;
-            // A stack without a record is one of CloudFormation, and goes on importing as before.
-            let record = client.record(&RecordKey::parse(stack, &region)?).await;
             let is_of_cdkd = !record.is_err_and(|error| error.code == Code::StackNotFound.name());
             if is_of_cdkd && !all.iter().any(is_it) {
                 others.insert(stack.to_owned());
