@@ -95,7 +95,7 @@ async fn stored_records(
     hint: Option<u64>,
 ) -> Result<(RecordTree, Vec<Change>)> {
     let stored = || invocation.state.records().tree(key, &[]);
-    // A step without locks that has seen no journal says so with this hint.
+    // `check` passes the hint 0 when its own listing has shown that the stack has no journal.
     if run.dry_run && hint == Some(0) {
         return Ok((stored().await?, Vec::new()));
     }

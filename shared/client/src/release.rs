@@ -59,7 +59,7 @@ impl Client {
         if is_forgotten {
             return Ok(Vec::new());
         }
-        // A release that was stopped may have left a journal too, but then CloudFormation has imported the stack.
+        // If CloudFormation has imported the stack, the journal may be that of a stopped release, which has to go on.
         if self.has_journal(root).await?
             && (stack.settled().await?.is_none() || stack.deployed().await?.is_none())
         {
