@@ -92,7 +92,7 @@ steps:
 - What has it found?: Without moves, no record has changed so far
   choose: {$input.moves: Move resources, $count($rows) > 0: Release unchanged stacks, else: Deploy stacks}
 - Move resources: Gives resources their new logical ids and stacks; only the records change
-  call: resolve move
+  call: save-state move
 - Is any follower left alone?: It holds no old value
   choose: {$count($rows) > 0: Release unchanged stacks, else: Deploy stacks}
 - Release unchanged stacks: They skip all later steps, and other runs may have them

@@ -1,4 +1,4 @@
-//! Keeps the order of the modules of `shared/core` that `docs/architecture.md` states.
+//! Keeps the order of the modules of `shared/core` and `shared/aws` that `docs/architecture.md` states.
 
 use std::fs;
 
@@ -30,13 +30,23 @@ fn uses_are_found_in_groups_and_expressions() {
 
 #[test]
 fn a_module_of_the_core_uses_only_those_before_it() {
+    check_order("shared/core/src/", 1);
+}
+
+#[test]
+fn a_module_of_the_aws_crate_uses_only_those_before_it() {
+    check_order("shared/aws/src/", 3);
+}
+
+/// `block` is the position of the list among the fences of its section.
+fn check_order(folder: &str, block: usize) {
     let page = fs::read_to_string(workspace::root().join("docs/architecture.md")).unwrap();
     let (_, section) = page.split_once("## The order of modules").unwrap();
-    let order: Vec<&str> = section.split("```").nth(1).unwrap().split_whitespace().collect();
+    let order: Vec<&str> = section.split("```").nth(block).unwrap().split_whitespace().collect();
     let rank = |module: &str| order.iter().position(|it| *it == module);
     let mut upward = Vec::new();
     for (path, source) in sources() {
-        let Some(file) = path.strip_prefix("shared/core/src/").and_then(|it| it.strip_suffix(".rs")) else {
+        let Some(file) = path.strip_prefix(folder).and_then(|it| it.strip_suffix(".rs")) else {
             continue;
         };
         if file == "lib" || file.ends_with("tests") || file.ends_with("testing") {

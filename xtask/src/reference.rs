@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use cdkd_core::plan::{Provisioner, provisioner};
+use cdkd_core::provider::{ProviderKind, Subject, choose, schema_of};
 use cdkd_core::{Code, schema, services};
 use cdkd_test_support::workspace::check_generated;
 
@@ -25,8 +25,8 @@ fn the_generated_page_of_errors_is_current() {
 
 /// Returns the heading under which a type is listed, with its explanation.
 fn way(type_name: &str) -> (&'static str, &'static str) {
-    match provisioner(type_name).map(|(provisioner, _)| provisioner) {
-        Ok(Provisioner::CloudControl)
+    match schema_of(type_name).map(|_| choose(Subject::Type(type_name))) {
+        Ok(ProviderKind::CloudControl)
             if services::knows(type_name) || services::has_everyday_updates(type_name) =>
         {
             (
@@ -34,19 +34,19 @@ fn way(type_name: &str) -> (&'static str, &'static str) {
                 "cdkd calls the service if it knows all properties of a change, and Cloud Control otherwise.",
             )
         }
-        Ok(Provisioner::Service) => ("Calls to the service", "Cloud Control does not support these types."),
-        Ok(Provisioner::Expansion) => {
+        Ok(ProviderKind::Service) => ("Calls to the service", "Cloud Control does not support these types."),
+        Ok(ProviderKind::Expansion) => {
             ("Divided into parts", "cdkd makes one inline policy for each target of such a resource.")
         }
-        Ok(Provisioner::Nested | Provisioner::Custom) => (
+        Ok(ProviderKind::Nested | ProviderKind::Custom) => (
             "By cdkd itself",
             "cdkd deploys nested stacks, and invokes the handlers of custom resources, also those of `Custom::*`.",
         ),
-        Ok(Provisioner::SingleResourceStack) => (
+        Ok(ProviderKind::SingleResourceStack) => (
             "In a single-resource stack",
             "CloudFormation makes each in a [stack of its own](decisions/single-resource-stacks.md).",
         ),
-        Ok(Provisioner::CloudControl) => {
+        Ok(ProviderKind::CloudControl) => {
             ("Through Cloud Control", "These types need no code of their own in cdkd.")
         }
         Err(_) => {

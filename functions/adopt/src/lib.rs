@@ -10,11 +10,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cdkd_aws::edge::{Invocation, answer};
+use cdkd_aws::edge::answer;
 use cdkd_aws::providers::adoption::StackProgress;
-use cdkd_aws::system;
+use cdkd_aws::{Invocation, system};
 use cdkd_core::run::Run;
-use cdkd_core::run::config::StackTreeIds;
+use cdkd_core::run::documents::config::StackTreeIds;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
+use cdkd_aws::Invocation;
 use cdkd_aws::assets::asset_storage::MadeStorage;
 use cdkd_aws::assets::registry::Repository;
-use cdkd_aws::edge::Invocation;
 use cdkd_aws::store::buckets::Bucket;
 use cdkd_core::assets::marker;
 use cdkd_core::assets::table::Storage;
@@ -69,7 +69,7 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
         )
     };
     if let Some(storage) = storage {
-        let bucket = Bucket::of_assets(&invocation.assets, &storage.bucket, region);
+        let bucket = invocation.assets.bucket(&storage.bucket, region);
         if made.bucket && bucket.exists().await? {
             if !bucket.empty(go_on).await? {
                 return not_yet();

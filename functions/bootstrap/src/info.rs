@@ -3,13 +3,14 @@
 
 use std::collections::BTreeMap;
 
+use cdkd_aws::Invocation;
 use cdkd_aws::assets::registry::Repository;
-use cdkd_aws::edge::Invocation;
 use cdkd_aws::store::buckets::Bucket;
-use cdkd_core::Result;
+use cdkd_core::assets::info::{RegionInfo, StorageInfo};
 use cdkd_core::assets::marker::{self, Marker};
+use cdkd_core::error::Cause;
 use cdkd_core::name::Region;
-use cdkd_core::{Code, Error};
+use cdkd_core::{Code, Error, Result};
 use futures::stream::{self, StreamExt as _};
 use serde_json::{Value, json};
 
@@ -50,46 +51,29 @@ pub(crate) async fn info(invocation: &Invocation) -> Result<Value> {
     unreadable.sort();
     unreadable.truncate(SHOWN);
     let regions = regions(invocation).await?;
-    Ok(json!({
-        "message": message(&regions),
-        "version": env!("CARGO_PKG_VERSION"),
-        "stateBucket": settings.state_bucket,
-        "prefix": settings.prefix,
-        "region": described["region"],
-        "created": false,
-        "settings": described,
-        "stacks": records.iter().filter(|(key, _)| key.stack.parent().is_none()).count(),
-        "records": records.len(),
-        "versions": versions,
-        "unreadable": unreadable,
-        "assets": regions,
-    }))
+    let info = StorageInfo {
+        message: message(&regions),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        state_bucket: settings.state_bucket.clone(),
+        prefix: settings.prefix.clone(),
+        region: described["region"].as_str().unwrap_or_default().to_owned(),
+        created: false,
+        settings: described,
+        stacks: records.iter().filter(|(key, _)| key.stack.parent().is_none()).count(),
+        records: records.len(),
+        versions,
+        unreadable,
+        assets: regions,
+    };
+    Ok(json!(info))
 }
 
-fn message(regions: &[Value]) -> String {
-    let names: Vec<&str> = regions.iter().filter_map(|it| it["region"].as_str()).collect();
+fn message(regions: &[RegionInfo]) -> String {
+    let names: Vec<&str> = regions.iter().map(|it| it.region.as_str()).collect();
     match names.as_slice() {
         [] => "Asset mode is on in no region: assets go where the assembly says.".to_owned(),
         names => format!("Asset mode is on for {}.", names.join(", ")),
     }
-}
-
-/// Returns a row for each region with a marker: `{region, assetBucket, containerRepo, createdAt,
-/// assetBucketExists, containerRepoExists}`, or `{region, error}`.
-async fn regions(invocation: &Invocation) -> Result<Vec<Value>> {
-    let mut regions = Vec::new();
-    for region in regions_with_markers(invocation).await? {
-        let row = match invocation.assets.read_marker(&region).await {
-            Ok(Some(marker)) => match look(invocation, &region, &marker).await {
-                Ok(row) => row,
-                Err(error) => json!({ "region": region.as_str(), "error": error.cause() }),
-            },
-            Ok(None) => continue,
-            Err(error) => json!({ "region": region.as_str(), "error": error.cause() }),
-        };
-        regions.push(row);
-    }
-    Ok(regions)
 }
 
 /// Returns the regions that have a marker, even an invalid one.
@@ -98,17 +82,36 @@ pub(crate) async fn regions_with_markers(invocation: &Invocation) -> Result<Vec<
     Ok(listed.iter().filter_map(|object| marker::region_of(&object.key)).collect())
 }
 
-async fn look(invocation: &Invocation, region: &Region, marker: &Marker) -> Result<Value> {
-    let storage = &marker.storage;
-    let bucket = Bucket::of_assets(&invocation.assets, &storage.bucket, region);
+/// Describes each region that has a marker.
+async fn regions(invocation: &Invocation) -> Result<Vec<RegionInfo>> {
+    let mut regions = Vec::new();
+    for region in regions_with_markers(invocation).await? {
+        let failed = |error: Error| {
+            Some(RegionInfo {
+                region: region.to_string(),
+                error: Some(Cause::from(&error)),
+                ..RegionInfo::default()
+            })
+        };
+        regions.extend(describe(invocation, &region).await.unwrap_or_else(failed));
+    }
+    Ok(regions)
+}
+
+async fn describe(invocation: &Invocation, region: &Region) -> Result<Option<RegionInfo>> {
+    let Some(Marker { storage, created_at, .. }) = invocation.assets.read_marker(region).await? else {
+        return Ok(None);
+    };
+    let bucket = invocation.assets.bucket(&storage.bucket, region);
     let repository = Repository::new(&invocation.assets, &storage.repository, region);
     let (has_bucket, has_repository) = futures::try_join!(bucket.exists(), repository.exists())?;
-    Ok(json!({
-        "region": region.as_str(),
-        "assetBucket": storage.bucket,
-        "containerRepo": storage.repository,
-        "createdAt": marker.created_at,
-        "assetBucketExists": has_bucket,
-        "containerRepoExists": has_repository,
+    Ok(Some(RegionInfo {
+        region: region.to_string(),
+        asset_bucket: Some(storage.bucket.clone()),
+        container_repo: Some(storage.repository.clone()),
+        created_at: Some(json!(created_at)),
+        asset_bucket_exists: Some(has_bucket),
+        container_repo_exists: Some(has_repository),
+        error: None,
     }))
 }

@@ -10,8 +10,8 @@
 mod destroy;
 mod info;
 
+use cdkd_aws::Invocation;
 use cdkd_aws::assets::registry::Repository;
-use cdkd_aws::edge::Invocation;
 use cdkd_aws::store::buckets::Bucket;
 use cdkd_core::assets::marker::{Marker, check_not_reserved, choose_storage};
 use cdkd_core::assets::table::Storage;
@@ -130,7 +130,7 @@ async fn make(
     storage: &Storage,
     marker: Option<Marker>,
 ) -> Result<Value> {
-    let bucket = Bucket::of_assets(&invocation.assets, &storage.bucket, region);
+    let bucket = invocation.assets.bucket(&storage.bucket, region);
     let ensured = bucket.ensure(payload.force).await?;
     let repository = Repository::new(&invocation.assets, &storage.repository, region);
     let made = repository.ensure(payload.force).await?;
@@ -141,7 +141,7 @@ async fn make(
     if is_new {
         invocation
             .assets
-            .write_marker(region, &Marker::new(storage.clone(), cdkd_aws::edge::settings::timestamp()))
+            .write_marker(region, &Marker::new(storage.clone(), cdkd_aws::settings::timestamp()))
             .await?;
     }
     Ok(json!({
@@ -166,7 +166,7 @@ async fn preview_create(
         would.push(format!("make the state bucket {}", invocation.settings.state_bucket));
     }
     if payload.assets != Some(false) {
-        if !Bucket::of_assets(&invocation.assets, &storage.bucket, region).exists().await? {
+        if !invocation.assets.bucket(&storage.bucket, region).exists().await? {
             would.push(format!("make the asset bucket {}", storage.bucket));
         }
         if !Repository::new(&invocation.assets, &storage.repository, region).exists().await? {

@@ -7,8 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cdkd_aws::assets::registry::Repository;
-use cdkd_aws::edge::{Invocation, settings};
-use cdkd_aws::system;
+use cdkd_aws::{Invocation, settings, system};
 use cdkd_core::assets::published::PublishedAssets;
 use cdkd_core::assets::table::Storage;
 use cdkd_core::garbage::{Count, Protection, Reason, StoredAsset, count, images, parse_age};

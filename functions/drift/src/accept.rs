@@ -3,15 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cdkd_aws::edge::settings;
 use cdkd_aws::store::stack::Session;
-use cdkd_aws::system;
+use cdkd_aws::{settings, system};
 use cdkd_core::drift::observations;
 use cdkd_core::plan::live::compare::changed_properties;
-use cdkd_core::plan::single_resource_stack::deleted_by_hand;
-use cdkd_core::protocol::journal::Change;
+use cdkd_core::provider::single_resource_stack::deleted_by_hand;
 use cdkd_core::run::Run;
-use cdkd_core::state::{Deploy, Row};
+use cdkd_core::state::{Change, Deploy, Row};
 use cdkd_core::{Code, Result, schema};
 
 use crate::check::{Checker, PATIENCE, Seen, observed_of, resources};

@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use cdkd_aws::edge::batches::{BatchAnswer, BatchRef};
-use cdkd_aws::edge::{Invocation, settings};
 use cdkd_aws::providers::call_rates::CallRates;
 use cdkd_aws::providers::live::LiveResources;
 use cdkd_aws::providers::schedules::Schedule;
 use cdkd_aws::store::stack::Session;
-use cdkd_aws::system;
 use cdkd_aws::tasks::concurrently;
+use cdkd_aws::{Invocation, settings, system};
 use cdkd_core::drift::observations::{self, Observations};
 use cdkd_core::drift::report::{ChangedResource, CheckedStack, NotCompared};
 use cdkd_core::drift::steps::{Batch, BatchResult};
@@ -18,7 +17,7 @@ use cdkd_core::plan::live::compare::{Differences, compare, observed};
 use cdkd_core::plan::live::owners::without_other_resources;
 use cdkd_core::plan::live::resource::{Resource, of_row};
 use cdkd_core::state::{Record, Row};
-use cdkd_core::{Code, Error, Result, plan, schedule, schema, services};
+use cdkd_core::{Code, Error, Result, provider, schedule, schema, services};
 use serde_json::Value;
 
 use crate::accept::accept;
@@ -257,7 +256,7 @@ pub(crate) fn resources(record: &Record, place: (&Account, &Region)) -> (Vec<Res
     for (logical_id, row) in record.rows() {
         match of_row(logical_id, row) {
             Ok(parts) => resources.extend(parts.into_iter().map(|mut part| {
-                part.identifier = plan::located(&part.identifier, place);
+                part.identifier = provider::located(&part.identifier, place);
                 part
             })),
             Err("") => {}

@@ -1,6 +1,6 @@
 //! `finish` puts together what the batches have found.
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
 use cdkd_core::drift::report::{CheckedStack, Report};
 use cdkd_core::drift::steps::{Batch, BatchResult, CheckPlan};

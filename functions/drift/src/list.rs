@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::edge::batches::{BatchRef, ListPayload, Listed};
 use cdkd_core::Result;
 use cdkd_core::assembly::input::DriftInput;

@@ -3,7 +3,7 @@
 use cdkd_aws::edge::{StartupError, run};
 
 fn main() -> Result<(), StartupError> {
-    let name = cdkd_aws::edge::settings::variable("_HANDLER").unwrap_or_default();
+    let name = cdkd_aws::settings::variable("_HANDLER").unwrap_or_default();
     match name.as_str() {
         "adopt" => run(adopt::handle),
         "bootstrap" => run(bootstrap::handle),

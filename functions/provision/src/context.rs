@@ -4,7 +4,6 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cdkd_aws::edge::{Invocation, settings};
 use cdkd_aws::providers::call_rates::CallRates;
 use cdkd_aws::providers::cloud_control::CloudControl;
 use cdkd_aws::providers::live::LiveResources;
@@ -12,11 +11,10 @@ use cdkd_aws::providers::schedules::Schedule;
 use cdkd_aws::providers::service_apis::ServiceApis;
 use cdkd_aws::secrets::SecretReader;
 use cdkd_aws::store::stack::Session;
-use cdkd_core::lifecycle::provider::Address;
+use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::{Account, Region};
-use cdkd_core::plan::provider::ProviderKind;
 use cdkd_core::protocol::call::is_refused_as_too_many;
-use cdkd_core::protocol::step::{Answer, Progress, Status};
+use cdkd_core::provider::{Address, Answer, Progress, ProviderKind, Status};
 use cdkd_core::services;
 use cdkd_core::state::Record;
 use serde_json::Value;
@@ -29,7 +27,9 @@ pub(crate) const READS: &str = "Cloud Control, reads";
 /// Returns whose rate applies to the changes that a provider makes to resources of a type.
 pub(crate) fn rate(provider: ProviderKind, type_name: &str) -> &str {
     match provider {
-        ProviderKind::CloudControl => "Cloud Control, changes",
+        ProviderKind::CloudControl | ProviderKind::Expansion | ProviderKind::Nested => {
+            "Cloud Control, changes"
+        }
         ProviderKind::SingleResourceStack => "CloudFormation",
         ProviderKind::Service | ProviderKind::Custom => {
             type_name.rsplit_once("::").map_or(type_name, |(service, _)| service)

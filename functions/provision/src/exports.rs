@@ -1,5 +1,5 @@
 //! Withdraws exports in the middle of a run: those that name a resource which turns out to be replaced, and in the clean-up
-//! those that were held for other stacks of the run. See [`cdkd_core::run::clean_up`].
+//! those that were held for other stacks of the run. See [`cdkd_core::run::steps::clean_up`].
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use cdkd_core::protocol::handshake::{Handshake, StackIntent};
 use cdkd_core::protocol::step::{Draft, Effect, Reply};
 use cdkd_core::references::export_state::ReleasedExports;
 use cdkd_core::run::StackRef;
-use cdkd_core::run::clean_up::{self, Released, take_back_held, withdraw_held};
+use cdkd_core::run::steps::clean_up::{self, Released, take_back_held, withdraw_held};
 use cdkd_core::state::Record;
 use tokio::sync::Mutex;
 

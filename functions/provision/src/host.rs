@@ -4,18 +4,16 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cdkd_aws::edge::settings;
 use cdkd_aws::store::stack::{Session, StackRecordStore};
-use cdkd_aws::system;
 use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
-use cdkd_core::lifecycle::provider::Provider;
+use cdkd_aws::{settings, system};
 use cdkd_core::lifecycle::{Host, Pending, Reach};
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Step;
 use cdkd_core::plan::identity::Thing;
-use cdkd_core::plan::provider::ProviderKind;
 use cdkd_core::protocol::call::Request;
-use cdkd_core::protocol::journal::{Entry, Intent};
+use cdkd_core::protocol::journal::Entry;
+use cdkd_core::provider::{Intent, Provider, ProviderKind};
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::run::RunOperation;
 use cdkd_core::services::Operation;
@@ -97,7 +95,9 @@ impl Host for AwsHost<'_> {
     fn provider(&self, kind: ProviderKind) -> &dyn Provider {
         match kind {
             ProviderKind::Service => &self.service,
-            ProviderKind::CloudControl => &self.cloud_control,
+            ProviderKind::CloudControl | ProviderKind::Expansion | ProviderKind::Nested => {
+                &self.cloud_control
+            }
             ProviderKind::SingleResourceStack => &self.stack,
             ProviderKind::Custom => &self.custom,
         }
@@ -115,7 +115,7 @@ impl Host for AwsHost<'_> {
             // AWS may also repeat secrets that the resource was given before.
             let row = self.context.record.borrow().row(&request.logical_id);
             if let Some(row) = row.filter(|_| {
-                request.operation != Operation::Delete && request.provider != ProviderKind::Custom
+                request.operation != Operation::Delete && !request.provider.takes_all_properties()
             }) {
                 self.recognize_secrets(&row).await;
             }

@@ -22,20 +22,21 @@ mod secrets;
 
 use std::time::Duration;
 
-use cdkd_aws::edge::settings;
-use cdkd_aws::edge::{CaughtError, Invocation, answer};
+use cdkd_aws::edge::{CaughtError, answer};
 use cdkd_aws::store::revisions::Fetched;
 use cdkd_aws::store::stack::{Session, StackRecordStore};
+use cdkd_aws::{Invocation, settings};
 use cdkd_core::lifecycle::{DeployOptions, Engine, Host as _, Settings, StepLog, Worked};
 use cdkd_core::protocol::call::Slice;
-use cdkd_core::run::Document as _;
-use cdkd_core::run::abort::UnfinishedState;
-use cdkd_core::run::apply::{Done, is_raised};
-use cdkd_core::run::begin::{note_deploy, stack_id_of};
-use cdkd_core::run::config::RunConfig;
-use cdkd_core::run::resolve::PlanDocument;
-use cdkd_core::run::stack::PlannedStack;
-use cdkd_core::run::{Run, RunOperation, StackRef, clean_up, role};
+use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::planning::role;
+use cdkd_core::run::planning::stack::PlannedStack;
+use cdkd_core::run::steps::abort::UnfinishedState;
+use cdkd_core::run::steps::apply::{Done, is_raised};
+use cdkd_core::run::steps::begin::{note_deploy, stack_id_of};
+use cdkd_core::run::steps::clean_up;
+use cdkd_core::run::steps::resolve::PlanDocument;
+use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
 use cdkd_core::{Code, Error, Result, plan};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -285,8 +286,8 @@ fn options_of<'a>(session: &'a Session, config: &'a RunConfig) -> Result<DeployO
     let (Session { run, key, found, .. }, deploy) = (session, config.deploy()?);
     Ok(DeployOptions {
         execution: &run.execution,
-        rollback: deploy.rollback,
-        wait: deploy.wait,
+        rollback: deploy.options.rollback,
+        wait: deploy.options.wait,
         reads_from_run: config.reads_from_run(key),
         existing: &deploy.stack(key)?.existing,
         undo: found.undo.as_ref(),

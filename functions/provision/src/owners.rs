@@ -1,10 +1,10 @@
 //! Finds out whether a thing in AWS belongs to another stack, or is about to.
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::store::stack::Session;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::identity::Thing;
-use cdkd_core::run::claim::Claim;
+use cdkd_core::protocol::claim::Claim;
 use cdkd_core::state::Record;
 use cdkd_core::state::lock::Lock;
 use cdkd_core::{Code, Error, Result, format};

@@ -7,8 +7,8 @@ use cdkd_core::plan::Plan;
 use cdkd_core::references::export_state::take_back_except;
 use cdkd_core::references::proxy::{Proxy, ProxyPlan, output_of_import};
 use cdkd_core::run::StackRef;
-use cdkd_core::run::abort::UnfinishedState;
-use cdkd_core::run::begin::Begun;
+use cdkd_core::run::steps::abort::UnfinishedState;
+use cdkd_core::run::steps::begin::Begun;
 use cdkd_core::state::{ProxySettings, Record};
 use cdkd_core::{Code, Error, Result};
 

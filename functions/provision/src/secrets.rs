@@ -4,8 +4,7 @@ use std::cell::Cell;
 
 use cdkd_aws::secrets::SecretReader;
 use cdkd_aws::secrets::plaintext::Plaintext;
-use cdkd_core::protocol::journal::Intent;
-use cdkd_core::protocol::step::{Answer, Progress, Status};
+use cdkd_core::provider::{Answer, Intent, Progress, Status};
 use cdkd_core::resource_types::facts;
 use cdkd_core::secrets::placeholders;
 use cdkd_core::value::{MASK, Node};

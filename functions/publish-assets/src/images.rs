@@ -10,10 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
 use std::rc::Rc;
 
+use cdkd_aws::Invocation;
 use cdkd_aws::assets::images::{ImageRegistry, LayerUpload, StoredManifest, registry_host};
-use cdkd_aws::clients::failure::Failure;
-use cdkd_aws::clients::failure::Refusal;
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::clients::failure::{Failure, Refusal};
 use cdkd_aws::tasks::{UNLIMITED, concurrently};
 use cdkd_core::assembly::asset_manifest::ImageSource;
 use cdkd_core::assets::image_archive::{Blob, Manifest, Parts, Published, Scan};

@@ -5,10 +5,9 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cdkd_aws::edge::Invocation;
 use cdkd_aws::store::Object;
-use cdkd_aws::system;
 use cdkd_aws::tasks::{UNLIMITED, concurrently, try_concurrently};
+use cdkd_aws::{Invocation, system};
 use cdkd_core::Result;
 use cdkd_core::assets::published::{AssetToPublish, PublishedAssets};
 

@@ -24,21 +24,20 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cdkd_aws::clients::failure::Refusal;
-use cdkd_aws::edge::{Invocation, answer, settings};
-use cdkd_aws::system;
+use cdkd_aws::edge::answer;
 use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
+use cdkd_aws::{Invocation, settings, system};
 use cdkd_core::assets::collect::{Destination, denied};
 use cdkd_core::error::Kind;
 use cdkd_core::garbage::marks::PublishAgain;
 use cdkd_core::name::Region;
-use cdkd_core::run::assets::{Assets, StackAssets, UnpublishedAssets, together};
+use cdkd_core::run::documents::assets::{Assets, StackAssets, UnpublishedAssets, together};
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::{Code, Error, Result};
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
-
 use images::Images;
 use index::PublishedIndex;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use source::Source;
 
 /// How many lists of assets are read at once.

@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
+use cdkd_aws::Invocation;
 use cdkd_aws::assets::uploaded_zip::UploadedZip;
-use cdkd_aws::edge::Invocation;
 use cdkd_core::assembly::input::Location;
 use cdkd_core::assembly::limits::MAX_ENTRIES;
 use cdkd_core::assembly::parts::{ZipObject, is_within};
@@ -12,8 +12,7 @@ use cdkd_core::assembly::source::assembly_not_found;
 use cdkd_core::assembly::zip::{ZipEntry, damaged, inflate};
 use cdkd_core::assets::spans::spans;
 use cdkd_core::assets::tree::FileTree;
-use cdkd_core::run::assets::Assets;
-use cdkd_core::run::assets::{FoundUpload, Listing, Upload, upload_changed};
+use cdkd_core::run::documents::assets::{Assets, FoundUpload, Listing, Upload, upload_changed};
 use cdkd_core::{Code, Error, Result};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::references::cloudformation::stack_name;
 use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_core::assembly::description::{AdoptedStack, StackDescription, assembly};
@@ -10,8 +10,8 @@ use cdkd_core::assembly::input::{DeployInput, Location};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::proxy;
 use cdkd_core::run::Run;
-use cdkd_core::run::config::StackTreeIds;
-use cdkd_core::run::proxy::secret_in_use;
+use cdkd_core::run::documents::config::StackTreeIds;
+use cdkd_core::run::planning::proxy::secret_in_use;
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::NESTED;
 use cdkd_core::template::Template;

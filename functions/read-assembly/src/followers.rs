@@ -1,14 +1,14 @@
-//! Adds the stacks that may have to [follow](cdkd_core::run::followers) the exports of a run.
+//! Adds the stacks that may have to [follow](cdkd_core::run::planning::followers) the exports of a run.
 
 use std::collections::BTreeSet;
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::name::RecordKey;
 use cdkd_core::revision::is_lacking;
-use cdkd_core::run::followers::Producers;
+use cdkd_core::run::planning::followers::Producers;
 use cdkd_core::{Code, Result};
 
 use crate::IN_FLIGHT;

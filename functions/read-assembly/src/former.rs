@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_core::Result;
 use cdkd_core::assembly::Selection;
 use cdkd_core::assembly::description::StackDescription;
 use cdkd_core::input::moves::MoveResources;
 use cdkd_core::name::RecordKey;
-use cdkd_core::run::moves::former::{is_needed, partners};
-use cdkd_core::run::moves::mapping::Mapping;
+use cdkd_core::run::planning::moves::former::{is_needed, partners};
+use cdkd_core::run::planning::moves::mapping::Mapping;
 use cdkd_core::state::Record;
 use serde_json::{Map, Value, json};
 

@@ -14,7 +14,8 @@ mod tool;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cdkd_aws::edge::{Invocation, answer};
+use cdkd_aws::Invocation;
+use cdkd_aws::edge::answer;
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::assembly::input::{AssemblySource, DeployInput, Location};
 use cdkd_core::assembly::{Request, SelectedStack, Selection};
@@ -22,22 +23,21 @@ use cdkd_core::assets::collect::collect;
 use cdkd_core::assets::images::collect_images;
 use cdkd_core::assets::table::{AssetRedirections, DeployTarget, Keys};
 use cdkd_core::error::Cause;
-use cdkd_core::input::options::OnExportChange;
+use cdkd_core::input::options::{OnExportChange, Options};
 use cdkd_core::name::Region;
-use cdkd_core::plan;
-use cdkd_core::run::assembly::AssemblyDocument;
-use cdkd_core::run::assets::Assets;
-use cdkd_core::run::config::{
+use cdkd_core::run::documents::assembly::AssemblyDocument;
+use cdkd_core::run::documents::assets::Assets;
+use cdkd_core::run::documents::config::{
     DeployTask, GivenParameters, RunConfig, StackConfig, StackOfLevel, StackTreeIds, Task, Templates,
 };
-use cdkd_core::run::constructs::Constructs;
-use cdkd_core::run::finish::first_items;
-use cdkd_core::run::order::id;
-use cdkd_core::run::review::Review;
-use cdkd_core::run::saved_plan::SavedPlan;
+use cdkd_core::run::documents::saved_plan::SavedPlan;
+use cdkd_core::run::queue::order::id;
+use cdkd_core::run::reports::constructs::Constructs;
+use cdkd_core::run::steps::finish::first_items;
+use cdkd_core::run::steps::review::Review;
 use cdkd_core::run::{Run, RunOperation, StackRef};
 use cdkd_core::template::{self, Lookups, ParameterSources, RootStack, StackTree, Template, ValueSources};
-use cdkd_core::{Code, Error, Result, TemplateLocation};
+use cdkd_core::{Code, Error, Result, TemplateLocation, plan, provider};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -218,13 +218,10 @@ fn config(
         run: run.clone(),
         task: Task::Deploy(DeployTask {
             // The rollback of a deploy deletes what it has created. This run has created nothing.
-            rollback: input.options.rollback && adoption.stacks.is_empty(),
-            fail: input.options.fail,
-            cfn_fallback: input.options.cfn_fallback,
-            on_export_change: input.options.on_export_change,
-            wait: input.options.wait,
-            service_calls: input.options.service_calls,
-            patience: input.options.patience,
+            options: Options {
+                rollback: input.options.rollback && adoption.stacks.is_empty(),
+                ..input.options
+            },
             review,
             pending_outputs: input.pending_outputs.clone(),
             stacks,
@@ -423,7 +420,7 @@ async fn check_registry(invocation: &Invocation, region: &Region, types: Unliste
             .map_err(|refused| refused.error)?
         {
             Some(_) => Ok(()),
-            None => Err(plan::unknown_type(&type_name).place(&place)),
+            None => Err(provider::unknown_type(&type_name).place(&place)),
         }
     };
     Error::collect(concurrently(IN_FLIGHT, types.into_iter().map(ask)).await).map(drop)

@@ -1,7 +1,7 @@
 //! Finds out to whom stacks and existing resources belong before a run deploys them or takes them over. Nothing may have two
 //! owners, and nothing is created twice.
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::tasks::try_concurrently;
 use cdkd_core::assembly::input::DeployInput;
 use cdkd_core::assembly::{SelectedStack, Selection};

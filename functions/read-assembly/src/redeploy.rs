@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::store::revisions::Fetched;
 use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_core::assembly::description::{StackDescription, assembly};
@@ -17,7 +17,7 @@ use cdkd_core::name::{LogicalId, RecordKey, Region};
 use cdkd_core::plan::Recorded;
 use cdkd_core::revision::{Revision, is_lacking};
 use cdkd_core::run::Run;
-use cdkd_core::run::followers::deleted_resource;
+use cdkd_core::run::planning::followers::deleted_resource;
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use cdkd_aws::Invocation;
 use cdkd_aws::assets::uploaded_zip::UploadedZip;
-use cdkd_aws::edge::Invocation;
 use cdkd_aws::tasks::try_concurrently;
 use cdkd_core::assembly::input::{DeployInput, Location};
 use cdkd_core::assembly::parts::Parts;
@@ -11,7 +11,7 @@ use cdkd_core::assembly::source::assembly_not_found;
 use cdkd_core::assembly::{AssemblyReader, Request, Selection};
 use cdkd_core::assets::mode::{CDK_JSON, opted_out};
 use cdkd_core::assets::table::{AssetRedirections, DeployTarget};
-use cdkd_core::run::assets::{FoundUpload, Listing, Upload, missing_assets};
+use cdkd_core::run::documents::assets::{FoundUpload, Listing, Upload, missing_assets};
 use cdkd_core::{Code, Error, Result};
 
 use crate::IN_FLIGHT;

@@ -1,9 +1,10 @@
 //! Finds the stacks that a run takes over from a newer version of the cdkd command line tool.
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_core::name::{RecordKey, Region};
-use cdkd_core::run::{StackRef, conversion};
+use cdkd_core::run::StackRef;
+use cdkd_core::state::conversion;
 use cdkd_core::{Code, Error, Result};
 
 /// Returns those of the stacks whose records have to be converted. Refuses them if that is not possible, or if CloudFormation

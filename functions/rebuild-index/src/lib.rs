@@ -11,7 +11,7 @@ mod events;
 use std::collections::{BTreeMap, BTreeSet};
 
 use aws_lambda_events::sqs::SqsBatchResponse;
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::store::estate::{DeletedRecords, Read};
 use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::name::{RecordKey, Region};

@@ -3,17 +3,18 @@
 //! It looks for other runs on its stacks before it reads the records, and again afterwards. If there is none, the result is
 //! the same as if the deploy had locked the stacks for a moment.
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_core::Result;
 use cdkd_core::lifecycle::needs_recovery;
 use cdkd_core::name::RecordKey;
-use cdkd_core::run::config::RunConfig;
-use cdkd_core::run::line::Place;
+use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::queue::line::Place;
 use cdkd_core::run::{Run, StackRef};
 
 use crate::each;
 use crate::plans::RunPlans;
 use crate::prepare::{PrepareAnswer, find_unchanged, judge};
+use crate::read::NO_JOURNAL;
 
 /// Returns the rows of all stacks if all are unchanged, and otherwise no row. An error also gives no row, because the steps
 /// under the locks meet it again and report it.
@@ -30,7 +31,8 @@ async fn try_check(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> R
         return Ok(run.clone().into());
     }
     let unlocked = Run { dry_run: true, ..run.clone() };
-    let without_journals: Vec<StackRef> = stacks.iter().map(|stack| stack.clone().with_journal(0)).collect();
+    let without_journals: Vec<StackRef> =
+        stacks.iter().map(|stack| stack.clone().with_journal(NO_JOURNAL)).collect();
     let plans = Box::pin(RunPlans::new(invocation, &unlocked, &config, &without_journals)).await?;
     let unchanged = Box::pin(find_unchanged(invocation, run, &plans, stacks)).await;
     let is_unfinished = plans

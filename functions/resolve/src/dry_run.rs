@@ -1,17 +1,17 @@
 //! A dry run plans all stacks of a deploy or a destroy. No stack is locked, and no record changes.
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::store::journal::read_journal;
 use cdkd_core::error::Cause;
 use cdkd_core::plan::diagnostics::check_properties;
 use cdkd_core::plan::{Plan, show};
 use cdkd_core::references::scan;
-use cdkd_core::run::config::RunConfig;
-use cdkd_core::run::destroy::DestroyOutlook;
-use cdkd_core::run::finish::{Answer, Outcome, RunResult, StackResult, StackSummary, first_items};
-use cdkd_core::run::order::id;
-use cdkd_core::run::resolve::PlanDocument;
-use cdkd_core::run::saved_plan::SavedPlan;
+use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::documents::saved_plan::SavedPlan;
+use cdkd_core::run::queue::order::id;
+use cdkd_core::run::reports::destroy::DestroyOutlook;
+use cdkd_core::run::steps::finish::{Answer, Outcome, RunResult, StackResult, StackSummary, first_items};
+use cdkd_core::run::steps::resolve::PlanDocument;
 use cdkd_core::run::{Document as _, Run, StackRef};
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};
@@ -74,7 +74,7 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stacks: &[StackRe
         findings.plan_id = Some(save(invocation, &saved).await?);
     }
     let answer = findings.write(invocation, run, &config, None).await?;
-    if config.deploy()?.fail {
+    if config.deploy()?.options.fail {
         no_changes(&answer.stacks, &run.document(TEXT), &answer.result)?;
     }
     Ok(answer)

@@ -1,10 +1,10 @@
 //! This module carries out the handshake with other stacks: a run writes what it is about to do into its own
-//! records before it looks at those of others. See [`cdkd_core::run::intent`].
+//! records before it looks at those of others. See [`cdkd_core::run::planning::intent`].
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::references::{EstateEffects, View};
 use cdkd_aws::store::protocol::{EffectHandler, drive};
 use cdkd_aws::store::stack::{Session, StackRecordStore};
@@ -18,10 +18,12 @@ use cdkd_core::references::holders::How;
 use cdkd_core::references::imports::Fate;
 use cdkd_core::references::proxy;
 use cdkd_core::references::scan::{self, Consumer, Intent as Scanned, Scan};
-use cdkd_core::run::begin::Begun;
-use cdkd_core::run::intent::{begin_nested, destroy_intent, remove_empty_nested, take_back, withdraw_all};
-use cdkd_core::run::prepare::held;
-use cdkd_core::run::resolve::Planned;
+use cdkd_core::run::planning::intent::{
+    begin_nested, destroy_intent, remove_empty_nested, take_back, withdraw_all,
+};
+use cdkd_core::run::steps::begin::Begun;
+use cdkd_core::run::steps::prepare::held;
+use cdkd_core::run::steps::resolve::Planned;
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};

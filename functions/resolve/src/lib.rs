@@ -5,7 +5,6 @@
 //! |---|---|
 //! | `{action: "check", run, stacks}` | finds out without locks whether the run has nothing to do |
 //! | `{action: "prepare", run, stacks}` | plans the run, and refuses it at once if stacks outside of it or its review forbid it |
-//! | `{action: "move", run, stacks}` | gives resources their new logical ids and stacks in the records |
 //! | `{action: "adopt", run, stacks}` | plans the adoption of stacks, so that one that cannot be taken over is refused before CloudFormation gives anything up |
 //! | `{run, stack}` | plans one stack, and records how its exports and imports change before it looks at other stacks |
 //! | `{run, stacks}` in a dry run | plans all stacks |
@@ -25,21 +24,21 @@ mod retire;
 
 use std::collections::BTreeMap;
 
-use cdkd_aws::edge::{Invocation, answer};
+use cdkd_aws::Invocation;
+use cdkd_aws::edge::answer;
 use cdkd_aws::references::View;
 use cdkd_aws::tasks::concurrently;
-use cdkd_core::plan;
 use cdkd_core::references::export_state::ReleasedExports;
 use cdkd_core::references::forecast::Forecast;
-use cdkd_core::run::assets::UnpublishedAssets;
-use cdkd_core::run::config::RunConfig;
-use cdkd_core::run::finish::Answer;
-use cdkd_core::run::prepare::Prepared;
-use cdkd_core::run::resolve::{PlanDocument, Resolved};
+use cdkd_core::run::documents::assets::UnpublishedAssets;
+use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::steps::finish::Answer;
+use cdkd_core::run::steps::prepare::Prepared;
+use cdkd_core::run::steps::resolve::{PlanDocument, Resolved};
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
 use cdkd_core::state::Record;
 use cdkd_core::template::Lookups;
-use cdkd_core::{Code, Error, Result};
+use cdkd_core::{Code, Error, Result, plan};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -63,7 +62,6 @@ enum Action {
     Check,
     Prepare,
     Adopt,
-    Move,
 }
 
 #[derive(Serialize)]
@@ -76,7 +74,7 @@ struct DryRunAnswer {
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let payload: Payload = serde_json::from_value(payload).map_err(|error| {
         Error::new(Code::InvalidInput, format!("the payload of resolve: {error}")).hint(
-            "it has `run` and `stack` or `stacks`; `action`, if there is one, is check, prepare, adopt or move",
+            "it has `run` and `stack` or `stacks`; `action`, if there is one, is check, prepare or adopt",
         )
     })?;
     match payload {
@@ -97,10 +95,6 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         }
         Payload::Prepare { action: Action::Prepare, run, stacks } => {
             answer(&Box::pin(prepare::deploy(&invocation, &run, &stacks)).await?)
-        }
-        Payload::Prepare { action: Action::Move, run, stacks } => {
-            Box::pin(moves::make(&invocation, &run, &stacks)).await?;
-            answer(&PrepareAnswer::from(run))
         }
         Payload::One { run, stack } if run.operation == RunOperation::Destroy => {
             answer(&Box::pin(destroy(&invocation, &run, &stack)).await?)
@@ -131,7 +125,7 @@ async fn destroy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result
     let mut plan = plan::destroy(&key, &record, &config.destroy()?.retained())?;
     plan::Exposure::of(found.nested.values().chain([&record])).mark(&mut plan.deletes);
     plan.warnings.extend(prepared.of(&key).warnings);
-    invocation.settings.routing(&key, Some(&config)).name_providers(&mut plan);
+    plan.name_providers(&invocation.settings.routing(&key, Some(&config)));
     write(invocation, run, stack, PlanDocument::new(&run.execution, plan, None)).await
 }
 

@@ -1,28 +1,25 @@
-//! Decides which resources of a run move, and makes the moves in the records. See [`cdkd_core::run::moves`].
+//! Decides which resources of a run move. See [`cdkd_core::run::planning::moves`].
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
-use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::input::moves::MoveResources;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Plan;
 use cdkd_core::references::export_state::ReleasedExports;
 use cdkd_core::references::forecast::Forecast;
 use cdkd_core::resource_types::facts;
-use cdkd_core::run::begin::note_first_deploy;
-use cdkd_core::run::destroy::{destinations, former_stacks, unfinished_departure, unfinished_move};
-use cdkd_core::run::moves::{Ambiguity, Move, Mover, Newcomer, UnmadeEntries, changes};
-use cdkd_core::run::prepare::Prepared;
-use cdkd_core::run::resolve::UnplannedStack;
-use cdkd_core::run::review::Review;
-use cdkd_core::run::{Run, StackRef};
+use cdkd_core::run::Run;
+use cdkd_core::run::planning::moves::{Ambiguity, Move, Mover, Newcomer, UnmadeEntries};
+use cdkd_core::run::reports::destroy::{destinations, former_stacks, unfinished_departure, unfinished_move};
+use cdkd_core::run::steps::resolve::UnplannedStack;
+use cdkd_core::run::steps::review::Review;
 use cdkd_core::safeguard::Safeguard;
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::key_of;
 use cdkd_core::{Error, Kind, Result};
 
 use crate::plans::forecast;
-use crate::{each, read};
+use crate::read;
 
 #[derive(Default)]
 pub(crate) struct Moves {
@@ -165,42 +162,6 @@ async fn plans(invocation: &Invocation, view: &View<'_>, stacks: &[UnplannedStac
         }
     }
     Ok(plans)
-}
-
-/// Makes the moves that `prepare` has decided. Another try goes on where this one has stopped.
-pub(crate) async fn make(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<()> {
-    let moves = &invocation.runs.documents(run).read::<Prepared>().await?.moves;
-    let with = |counts: fn(&Move, &StackRef) -> bool| -> Vec<&StackRef> {
-        stacks.iter().filter(|stack| moves.iter().any(|it| counts(it, stack))).collect()
-    };
-    let involved = with(|it, stack| it.leaves(&stack.key()) || it.enters(&stack.key()));
-    let departures = each(&involved, |stack| {
-        Session::work_on(invocation, run, stack, async |session| {
-            let mut records = session.record().await?;
-            let departures = changes::departures(&session.key, &records.record, moves);
-            session.change(&mut records, departures).await?;
-            save(session, &mut records).await?;
-            Ok(changes::in_transit(&session.key, &records.record, moves))
-        })
-    });
-    let in_transit =
-        &Error::collect(departures.await)?.into_iter().flat_map(|(rows, _)| rows).collect::<Vec<_>>();
-    let targets = with(|it, stack| it.enters(&stack.key()) && !it.leaves(&stack.key()));
-    let arrivals = each(&targets, |stack| {
-        Session::work_on(invocation, run, stack, async |session| {
-            let mut records = session.record().await?;
-            for change in changes::arrivals(&session.key, &records.record, in_transit, moves) {
-                change.apply(&mut records.record);
-            }
-            save(session, &mut records).await
-        })
-    });
-    Error::collect(arrivals.await).map(drop)
-}
-
-async fn save(session: &Session, records: &mut StackRecordStore) -> Result<()> {
-    note_first_deploy(records, &session.stack_id);
-    records.save().await.map(drop)
 }
 
 /// Returns the reasons for which moves that are not finished forbid the destroy of a stack. `all` are the stacks of the run.

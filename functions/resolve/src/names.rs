@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use cdkd_aws::edge::Invocation;
 use cdkd_aws::store::journal::read_journal;
-use cdkd_aws::system;
+use cdkd_aws::{Invocation, system};
 use cdkd_core::Error;
 use cdkd_core::plan::Operation;
 use cdkd_core::plan::diagnostics::{FixedName, fixed_names};
-use cdkd_core::run::resolve::{Planned, UnplannedStack};
+use cdkd_core::run::steps::resolve::{Planned, UnplannedStack};
 
 use crate::each;
 

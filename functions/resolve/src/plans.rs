@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
 use cdkd_core::digest::Digest;
 use cdkd_core::name::RecordKey;
@@ -10,14 +10,14 @@ use cdkd_core::plan::show;
 use cdkd_core::references::export_state::{ReleasedExports, lock_of};
 use cdkd_core::references::forecast::Forecast;
 use cdkd_core::references::scan::Consumer;
-use cdkd_core::run::config::RunConfig;
-use cdkd_core::run::moves::Move;
-use cdkd_core::run::order::id;
-use cdkd_core::run::prepare::PreparedStack;
-use cdkd_core::run::resolve::{Planned, UnplannedStack};
-use cdkd_core::run::review::{Names, Review, is_downstream};
-use cdkd_core::run::saved_plan::{Basis, check_bases, digest_of_records};
-use cdkd_core::run::unchanged::Certainty;
+use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::documents::saved_plan::{Basis, check_bases, digest_of_records};
+use cdkd_core::run::planning::moves::Move;
+use cdkd_core::run::planning::unchanged::Certainty;
+use cdkd_core::run::queue::order::id;
+use cdkd_core::run::steps::prepare::PreparedStack;
+use cdkd_core::run::steps::resolve::{Planned, UnplannedStack};
+use cdkd_core::run::steps::review::{Names, Review, is_downstream};
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::state::tree::key_of;
 use cdkd_core::{Error, Result};

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::store::protocol::drive;
 use cdkd_aws::store::stack::Session;
 use cdkd_core::input::options::Approval;
@@ -11,14 +11,13 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::handshake::{ExportLoss, Handshake};
 use cdkd_core::references::export_state::ReleasedExports;
 use cdkd_core::references::scan;
-use cdkd_core::run::Document as _;
-use cdkd_core::run::assets::UnpublishedAssets;
-use cdkd_core::run::config::RunConfig;
-use cdkd_core::run::finish::{Outcome, StackReport, StackSummary};
-use cdkd_core::run::order::id;
-use cdkd_core::run::prepare::{Prepared, PreparedStack, protection};
-use cdkd_core::run::unchanged::{Certainty, UnchangedStacks, idle_commit};
-use cdkd_core::run::{Run, StackRef};
+use cdkd_core::run::documents::assets::UnpublishedAssets;
+use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::planning::unchanged::{Certainty, UnchangedStacks, idle_commit};
+use cdkd_core::run::queue::order::id;
+use cdkd_core::run::steps::finish::{Outcome, StackReport, StackSummary};
+use cdkd_core::run::steps::prepare::{Prepared, PreparedStack, protection};
+use cdkd_core::run::{Document as _, Run, StackRef};
 use cdkd_core::{Code, Error, Result};
 use serde::Serialize;
 

@@ -1,21 +1,23 @@
 //! This module reads what a plan is made from: templates, records, and facts about the account.
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::store::journal::{read_journal, read_journal_with_hint};
 use cdkd_aws::store::records::RecordTree;
 use cdkd_core::name::RecordKey;
-use cdkd_core::protocol::journal::Change;
 use cdkd_core::references::imported::Imported;
-use cdkd_core::run::begin::Begun;
-use cdkd_core::run::config::RunConfig;
-use cdkd_core::run::repeat::check_is_deployed;
-use cdkd_core::run::resolve::{DeployedTemplates, FoundRecords, Planned, UnplannedStack};
-use cdkd_core::run::stack::placeholder_stack_id;
+use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::planning::repeat::check_is_deployed;
+use cdkd_core::run::steps::begin::Begun;
+use cdkd_core::run::steps::resolve::{DeployedTemplates, FoundRecords, Planned, UnplannedStack};
 use cdkd_core::run::{Run, StackRef};
-use cdkd_core::state::Record;
+use cdkd_core::state::stack_id::placeholder_stack_id;
 use cdkd_core::state::tree::path_of;
+use cdkd_core::state::{Change, Record};
 use cdkd_core::template::Lookups;
 use cdkd_core::{Code, Error, Result};
+
+/// The hint that `check` passes when its own listing has shown that a stack has no journal.
+pub(crate) const NO_JOURNAL: u64 = 0;
 
 /// Reads everything that the plan of a stack is made from, except the values of other stacks. SSM parameters that do
 /// not exist are an error, unless `lookups` allow them.
@@ -54,7 +56,7 @@ pub(crate) async fn stack(
         invocation.lookups.bind(inputs, found.root.as_ref().unwrap_or(&new), &stack_id, lookups).await?;
     let mut stack = UnplannedStack::new(bound, found, deployed, (account, &run.execution));
     stack.routing = invocation.settings.routing(&key, Some(config));
-    stack.on_export_change = config.deploy()?.on_export_change;
+    stack.on_export_change = config.deploy()?.options.on_export_change;
     let of_run = config.deploy()?.stack(&key)?;
     stack.adopted.clone_from(&of_run.adopted);
     stack.existing.clone_from(&of_run.existing);
@@ -95,8 +97,7 @@ async fn stored_records(
     hint: Option<u64>,
 ) -> Result<(RecordTree, Vec<Change>)> {
     let stored = || invocation.state.records().tree(key, &[]);
-    // `check` passes the hint 0 when its own listing has shown that the stack has no journal.
-    if run.dry_run && hint == Some(0) {
+    if run.dry_run && hint == Some(NO_JOURNAL) {
         return Ok((stored().await?, Vec::new()));
     }
     let journal = if hint.is_some() || run.dry_run {

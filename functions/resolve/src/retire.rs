@@ -1,12 +1,12 @@
-//! Finds the exports that a run [retires](cdkd_core::run::retirement), or keeps retired.
+//! Finds the exports that a run [retires](cdkd_core::run::planning::retirement), or keeps retired.
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
 use cdkd_core::Result;
 use cdkd_core::references::export_state::{ReleasedExports, lock_of};
 use cdkd_core::references::forecast::Forecast;
-use cdkd_core::run::resolve::UnplannedStack;
-use cdkd_core::run::retirement::{self, Candidate};
+use cdkd_core::run::planning::retirement::{self, Candidate};
+use cdkd_core::run::steps::resolve::UnplannedStack;
 
 /// Tells each stack which of the exports that it gives up stay for others, and returns all of these. Without `is_asked`, only
 /// those can stay that are retired already.

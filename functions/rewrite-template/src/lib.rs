@@ -5,18 +5,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cdkd_aws::edge::{Invocation, answer};
+use cdkd_aws::Invocation;
+use cdkd_aws::edge::answer;
 use cdkd_aws::tasks::{UNLIMITED, concurrently, try_concurrently};
 use cdkd_core::assets::table::Storage;
 use cdkd_core::name::{RecordKey, Region};
-use cdkd_core::run::assembly::AssemblyDocument;
-use cdkd_core::run::assets::{Assets, StackAssets, UnpublishedAssets};
-use cdkd_core::run::config::{StackConfig, Task};
-use cdkd_core::run::finish::first_items;
-use cdkd_core::run::rewrite::{AssetStorages, OwnStorage, rewrite, stacks_to_redirect};
-use cdkd_core::run::stack::placeholder_stack_id;
+use cdkd_core::run::documents::assembly::AssemblyDocument;
+use cdkd_core::run::documents::assets::{Assets, StackAssets, UnpublishedAssets};
+use cdkd_core::run::documents::config::{StackConfig, Task};
+use cdkd_core::run::steps::finish::first_items;
+use cdkd_core::run::steps::rewrite::{AssetStorages, OwnStorage, rewrite, stacks_to_redirect};
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::state::Record;
+use cdkd_core::state::stack_id::placeholder_stack_id;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -6,16 +6,17 @@
 //! cannot be relied on. One may have been changed, which may be why the run failed, and digests may be
 //! missing. So they decide only what people are told.
 
-use cdkd_aws::edge::{CaughtError, Invocation};
+use cdkd_aws::Invocation;
+use cdkd_aws::edge::CaughtError;
 use cdkd_aws::store::stack::{Session, StackRecordStore, release_lock};
 use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
-use cdkd_core::run::abort::{self, Keep, StackProgress, UnfinishedState, remove_empty_nested};
-use cdkd_core::run::begin::Begun;
-use cdkd_core::run::config::RunConfig;
-use cdkd_core::run::finish::{self, Ended, Ending, Outcome, StackReport, StackSummary};
-use cdkd_core::run::resolve::PlanDocument;
-use cdkd_core::run::unchanged::UnchangedStacks;
+use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::planning::unchanged::UnchangedStacks;
+use cdkd_core::run::steps::abort::{self, Keep, StackProgress, UnfinishedState, remove_empty_nested};
+use cdkd_core::run::steps::begin::Begun;
+use cdkd_core::run::steps::finish::{self, Ended, Ending, Outcome, StackReport, StackSummary};
+use cdkd_core::run::steps::resolve::PlanDocument;
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};

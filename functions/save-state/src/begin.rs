@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cdkd_aws::edge::{Invocation, settings};
 use cdkd_aws::references::View;
 use cdkd_aws::store::estate::Estate;
 use cdkd_aws::store::stack::{Session, Taken};
+use cdkd_aws::{Invocation, settings};
 use cdkd_core::assembly::input::DestroyInput;
 use cdkd_core::error::{Cause, nearest};
 use cdkd_core::input::options::Patience;
@@ -14,21 +14,19 @@ use cdkd_core::lifecycle::needs_recovery;
 use cdkd_core::name::{LogicalId, RecordKey, Region, StackName};
 use cdkd_core::plan::Retained;
 use cdkd_core::protocol::handshake::{ExportLoss, StackIntent};
-use cdkd_core::protocol::journal::{Change, Journal};
+use cdkd_core::protocol::journal::Journal;
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::references::extract::RecordReferences;
-use cdkd_core::references::holders;
-use cdkd_core::references::{proxy, scan};
-use cdkd_core::run::begin::Begun;
-use cdkd_core::run::config::{DestroyTask, RunConfig, StackOfLevel, Task};
-use cdkd_core::run::intent::destroy_intent;
-use cdkd_core::run::line::Place;
-use cdkd_core::run::order::{self, Needs, Reads, Uses};
-use cdkd_core::run::stack::new_stack_id;
+use cdkd_core::references::{holders, proxy, scan};
+use cdkd_core::run::documents::config::{DestroyTask, RunConfig, StackOfLevel, Task};
+use cdkd_core::run::planning::intent::destroy_intent;
+use cdkd_core::run::queue::line::Place;
+use cdkd_core::run::queue::order::{self, Needs, Reads, Uses};
+use cdkd_core::run::steps::begin::Begun;
 use cdkd_core::run::{Run, RunOperation, StackRef};
-use cdkd_core::state::Record;
-use cdkd_core::state::tree::NESTED;
-use cdkd_core::state::tree::path_of;
+use cdkd_core::state::stack_id::new_stack_id;
+use cdkd_core::state::tree::{NESTED, path_of};
+use cdkd_core::state::{Change, Record};
 use cdkd_core::{Code, Error, Kind, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -79,7 +77,7 @@ pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<B
             let line = Line::look(invocation, Place { started, execution: run.execution.clone() });
             let (config, line) = futures::join!(documents.read::<RunConfig>(), line);
             let (config, line) = (config?, line?);
-            let patience = config.deploy()?.patience;
+            let patience = config.deploy()?.options.patience;
             let ids = config.deploy()?.stacks.iter().filter_map(|stack| {
                 let adopted = stack.adopted.as_ref()?;
                 Some((RecordKey::new(stack.stack.clone(), stack.region.clone()), adopted.stack_id.clone()))

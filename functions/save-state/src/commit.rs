@@ -1,18 +1,17 @@
 //! `publish` and `commit` write down the result of a run in a stack where it has succeeded.
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::store::run::RunDocuments;
 use cdkd_aws::store::stack::{Session, StackRecordStore, release_lock};
-use cdkd_core::run::Document as _;
-use cdkd_core::run::assets::StackAssets;
-use cdkd_core::run::begin::{Begun, stack_id_of};
-use cdkd_core::run::commit::{self, Committed, check_destroyed};
-use cdkd_core::run::config::RunConfig;
-use cdkd_core::run::finish::{Ended, Outcome, StackReport, StackSummary};
-use cdkd_core::run::publish::{self, Evaluation, importable};
-use cdkd_core::run::resolve::PlanDocument;
-use cdkd_core::run::stack::PlannedStack;
-use cdkd_core::run::{Run, RunOperation, StackRef};
+use cdkd_core::run::documents::assets::StackAssets;
+use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::planning::stack::PlannedStack;
+use cdkd_core::run::steps::begin::{Begun, stack_id_of};
+use cdkd_core::run::steps::commit::{self, Committed, check_destroyed};
+use cdkd_core::run::steps::finish::{Ended, Outcome, StackReport, StackSummary};
+use cdkd_core::run::steps::publish::{self, Evaluation, importable};
+use cdkd_core::run::steps::resolve::PlanDocument;
+use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
 use cdkd_core::scrub::inventory::StoredObject;
 use cdkd_core::state::tree::settling_resources;
 use cdkd_core::{Code, Result};

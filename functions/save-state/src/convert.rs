@@ -1,11 +1,12 @@
 //! `convert` takes stacks over from a newer version of the cdkd command line tool. Only their records change.
 
-use cdkd_aws::edge::{Invocation, settings};
 use cdkd_aws::store::stack::{release_lock, take_lock};
 use cdkd_aws::store::{Condition, Written};
+use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::RecordKey;
-use cdkd_core::run::finish::{Outcome, StackSummary};
-use cdkd_core::run::{Run, StackRef, conversion};
+use cdkd_core::run::steps::finish::{Outcome, StackSummary};
+use cdkd_core::run::{Run, StackRef};
+use cdkd_core::state::conversion;
 use cdkd_core::state::lock::Holder;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};

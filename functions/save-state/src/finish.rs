@@ -1,13 +1,15 @@
 //! `finish` ends a run after the last of its stacks, whether all have succeeded or not. It writes the result
 //! and returns it.
 
-use cdkd_aws::edge::{CaughtError, Invocation};
+use cdkd_aws::Invocation;
+use cdkd_aws::edge::CaughtError;
 use cdkd_core::Result;
 use cdkd_core::error::Cause;
-use cdkd_core::run::config::RunConfig;
-use cdkd_core::run::finish::{Answer, Ended, Ending, Outcome, RunResult, StackReport, StackSummary};
-use cdkd_core::run::unchanged::UnchangedStacks;
-use cdkd_core::run::{Document as _, Run, StackRef, timeline};
+use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::planning::unchanged::UnchangedStacks;
+use cdkd_core::run::reports::timeline;
+use cdkd_core::run::steps::finish::{Answer, Ended, Ending, Outcome, RunResult, StackReport, StackSummary};
+use cdkd_core::run::{Document as _, Run, StackRef};
 use serde::{Deserialize, Serialize};
 
 use crate::abort::AbortAnswer;

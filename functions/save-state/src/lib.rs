@@ -3,6 +3,7 @@
 //! | action | does |
 //! |---|---|
 //! | `begin` | locks the stacks and reads their records: all or none; or says how long the run has to wait |
+//! | `move` | gives resources their new logical ids and stacks in the records |
 //! | `wait` | lets a stack wait for those before it |
 //! | `signal` | tells the stacks that wait for one how it has ended |
 //! | `publish` | makes the outputs of a stack visible after its apply |
@@ -23,6 +24,7 @@ mod commit;
 mod convert;
 mod finish;
 mod line;
+mod moves;
 mod notify;
 mod settling;
 mod steps;
@@ -32,7 +34,8 @@ mod tidy;
 mod turn;
 mod unlock;
 
-use cdkd_aws::edge::{Invocation, answer};
+use cdkd_aws::Invocation;
+use cdkd_aws::edge::answer;
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::run::{Run, StackRef};
@@ -47,6 +50,7 @@ const AT_ONCE: usize = 40;
 #[serde(tag = "action", rename_all = "camelCase")]
 enum Payload {
     Begin(begin::Payload),
+    Move { run: Run, stacks: Vec<StackRef> },
     Wait(turn::WaitPayload),
     Signal(turn::SignalPayload),
     Publish(OnStack),
@@ -81,10 +85,14 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     };
     let payload: Payload = serde_json::from_value(payload).map_err(|error| {
         Error::new(Code::InvalidInput, format!("the payload of save-state: {error}"))
-            .hint("`action` is one of begin, wait, signal, publish, commit, abort, release, finish, convert, unlock, sweep, notify")
+            .hint("`action` is one of begin, move, wait, signal, publish, commit, abort, release, finish, convert, unlock, sweep, notify")
     })?;
     let answered = match payload {
         Payload::Begin(payload) => answer(&begin::begin(payload, &invocation).await?),
+        Payload::Move { run, stacks } => {
+            Box::pin(moves::make(&invocation, &run, &stacks)).await?;
+            Ok(serde_json::json!({ "run": run }))
+        }
         Payload::Wait(payload) => answer(&turn::wait(payload, &invocation).await.map(|()| Nothing {})?),
         Payload::Signal(payload) => answer(&turn::signal(&payload, &invocation).await.map(|()| Nothing {})?),
         Payload::Publish(on) => answer(&Box::pin(commit::publish(&invocation, &on.run, on.stack)).await?),

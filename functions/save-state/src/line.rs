@@ -1,22 +1,20 @@
 //! Locks the stacks of a run when its turn in line has come (rule L18).
 //!
-//! [`cdkd_core::run::line`] decides whose turn it is. This module reads and writes the documents of the
+//! [`cdkd_core::run::queue::line`] decides whose turn it is. This module reads and writes the documents of the
 //! waiting runs, and takes the locks.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cdkd_aws::edge::{Invocation, settings};
 use cdkd_aws::store::Condition;
 use cdkd_aws::store::stack::{Taken, release_lock, take_lock};
-use cdkd_aws::system;
-use cdkd_core::format;
+use cdkd_aws::{Invocation, settings, system};
 use cdkd_core::input::options::Patience;
 use cdkd_core::name::RecordKey;
-use cdkd_core::run::line::{Place, Turn, WaitingRun, decide};
+use cdkd_core::run::queue::line::{Place, Turn, WaitingRun, decide};
 use cdkd_core::run::{Run, RunOperation};
 use cdkd_core::state::lock::{self, Decision, Holder, Liveness};
-use cdkd_core::{Code, Error, Result};
+use cdkd_core::{Code, Error, Result, format};
 
 use crate::{all_of, each};
 

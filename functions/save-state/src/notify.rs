@@ -4,10 +4,10 @@
 
 use std::collections::BTreeSet;
 
+use cdkd_aws::Invocation;
 use cdkd_aws::clients::topics::publish;
-use cdkd_aws::edge::Invocation;
 use cdkd_core::run::Run;
-use cdkd_core::run::notice::Notice;
+use cdkd_core::run::reports::notice::Notice;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 

@@ -4,13 +4,12 @@
 //! them. If a create has failed, an alarm tells people. The record changes with the next run, which finds the
 //! same answer and creates the resource again.
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::store::Condition;
-use cdkd_core::Result;
-use cdkd_core::format;
 use cdkd_core::name::RecordKey;
-use cdkd_core::run::settling::{Settled, SettlingStack, folder, settled};
+use cdkd_core::protocol::stabilization::{Settled, SettlingStack, folder, settled};
 use cdkd_core::state::Record;
+use cdkd_core::{Result, format};
 
 use crate::{all_of, each};
 

@@ -9,23 +9,20 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cdkd_aws::edge::Invocation;
-use cdkd_aws::system;
+use cdkd_aws::{Invocation, system};
 use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
-use cdkd_core::run::abort::Keep;
-use cdkd_core::run::config::RunConfig;
-use cdkd_core::run::finish::RunResult;
-use cdkd_core::run::notice::EndedExecution;
+use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::reports::notice::EndedExecution;
+use cdkd_core::run::steps::abort::Keep;
+use cdkd_core::run::steps::finish::RunResult;
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::abort::{abort_all, close_unfinished, config};
-use crate::line;
-use crate::settling;
 use crate::tidy::{delete_secrets_of_ended_runs, tidy};
-use crate::{all_of, each, ignore_if_changed};
+use crate::{all_of, each, ignore_if_changed, line, settling};
 
 /// How often Step Functions is asked about an execution that has ended according to an event. Its answers may
 /// be some seconds old (AWS Step Functions API Reference, `DescribeExecution`).

@@ -1,11 +1,11 @@
 //! This module keeps the templates of a deploy that failed beside the records. They tell the search for secrets which ones that
 //! deploy may have sent, and `cdkdctl status` that it has failed. No run deploys them.
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::store::Condition;
 use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_core::Result;
-use cdkd_core::run::stack::StackInputs;
+use cdkd_core::run::planning::stack::StackInputs;
 use cdkd_core::state::stack_records::StackRecords;
 
 /// Writes the templates of those stacks of a tree that are on record, and deletes their earlier versions.

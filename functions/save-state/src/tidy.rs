@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::providers::custom::Handlers;
 use cdkd_aws::store::journal::read_journal;
 use cdkd_core::name::RecordKey;

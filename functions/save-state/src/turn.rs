@@ -1,10 +1,10 @@
-//! `wait` and `signal` let a stack take its turn when those before it are through. See [`cdkd_core::run::turn`].
+//! `wait` and `signal` let a stack take its turn when those before it are through. See [`cdkd_core::run::queue::turn`].
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::store::run::RunDocuments;
 use cdkd_core::name::RecordKey;
-use cdkd_core::run::order::id;
-use cdkd_core::run::turn::{Phase, Signal, Waiter, may_go};
+use cdkd_core::run::queue::order::id;
+use cdkd_core::run::queue::turn::{Phase, Signal, Waiter, may_go};
 use cdkd_core::run::{Document, Run, StackRef};
 use cdkd_core::{Error, Result};
 use serde::Deserialize;

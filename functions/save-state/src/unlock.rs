@@ -1,6 +1,6 @@
 //! `unlock` lets a person break a lock whose holder is surely dead.
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::store::stack::break_lock;
 use cdkd_core::Result;
 use cdkd_core::run::StackRef;

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::edge::batches::{BatchAnswer, BatchRef};
 use cdkd_aws::secrets::secret_values::{SearchedSecrets, SecretValues};
 use cdkd_aws::tasks::concurrently;

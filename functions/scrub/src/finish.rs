@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_core::name::Region;
 use cdkd_core::run::Run;
 use cdkd_core::scrub::clean::{self, CleanStacks};

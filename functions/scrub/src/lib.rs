@@ -14,8 +14,9 @@ mod finish;
 mod list;
 mod remove;
 
+use cdkd_aws::Invocation;
+use cdkd_aws::edge::answer;
 use cdkd_aws::edge::batches::{BatchRef, ListPayload};
-use cdkd_aws::edge::{Invocation, answer};
 use cdkd_core::run::Run;
 use cdkd_core::{Code, Error, Result};
 use serde::Deserialize;

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::edge::batches::{BatchRef, ListPayload, Listed};
-use cdkd_aws::edge::{Invocation, settings};
 use cdkd_aws::secrets::secret_values::SecretValues;
 use cdkd_aws::tasks::concurrently;
+use cdkd_aws::{Invocation, settings};
 use cdkd_core::Result;
 use cdkd_core::assembly::input::ScrubInput;
 use cdkd_core::input::selection::Selection;

@@ -3,11 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cdkd_aws::edge::Invocation;
-use cdkd_aws::edge::settings;
 use cdkd_aws::store::stack::Session;
 use cdkd_aws::store::{Condition, Object, Written};
-use cdkd_aws::system;
+use cdkd_aws::{Invocation, settings, system};
 use cdkd_core::digest::Digest;
 use cdkd_core::name::RecordKey;
 use cdkd_core::revision::EncodedRevision;

@@ -6,7 +6,7 @@
 
 mod step;
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
 use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::name::RecordKey;
@@ -14,7 +14,7 @@ use cdkd_core::plan::Retained;
 use cdkd_core::references::picture::{self, Format};
 use cdkd_core::references::proxy;
 use cdkd_core::references::scan::{Intent, refuse, together};
-use cdkd_core::run::intent::destroy_intent;
+use cdkd_core::run::planning::intent::destroy_intent;
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::extract;
 use cdkd_core::{Code, Error, Result};

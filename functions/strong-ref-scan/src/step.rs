@@ -1,13 +1,13 @@
 //! The step before a clean-up. The run has refused its plan already if a stack outside of it held a resource. Since then, a stack may
 //! have begun to import a value that was passed on, or one of the run may have kept an old value.
 
-use cdkd_aws::edge::Invocation;
+use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
 use cdkd_core::references::export_state::lock_of;
-use cdkd_core::run::abort::UnfinishedState;
-use cdkd_core::run::clean_up::exposed_deletes;
-use cdkd_core::run::config::RunConfig;
-use cdkd_core::run::resolve::PlanDocument;
+use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::steps::abort::UnfinishedState;
+use cdkd_core::run::steps::clean_up::exposed_deletes;
+use cdkd_core::run::steps::resolve::PlanDocument;
 use cdkd_core::run::{Run, RunOperation, StackRef};
 use cdkd_core::safeguard::Safeguard;
 use cdkd_core::{Code, Error, Result};

@@ -1,7 +1,7 @@
 //! This crate sends the requests to AWS that the domain in `cdkd_core` needs. Its functions use the types and
 //! errors of the domain.
 //!
-//! Clients are created once per process from the environment ([`edge::settings`]).
+//! Clients are created once per process from the environment ([`settings`]).
 //! The status codes of each service are translated into errors in one place.
 //!
 //! Methods that most functions call return a boxed future, because an `async fn` is compiled again in each crate that awaits it.
@@ -9,9 +9,11 @@
 pub mod assets;
 pub mod clients;
 pub mod edge;
+mod invocation;
 pub mod providers;
 pub mod references;
 pub mod secrets;
+pub mod settings;
 pub mod store;
 pub mod system;
 pub mod tasks;
@@ -23,7 +25,8 @@ use std::rc::Rc;
 use aws_config::SdkConfig;
 use cdkd_core::name::RoleArn;
 
-use crate::edge::settings::Settings;
+pub use crate::invocation::Invocation;
+use crate::settings::Settings;
 use crate::store::s3::ObjectApi;
 
 /// The clients that a process uses for all of its invocations.

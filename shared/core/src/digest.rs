@@ -1,6 +1,6 @@
 //! The SHA-256 by which documents and layers of images are recognized.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -18,12 +18,7 @@ impl Digest {
 
 impl From<Sha256> for Digest {
     fn from(hash: Sha256) -> Self {
-        let mut text = String::with_capacity(64);
-        for byte in hash.finalize() {
-            // Writing to a string cannot fail.
-            let _ = write!(text, "{byte:02x}");
-        }
-        Self(text)
+        Self(hex::encode(hash.finalize()))
     }
 }
 

@@ -19,6 +19,7 @@ pub mod lifecycle;
 pub mod name;
 pub mod plan;
 pub mod protocol;
+pub mod provider;
 pub mod references;
 pub mod resource_types;
 pub mod revision;
@@ -31,7 +32,7 @@ pub mod secrets;
 pub mod services;
 pub mod state;
 pub mod template;
-mod text;
+pub mod text;
 pub mod value;
 
 pub use error::{Code, Error, Kind, Result, TemplateLocation};

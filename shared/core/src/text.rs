@@ -26,3 +26,11 @@ pub(crate) fn wrap(out: &mut String, indent: usize, text: &str) {
     }
     let _ = writeln!(out, "{}", format!("{:indent$}{line}", "").trim_end());
 }
+
+/// Formats milliseconds since 1970 for people, such as `2026-11-30 20:25:52 UTC`.
+pub fn format_time(millis: i64) -> String {
+    match time::OffsetDateTime::from_unix_timestamp(millis.div_euclid(1000)) {
+        Ok(at) => format!("{} {:02}:{:02}:{:02} UTC", at.date(), at.hour(), at.minute(), at.second()),
+        Err(_) => format!("{millis} ms after 1970"),
+    }
+}

@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use cdkd_aws::edge::settings;
-use cdkd_aws::edge::{self, Invocation, StartupError};
+use cdkd_aws::edge::{self, StartupError};
+use cdkd_aws::{Invocation, settings};
 use serde_json::Value;
 
 /// The longest time that Lambda allows an invocation.

@@ -1,6 +1,7 @@
 //! Records that look like those of applications, for benches with many stacks.
 
-use cdkd_aws::edge::{Invocation, StartupError};
+use cdkd_aws::Invocation;
+use cdkd_aws::edge::StartupError;
 use cdkd_aws::store::Condition;
 use cdkd_core::name::RecordKey;
 use futures::stream::{self, StreamExt as _};

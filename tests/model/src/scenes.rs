@@ -23,8 +23,9 @@ fn with_producer(mut world: World, stack: &str, export: &str) -> World {
     row.set_properties(json!({ "VisibilityTimeout": 1 }));
     let mut record = deployed(&key);
     record.put_row("Q", row);
-    let outputs = json!({ export: id }).as_object().cloned().unwrap_or_default();
-    record.set_outputs(outputs, &[export.to_owned()]);
+    let mut document: serde_json::Value = serde_json::from_slice(&record.to_bytes()).unwrap_or_default();
+    (document["outputs"], document["exportNames"]) = (json!({ export: id }), json!([export]));
+    let record = Record::parse(document.to_string().as_bytes(), &key).unwrap_or(record);
     world.records.insert(key.clone(), Print::new(record));
     world.things.insert(id, Thing { stack: key, logical_id: "Q".into(), built_on: None });
     world

@@ -7,12 +7,13 @@ use std::hash::{Hash, Hasher};
 use std::sync::{Arc, OnceLock};
 
 use cdkd_core::name::RecordKey;
-use cdkd_core::protocol::journal::{Change, Entry, Journal, Open};
+use cdkd_core::protocol::journal::{Entry, Journal};
 use cdkd_core::protocol::step::{Effect, FoundLock, Reply};
+use cdkd_core::provider::Open;
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::services::Operation;
 use cdkd_core::state::lock::{Liveness, Lock};
-use cdkd_core::state::{Record, Row};
+use cdkd_core::state::{Change, Record, Row};
 use cdkd_core::value::Node;
 use serde_json::{Value, json};
 

@@ -31,9 +31,9 @@ fn nothing(_: &mut Record) {}
 fn producer(stack: &str, names: &[&str]) -> Record {
     let outputs: Map<String, Value> =
         names.iter().map(|name| ((*name).to_owned(), json!(format!("value-of-{name}")))).collect();
-    let mut record = Record::new(&key(stack));
-    record.set_outputs(outputs, &names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
-    record
+    let mut document: Value = serde_json::from_slice(&Record::new(&key(stack)).to_bytes()).unwrap();
+    (document["outputs"], document["exportNames"]) = (outputs.into(), json!(names));
+    Record::parse(document.to_string().as_bytes(), &key(stack)).unwrap()
 }
 
 fn put_record(world: &mut World, stack: &str, record: Record) {

@@ -10,6 +10,7 @@ use cdkd_core::assembly::input::StackValues;
 use cdkd_core::assets::table::AssetRedirections;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::{self, Plan, Recorded, show};
+use cdkd_core::provider;
 use cdkd_core::schema::{self, PropertyPath, TypeSchema};
 use cdkd_core::secrets::placeholders::SecretPlaceholders;
 use cdkd_core::state::tree::parts;
@@ -143,7 +144,7 @@ impl Paper {
     pub fn plan(&self, record: &Record) -> Result<Planned> {
         let tree = self.tree()?;
         loop {
-            let plan = plan::build_tree(&tree, record, &AllImports);
+            let plan = plan::build(&tree, record, &AllImports, &[]);
             if answer_lookups(&self.lookups) {
                 continue;
             }
@@ -183,7 +184,7 @@ impl Paper {
                     row.set_attributes(outputs.collect::<Result<_>>()?);
                     row
                 } else {
-                    let (_, schema) = plan::provisioner(&resource.type_name)?;
+                    let schema = provider::schema_of(&resource.type_name)?;
                     let (body, placeholders) =
                         SecretPlaceholders::of(&node).map_err(|_| unexpected_unknown(id))?;
                     let mut body = plan::with_stack_tags(&schema, body, &tree.tags(parts(id).0, known)?);

@@ -45,8 +45,9 @@ fn e48_e50_e51_all_invariants_hold_whatever_options_meet() {
     if let Some(first) = found.first() {
         panic!("{}", first.shrunk());
     }
-    let fields =
-        INPUTS.iter().flat_map(|(name, form)| form.fields().iter().map(move |it| format!("{name} {it}")));
+    let fields = INPUTS
+        .iter()
+        .flat_map(|(name, form)| form.fields().into_iter().map(move |it| format!("{name} {it}")));
     let is_harmless = |field: &String| HARMLESS.iter().any(|(_, fields)| fields.contains(&field.as_str()));
     let missed: Vec<_> =
         fields.filter(|field| !coverage.fields.contains(field) && !is_harmless(field)).collect();

@@ -10,14 +10,13 @@ use cdkd_core::name::{Account, RecordKey, Region};
 use cdkd_core::plan::{self, Plan, Recorded, Retained};
 use cdkd_core::protocol::call::Slice;
 use cdkd_core::protocol::journal::{self, Journal};
-use cdkd_core::protocol::routing::Routing;
-use cdkd_core::protocol::step::Progress;
+use cdkd_core::provider::{Progress, Routing};
 use cdkd_core::references::imported::Imported;
 use cdkd_core::references::{export_state, exports};
-use cdkd_core::run::apply::DoneStep;
-use cdkd_core::run::config::{GivenParameters, StackConfig, Templates};
-use cdkd_core::run::resolve::{DeployedTemplates, FoundRecords, UnplannedStack};
-use cdkd_core::run::stack::{BoundStack, StackInputs};
+use cdkd_core::run::documents::config::{GivenParameters, StackConfig, Templates};
+use cdkd_core::run::planning::stack::{BoundStack, StackInputs};
+use cdkd_core::run::steps::apply::DoneStep;
+use cdkd_core::run::steps::resolve::{DeployedTemplates, FoundRecords, UnplannedStack};
 use cdkd_core::state::{ProvisionedBy, Record, Row};
 use cdkd_core::template::{BoundParameters, Lookups, ValueSources};
 use cdkd_core::{Code, Error, Result};
@@ -205,7 +204,7 @@ impl World {
             export_state::withdraw_all(&mut record.borrow_mut());
             self.invoke(played, &async |engine, _| engine.delete_all(plan()?.deletes).await)?;
             played.outcome = "destroyed";
-            return cdkd_core::run::commit::check_destroyed(key, &record.replace(Record::new(key)));
+            return cdkd_core::run::steps::commit::check_destroyed(key, &record.replace(Record::new(key)));
         }
         let stack = self.unplanned(played)?;
         let planned = stack.plan(&Imported::default())?;

@@ -4,14 +4,13 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::ready;
 
-use cdkd_core::lifecycle::provider::Provider;
 use cdkd_core::lifecycle::{Host, Pending, Reach};
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Step;
 use cdkd_core::plan::identity::Thing;
-use cdkd_core::plan::provider::ProviderKind;
 use cdkd_core::protocol::call::Request;
-use cdkd_core::protocol::journal::{Entry, Intent};
+use cdkd_core::protocol::journal::Entry;
+use cdkd_core::provider::{Intent, Provider, ProviderKind};
 use cdkd_core::state::{Record, Row};
 use cdkd_core::template::Lookups;
 use cdkd_core::value::Node;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cdkd_core::plan::{Operation, Step};
-use cdkd_core::run::apply::Work;
+use cdkd_core::run::steps::apply::Work;
 use cdkd_core::{Code, Error};
 use indexmap::IndexMap;
 use serde_json::{Value, json};

@@ -1,11 +1,10 @@
 //! The four providers on the cloud in memory, with their faults. Service calls run the code of [`cdkd_core::services`].
 
 use cdkd_core::lifecycle::Pending;
-use cdkd_core::lifecycle::provider::{Address, Provider, Sent, call_service, refusal};
-use cdkd_core::plan::provider::ProviderKind;
-use cdkd_core::plan::single_resource_stack::REFERENCE;
-use cdkd_core::protocol::routing::reading;
-use cdkd_core::protocol::step::{Answer, Progress, Refused, Status};
+use cdkd_core::provider::single_resource_stack::REFERENCE;
+use cdkd_core::provider::{
+    Address, Answer, Progress, Provider, ProviderKind, Refused, Sent, Status, call_service, reading, refusal,
+};
 use cdkd_core::services::{self, Operation, ServiceAnswer, ServiceRequest};
 use cdkd_core::value::Node;
 use cdkd_core::{Result, schema};

@@ -6,8 +6,9 @@ use aws_config::SdkConfig;
 use aws_sdk_cloudcontrol::operation::get_resource::GetResourceError;
 use cdkd_client::{Client, Error, Result};
 use cdkd_core::name::RecordKey;
+use cdkd_core::provider;
 use cdkd_core::state::{Record, Row};
-use cdkd_core::{plan, schema, services};
+use cdkd_core::{schema, services};
 use serde_json::Value;
 
 use crate::local;
@@ -42,7 +43,8 @@ impl LiveResources {
         let mut models = Models::new();
         for (logical_id, row) in record.rows() {
             // All other types are created through Cloud Control in any case.
-            let identifiers = plan::identifiers(row).into_iter().filter(|(name, _)| services::knows(name));
+            let identifiers =
+                provider::identifiers(row).into_iter().filter(|(name, _)| services::knows(name));
             for (type_name, identifier) in identifiers {
                 let Some(mut model) = self.read(&type_name, &identifier).await? else { continue };
                 simplify(&mut model, &names);

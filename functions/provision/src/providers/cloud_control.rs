@@ -2,10 +2,7 @@
 
 use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
-use cdkd_core::lifecycle::provider::{Address, Provider, Sent};
-use cdkd_core::plan::provider::ProviderKind;
-use cdkd_core::protocol::journal::Intent;
-use cdkd_core::protocol::step::{Answer, Progress};
+use cdkd_core::provider::{Address, Answer, Intent, Progress, Provider, ProviderKind, Sent};
 use cdkd_core::services::Operation;
 use serde_json::Value;
 

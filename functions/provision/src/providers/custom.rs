@@ -8,9 +8,7 @@ use cdkd_aws::providers::custom;
 use cdkd_aws::store::stack::Session;
 use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
-use cdkd_core::lifecycle::provider::{Address, Provider, Sent, refusal};
-use cdkd_core::protocol::journal::Intent;
-use cdkd_core::protocol::step::{Answer, Progress, Status};
+use cdkd_core::provider::{Address, Answer, Intent, Progress, Provider, Sent, Status, refusal};
 use cdkd_core::state::tree::parts;
 use serde_json::Value;
 

@@ -1,4 +1,4 @@
-//! The four implementations of [`cdkd_core::lifecycle::provider::Provider`].
+//! The four implementations of [`cdkd_core::provider::Provider`].
 
 pub mod cloud_control;
 pub mod custom;

@@ -2,10 +2,9 @@
 
 use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
-use cdkd_core::lifecycle::provider::{Address, Provider, Sent};
-use cdkd_core::plan::provider::ProviderKind;
-use cdkd_core::protocol::routing::{WITH_OPTIONS, WITH_SNAPSHOT};
-use cdkd_core::protocol::step::{Answer, Progress};
+use cdkd_core::provider::{
+    Address, Answer, Progress, Provider, ProviderKind, Sent, WITH_OPTIONS, WITH_SNAPSHOT,
+};
 use cdkd_core::services::deletes;
 use cdkd_core::state::tree::parts;
 use serde_json::Value;

@@ -4,21 +4,18 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cdkd_aws::edge::settings;
 use cdkd_aws::providers::single_resource_stacks::SingleResourceStacks;
 use cdkd_aws::store::stack::Session;
-use cdkd_aws::system;
+use cdkd_aws::{settings, system};
 use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
-use cdkd_core::lifecycle::provider::{Address, Provider, Sent};
-use cdkd_core::plan::provider::ProviderKind;
-use cdkd_core::plan::single_resource_stack::{self, is_made_by_cloudformation};
 use cdkd_core::protocol::call::attributes;
-use cdkd_core::protocol::journal::{Change, Entry, Intent, Open};
-use cdkd_core::protocol::step::{Answer, Progress, Status};
+use cdkd_core::protocol::journal::Entry;
+use cdkd_core::provider::single_resource_stack::{self, is_made_by_cloudformation};
+use cdkd_core::provider::{Address, Answer, Intent, Open, Progress, Provider, ProviderKind, Sent, Status};
 use cdkd_core::schema::{self, TypeSchema};
 use cdkd_core::services::{self, Operation};
-use cdkd_core::state::Row;
+use cdkd_core::state::{Change, Row};
 use cdkd_core::template::cloudformation_only::TRANSFORM;
 use serde_json::Value;
 

@@ -9,7 +9,7 @@ use cdkd_core::{Code, Error, Result};
 
 use crate::Aws;
 use crate::assets::registry::Repository;
-use crate::edge::settings::Settings;
+use crate::settings::Settings;
 use crate::store::buckets::Bucket;
 use crate::store::{Condition, Written};
 
@@ -28,6 +28,10 @@ pub struct AssetStorage {
 }
 
 impl AssetStorage {
+    pub fn bucket<'a>(&'a self, name: &'a str, region: &Region) -> Bucket<'a> {
+        Bucket::of_assets(&self.aws, self.settings.account.as_str(), name, region)
+    }
+
     /// Reads the marker of a region. Returns `None` if there is no marker, and so no storage of cdkd's own.
     ///
     /// Fails with `InvalidBootstrapMarker`, and with `BucketUnavailable` if there is no state bucket.
@@ -56,7 +60,7 @@ impl AssetStorage {
     /// command line tool of that name. Storage with another name has a tag if cdkd has created it.
     pub async fn made_storage(&self, region: &Region, storage: &Storage) -> Result<MadeStorage> {
         let default = marker::default_storage(&self.settings.account, region);
-        let bucket = Bucket::of_assets(self, &storage.bucket, region);
+        let bucket = self.bucket(&storage.bucket, region);
         let repository = Repository::new(self, &storage.repository, region);
         Ok(MadeStorage {
             bucket: storage.bucket == default.bucket || bucket.is_tagged().await?,
@@ -70,7 +74,7 @@ impl AssetStorage {
     /// Fails with `AssetStorageMissing`, and with `BucketUnavailable` if the bucket belongs to another
     /// account.
     pub async fn check_storage(&self, region: &Region, storage: &Storage, has_images: bool) -> Result<()> {
-        let bucket = Bucket::of_assets(self, &storage.bucket, region);
+        let bucket = self.bucket(&storage.bucket, region);
         let repository = Repository::new(self, &storage.repository, region);
         let has_repository = async { if has_images { repository.exists().await } else { Ok(true) } };
         let (has_bucket, has_repository) = futures::try_join!(bucket.exists(), has_repository)?;

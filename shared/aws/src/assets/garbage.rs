@@ -16,8 +16,7 @@ use tokio::sync::Semaphore;
 
 use crate::Aws;
 use crate::clients::executions::region_of;
-use crate::edge::settings::Settings;
-use crate::edge::{settings, time_left};
+use crate::settings::{self, Settings, time_left};
 use crate::store::Listed;
 use crate::store::state::StateBucket;
 use crate::tasks::try_concurrently;

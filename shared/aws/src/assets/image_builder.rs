@@ -10,8 +10,7 @@ use cdkd_core::name::Region;
 use cdkd_http as http;
 use serde_json::{Value, json};
 
-use crate::clients;
-use crate::edge::Invocation;
+use crate::{Invocation, clients};
 
 /// The environment variables that say which image a build makes, and which execution has started it.
 const IMAGE: &str = "CDKD_IMAGE";

@@ -20,15 +20,15 @@ use cdkd_core::assets::image_archive::{Published, digest};
 use cdkd_core::digest::Digest;
 use cdkd_core::name::Region;
 use cdkd_core::{Code, Error};
-use cdkd_http::{self as http, Request};
+use cdkd_http as http;
+use cdkd_http::Request;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::OnceCell;
 use tokio::task::JoinHandle;
 
-use crate::clients;
 use crate::clients::failure::{Failure, Refusal};
-use crate::edge::Invocation;
+use crate::{Invocation, clients};
 
 /// The size of a part of a layer, in bytes. ECR needs at least 5 MiB, and larger parts need more memory.
 const PART: usize = 5 << 20;

@@ -5,9 +5,9 @@ use std::borrow::Cow;
 use cdkd_core::Result;
 use cdkd_core::assembly::parts::{self, Parts, ZipObject};
 use cdkd_core::assembly::zip::{TAIL, ZipIndex, inflate, locate_end, read_directory};
-use cdkd_core::run::assets::upload_changed;
+use cdkd_core::run::documents::assets::upload_changed;
 
-use crate::edge::Invocation;
+use crate::Invocation;
 
 /// A zip whose directory has been read. A read fails with `RunDocumentChanged` if the object has changed (rule U4).
 pub struct UploadedZip<'a> {

@@ -3,7 +3,7 @@
 use aws_config::SdkConfig;
 use cdkd_core::Result;
 use cdkd_core::name::Region;
-use cdkd_core::run::notice::EndedExecution;
+use cdkd_core::run::reports::notice::EndedExecution;
 use cdkd_core::state::lock::Liveness;
 use serde_json::{Value, json};
 

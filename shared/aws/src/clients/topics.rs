@@ -1,12 +1,11 @@
 //! Sends messages to SNS topics.
 
-use cdkd_core::run::notice::Notice;
+use cdkd_core::run::reports::notice::Notice;
 use cdkd_core::{Code, Error, Result};
 use serde_json::json;
 
-use crate::clients;
 use crate::clients::executions::region_of;
-use crate::edge::Invocation;
+use crate::{Invocation, clients};
 
 /// Publishes a notice. Receivers of emails get plain text, and all others the document for chat tools.
 pub async fn publish(invocation: &Invocation, topic: &str, notice: &Notice) -> Result<()> {

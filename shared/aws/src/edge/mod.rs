@@ -3,7 +3,6 @@
 
 pub mod batches;
 mod panics;
-pub mod settings;
 
 use std::future::Future;
 use std::rc::Rc;
@@ -16,9 +15,10 @@ use aws_config::{BehaviorVersion, SdkConfig};
 use aws_sdk_s3::config::SharedCredentialsProvider;
 use aws_smithy_async::rt::sleep::TokioSleep;
 use aws_smithy_http_client::Builder;
-use aws_smithy_http_client::tls::{Provider, rustls_provider::CryptoMode};
+use aws_smithy_http_client::tls::Provider;
+use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
 use aws_smithy_types::retry::ReconnectMode;
-use cdkd_core::run::finish;
+use cdkd_core::run::steps::finish;
 use cdkd_core::{Code, Error, Result};
 use futures::future::LocalBoxFuture;
 use lambda_runtime::{Diagnostic, LambdaEvent, service_fn};
@@ -28,81 +28,11 @@ use tokio::sync::OnceCell;
 use tracing::Level;
 use tracing_subscriber::fmt;
 
-use crate::Aws;
-use crate::assets::asset_storage::AssetStorage;
-use crate::assets::garbage::GarbageStore;
-use crate::edge::settings::Settings;
-use crate::references::cloudformation::CloudFormation;
-use crate::references::index::IndexStore;
-use crate::secrets::LookupService;
-use crate::store::estate::EstateStore;
-use crate::store::run::RunsBucket;
-use crate::store::state::StateBucket;
+use crate::settings::{self, Settings};
+use crate::{Aws, Invocation};
 
 /// An error that ends a process before it can receive events.
 pub type StartupError = Box<dyn std::error::Error + Send + Sync>;
-
-/// What a handler gets in addition to its event: its deadline, the settings, and a store for each kind of thing that it reads or
-/// changes.
-#[derive(Clone)]
-pub struct Invocation {
-    pub aws: Rc<Aws>,
-    pub settings: Rc<Settings>,
-    /// The time at which Lambda ends this invocation, in milliseconds since 1970.
-    pub deadline: i64,
-    pub request_id: String,
-    pub state: StateBucket,
-    pub estate: EstateStore,
-    pub index: IndexStore,
-    pub runs: RunsBucket,
-    pub assets: AssetStorage,
-    pub garbage: GarbageStore,
-    pub cloudformation: CloudFormation,
-    pub lookups: LookupService,
-}
-
-impl Invocation {
-    pub fn new((aws, settings): (Rc<Aws>, Rc<Settings>), deadline: i64, request_id: String) -> Self {
-        let (clients, shared) = (|| Rc::clone(&aws), || Rc::clone(&settings));
-        let state = StateBucket { aws: clients(), settings: shared() };
-        let estate = EstateStore { aws: clients(), settings: shared(), state: state.clone() };
-        let runs = RunsBucket { aws: clients(), settings: shared(), read_ahead: Rc::default() };
-        Self {
-            index: IndexStore {
-                aws: clients(),
-                settings: shared(),
-                state: state.clone(),
-                estate: estate.clone(),
-            },
-            assets: AssetStorage { aws: clients(), settings: shared() },
-            garbage: GarbageStore { aws: clients(), settings: shared(), state: state.clone(), deadline },
-            cloudformation: CloudFormation { aws: clients(), settings: shared(), runs: runs.clone() },
-            lookups: LookupService { aws: clients(), settings: shared() },
-            aws,
-            settings,
-            deadline,
-            request_id,
-            state,
-            estate,
-            runs,
-        }
-    }
-
-    /// Returns the same invocation with other clients, such as those of a role.
-    pub(crate) fn with(&self, aws: Aws, settings: Settings) -> Self {
-        Self::new((Rc::new(aws), Rc::new(settings)), self.deadline, self.request_id.clone())
-    }
-
-    /// Returns the time until the deadline, less a `margin` that is needed to end properly.
-    pub fn left(&self, margin: Duration) -> Duration {
-        time_left(self.deadline, margin)
-    }
-}
-
-pub(crate) fn time_left(deadline: i64, margin: Duration) -> Duration {
-    let left = deadline - settings::now() - i64::try_from(margin.as_millis()).unwrap_or(0);
-    Duration::from_millis(u64::try_from(left).unwrap_or(0))
-}
 
 /// An error in the form in which Step Functions catches it and passes it on.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -13,7 +13,8 @@ use std::{panic, process};
 
 use cdkd_core::{Code, Error};
 
-use super::{diagnostic, settings};
+use super::diagnostic;
+use crate::settings;
 
 /// The exit code of a Rust program after a panic.
 const PANICKED: i32 = 101;

@@ -30,7 +30,7 @@ use cdkd_core::references::proxy::{Proxy, ProxyOutput, is_proxy};
 use cdkd_core::references::scan::{Consumer, Scan};
 use cdkd_core::resource_types::facts;
 use cdkd_core::run::Run;
-use cdkd_core::run::config::StackTreeIds;
+use cdkd_core::run::documents::config::StackTreeIds;
 use cdkd_core::schema::secret_identifier::concealed;
 use cdkd_core::state::tree::NESTED;
 use cdkd_core::template::cloudformation_only::find_resource_with_macro;
@@ -40,13 +40,11 @@ use cdkd_core::{Code, Error, Result};
 use futures::future::LocalBoxFuture;
 use serde_json::{Map, Value, json};
 
-use crate::clients;
-use crate::clients::ec2;
 use crate::clients::failure::Failure;
-use crate::edge::settings;
+use crate::clients::{self, ec2};
 use crate::references::cloudformation::{CloudFormation, TemplateSource, existing, is_missing};
-use crate::system;
 use crate::tasks::{UNLIMITED, try_concurrently};
+use crate::{settings, system};
 
 /// How many requests are under way at once.
 const IN_FLIGHT: usize = 8;

@@ -8,8 +8,7 @@ use std::time::Duration;
 use cdkd_core::schedule::CallRate;
 use tokio::sync::Mutex;
 
-use crate::edge::settings;
-use crate::system;
+use crate::{settings, system};
 
 /// The rates of calls, by the service that receives them.
 #[derive(Default)]

@@ -12,7 +12,7 @@ use aws_sdk_cloudcontrol::config::Builder;
 use aws_sdk_cloudcontrol::types::{Operation, OperationStatus, ProgressEvent, ResourceRequestStatusFilter};
 use cdkd_core::json::{self, Fault};
 use cdkd_core::name::Region;
-use cdkd_core::protocol::step::{Answer, Progress, Refused, Status};
+use cdkd_core::provider::{Answer, Progress, Refused, Status};
 use cdkd_core::schema::secret_identifier::concealed;
 use cdkd_core::{Code, Error};
 use serde_json::Value;

@@ -14,30 +14,27 @@ use std::time::Duration;
 use aws_sdk_s3::presigning::PresigningConfig;
 use cdkd_core::json::{self, Fault};
 use cdkd_core::name::Region;
-use cdkd_core::plan::custom;
-use cdkd_core::protocol::journal::Intent;
-use cdkd_core::protocol::step::{Answer, Progress, Refused, Status};
+use cdkd_core::provider::{Answer, Intent, Progress, Refused, Status, custom};
 use cdkd_core::services::Operation;
 use cdkd_core::value::{MASK, Node};
 use cdkd_core::{Code, Error, Result};
-use cdkd_http::{self as http, Request};
+use cdkd_http as http;
+use cdkd_http::Request;
 use serde_json::{Map, Value, json};
 use zeroize::Zeroizing;
 
-use crate::clients;
 use crate::clients::failure::Failure;
 use crate::clients::ssm::ParameterStore;
-use crate::edge::Invocation;
-use crate::edge::settings::{self, Settings};
 use crate::providers::cloud_control::refused;
 use crate::secrets::SecretReader;
+use crate::secrets::no_echo::{KEPT, kept_name, kept_path, name_of};
 use crate::secrets::plaintext::{Plaintext, wipe};
+use crate::settings::{self, Settings};
 use crate::store::stack::Run;
+use crate::{Invocation, clients};
 
 /// The prefix of all answers in the runs bucket.
 const ANSWERS: &str = "answers/";
-/// The path of the SSM parameters that keep `NoEcho` data.
-const KEPT: &str = "/cdkd/noecho";
 /// The maximum size of an answer in bytes (AWS CloudFormation User Guide, "Custom resource response
 /// objects").
 const LIMIT: usize = 4096;
@@ -87,40 +84,6 @@ pub fn key_of(request_token: &str) -> Option<&str> {
 /// Returns the key of the answer to a call.
 fn answer_key(run: &Run, client_token: &str) -> String {
     format!("{ANSWERS}{}/{client_token}", run.name)
-}
-
-/// Returns the name of the SSM parameter that keeps the `NoEcho` data of a call.
-pub(crate) fn kept_name(run: &Run, client_token: &str) -> String {
-    format!("{}{client_token}", kept_path(run))
-}
-
-fn kept_path(run: &Run) -> String {
-    format!("{KEPT}/{}/{}/", run.operation, segment(&run.name))
-}
-
-/// Encodes the name of an execution for the name of an SSM parameter, which may contain fewer characters.
-fn segment(name: &str) -> String {
-    use std::fmt::Write as _;
-    let mut out = String::new();
-    for byte in name.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-.".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            let _ = write!(out, "_{byte:02X}");
-        }
-    }
-    out
-}
-
-/// Decodes what [`segment`] has encoded.
-fn name_of(segment: &str) -> Option<String> {
-    let mut pieces = segment.split('_');
-    let mut bytes = pieces.next()?.as_bytes().to_vec();
-    for piece in pieces {
-        bytes.push(u8::from_str_radix(piece.get(..2)?, 16).ok()?);
-        bytes.extend_from_slice(piece.get(2..)?.as_bytes());
-    }
-    String::from_utf8(bytes).ok()
 }
 
 /// The answer of a handler.
@@ -441,6 +404,7 @@ fn not_asked(error: Error) -> Box<Refused> {
 mod tests {
     use super::*;
     use crate::clients::tests::scripted;
+    use crate::secrets::no_echo::segment;
 
     fn run(name: &str) -> Run {
         let arn = format!("arn:aws:states:eu-west-1:123456789012:execution:cdkd-deploy:{name}");

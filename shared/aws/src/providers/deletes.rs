@@ -1,16 +1,15 @@
 //! Lets services delete resources, where Cloud Control cannot. See [`cdkd_core::services::deletes`].
 
 use cdkd_core::name::Region;
-use cdkd_core::protocol::step::{Answer, Progress, Status};
+use cdkd_core::provider::{Answer, Progress, Status};
 use cdkd_core::services::deletes::{State, begin, end, is_missing, look, state};
 use cdkd_core::services::{Refusal, ServiceAnswer, ServiceRequest};
-
 use serde_json::Value;
 
 use crate::clients::failure::Failure;
-use crate::edge::settings;
 use crate::providers::cloud_control::refused;
 use crate::providers::service_apis::ServiceApis;
+use crate::settings;
 
 /// What takes the place of a request token of Cloud Control: `delete|{time}|{type}|{snapshot}|{identifier}`.
 const TOKEN: &str = "delete|";

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use cdkd_core::name::{Account, Region};
-use cdkd_core::protocol::step::Answer;
+use cdkd_core::provider::Answer;
 use cdkd_core::services;
 use serde_json::Value;
 

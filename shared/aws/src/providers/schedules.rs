@@ -4,9 +4,10 @@
 
 use aws_smithy_types::error::ErrorMetadata;
 use cdkd_core::name::Region;
-use cdkd_core::protocol::step::{Answer, Progress, Status};
+use cdkd_core::provider::{Answer, Progress, Status};
 use cdkd_core::state::Row;
-use cdkd_http::{self as http, Request};
+use cdkd_http as http;
+use cdkd_http::Request;
 use serde_json::Value;
 
 use crate::clients::failure::Failure;

@@ -1,6 +1,6 @@
 //! Translates between the identifiers on record and those of Cloud Control, for types whose identifier has a credential.
 
-use cdkd_core::protocol::step::{Answer, Refused};
+use cdkd_core::provider::{Answer, Refused};
 use cdkd_core::schema::secret_identifier::SecretIdentifier;
 use serde_json::json;
 

@@ -17,22 +17,20 @@ use aws_smithy_types::date_time::Format;
 use aws_smithy_types::error::ErrorMetadata;
 use base64::Engine as _;
 use cdkd_core::lifecycle::Pending;
-use cdkd_core::lifecycle::provider::call_service;
 use cdkd_core::name::{Account, Region, RoleArn};
-use cdkd_core::protocol::routing::reading;
-use cdkd_core::protocol::step::{Answer, Progress};
+use cdkd_core::provider::{Answer, Progress, call_service, reading};
 use cdkd_core::resource_types::Service;
 use cdkd_core::services::{
     Next, Refusal, ServiceAnswer, ServiceRequest, Task, next, next_to_find, next_to_look, region_to_look,
 };
-use cdkd_http::{self as http, Request, xml};
+use cdkd_http as http;
+use cdkd_http::{Request, xml};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use crate::clients;
 use crate::clients::failure::Failure;
 use crate::providers::cloud_control::refused;
-use crate::system;
+use crate::{clients, system};
 
 /// How long to wait until a service knows a resource that it has just created.
 const NOT_KNOWN_YET: Duration = Duration::from_secs(1);
@@ -227,7 +225,7 @@ impl ProvideCredentials for AssumedRole {
 /// Returns the configuration for a request. If one that may take effect only once is not answered, the caller finds out what has
 /// become of it.
 fn config_for(request: &ServiceRequest, config: &SdkConfig, region: &Region) -> SdkConfig {
-    if request.is_repeatable() { clients::patient(config, region) } else { clients::once(config, region) }
+    if request.is_idempotent() { clients::patient(config, region) } else { clients::once(config, region) }
 }
 
 async fn json(
@@ -400,7 +398,7 @@ mod tests {
 
     use super::*;
     use crate::clients::tests::{Script, scripted};
-    use cdkd_core::protocol::step::Status;
+    use cdkd_core::provider::Status;
 
     fn apis<'a>(answers: impl IntoIterator<Item = Option<(u16, &'a str)>>) -> (ServiceApis, Script) {
         let (config, script) = scripted(answers);
@@ -569,7 +567,7 @@ mod tests {
     #[test]
     fn a_read_without_a_result_does_not_mean_that_nothing_exists() {
         let result = |action| {
-            let request = ServiceRequest { service: Service::CloudFormation, action, input: Value::Null };
+            let request = Service::CloudFormation.idempotent(action).with(Value::Null);
             query_result(&request, xml::read(b"<html><body>Please sign in</body></html>").unwrap())
         };
         assert!(result("DescribeStacks").unwrap_err().unknown());

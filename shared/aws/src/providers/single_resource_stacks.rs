@@ -1,34 +1,31 @@
 //! Lets CloudFormation make, change and delete resources that Cloud Control does not support, each in a single-resource stack. See
-//! [`cdkd_core::plan::single_resource_stack`].
+//! [`cdkd_core::provider::single_resource_stack`].
 
 use std::time::Duration;
 
 use ::cdkd_http as http;
 use cdkd_core::digest::Digest;
 use cdkd_core::name::{RecordKey, Region};
-use cdkd_core::plan::single_resource_stack::{self, import_of, template_of_import};
-use cdkd_core::plan::{RequiredChange, check_identity, compare_property};
-use cdkd_core::protocol::call::mark;
-use cdkd_core::protocol::journal::{Change, Intent};
+use cdkd_core::plan::{PropertyChange, RequiredChange, check_identity};
 use cdkd_core::protocol::stack_status::outcome;
-use cdkd_core::protocol::step::{Answer, Progress, Status};
+use cdkd_core::provider::ProviderKind;
+use cdkd_core::provider::single_resource_stack::{self, import_of, template_of_import};
+use cdkd_core::provider::{Answer, Intent, Progress, Status, mark};
 use cdkd_core::resource_types::Service;
 use cdkd_core::run::Run;
 use cdkd_core::schema::{self, TypeSchema};
-use cdkd_core::services::{Operation, ServiceRequest};
-use cdkd_core::state::Row;
+use cdkd_core::services::Operation;
 use cdkd_core::state::tree::NESTED;
+use cdkd_core::state::{Change, Row};
 use cdkd_core::template::cloudformation_only::find_resource_with_macro;
 use cdkd_core::template::for_cloudformation::{in_ascii, is_retained, retained};
 use cdkd_http::Request;
 use serde_json::{Map, Value, json};
 
 use crate::clients::failure::Failure;
-use crate::edge::{Invocation, settings};
 use crate::providers::cloud_control::{CloudControl, refused};
-use crate::references::cloudformation::CloudFormation;
-use crate::references::cloudformation::TemplateSource;
-use crate::system;
+use crate::references::cloudformation::{CloudFormation, TemplateSource};
+use crate::{Invocation, settings, system};
 
 /// How long to wait before the next look at a stack, in milliseconds. An account may ask for stacks only some times a second.
 const NEXT_LOOK: i64 = 1000;
@@ -87,7 +84,7 @@ impl CloudFormation {
     /// Asks the registry of the account for a type. Returns `None` if it has none of this name, or has not activated it.
     pub async fn registered_type(&self, region: &Region, type_name: &str) -> Answer<Option<TypeSchema>> {
         let input = json!({ "Type": "RESOURCE", "TypeName": type_name });
-        let request = ServiceRequest { service: Service::CloudFormation, action: "DescribeType", input };
+        let request = Service::CloudFormation.idempotent("DescribeType").with(input);
         let doing = format!("ask CloudFormation for the type {type_name}");
         match self.aws.own_service_apis().ask(&request, region).await {
             Ok(answer) if answer["IsActivated"] == "false" => Ok(None),
@@ -119,7 +116,13 @@ impl SingleResourceStacks<'_> {
             .registered_type(&self.key.region, type_name)
             .await?
             .unwrap_or_default();
-        let change = compare_property(&schema, row.properties(), desired);
+        let change = PropertyChange {
+            provider: ProviderKind::CloudControl,
+            schema: &schema,
+            before: row.properties(),
+            desired,
+        }
+        .required();
         // Where the old resource has to go first, CloudFormation may delete it at once.
         let RequiredChange::Replace { because } = change else { return Ok(()) };
         if schema.delete_then_create {
@@ -274,8 +277,9 @@ impl SingleResourceStacks<'_> {
         Ok(false)
     }
 
+    /// Every action on a stack may be repeated, because its name or its token makes CloudFormation recognize the first one.
     async fn ask(&self, action: &'static str, input: Value) -> Result<Value, Failure> {
-        let request = ServiceRequest { service: Service::CloudFormation, action, input };
+        let request = Service::CloudFormation.idempotent(action).with(input);
         self.invocation.aws.own_service_apis().ask(&request, &self.key.region).await
     }
 

@@ -8,10 +8,9 @@ use cdkd_core::assembly::stack_role::is_allowed;
 use cdkd_core::name::RoleArn;
 
 use super::cloud_control::CloudControl;
-use crate::Aws;
 use crate::clients::executions::Executions;
-use crate::edge::Invocation;
-use crate::edge::settings::Settings;
+use crate::settings::Settings;
+use crate::{Aws, Invocation};
 
 impl Invocation {
     /// Returns an invocation that changes resources with a role, if the installation allows that one. Its trust policy

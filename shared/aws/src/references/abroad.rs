@@ -12,12 +12,10 @@ use cdkd_core::state::Record;
 use cdkd_core::template::OutputRead;
 use cdkd_core::{Code, Error, Result};
 
-use crate::clients::executions;
 use crate::clients::failure::Failure;
-use crate::edge::Invocation;
-use crate::edge::settings;
-use crate::edge::settings::Settings;
-use crate::{Aws, clients};
+use crate::clients::{self, executions};
+use crate::settings::{self, Settings};
+use crate::{Aws, Invocation};
 
 /// How long the credentials of a role are valid, in seconds. AWS allows no shorter time.
 const SECONDS: i32 = 900;

@@ -16,11 +16,10 @@ use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::template::for_cloudformation::{LONGEST_BODY, in_ascii};
 use serde_json::Value;
 
-use crate::Aws;
-use crate::clients;
 use crate::clients::failure::Failure;
-use crate::edge::settings::Settings;
+use crate::settings::Settings;
 use crate::store::run::RunsBucket;
+use crate::{Aws, clients};
 
 /// The values of exports or outputs by name. A value that looks like a dynamic reference is ordinary text
 /// (rule S15).

@@ -9,7 +9,7 @@ use cdkd_core::references::index::{self, Index};
 use cdkd_core::state::Record;
 
 use crate::Aws;
-use crate::edge::settings::{self, Settings};
+use crate::settings::{self, Settings};
 use crate::store::estate::{DeletedRecords, EstateStore, RegionReferences};
 use crate::store::state::StateBucket;
 use crate::store::{Condition, Written};

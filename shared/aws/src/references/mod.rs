@@ -26,21 +26,20 @@ use cdkd_core::references::removed::RemovedResources;
 use cdkd_core::references::resolve::{self, Resolver};
 use cdkd_core::references::scan::{self, Scan};
 use cdkd_core::run::Run;
-use cdkd_core::run::config::DeployTask;
-use cdkd_core::run::prepare::ForeignExports;
+use cdkd_core::run::documents::config::DeployTask;
+use cdkd_core::run::steps::prepare::ForeignExports;
 use cdkd_core::state::lock::Lock;
 use cdkd_core::template::{self, OutputRead};
 use cdkd_core::{Code, Error, Result};
 use indexmap::IndexMap;
 use tokio::sync::OnceCell;
 
-use crate::edge::{Invocation, settings};
 use crate::references::cloudformation::{Answer, Published};
 use crate::store::estate::{Estate, RegionReferences};
 use crate::store::protocol::{EffectHandler, LockAndJournal, unknown};
 use crate::store::records::Loaded;
-use crate::system;
 use crate::tasks::{UNLIMITED, concurrently, try_concurrently};
+use crate::{Invocation, settings, system};
 
 /// Carries out the effects with which a handshake looks at other stacks. Everything is read after the run has
 /// written its intent.
@@ -149,7 +148,7 @@ impl<'a> View<'a> {
     /// it.
     pub fn of_run(invocation: &'a Invocation, run: &'a Run, task: &DeployTask) -> Self {
         Self {
-            fallback: task.cfn_fallback.then_some(run),
+            fallback: task.options.cfn_fallback.then_some(run),
             pending: task.pending_outputs.clone(),
             ..Self::new(invocation)
         }

@@ -7,7 +7,6 @@ use std::time::Duration;
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::proxy::{self, Proxy};
 use cdkd_core::resource_types::Service;
-use cdkd_core::services::ServiceRequest;
 use cdkd_core::{Code, Error, Result};
 use serde_json::{Value, json};
 
@@ -35,11 +34,12 @@ struct Found {
 }
 
 impl ProxyStack<'_> {
+    /// Every action on a proxy stack may be repeated, because CloudFormation refuses a second create or update.
     async fn ask(&self, action: &'static str, mut input: Value) -> std::result::Result<Value, Failure> {
         let Session { invocation, key, .. } = self.session;
         input["StackName"] = json!(key.stack);
         let services = invocation.aws.services.clone().unwrap_or_else(|| invocation.aws.own_service_apis());
-        services.ask(&ServiceRequest { service: Service::CloudFormation, action, input }, &key.region).await
+        services.ask(&Service::CloudFormation.idempotent(action).with(input), &key.region).await
     }
 
     fn failed(&self, failure: Failure, verb: &str) -> Error {

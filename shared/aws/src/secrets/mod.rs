@@ -8,6 +8,7 @@
 //! Sources: AWS Secrets Manager API Reference, `GetSecretValue`; AWS Systems Manager API Reference,
 //! `GetParameter`.
 
+pub(crate) mod no_echo;
 pub mod plaintext;
 pub mod secret_values;
 
@@ -17,29 +18,26 @@ use std::rc::Rc;
 
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{Account, Region};
-use cdkd_core::run::stack::{BoundStack, StackInputs};
-use cdkd_core::schema;
+use cdkd_core::run::planning::stack::{BoundStack, StackInputs};
 use cdkd_core::secrets::dynamic_reference;
 use cdkd_core::secrets::redactor::{KnownSecret, Redactor};
 use cdkd_core::secrets::reference::{self, Reference};
 use cdkd_core::state::Record;
 use cdkd_core::template::{Lookup, LookupResult, Lookups};
 use cdkd_core::value::{GeneratedSecret, Node, Piece, Secret, Text};
-use cdkd_core::{Code, Error, Result};
+use cdkd_core::{Code, Error, Result, schema};
 use serde_json::{Map, Value};
 use zeroize::Zeroize as _;
 
-use crate::Aws;
 use crate::clients::failure::Failure;
 use crate::clients::secrets_manager::SecretsManager;
 use crate::clients::ssm::{Parameter, ParameterStore};
-use crate::edge::Invocation;
-use crate::edge::settings::Settings;
-use crate::providers::custom;
 use crate::references::account::AccountResources;
 use crate::secrets::plaintext::{Plaintext, wipe};
+use crate::settings::Settings;
 use crate::store::stack::Run;
 use crate::tasks::try_concurrently;
+use crate::{Aws, Invocation};
 
 /// How many look-ups run at the same time.
 const AT_ONCE: usize = 8;
@@ -217,7 +215,7 @@ impl SecretReader {
         if call.is_empty() {
             return Err(gone());
         }
-        let name = custom::kept_name(&self.run, call);
+        let name = no_echo::kept_name(&self.run, call);
         let kept = match parameter(&self.aws, &self.home, &name, true, attribute).await {
             Err(error) if error.code() == Code::SecretNotFound => return Err(gone()),
             kept => Plaintext::new(kept?.value),

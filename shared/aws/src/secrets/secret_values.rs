@@ -22,14 +22,13 @@ use cdkd_core::{Error, Result};
 use tokio::sync::OnceCell;
 use zeroize::Zeroizing;
 
-use crate::Aws;
 use crate::clients::failure::Failure;
 use crate::clients::secrets_manager::SecretsManager;
 use crate::clients::ssm::ParameterStore;
-use crate::edge::Invocation;
 use crate::secrets::plaintext::Plaintext;
 use crate::secrets::{not_read, part};
 use crate::tasks::try_concurrently;
+use crate::{Aws, Invocation};
 
 /// How many secrets, and how many values of one secret, are read at the same time.
 const AT_ONCE: usize = 8;

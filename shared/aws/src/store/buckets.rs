@@ -15,9 +15,9 @@ use cdkd_core::name::Region;
 use cdkd_core::{Code, Error, Result};
 use serde_json::{Value, json};
 
-use crate::assets::asset_storage::AssetStorage;
 use crate::clients::failure::Failure;
-use crate::edge::Invocation;
+
+use crate::{Aws, Invocation};
 
 /// What a bucket is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,11 +69,11 @@ impl<'a> Bucket<'a> {
     }
 
     /// Returns the bucket for the assets of a region.
-    pub fn of_assets(storage: &'a AssetStorage, name: &'a str, region: &Region) -> Self {
+    pub(crate) fn of_assets(aws: &Aws, account: &'a str, name: &'a str, region: &Region) -> Self {
         Self {
-            s3: storage.aws.store.client_in(region),
+            s3: aws.store.client_in(region),
             name,
-            account: storage.settings.account.as_str(),
+            account,
             region: region.clone(),
             purpose: Purpose::Assets,
         }

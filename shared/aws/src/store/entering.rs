@@ -7,10 +7,10 @@ use cdkd_core::lifecycle::Pending;
 use cdkd_core::protocol::fence::{Enter, Entered, Lease, TakeOver};
 use cdkd_core::protocol::journal::Entry;
 use cdkd_core::protocol::step::{Effect, Reply};
-use cdkd_core::run::begin::note_first_deploy;
+use cdkd_core::run::steps::begin::note_first_deploy;
 use tokio::sync::Mutex;
 
-use crate::edge::Invocation;
+use crate::Invocation;
 use crate::store::journal::{before, read_journal_with_hint};
 use crate::store::protocol::{EffectHandler, LockAndJournal, drive, unknown};
 use crate::store::stack_records::StackRecordStore;

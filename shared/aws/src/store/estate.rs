@@ -12,12 +12,10 @@ use cdkd_core::references::extract::{self, RecordReferences, References};
 use cdkd_core::{Error, Result};
 use futures::StreamExt as _;
 
-use crate::Aws;
-use crate::edge::settings;
-use crate::edge::settings::Settings;
+use crate::settings::{self, Settings};
 use crate::store::Object;
 use crate::store::state::StateBucket;
-use crate::system;
+use crate::{Aws, system};
 
 /// How many records are read at the same time. S3 allows 5,500 reads per second for each prefix, so only the
 /// memory of the function limits this number.

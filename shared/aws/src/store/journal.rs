@@ -10,11 +10,10 @@ use cdkd_core::protocol::journal::{self, Entry, Journal};
 use cdkd_core::{Error, Result};
 use tokio::sync::{Mutex, MutexGuard};
 
-use crate::edge::{Invocation, settings};
 use crate::store::Listed;
 use crate::store::protocol::{LockAndJournal, drive};
-use crate::system;
 use crate::tasks::{UNLIMITED, try_concurrently};
+use crate::{Invocation, settings, system};
 
 /// If an object of the journal had more entries than this, the next one waits for `BATCH_DELAY`, so that it has many too.
 const LARGE_BATCH: usize = 4;

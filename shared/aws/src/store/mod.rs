@@ -31,8 +31,7 @@ use cdkd_core::scrub::inventory::StoredObject;
 use cdkd_core::{Code, Error, Result};
 
 use crate::clients::failure::Failure;
-use crate::edge::settings;
-use crate::edge::settings::Settings;
+use crate::settings::{self, Settings};
 use crate::store::s3::{ObjectApi, Range, Read, S3, Version, VersionPage};
 use crate::system;
 

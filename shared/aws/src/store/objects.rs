@@ -10,11 +10,12 @@ use aws_sdk_s3::types::{
     ChecksumAlgorithm, CompletedMultipartUpload, CompletedPart, MetadataDirective, TaggingDirective,
 };
 use cdkd_core::assets::published::are_abandoned;
-use cdkd_core::run::assets::upload_changed;
+use cdkd_core::run::documents::assets::upload_changed;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::{Listed, NONCE, Store, bucket_error};
 use crate::clients::failure::{Failure, Refusal};
-use crate::edge::settings;
+use crate::settings;
 
 /// An object that is written in parts. It has to be [completed](Parts::complete) or
 /// [given up](Parts::give_up).
@@ -278,15 +279,9 @@ fn refusal(failure: Failure, permission: &'static str, verb: &str, bucket: &str,
 /// Encodes a key for the header that names the source of a copy. All characters are percent-encoded, except
 /// the slash and those that RFC 3986 does not reserve.
 fn encoded(key: &str) -> String {
-    use std::fmt::Write as _;
-    key.bytes().fold(String::with_capacity(key.len()), |mut text, byte| {
-        if byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte) {
-            text.push(char::from(byte));
-        } else {
-            let _ = write!(text, "%{byte:02X}");
-        }
-        text
-    })
+    const RESERVED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
+    utf8_percent_encode(key, RESERVED).to_string()
 }
 
 #[cfg(test)]

@@ -9,12 +9,10 @@ use cdkd_core::protocol::step::{Effect, FoundLock, Machine, Next, Reply};
 use cdkd_core::state::lock::Lock;
 use cdkd_core::{Code, Error, Result};
 
-use crate::edge::Invocation;
-use crate::edge::settings;
 use crate::store::journal::read_journal;
 use crate::store::{Condition, Written};
-use crate::system;
 use crate::tasks::concurrently;
+use crate::{Invocation, settings, system};
 
 /// How many effects are carried out at the same time.
 const AT_ONCE: usize = 16;

@@ -5,12 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region, StackName};
-use cdkd_core::protocol::journal::{self, Change};
+use cdkd_core::protocol::journal;
 use cdkd_core::protocol::step::Seen;
-use cdkd_core::run::conversion;
-use cdkd_core::state::Record;
 use cdkd_core::state::lock::Lock;
 use cdkd_core::state::tree::{key_of, merge, path_of};
+use cdkd_core::state::{Change, Record, conversion};
 use serde::Deserialize;
 
 use crate::store::estate::IN_FLIGHT;

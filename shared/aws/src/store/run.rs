@@ -8,20 +8,19 @@ use std::rc::Rc;
 use cdkd_core::digest::Digest;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region};
-use cdkd_core::run;
-use cdkd_core::run::config::{RunConfig, StackConfig};
-use cdkd_core::run::constructs::Constructs;
-use cdkd_core::run::prepare::ForeignExports;
-use cdkd_core::run::resolve::PlanDocument;
-use cdkd_core::run::stack::{PlannedStack, StackInputs};
-use cdkd_core::run::{Document, Run, StackRef};
+use cdkd_core::run::documents::config::{RunConfig, StackConfig};
+use cdkd_core::run::planning::stack::{PlannedStack, StackInputs};
+use cdkd_core::run::reports::constructs::Constructs;
+use cdkd_core::run::steps::prepare::ForeignExports;
+use cdkd_core::run::steps::resolve::PlanDocument;
+use cdkd_core::run::{self, Document, Run, StackRef};
 use cdkd_core::state::tree::key_of;
 use cdkd_core::{Code, Error, Result};
 use futures::future::{self, Either};
 use serde::Serialize;
 
 use crate::Aws;
-use crate::edge::settings::Settings;
+use crate::settings::Settings;
 use crate::store::{Condition, Written};
 use crate::tasks::{UNLIMITED, concurrently, try_concurrently};
 

@@ -15,7 +15,7 @@ use tokio::sync::OnceCell;
 
 use super::{Condition, Listed, NONCE, Object};
 use crate::clients::failure::Failure;
-use crate::edge::settings::Settings;
+use crate::settings::Settings;
 
 pub type Response<'a, T> = Pending<'a, Result<T, Failure>>;
 

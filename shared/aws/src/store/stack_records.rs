@@ -6,15 +6,13 @@ use std::ops::{Deref, DerefMut};
 
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::RecordKey;
-use cdkd_core::protocol::journal::Change;
-use cdkd_core::state::Record;
 use cdkd_core::state::stack_records::{self, Write};
+use cdkd_core::state::{Change, Record};
 use cdkd_core::{Code, Error, Result};
 
-use crate::edge::Invocation;
-use crate::edge::settings;
 use crate::store::records::Loaded;
 use crate::store::{Condition, Written};
+use crate::{Invocation, settings};
 
 /// The `ETag`s under which a record is stored in S3.
 #[derive(Clone, Debug, Default)]

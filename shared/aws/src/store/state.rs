@@ -5,7 +5,7 @@ use std::rc::Rc;
 use cdkd_core::Result;
 
 use crate::Aws;
-use crate::edge::settings::Settings;
+use crate::settings::Settings;
 use crate::store::{Condition, Written};
 
 /// The bucket with the records of all stacks.

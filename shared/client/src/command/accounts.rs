@@ -7,6 +7,7 @@ use cdkd_core::assembly::accounts::{AccountPlan, AccountRun};
 use cdkd_core::assembly::input::ALL_STACKS;
 use cdkd_core::input::execution::{Adoption, StartDeploy};
 use cdkd_core::name::Account;
+use cdkd_core::run::reports::result::{PlanView, view};
 use cdkd_core::{Code, Error};
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -155,7 +156,7 @@ async fn in_order<T, Work: Future<Output = Result<Ended>>>(
         let Some((account, ended)) = running.next().await else { return Ok(results) };
         let ended = match ended {
             Err(error) if error.code == Code::StillRunning.name() => return Err(error),
-            Err(error) => Ended { result: json!({}), plan: None, error: Some(error) },
+            Err(error) => Ended::new(json!({}), None, Some(error)),
             Ok(ended) => ended,
         };
         results.insert(account, ended);
@@ -221,7 +222,8 @@ fn describe(run: &AccountRun, result: &mut Value) {
             )));
         }
         let is_stack = |plan: &&mut Value| {
-            plan["stack"] == stack.key.stack.as_str() && plan["region"] == stack.key.region.as_str()
+            let plan: PlanView = view(plan);
+            plan.stack == stack.key.stack.as_str() && plan.region == stack.key.region.as_str()
         };
         let plan = result["shown"].as_array_mut().into_iter().flatten().find(is_stack);
         if let Some((plan, stage)) = plan.zip(stack.unnamed_stage.as_ref()) {

@@ -6,6 +6,7 @@ use cdkd_client::{Client, Machine, Result};
 use cdkd_core::Code;
 use cdkd_core::input::execution::{Adoption, StartDeploy};
 use cdkd_core::input::options::Approval;
+use cdkd_core::plan::Operation;
 use clap::Args;
 use serde_json::{Map, Value, json};
 
@@ -85,7 +86,7 @@ pub async fn plan_and_run(
     }
     let execution = client.start(Machine::Deploy, &input(false)).await?;
     let ended = follow(client, &execution, terminal).await?.succeeded()?;
-    terminal.print(&show::result(&ended.result, output.json, terminal));
+    terminal.print(&show::result(&ended, output.json, terminal));
     Ok(())
 }
 
@@ -133,7 +134,7 @@ impl Import {
         // Unlike `cdk import`, this also deploys the other changes of the app.
         let approver = Approver { approval: Some(Approval::AnyChange), is_agreed: self.yes };
         let ended = Box::pin(deploy(&mut request, approver, terminal)).await?.succeeded()?;
-        terminal.print(&show::result(&ended.result, output.json, terminal));
+        terminal.print(&show::result(&ended, output.json, terminal));
         Ok(())
     }
 }
@@ -164,13 +165,11 @@ fn listed_ids(mapping: &Value) -> Option<Vec<(&String, String)>> {
 async fn ask_for_ids(request: &mut Request, terminal: &Terminal) -> Result<Map<String, Value>> {
     let planned = request.plan(terminal).await?.succeeded()?;
     let mut ids = Map::new();
-    for stack in planned.shown() {
-        for resource in show::items(&stack["resources"]).filter(|it| it["operation"] == "create") {
-            let name = format!("{}:{}", show::plain(&stack["stack"]), show::plain(&resource["id"]));
-            let id = terminal.ask(&format!(
-                "The id of {name} ({}), or nothing to create it: ",
-                show::plain(&resource["type"])
-            ))?;
+    for plan in planned.plans() {
+        for resource in plan.resources.iter().filter(|it| it.operation == Operation::Create) {
+            let name = format!("{}:{}", plan.stack, resource.id);
+            let id = terminal
+                .ask(&format!("The id of {name} ({}), or nothing to create it: ", resource.type_name))?;
             ids.extend((!id.is_empty()).then(|| (name, json!(id))));
         }
     }

@@ -9,7 +9,6 @@ use serde_json::json;
 
 use crate::follow::Ended;
 use crate::request::Request;
-use crate::show;
 use crate::terminal::Terminal;
 
 pub const LEVELS: &str = "`never`, `any-change`, `broadening` or `destructive`";
@@ -120,8 +119,7 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
 /// Makes the plan, with the moves that it offers if a person wants them.
 async fn plan(request: &mut Request, approver: Approver, terminal: &Terminal) -> Result<Ended> {
     let planned = request.plan(terminal).await?.succeeded()?;
-    let offered = planned.shown().iter().flat_map(|stack| show::items(&stack["offeredMoves"])).count();
-    if offered == 0 || !approver.asks(terminal) {
+    if planned.plans().all(|plan| plan.offered_moves.is_empty()) || !approver.asks(terminal) {
         return Ok(planned);
     }
     terminal.announce_plan(&planned.plan_text());

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use cdkd_client::{Client, Result};
 use cdkd_core::input::execution::StartDeploy;
 use cdkd_core::input::options::{Approval, OnDataLoss, Patience, Wait};
+use cdkd_core::run::reports::result::{AssetCounts, ResultView};
 use clap::Args;
-use serde_json::Value;
 
 use crate::approve::{Approver, LEVELS, deploy, level};
 use crate::plan::Plan;
@@ -96,7 +96,7 @@ impl Deploy {
     }
 
     /// Deploys, and prints what became of it. Returns the client and the result of the run, unless only commands are printed.
-    pub async fn once(&self, output: &Output, terminal: &Terminal) -> Result<Option<(Client, Value)>> {
+    pub async fn once(&self, output: &Output, terminal: &Terminal) -> Result<Option<(Client, ResultView)>> {
         let mut request = match self.plan.clone() {
             Some(id) => Box::pin(self.what.request_of_plan(id, output, terminal)).await?,
             None => Box::pin(self.what.request(output, terminal)).await?,
@@ -116,15 +116,15 @@ impl Deploy {
             Box::pin(self.what.reach_accounts(&mut request, terminal)).await?;
         }
         let ended = Box::pin(deploy(&mut request, approver, terminal)).await?;
-        let outputs = show::outputs_of_stacks(&ended.result);
+        let outputs = show::outputs_of_stacks(&ended.view);
         let written = outputs_file.map_or(Ok(()), |file| write(&file, &format!("{outputs:#}\n")));
         if let Some(error) = ended.error {
             // What became of each stack stands before the reason, which is the last thing that people see.
-            terminal.note(show::summary(&ended.result, terminal).trim_end());
+            terminal.note(show::summary(&ended.view, terminal).trim_end());
             return Err(error);
         }
-        terminal.print(&show::result(&ended.result, output.json, terminal));
-        written.map(|()| Some((request.client, ended.result)))
+        terminal.print(&show::result(&ended, output.json, terminal));
+        written.map(|()| Some((request.client, ended.view)))
     }
 
     /// Returns the file for the outputs. A flag wins over `cdk.json`.
@@ -158,11 +158,10 @@ pub async fn publish_assets(which: &Which, output: &Output, terminal: &Terminal)
         request.print(output, terminal);
         return Ok(());
     }
-    let result = Box::pin(request.deploy(terminal)).await?.succeeded()?.result;
-    terminal.print(&show::result(&result, output.json, terminal));
+    let ended = Box::pin(request.deploy(terminal)).await?.succeeded()?;
+    terminal.print(&show::result(&ended, output.json, terminal));
     if !output.json {
-        let [published, skipped] =
-            ["published", "skipped"].map(|name| result["counts"][name].as_u64().unwrap_or_default());
+        let AssetCounts { published, skipped } = ended.view.counts;
         terminal.print(&format!("assets: {published} published, {skipped} there already"));
     }
     Ok(())

@@ -5,7 +5,6 @@ use std::num::NonZero;
 
 use cdkd_client::{Client, Consumer, Error, Machine, Result};
 use cdkd_core::Code;
-use cdkd_core::error::Cause;
 use cdkd_core::input::execution::StartDestroy;
 use cdkd_core::name::{RecordKey, StackName};
 use cdkd_core::template::DeletionPolicy;
@@ -119,7 +118,7 @@ impl Destroy {
         if let Some(error) = ended.error {
             return Err(self.with_indirect_consumers(&client, error).await);
         }
-        terminal.print(&show::result(&ended.result, output.json, terminal));
+        terminal.print(&show::result(&ended, output.json, terminal));
         Ok(())
     }
 
@@ -166,9 +165,8 @@ impl Destroy {
             // Counts in words would read as if something had been deleted.
             _ => format!("{:#}", ended.result),
         });
-        let first = &ended.result["destroy"]["refusals"][0];
-        let Ok(refusal) = serde_json::from_value::<Cause>(first.clone()) else { return Ok(()) };
-        let consumers = consumers_in(&first["details"]["consumers"]);
+        let Some(refusal) = ended.view.destroy.refusals.first().cloned() else { return Ok(()) };
+        let consumers = refusal.details.get("consumers").map(consumers_in).unwrap_or_default();
         Err(if consumers.is_empty() { refusal.into() } else { self.refused(client, &consumers).await })
     }
 

@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_core::plan::typical_seconds;
-use cdkd_core::run::apply::{DoneStep, Work};
-use cdkd_core::run::progress::Progress;
-use serde::Deserialize as _;
-use serde_json::Value;
+use cdkd_core::run::reports::progress::Progress;
+use cdkd_core::run::reports::result::ResultView;
+use cdkd_core::run::steps::apply::Work;
 
 /// How many milliseconds steps took in earlier runs, by type and operation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -14,14 +13,12 @@ pub struct Estimates(BTreeMap<(String, &'static str), i64>);
 
 impl Estimates {
     /// Reads the documents `result.json` of earlier runs.
-    pub fn of(results: &[Value]) -> Self {
+    pub fn of(results: &[ResultView]) -> Self {
         let mut seen: BTreeMap<(String, &'static str), Vec<i64>> = BTreeMap::new();
-        let stacks = results.iter().filter_map(|result| result["stacks"].as_array()).flatten();
-        for step in stacks.filter_map(|stack| stack["steps"].as_array()).flatten() {
-            if let Ok(DoneStep { operation, type_name: Some(type_name), milliseconds, .. }) =
-                DoneStep::deserialize(step)
-            {
-                seen.entry((type_name, kind(operation))).or_default().push(milliseconds);
+        let stacks = results.iter().flat_map(|result| &result.stacks);
+        for step in stacks.filter_map(|stack| stack.steps.as_ref()).flatten() {
+            if let Some(type_name) = &step.type_name {
+                seen.entry((type_name.clone(), kind(step.operation))).or_default().push(step.milliseconds);
             }
         }
         let median = |mut times: Vec<i64>| {
@@ -90,11 +87,12 @@ mod tests {
     #[test]
     fn earlier_runs_tell_how_long_a_chain_takes() {
         let step = |type_name: &str, operation: &str, milliseconds: i64| json!({ "logicalId": "A", "operation": operation, "type": type_name, "physicalId": null, "started": 0, "milliseconds": milliseconds });
-        let result = json!({ "stacks": [{ "steps": [
+        let result = json!({ "stacks": [{ "stack": "A", "region": "eu-west-1", "outcome": "deployed", "steps": [
             step("T::A::B", "create", 9000), step("T::A::B", "create", 3000), step("T::A::B", "create", 4000),
             step("T::A::B", "delete", 500),
         ] }, { "outcome": "failed" }] });
-        let estimates = Estimates::of(&[result, json!({})]);
+        let estimates =
+            Estimates::of(&[result, json!({})].map(|result| serde_json::from_value(result).unwrap()));
         assert_eq!(estimates.step(Some("T::A::B"), Some(Work::Replace)), 4000);
         assert_eq!(estimates.step(Some("T::A::B"), Some(Work::Delete)), 500);
         assert_eq!(estimates.step(Some("AWS::RDS::DBInstance"), Some(Work::Create)), 339_000);

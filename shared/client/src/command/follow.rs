@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
-
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use cdkd_client::{Client, Error, Machine, Result};
@@ -10,15 +9,17 @@ use cdkd_core::Code;
 use cdkd_core::error::Cause;
 use cdkd_core::plan::show::{Remarks, report};
 use cdkd_core::run::Run;
-use cdkd_core::run::apply::{DoneStep, Work};
-use cdkd_core::run::constructs::Constructs;
-use cdkd_core::run::progress::Progress;
-use serde::Deserialize as _;
+use cdkd_core::run::documents::config::StackOfLevel;
+use cdkd_core::run::reports::constructs::Constructs;
+use cdkd_core::run::reports::progress::Progress;
+use cdkd_core::run::reports::result::{OutputView, PlanView, ResultView, view};
+use cdkd_core::run::steps::apply::{DoneStep, Work};
+use cdkd_core::run::steps::finish::StackResult;
 use serde_json::Value;
 
 use crate::estimate::Estimates;
 use crate::interrupt::Interrupts;
-use crate::show::{self, items};
+use crate::show::{self};
 use crate::terminal::{Color, Terminal, span, table};
 
 /// The time between two looks at a run that has just begun, and the longest one. All runs of an account share a quota of 10 looks
@@ -38,6 +39,7 @@ const LONG: i64 = 20_000;
 pub struct Ended {
     /// The document `result.json`, or the answer of the execution if it cannot be read.
     pub result: Value,
+    pub view: ResultView,
     /// The plan of a dry run as text.
     pub plan: Option<String>,
     /// Why the run has failed.
@@ -45,34 +47,32 @@ pub struct Ended {
 }
 
 impl Ended {
+    pub fn new(result: Value, plan: Option<String>, error: Option<Error>) -> Self {
+        Self { view: view(&result), result, plan, error }
+    }
+
     /// Returns the documents of the plans of a dry run.
     pub fn shown(&self) -> &[Value] {
-        self.result["shown"].as_array().map(Vec::as_slice).unwrap_or_default()
+        &self.view.shown
+    }
+
+    pub fn plans(&self) -> impl Iterator<Item = PlanView> {
+        self.shown().iter().map(view)
     }
 
     pub fn plan_id(&self) -> Option<&str> {
-        self.result["answer"]["planId"].as_str()
+        self.view.output.plan_id.as_deref()
     }
 
     /// Returns the errors that a deploy would meet.
     pub fn refusals(&self) -> Vec<Cause> {
-        Vec::deserialize(&self.result["answer"]["refusals"]).unwrap_or_default()
+        self.view.output.refusals.clone()
     }
 
     pub fn plan_text(&self) -> String {
-        self.plan.clone().unwrap_or_else(|| {
-            let [notices, warnings] = ["notices", "warnings"]
-                .map(|field| Vec::<String>::deserialize(&self.result[field]).unwrap_or_default());
-            report(
-                self.shown(),
-                Remarks {
-                    notices: &notices,
-                    warnings: &warnings,
-                    refusals: self.refusals().len(),
-                    plan_id: self.plan_id(),
-                },
-            )
-        })
+        let ResultView { notices, warnings, output, .. } = &self.view;
+        let remarks = Remarks { notices, warnings, refusals: output.refusals.len(), plan_id: self.plan_id() };
+        self.plan.clone().unwrap_or_else(|| report(self.shown(), remarks))
     }
 
     /// Returns the run if it has succeeded.
@@ -139,11 +139,11 @@ pub async fn follow(client: &Client, execution: &str, terminal: &Terminal) -> Re
     drop(interrupts);
     terminal.clear();
     let ended = read_result(client, &folder, &outcome).await;
-    if work.stacks.is_none() && items(&ended.result["stacks"]).any(|stack| stack["steps"].is_array()) {
+    if work.stacks.is_none() && ended.view.stacks.iter().any(|stack| stack.steps.is_some()) {
         work.constructs = constructs(client, &folder).await;
     }
     // The last steps, and all of a quick run, were never in a document of the progress.
-    for line in work.last_news(&ended.result["stacks"], terminal) {
+    for line in work.last_news(&ended.view.stacks, terminal) {
         terminal.row(&line);
     }
     Ok(ended)
@@ -160,21 +160,17 @@ async fn constructs(client: &Client, folder: &str) -> Constructs {
     document.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
 }
 
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
 /// Reads what a run has left in the runs bucket.
 pub async fn read_result(client: &Client, folder: &str, outcome: &cdkd_client::Outcome) -> Ended {
-    let answer = &outcome.output;
+    let output: OutputView = view(&outcome.output);
     let read = async |key: &str| client.document(key).await.ok().flatten();
-    let plan = match answer["plan"].as_str() {
+    let plan = match &output.plan {
         Some(key) => read(key).await.map(|text| String::from_utf8_lossy(&text).into_owned()),
         None => None,
     };
-    let key = answer["result"].as_str().map_or_else(|| format!("{folder}/result.json"), str::to_owned);
+    let key = output.result.unwrap_or_else(|| format!("{folder}/result.json"));
     let result = read(&key).await.and_then(|text| serde_json::from_slice(&text).ok());
-    Ended { result: result.unwrap_or_else(|| answer.clone()), plan, error: outcome.error.clone() }
+    Ended::new(result.unwrap_or_else(|| outcome.output.clone()), plan, outcome.error.clone())
 }
 
 /// Reads how long steps took in earlier runs.
@@ -206,6 +202,12 @@ async fn leave(client: &Client, execution: &str, terminal: &Terminal) -> Result<
     }
 }
 
+/// The part of `run.json` that names the stacks.
+#[derive(serde::Deserialize)]
+struct Levels {
+    levels: Vec<Vec<StackOfLevel>>,
+}
+
 /// Reads what the run does in each of its stacks.
 async fn progress(
     client: &Client,
@@ -214,14 +216,12 @@ async fn progress(
 ) -> Result<Vec<(String, Progress)>> {
     if stacks.is_none() {
         let run = client.document(&format!("{folder}/run.json")).await?;
-        let run: Option<Value> = run.and_then(|text| serde_json::from_slice(&text).ok());
+        let run: Option<Levels> = run.and_then(|text| serde_json::from_slice(&text).ok());
         if run.is_some() {
             *names = constructs(client, folder).await;
         }
-        *stacks = run.map(|run| {
-            let all = items(&run["levels"]).flat_map(items);
-            all.map(|stack| format!("{}/{}", text(&stack["stack"]), text(&stack["region"]))).collect()
-        });
+        *stacks = run
+            .map(|run| run.levels.iter().flatten().map(|it| format!("{}/{}", it.stack, it.region)).collect());
     }
     let mut found = Vec::new();
     for stack in stacks.iter().flatten() {
@@ -294,15 +294,15 @@ impl RunView {
     }
 
     /// Returns the lines for the remaining steps of the stacks in `result.json`, in the order in which they have ended.
-    fn last_news(&mut self, stacks: &Value, terminal: &Terminal) -> Vec<String> {
-        let read = |list: &Value| {
-            items(list).filter_map(|step| DoneStep::deserialize(step).ok()).collect::<Vec<_>>()
-        };
+    fn last_news(&mut self, stacks: &[StackResult], terminal: &Terminal) -> Vec<String> {
         let mut lines = Vec::new();
-        for stack in items(stacks) {
-            let name = format!("{}/{}", text(&stack["stack"]), text(&stack["region"]));
-            let (done, failed) = (read(&stack["steps"]), read(&stack["failed"]));
-            let steps = done.iter().map(|step| (step, false)).chain(failed.iter().map(|step| (step, true)));
+        for StackResult { row, steps, failed, .. } in stacks {
+            let name = format!("{}/{}", row.stack, row.region);
+            let steps = steps
+                .iter()
+                .flatten()
+                .map(|step| (step, false))
+                .chain(failed.iter().map(|step| (step, true)));
             lines.extend(self.ended(&name, steps, terminal));
         }
         lines.sort_by_key(|(ended, _)| *ended);
@@ -439,11 +439,14 @@ mod tests {
         assert_eq!(view.news("Web/eu-west-1", &first, 60_000, &plain), [""; 0]);
 
         let stacks = json!([
-            {"stack": "Net", "region": "eu-west-1", "steps": [step("E", "delete", 90, 80)]},
-            {"stack": "Web", "region": "eu-west-1", "steps": [step("B", "create", 5, 1250), step("D", "delete", 9, 80)]},
+            {"stack": "Net", "region": "eu-west-1", "outcome": "deployed", "steps": [step("E", "delete", 90, 80)]},
+            {"stack": "Web", "region": "eu-west-1", "outcome": "deployed", "steps": [step("B", "create", 5, 1250), step("D", "delete", 9, 80)]},
         ]);
         let told = ["Web  deleted    0.0 s  D  AWS::SQS::Queue", "Net  deleted    0.0 s  E  AWS::SQS::Queue"];
-        assert_eq!(view.last_news(&stacks, &plain), told);
+        assert_eq!(
+            view.last_news(&serde_json::from_value::<Vec<StackResult>>(stacks).unwrap(), &plain),
+            told
+        );
 
         view.progress.insert("Web/eu-west-1".to_owned(), first);
         let shown = view.status(Duration::from_secs(62), &plain);

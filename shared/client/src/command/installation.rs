@@ -5,7 +5,9 @@ use std::path::PathBuf;
 
 use cdkd_client::{Client, InstallOptions, Installation, Machine, Package, Result};
 use cdkd_core::Code;
+use cdkd_core::assets::info::{RegionInfo, StorageInfo};
 use cdkd_core::name::Account;
+use cdkd_core::run::reports::result::view;
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -275,9 +277,8 @@ impl Uninstall {
 
 /// Deletes the asset storage of all regions, and then the state bucket.
 async fn destroy_storage(client: &Client, terminal: &Terminal) -> Result<()> {
-    let info = client.invoke("cdkd-bootstrap", &json!({ "action": "info" })).await?;
-    let storage = info["assets"].as_array().into_iter().flatten();
-    let mut regions: Vec<&str> = storage.filter_map(|it| it["region"].as_str()).collect();
+    let info: StorageInfo = view(&client.invoke("cdkd-bootstrap", &json!({ "action": "info" })).await?);
+    let mut regions: Vec<&str> = info.assets.iter().map(|it| it.region.as_str()).collect();
     if regions.is_empty() {
         regions.push(client.region.as_str());
     }
@@ -317,7 +318,7 @@ pub async fn doctor(output: &Output, terminal: &Terminal) -> Result<()> {
     findings.push(of_stack(installation.as_ref()));
     if installation.is_some() {
         match client.invoke("cdkd-bootstrap", &info).await {
-            Ok(info) => findings.extend(of_info(&info)),
+            Ok(info) => findings.extend(of_info(view(&info))),
             Err(error) => findings.push(Finding { is_healthy: false, message: error.to_string() }),
         }
         match client.alarms().await {
@@ -373,43 +374,30 @@ fn of_stack(installation: Option<&Installation>) -> Finding {
 }
 
 /// Reads the answer of `cdkd-bootstrap` about the state bucket and asset storage.
-fn of_info(info: &Value) -> Vec<Finding> {
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let mut findings = vec![Finding {
-        is_healthy: true,
-        message: format!(
-            "the functions have version {}; `{}` has the records of {} stacks",
-            text(&info["version"]),
-            text(&info["stateBucket"]),
-            info["stacks"]
-        ),
-    }];
-    let unreadable: Vec<String> = info["unreadable"].as_array().into_iter().flatten().map(text).collect();
+fn of_info(
+    StorageInfo { version, state_bucket, stacks, unreadable, assets, .. }: StorageInfo,
+) -> Vec<Finding> {
+    let message =
+        format!("the functions have version {version}; `{state_bucket}` has the records of {stacks} stacks");
+    let mut findings = vec![Finding { is_healthy: true, message }];
     if !unreadable.is_empty() {
-        findings.push(Finding {
-            is_healthy: false,
-            message: format!(
-                "these records cannot be read: {}; restore an earlier version of their `state.json`",
-                unreadable.join(", ")
-            ),
-        });
+        let names = unreadable.join(", ");
+        let message = format!(
+            "these records cannot be read: {names}; restore an earlier version of their `state.json`"
+        );
+        findings.push(Finding { is_healthy: false, message });
     }
-    for storage in info["assets"].as_array().into_iter().flatten() {
-        let region = text(&storage["region"]);
-        let is_missing = |field: &str| storage[field] == false;
-        let trouble = if let Some(error) = storage["error"]["message"].as_str() {
-            Some(error.to_owned())
-        } else if is_missing("assetBucketExists") || is_missing("containerRepoExists") {
-            Some(format!("it was deleted; `cdkdctl bootstrap {region}` creates it again"))
-        } else {
-            None
+    for RegionInfo { region, asset_bucket_exists, container_repo_exists, error, .. } in assets {
+        let trouble = match error {
+            Some(error) => format!(": {}", error.message),
+            None if [asset_bucket_exists, container_repo_exists].contains(&Some(false)) => {
+                format!(": it was deleted; `cdkdctl bootstrap {region}` creates it again")
+            }
+            None => String::new(),
         };
         findings.push(Finding {
-            is_healthy: trouble.is_none(),
-            message: format!(
-                "asset storage of {region}{}",
-                trouble.map_or(String::new(), |why| format!(": {why}"))
-            ),
+            is_healthy: trouble.is_empty(),
+            message: format!("asset storage of {region}{trouble}"),
         });
     }
     findings
@@ -429,7 +417,7 @@ mod tests {
                 { "region": "us-west-2", "error": { "message": "the marker is no JSON" } },
             ],
         });
-        let findings = of_info(&info);
+        let findings = of_info(view(&info));
         let told: Vec<bool> = findings.iter().map(|finding| finding.is_healthy).collect();
         assert_eq!(told, [true, false, true, false, false]);
         assert!(findings[3].message.contains("`cdkdctl bootstrap us-east-1`"), "{}", findings[3].message);

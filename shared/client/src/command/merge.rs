@@ -1,13 +1,14 @@
-//! Makes one result of the runs in several accounts.
+//! Makes one result of the runs in several accounts. It works on their JSON, so that `--json` keeps the fields of later releases.
 
 use cdkd_client::Error;
 use cdkd_core::error::Cause;
 use cdkd_core::name::Account;
-use serde_json::{Value, json};
+use cdkd_core::run::steps::finish::Outcome;
+use serde_json::{Map, Value, json};
 
 use crate::accounts::Results;
 use crate::follow::Ended;
-use crate::show::{items, plain};
+use crate::show::items;
 
 /// Joins the lists of the runs, and adds its account to each entry. The result of each run is kept under `accounts`. The error is
 /// that of the first run that has failed, and those of the others become warnings.
@@ -16,17 +17,14 @@ pub fn merge<'a>(
     mut results: Results,
     plan_id: Option<&str>,
 ) -> Ended {
-    let (mut merged, mut first_error) =
-        (json!({ "stacks": [], "notices": [], "warnings": [], "accounts": {} }), None);
-    let mut refusals = Vec::new();
+    let (mut stacks, mut shown, mut accounts) = (Vec::new(), Vec::new(), Map::new());
+    let (mut notices, mut warnings, mut refusals) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut outcome, mut first_error) = (Value::Null, None);
     for account in order {
         let of_account = |text: &str| format!("account {account}: {text}");
-        let Some(Ended { result, error, .. }) = results.remove(account) else {
-            push(
-                &mut merged["warnings"],
-                json!(of_account("it was not started, because an account that it needs has failed")),
-            );
-            merged["accounts"][account.as_str()] = json!({ "outcome": "notStarted" });
+        let Some(ended) = results.remove(account) else {
+            warnings.push(of_account("it was not started, because an account that it needs has failed"));
+            accounts.insert(account.to_string(), json!({ "outcome": Outcome::NotStarted }));
             continue;
         };
         let with_account = |entry: &Value| {
@@ -34,40 +32,35 @@ pub fn merge<'a>(
             entry["account"] = json!(account);
             entry
         };
-        for field in ["stacks", "shown"] {
-            items(&result[field]).for_each(|entry| push(&mut merged[field], with_account(entry)));
-        }
+        stacks.extend(items(&ended.result["stacks"]).map(with_account));
+        shown.extend(ended.shown().iter().map(with_account));
         // A plan shows the warnings of its stacks in their places.
-        let is_shown =
-            |text: &Value| items(&result["shown"]).any(|plan| items(&plan["warnings"]).any(|it| it == text));
-        for field in ["notices", "warnings"] {
-            for text in items(&result[field]).filter(|text| !is_shown(text)) {
-                push(&mut merged[field], json!(of_account(&plain(text))));
-            }
+        let in_plans: Vec<String> = ended.plans().flat_map(|plan| plan.warnings).collect();
+        for (all, own) in [(&mut notices, &ended.view.notices), (&mut warnings, &ended.view.warnings)] {
+            all.extend(own.iter().filter(|text| !in_plans.contains(text)).map(|text| of_account(text)));
         }
-        refusals.extend(items(&result["answer"]["refusals"]).cloned());
-        if let Some(error) = error {
+        refusals.extend(ended.refusals());
+        if let Some(error) = ended.error {
             let error = Error::from(Cause { message: of_account(&error.message), ..Cause::clone(&error) });
             match first_error {
                 None => first_error = Some(error),
-                Some(_) => push(&mut merged["warnings"], json!(format!("{}: {}", error.code, error.message))),
+                Some(_) => warnings.push(format!("{}: {}", error.code, error.message)),
             }
         }
-        if merged["outcome"].is_null() || merged["outcome"] == "unchanged" {
-            merged["outcome"] = result["outcome"].clone();
+        if outcome.is_null() || outcome == json!(Outcome::Unchanged) {
+            outcome = ended.result["outcome"].clone();
         }
-        merged["accounts"][account.as_str()] = result;
+        accounts.insert(account.to_string(), ended.result);
     }
     if first_error.is_some() {
-        merged["outcome"] = json!("failed");
+        outcome = json!(Outcome::Failed);
     }
-    merged["answer"] = json!({ "outcome": merged["outcome"], "planId": plan_id, "refusals": refusals });
-    Ended { result: merged, plan: None, error: first_error }
-}
-
-fn push(list: &mut Value, entry: Value) {
-    match list {
-        Value::Array(entries) => entries.push(entry),
-        other => *other = json!([entry]),
+    let mut merged = json!({
+        "stacks": stacks, "notices": notices, "warnings": warnings, "accounts": accounts, "outcome": outcome,
+        "answer": { "outcome": outcome, "planId": plan_id, "refusals": refusals },
+    });
+    if !shown.is_empty() {
+        merged["shown"] = shown.into();
     }
+    Ended::new(merged, None, first_error)
 }

@@ -42,7 +42,7 @@ pub struct Release {
 impl Release {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
         if !self.resources.is_empty() {
-            return self.forget(output, terminal).await;
+            return Box::pin(self.forget(output, terminal)).await;
         }
         if output.print {
             let message = "`--print` does not work with `release`, which needs too many commands";

@@ -1,8 +1,13 @@
 //! Describes runs and plans for people.
 
-use cdkd_core::state::lock::instant;
-use serde_json::{Map, Value, json};
+use cdkd_core::input::execution::{StartDeploy, StartDestroy};
+use cdkd_core::plan::Counts;
+use cdkd_core::run::reports::result::{ResultView, view};
+use cdkd_core::run::steps::finish::{Outcome, StackResult};
+use cdkd_core::text::format_time;
+use serde_json::{Value, json};
 
+use crate::follow::Ended;
 use crate::terminal::{Color, Terminal, span, table};
 
 /// Returns the items of a list. Anything else has none.
@@ -11,70 +16,76 @@ pub fn items(list: &Value) -> impl Iterator<Item = &Value> {
 }
 
 /// Describes what a run has done, for people or as JSON.
-pub fn result(result: &Value, as_json: bool, terminal: &Terminal) -> String {
-    if as_json { format!("{result:#}") } else { summary(result, terminal) }
+pub fn result(ended: &Ended, as_json: bool, terminal: &Terminal) -> String {
+    if as_json { format!("{:#}", ended.result) } else { summary(&ended.view, terminal) }
 }
 
 /// Describes each stack in a line, with its outputs below.
-pub fn summary(result: &Value, terminal: &Terminal) -> String {
+pub fn summary(result: &ResultView, terminal: &Terminal) -> String {
     let mut lines = Vec::new();
-    for stack in items(&result["stacks"]) {
-        let [name, region, outcome] =
-            ["stack", "region", "outcome"].map(|field| stack[field].as_str().unwrap_or_default());
-        let color = match outcome {
-            "failed" | "rolledBack" => Color::Red,
-            "notStarted" | "deletesPending" => Color::Yellow,
-            _ => Color::Green,
-        };
-        let counts = stack["counts"].as_object().into_iter().flatten();
-        let counts: Vec<String> = counts.filter_map(|(operation, count)| counted(operation, count)).collect();
-        let counts = if counts.is_empty() { String::new() } else { format!(" ({})", counts.join(", ")) };
-        let account = stack["account"].as_str().map(|account| format!("{account} ")).unwrap_or_default();
-        lines.push(format!("{name} {account}{region}: {}{counts}\n", terminal.paint_result(color, outcome)));
-        for (output, value) in stack["outputs"].as_object().into_iter().flatten() {
-            lines.push(format!("  {output} = {}\n", plain(value)));
-        }
+    for StackResult { row, account, outputs, .. } in &result.stacks {
+        let (color, outcome) = (color_of(row.outcome), row.outcome.in_words());
+        let counts = counts_in_words(&row.counts.unwrap_or_default());
+        let account = account.as_ref().map(|account| format!("{account} ")).unwrap_or_default();
+        lines.push(format!(
+            "{} {account}{}: {}{counts}\n",
+            row.stack,
+            row.region,
+            terminal.paint_result(color, outcome)
+        ));
+        lines.extend(
+            outputs.iter().flatten().map(|(output, value)| format!("  {output} = {}\n", plain(value))),
+        );
     }
-    for (field, word) in [("notices", "notice"), ("warnings", "warning")] {
-        let told = items(&result[field]).filter_map(Value::as_str);
-        lines.extend(told.map(|sentence| {
-            let told = format!("{}: {sentence}", terminal.paint_result(Color::Yellow, word));
-            terminal.fit_result(&told) + "\n"
-        }));
+    for (sentences, word) in [(&result.notices, "notice"), (&result.warnings, "warning")] {
+        let word = terminal.paint_result(Color::Yellow, word);
+        lines.extend(
+            sentences.iter().map(|sentence| terminal.fit_result(&format!("{word}: {sentence}")) + "\n"),
+        );
     }
     lines.concat()
+}
+
+const fn color_of(outcome: Outcome) -> Color {
+    match outcome {
+        Outcome::Deployed
+        | Outcome::Unchanged
+        | Outcome::Destroyed
+        | Outcome::Planned
+        | Outcome::Published => Color::Green,
+        Outcome::RolledBack | Outcome::Failed => Color::Red,
+        Outcome::NotStarted | Outcome::DeletesPending | Outcome::Unknown => Color::Yellow,
+    }
+}
+
+/// Says in parentheses how many resources each operation has changed. Operations that change only the record are left out.
+fn counts_in_words(counts: &Counts) -> String {
+    let all = [
+        (counts.create, "created"),
+        (counts.adopt, "adopted"),
+        (counts.r#move, "moved"),
+        (counts.update, "updated"),
+        (counts.replace, "replaced"),
+        (counts.delete, "deleted"),
+        (counts.retain, "retained"),
+        (counts.unchanged, "unchanged"),
+    ];
+    let parts: Vec<String> =
+        all.iter().filter(|(count, _)| *count > 0).map(|(count, done)| format!("{count} {done}")).collect();
+    if parts.is_empty() { String::new() } else { format!(" ({})", parts.join(", ")) }
+}
+
+/// Returns the outputs of all stacks by stack, as `cdk deploy --outputs-file` writes them.
+pub fn outputs_of_stacks(result: &ResultView) -> Value {
+    let of_stack = |stack: &StackResult| {
+        Some((stack.row.stack.to_string(), stack.outputs.clone().filter(|it| !it.is_empty())?))
+    };
+    result.stacks.iter().filter_map(of_stack).collect()
 }
 
 /// Returns a text as it is, and anything else as JSON.
 pub fn plain(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
-}
-
-/// Says how many resources an operation has changed. Operations that change no resource are left out.
-fn counted(operation: &str, count: &Value) -> Option<String> {
-    let done = match operation {
-        "create" => "created",
-        "adopt" => "taken over",
-        "move" => "moved",
-        "update" => "updated",
-        "replace" => "replaced",
-        "delete" => "deleted",
-        "retain" => "left in AWS",
-        "unchanged" => "unchanged",
-        _ => return None,
-    };
-    (count.as_u64() != Some(0)).then(|| format!("{count} {done}"))
-}
-
-/// Returns the outputs of all stacks by stack, as `cdk deploy --outputs-file` writes them.
-pub fn outputs_of_stacks(result: &Value) -> Value {
-    let outputs = items(&result["stacks"]).filter_map(|stack| {
-        Some((
-            stack["stack"].as_str()?.to_owned(),
-            stack.get("outputs").filter(|it| **it != json!({}))?.clone(),
-        ))
-    });
-    Value::Object(outputs.collect::<Map<_, _>>())
 }
 
 /// Colors the lines of a plan by what they say about a resource.
@@ -131,22 +142,24 @@ pub fn runs(rows: &[RunRow], as_json: bool) -> String {
         return format!("{:#}", Value::from(rows.collect::<Vec<_>>()));
     }
     let cells = |row: &RunRow| {
-        let stacks: Vec<&str> = items(&row.input["stacks"]).filter_map(Value::as_str).collect();
-        let stacks = match row.input["planId"].as_str() {
+        let StartDeploy { stacks, plan_id, options, started_by, .. } = view(&row.input);
+        let stacks = match plan_id {
             Some(id) => format!("plan {id:.8}"),
             None if stacks.is_empty() => "all stacks".to_owned(),
             None => stacks.join(" "),
         };
-        let is_plan = row.input["options"]["dryRun"] == true;
+
         let operation = match row.machine.trim_start_matches("cdkd-") {
-            "deploy" if is_plan => "plan",
-            "destroy" if row.input["dryRun"] == true && row.result != "destroyed" => "plan to destroy",
+            "deploy" if options.dry_run => "plan",
+            "destroy" if view::<StartDestroy>(&row.input).dry_run && row.result != "destroyed" => {
+                "plan to destroy"
+            }
             other => other,
         };
         vec![
             short(&row.name).to_owned(),
-            instant(row.started * 1000),
-            row.input["startedBy"].as_str().unwrap_or("-").to_owned(),
+            format_time(row.started * 1000),
+            if started_by.is_empty() { "-".to_owned() } else { started_by },
             format!("{operation} {stacks}"),
             row.result.clone(),
             row.ended.map_or_else(String::new, |ended| span(ended - row.started)),
@@ -170,11 +183,19 @@ mod tests {
             ],
             "notices": [], "warnings": ["one thing"],
         });
+        let result = view(&result);
         assert_eq!(
             summary(&result, &terminal),
             "Web eu-west-1: deployed (2 created)\n  Url = https://web\nDb eu-west-1: unchanged\nwarning: one thing\n"
         );
         assert_eq!(outputs_of_stacks(&result), json!({ "Web": { "Url": "https://web" } }));
+    }
+
+    #[test]
+    fn an_outcome_of_a_later_release_is_no_success() {
+        let stack = json!({ "stack": "Web", "region": "eu-west-1", "outcome": "paused" });
+        let result: ResultView = view(&json!({ "stacks": [stack], "warnings": 5 }));
+        assert_eq!(color_of(result.stacks[0].row.outcome), Color::Yellow);
     }
 
     #[test]

@@ -4,16 +4,15 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use cdkd_client::{Client, Error, Execution, Machine, Result, StackState};
 use cdkd_core::Code;
-use cdkd_core::name::RecordKey;
-use cdkd_core::references::export_state::lock_of;
+use cdkd_core::references::picture::PictureView;
 use clap::Args;
 use serde_json::{Value, json};
 
 use crate::account::connect;
 use crate::follow::{folder_of, follow, read_result};
-use crate::show::{RunRow, plain};
+use crate::show::{self, RunRow, plain};
 use crate::terminal::{Color, Terminal, span, table};
-use crate::{Output, print, show};
+use crate::{Output, print};
 
 pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
     let client = connect(output, terminal).await?;
@@ -31,7 +30,7 @@ pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
     if output.json {
         let rows = stacks.iter().map(|stack| {
             let mut row = json!({ "stack": stack.key.stack, "region": stack.key.region, "state": stack.state.name(), "changed": stack.changed });
-            let retired = retired(&graph, &stack.key);
+            let retired = graph.retired(&stack.key);
             if !retired.is_empty() {
                 row["retired"] = json!(retired);
             }
@@ -61,40 +60,25 @@ pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
     });
     terminal.print(&table(&rows.collect::<Vec<_>>()));
     for stack in &stacks {
-        for export in retired(&graph, &stack.key) {
-            let importers: Vec<String> =
-                show::items(&export["importers"]).map(|it| plain(&it["stack"])).collect();
+        for export in graph.retired(&stack.key) {
+            let importers: Vec<&str> = export.importers.iter().map(|it| it.stack.as_str()).collect();
             let waits = if importers.is_empty() {
                 "has no importer left, and goes with the next deploy".to_owned()
             } else {
                 format!("waits for {}", importers.join(", "))
             };
-            terminal.print(&format!(
-                "the retired export `{}` of {} {waits}",
-                plain(&export["export"]),
-                stack.key
-            ));
+            terminal.print(&format!("the retired export `{}` of {} {waits}", export.export, stack.key));
         }
     }
     Ok(())
 }
 
 /// Returns the references between all stacks. The list of stacks is of use without them too.
-async fn graph_of(client: &Client, terminal: &Terminal) -> Value {
+async fn graph_of(client: &Client, terminal: &Terminal) -> PictureView {
     let graph = client.graph("json").await;
     let graph = graph
         .inspect_err(|error| terminal.note(&format!("retired exports are not shown: {}", error.message)));
-    graph.ok().and_then(|text| text.parse().ok()).unwrap_or_default()
-}
-
-/// Returns the retired exports of a stack and of its nested stacks.
-fn retired<'g>(graph: &'g Value, root: &RecordKey) -> Vec<&'g Value> {
-    let is_within = |stack: &&Value| {
-        RecordKey::parse(&plain(&stack["stack"]), &plain(&stack["region"]))
-            .is_ok_and(|key| lock_of(&key) == *root)
-    };
-    let with_retired = show::items(&graph["stacks"]).filter(|stack| stack["retired"].is_array());
-    with_retired.filter(is_within).flat_map(|stack| show::items(&stack["retired"])).collect()
+    graph.ok().and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default()
 }
 
 /// A deployed stack.
@@ -268,7 +252,7 @@ impl Logs {
             Some(outcome) => read_result(&client, &folder_of(&execution), &outcome).await,
             None => follow(&client, &execution, terminal).await?,
         };
-        terminal.print(&show::result(&ended.result, output.json, terminal));
+        terminal.print(&show::result(&ended, output.json, terminal));
         let Some(error) = ended.error.filter(|_| !output.json) else { return Ok(()) };
         terminal.print(&format!("\n{error}"));
         if let Some(code) = Code::ALL.iter().find(|code| code.name() == error.code) {

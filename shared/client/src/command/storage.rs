@@ -1,11 +1,12 @@
 //! `bootstrap` and `state info`: the storage of assets and of state.
 
 use cdkd_client::Result;
+use cdkd_core::assets::info::StorageInfo;
+use cdkd_core::run::reports::result::view;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use crate::account::connect;
-use crate::show::{items, plain};
 use crate::terminal::{Terminal, table};
 use crate::{Output, print};
 
@@ -58,23 +59,27 @@ pub enum State {
 
 pub async fn info(output: &Output, terminal: &Terminal) -> Result<()> {
     let Some(answer) = invoke(&json!({ "action": "info" }), output, terminal).await? else { return Ok(()) };
-    let mut rows: Vec<Vec<String>> = ["stateBucket", "prefix", "region", "stacks", "records", "versions"]
-        .map(|field| vec![field.to_owned(), plain(&answer[field])])
-        .into();
-    rows.extend(items(&answer["unreadable"]).map(|record| vec!["unreadable".to_owned(), plain(record)]));
-    rows.extend(items(&answer["assets"]).map(|storage| {
-        let name = |field: &str| {
-            format!(
-                "{}{}",
-                plain(&storage[field]),
-                if storage[format!("{field}Exists")] == false { " (missing)" } else { "" }
-            )
-        };
-        let names = storage
-            .get("error")
-            .map_or_else(|| format!("{}, {}", name("assetBucket"), name("containerRepo")), plain);
-        vec![format!("assets in {}", plain(&storage["region"])), names]
-    }));
+    let info: StorageInfo = view(&answer);
+    let mut rows = vec![
+        vec!["stateBucket".to_owned(), info.state_bucket],
+        vec!["prefix".to_owned(), info.prefix],
+        vec!["region".to_owned(), info.region],
+        vec!["stacks".to_owned(), info.stacks.to_string()],
+        vec!["records".to_owned(), info.records.to_string()],
+        vec!["versions".to_owned(), json!(info.versions).to_string()],
+    ];
+    rows.extend(info.unreadable.into_iter().map(|record| vec!["unreadable".to_owned(), record]));
+    let name = |name: Option<String>, exists| {
+        name.unwrap_or_default() + if exists == Some(false) { " (missing)" } else { "" }
+    };
+    for it in info.assets {
+        let names = format!(
+            "{}, {}",
+            name(it.asset_bucket, it.asset_bucket_exists),
+            name(it.container_repo, it.container_repo_exists)
+        );
+        rows.push(vec![format!("assets in {}", it.region), it.error.map_or(names, |error| error.message)]);
+    }
     terminal.print(&table(&rows));
     Ok(())
 }

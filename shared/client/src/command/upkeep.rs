@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use cdkd_client::{Client, Machine, Result};
 use cdkd_core::drift::report::CheckedStack;
+use cdkd_core::garbage::CollectionSummary;
 use cdkd_core::input::execution::{StartDeploy, StartDrift, StartScrub};
 use cdkd_core::name::Region;
+use cdkd_core::run::reports::result::{OutputView, view};
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -59,8 +61,8 @@ async fn search(client: &Client, machine: Machine, input: &Value, terminal: &Ter
 
 /// Prints the report of a search.
 async fn report(client: &Client, answer: &Value, output: &Output, terminal: &Terminal) -> Result<()> {
-    let text = match answer["text"].as_str() {
-        Some(key) if !output.json => client.document(key).await?,
+    let text = match view::<OutputView>(answer).text {
+        Some(key) if !output.json => client.document(&key).await?,
         _ => None,
     };
     terminal.print(
@@ -135,7 +137,7 @@ impl Drift {
         output: &Output,
         terminal: &Terminal,
     ) -> Result<()> {
-        let document = client.document(answer["report"].as_str().unwrap_or_default()).await?;
+        let document = client.document(&view::<OutputView>(answer).report.unwrap_or_default()).await?;
         let checked: Vec<CheckedStack> = serde_json::from_slice::<Value>(&document.unwrap_or_default())
             .and_then(|mut report| serde_json::from_value(report["stacks"].take()))
             .map_err(|_| cdkd_http::Failure::unreadable().into_error("read the drift report"))?;
@@ -165,7 +167,7 @@ impl Drift {
                 StartDeploy { redeploy: true, stacks, region, started_by, ..StartDeploy::default() };
             let execution = client.start(Machine::Deploy, &json!(redeploy)).await?;
             let ended = follow(client, &execution, terminal).await?.succeeded()?;
-            terminal.print(&show::result(&ended.result, output.json, terminal));
+            terminal.print(&show::result(&ended, output.json, terminal));
         }
         Ok(())
     }
@@ -206,13 +208,16 @@ impl CollectGarbage {
             terminal.print(&format!("{answer:#}"));
             return Ok(());
         }
-        terminal.print(answer["message"].as_str().unwrap_or_default());
-        let counts = answer["counts"].as_object().into_iter().flatten();
-        let row = |(reason, count): (&String, &Value)| {
-            let megabytes = count["bytes"].as_u64().unwrap_or_default().div_ceil(1_000_000);
-            vec![reason.clone(), format!("{} assets", count["assets"]), format!("{megabytes} MB")]
+        let CollectionSummary { message, counts } = view(&answer);
+        terminal.print(&message);
+        let row = |(reason, count): (String, cdkd_core::garbage::Count)| {
+            vec![
+                reason,
+                format!("{} assets", count.assets),
+                format!("{} MB", count.bytes.div_ceil(1_000_000)),
+            ]
         };
-        terminal.print(&table(&counts.map(row).collect::<Vec<_>>()));
+        terminal.print(&table(&counts.into_iter().map(row).collect::<Vec<_>>()));
         Ok(())
     }
 }

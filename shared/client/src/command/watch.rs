@@ -3,14 +3,12 @@
 use std::time::{Duration, Instant};
 
 use cdkd_client::{Client, FunctionLogs, Result};
-use cdkd_core::name::RecordKey;
+use cdkd_core::run::reports::result::ResultView;
 use cdkd_core::{Code, Error};
-use serde_json::Value;
 
 use crate::Output;
 use crate::deploy::Deploy;
 use crate::follow::now;
-use crate::show::items;
 use crate::terminal::{Color, Terminal};
 use crate::watched_files::{Stamps, WatchedFiles, changed};
 
@@ -79,9 +77,8 @@ struct Logs {
 }
 
 impl Logs {
-    async fn add(&mut self, client: Client, result: &Value, terminal: &Terminal) {
-        let key = |stack: &Value| RecordKey::parse(stack["stack"].as_str()?, stack["region"].as_str()?).ok();
-        for key in items(&result["stacks"]).filter_map(key) {
+    async fn add(&mut self, client: Client, result: &ResultView, terminal: &Terminal) {
+        for key in result.stacks.iter().map(|stack| stack.row.key()) {
             // A stack without resources has no record.
             match self.functions.add_stack(&client, key).await {
                 Err(error) if error.code != Code::StackNotFound.name() => self.tell(error, terminal),

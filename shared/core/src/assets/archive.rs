@@ -233,7 +233,6 @@ pub fn most<S>(items: &[Item<S>]) -> Result<u64> {
 /// Returns a hash over the names, modes and sizes of all files, with 64 hexadecimal digits. `tag` identifies
 /// the content of a file.
 pub fn fingerprint<'a, S>(items: &'a [Item<S>], tag: impl Fn(&'a S) -> &'a str) -> String {
-    use std::fmt::Write as _;
     let mut hash = Sha256::new();
     for item in items {
         // Names cannot contain line breaks, so the lines are unambiguous.
@@ -245,10 +244,7 @@ pub fn fingerprint<'a, S>(items: &'a [Item<S>], tag: impl Fn(&'a S) -> &'a str) 
             tag(&item.source)
         ));
     }
-    hash.finalize().iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
+    hex::encode(hash.finalize())
 }
 
 /// Returns the flags, method, CRC-32, compressed size and size, as a header has them.

@@ -20,6 +20,7 @@ pub mod collect;
 pub mod image_archive;
 pub mod image_build;
 pub mod images;
+pub mod info;
 pub mod marker;
 mod matching;
 pub mod mode;

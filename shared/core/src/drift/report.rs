@@ -9,7 +9,7 @@ use crate::name::RecordKey;
 use crate::plan::live::compare::{Difference, Differences};
 use crate::plan::live::shown::HIDDEN;
 use crate::references::abridged;
-use crate::run::finish::first_items;
+use crate::run::steps::finish::first_items;
 use crate::text::{several, wrap};
 
 /// How many stacks the answer of an execution lists. The report has all.

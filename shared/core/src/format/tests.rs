@@ -10,15 +10,15 @@ use crate::garbage::documents::ReadDocuments;
 use crate::garbage::marks::Marks;
 use crate::name::RecordKey;
 use crate::protocol::journal::{self, Segment};
+use crate::protocol::stabilization::SettlingStack;
 use crate::references::extract::References;
 use crate::references::index::{Index, ParsedIndex};
-use crate::run::Document;
-use crate::run::line::WaitingRun;
-use crate::run::settling::SettlingStack;
+use crate::run::queue::line::WaitingRun;
+use crate::run::{self, Document};
 use crate::scrub::clean::{CleanStacks, EXAMINER};
 use crate::state::Record;
 use crate::state::lock::Lock;
-use crate::{drift, run, scrub};
+use crate::{drift, scrub};
 
 fn key() -> RecordKey {
     RecordKey::parse("AdoptVpc", "us-east-1").unwrap()
@@ -100,19 +100,19 @@ fn the_documents_of_runs_open_whole() {
             survives(&fixture["document"].to_string(), |body| D::decode(body).expect(D::NAME).encode());
         }
     }
-    check::<run::apply::Done>();
-    check::<run::assembly::AssemblyDocument>();
-    check::<run::assets::StackAssets>();
-    check::<run::assets::UnpublishedAssets>();
-    check::<run::begin::Begun>();
-    check::<run::clean_up::Released>();
-    check::<run::config::RunConfig>();
-    check::<run::finish::Ended>();
-    check::<run::finish::RunResult>();
-    check::<run::prepare::ForeignExports>();
-    check::<run::prepare::Prepared>();
-    check::<run::progress::Progress>();
-    check::<run::resolve::PlanDocument>();
+    check::<run::steps::apply::Done>();
+    check::<run::documents::assembly::AssemblyDocument>();
+    check::<run::documents::assets::StackAssets>();
+    check::<run::documents::assets::UnpublishedAssets>();
+    check::<run::steps::begin::Begun>();
+    check::<run::steps::clean_up::Released>();
+    check::<run::documents::config::RunConfig>();
+    check::<run::steps::finish::Ended>();
+    check::<run::steps::finish::RunResult>();
+    check::<run::steps::prepare::ForeignExports>();
+    check::<run::steps::prepare::Prepared>();
+    check::<run::reports::progress::Progress>();
+    check::<run::steps::resolve::PlanDocument>();
     check::<drift::steps::Batch>();
     check::<drift::steps::BatchResult>();
     check::<drift::steps::CheckPlan>();

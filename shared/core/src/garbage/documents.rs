@@ -142,7 +142,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::run::line::Place;
+    use crate::run::queue::line::Place;
 
     #[test]
     fn a17_records_templates_and_journals_under_any_prefix_count() {

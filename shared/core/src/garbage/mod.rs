@@ -87,10 +87,19 @@ impl Protection<'_> {
 }
 
 /// How many assets there are for one reason, and their size.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, serde::Deserialize)]
 pub struct Count {
     pub assets: usize,
     pub bytes: u64,
+}
+
+/// What a client reads of the response of `cdkd-collect-garbage`.
+#[derive(Debug, Default, serde::Deserialize)]
+#[serde(default)]
+pub struct CollectionSummary {
+    pub message: String,
+    /// The keys are the names of [reasons](Reason).
+    pub counts: indexmap::IndexMap<String, Count>,
 }
 
 /// Counts the assets for each reason.

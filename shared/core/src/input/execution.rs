@@ -6,10 +6,12 @@
 use std::collections::BTreeMap;
 use std::num::NonZero;
 
+use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::fields::Field;
 use super::moves::MoveResources;
 use super::options::{Options, is_default};
 use super::{Form, check_fields, present};
@@ -36,81 +38,50 @@ pub fn read<T: DeserializeOwned>(input: &Value, form: &Form) -> Result<(T, Vec<S
     let mut given = Value::Object(Map::new());
     let mut parsed = None;
     // The fields are added one by one, so that the first wrong one is known.
-    for path in form.fields {
+    let fields = (form.fields)();
+    for Field { path, expected } in &fields {
         let (place, name) = super::split(path);
         let object = if place.is_empty() { input } else { &input[place] };
         let Some((_, value)) = present(object).find(|(found, _)| *found == name) else { continue };
-        let has_fields = value.is_object() && form.fields.iter().any(|other| super::split(other).0 == *path);
+        let has_fields = value.is_object() && fields.iter().any(|other| super::split(&other.path).0 == path);
         let target = if place.is_empty() { &mut given } else { &mut given[place] };
         target[name] = if has_fields { Value::Object(Map::new()) } else { value.clone() };
-        parsed = Some(T::deserialize(&given).map_err(|_| form.wrong_field(path, type_of(name)))?);
+        parsed = Some(T::deserialize(&given).map_err(|_| form.wrong_field(path, expected))?);
     }
     let no_fields =
         || T::deserialize(&given).map_err(|error| Error::new(Code::InternalError, error.to_string()));
     Ok((parsed.map_or_else(no_fields, Ok)?, warnings))
 }
 
-/// Says what type a field has. A name means the same in all inputs.
-fn type_of(name: &str) -> &'static str {
-    match name {
-        "assembly" | "planId" | "region" => "a string",
-        "allowDataLoss" | "forget" | "notificationArns" | "pendingOutputs" | "recreate" | "retain"
-        | "stacks" => "a list of strings",
-        "options" | "parameters" => "an object",
-        "stackTags" => "a map of strings",
-        "moveResources" => "`auto`, or an object with `auto`, `resources` or `environments`",
-        "onDataLoss" => "`allow` or `refuse`",
-        "requireApproval" => "`never`, `any-change`, `broadening` or `destructive`",
-        "stackConcurrency" => "a whole number above 0",
-        "lockWaitSeconds" => "a whole number that is not negative",
-        "onExportChange" => "`warn`, `refuse` or `follow`",
-        "onExportRemoval" => "`refuse` or `retire`",
-        "wait" => "`usable` or `settled`",
-        _ => "true or false",
-    }
-}
-
 /// The input of `cdkd-deploy`. It has no `Debug`, because a parameter may be a secret.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct StartDeploy {
-    #[serde(skip_serializing_if = "is_default")]
     pub assembly: Option<String>,
-    #[serde(skip_serializing_if = "is_default")]
+    #[schemars(with = "bool", title = "true, false, or an object with physical ids")]
     pub adopt: Option<Adoption>,
-    #[serde(skip_serializing_if = "is_default")]
     pub redeploy: bool,
-    #[serde(skip_serializing_if = "is_default")]
     pub stacks: Vec<String>,
-    #[serde(skip_serializing_if = "is_default")]
     pub region: Option<String>,
     /// `{"Stack": {"Name": "value"}}`, or `{"Stack:Name": "value"}` as in the CDK CLI.
-    #[serde(skip_serializing_if = "is_default")]
     pub parameters: Map<String, Value>,
-    #[serde(skip_serializing_if = "is_default")]
     pub forget: Vec<String>,
     /// The id of a plan to deploy. The plan has the assembly, and all fields that decide what changes.
-    #[serde(skip_serializing_if = "is_default")]
     pub plan_id: Option<String>,
-    #[serde(skip_serializing_if = "is_default")]
+    #[schemars(with = "String", title = "`auto`, or an object with `auto`, `resources` or `environments`")]
     pub move_resources: Option<MoveResources>,
     /// The resources to replace although they have not changed.
-    #[serde(skip_serializing_if = "is_default")]
     pub recreate: Vec<String>,
     /// The resources with data that the deploy may delete or replace. It is refused for all others.
-    #[serde(skip_serializing_if = "is_default")]
     pub allow_data_loss: Vec<String>,
     /// The tags of all stacks, instead of those in the assembly.
-    #[serde(skip_serializing_if = "is_default")]
     pub stack_tags: BTreeMap<String, String>,
     /// Topics to notify beside those in the assembly.
-    #[serde(skip_serializing_if = "is_default")]
     pub notification_arns: Vec<String>,
-    #[serde(skip_serializing_if = "is_default")]
+    #[schemars(with = "Vec<String>")]
     pub pending_outputs: PendingOutputs,
-    #[serde(skip_serializing_if = "is_default")]
     pub options: Options,
-    #[serde(skip_serializing_if = "is_default")]
     pub started_by: String,
 }
 
@@ -125,59 +96,43 @@ pub enum Adoption {
 }
 
 /// The input of `cdkd-destroy`.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct StartDestroy {
-    #[serde(skip_serializing_if = "is_default")]
     pub stacks: Vec<String>,
-    #[serde(skip_serializing_if = "is_default")]
     pub region: Option<String>,
-    #[serde(skip_serializing_if = "is_default")]
     pub retain: Vec<String>,
-    #[serde(skip_serializing_if = "is_default")]
     pub retain_all: bool,
     /// With `retain_all`: CloudFormation has imported the stacks, so other stacks may go on importing from them.
-    #[serde(skip_serializing_if = "is_default")]
     pub hand_over: bool,
-    #[serde(skip_serializing_if = "is_default")]
     pub lock_wait_seconds: u32,
-    #[serde(skip_serializing_if = "is_default")]
     pub stack_concurrency: Option<NonZero<u32>>,
-    #[serde(skip_serializing_if = "is_default")]
     pub dry_run: bool,
-    #[serde(skip_serializing_if = "is_default")]
     pub started_by: String,
 }
 
 /// The input of `cdkd-drift`.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct StartDrift {
-    #[serde(skip_serializing_if = "is_default")]
     pub stacks: Vec<String>,
-    #[serde(skip_serializing_if = "is_default")]
     pub region: Option<String>,
-    #[serde(skip_serializing_if = "is_default")]
     pub accept: bool,
-    #[serde(skip_serializing_if = "is_default")]
     pub fail: bool,
-    #[serde(skip_serializing_if = "is_default")]
     pub started_by: String,
 }
 
 /// The input of `cdkd-scrub`.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct StartScrub {
-    #[serde(skip_serializing_if = "is_default")]
     pub stacks: Vec<String>,
-    #[serde(skip_serializing_if = "is_default")]
     pub region: Option<String>,
-    #[serde(skip_serializing_if = "is_default")]
     pub dry_run: bool,
-    #[serde(skip_serializing_if = "is_default")]
     pub fail: bool,
-    #[serde(skip_serializing_if = "is_default")]
     pub started_by: String,
 }
 

@@ -4,6 +4,7 @@
 //! its own data along. So a field that resembles a known one is refused, and any other gets a warning.
 
 pub mod execution;
+mod fields;
 pub mod forms;
 pub mod moves;
 pub mod options;
@@ -27,8 +28,7 @@ const SHOWN: usize = 80;
 pub struct Form {
     /// How messages call the input.
     pub name: &'static str,
-    /// The paths of the fields, such as `options.dryRun`. A field without paths below it may hold any names.
-    fields: &'static [&'static str],
+    fields: fn() -> Vec<fields::Field>,
     /// Whether nothing is ever changed, so that the wish for a dry run is fulfilled anyway.
     only_reads: bool,
 }
@@ -40,7 +40,8 @@ pub struct Form {
 /// Returns `InvalidInput` for a field that is a known one but for case, separators, a small typo or its place, and for
 /// one that asks for a dry run where there is none.
 pub fn check_fields(input: &Value, form: &Form) -> Result<Vec<String>> {
-    let mut check = Check { input, form, ignored: Vec::new(), refused: Vec::new() };
+    let paths = &[form.fields(), vec![STARTED_BY.to_owned()]].concat();
+    let mut check = Check { input, form, paths, ignored: Vec::new(), refused: Vec::new() };
     check.known_object("", input);
     check.refused.truncate(NAMED);
     Error::all(check.refused)?;
@@ -55,7 +56,9 @@ pub fn check_fields(input: &Value, form: &Form) -> Result<Vec<String>> {
 
 /// Puts warnings before those that an answer has. Without any, the answer stays as it is.
 pub fn with_warnings(mut answer: Value, warnings: &[String]) -> Value {
-    if let Some(fields) = answer.as_object_mut().filter(|_| !warnings.is_empty()) {
+    if !warnings.is_empty()
+        && let Some(fields) = answer.as_object_mut()
+    {
         let own = fields.get("warnings").and_then(Value::as_array).cloned().unwrap_or_default();
         let all = warnings.iter().map(|warning| Value::from(warning.as_str())).chain(own);
         fields.insert("warnings".to_owned(), all.collect());
@@ -64,8 +67,9 @@ pub fn with_warnings(mut answer: Value, warnings: &[String]) -> Value {
 }
 
 impl Form {
-    pub const fn fields(&self) -> &'static [&'static str] {
-        self.fields
+    /// Returns the paths of the fields, such as `options.dryRun`.
+    pub fn fields(&self) -> Vec<String> {
+        (self.fields)().into_iter().map(|field| field.path).collect()
     }
 
     /// Creates the error for a field that does not have the form `expected`.
@@ -73,19 +77,6 @@ impl Form {
         Error::new(Code::InvalidInput, format!("field `{path}` of {} has to be {expected}", self.name))
             .detail("field", path)
             .detail("expected", expected)
-    }
-
-    /// Returns the paths of all fields, such as `options.dryRun`.
-    pub fn paths(&self) -> impl Iterator<Item = &'static str> {
-        self.fields.iter().copied().chain([STARTED_BY])
-    }
-
-    /// Returns the path of the known field that a name resembles most, wherever it belongs.
-    fn meant(&self, name: &str) -> Option<&'static str> {
-        let alike = self.paths().filter_map(|path| Some((typos(name, split(path).1)?, path)));
-        // `startedAt` and `startedOn` are words of their own.
-        let alike = alike.filter(|(typos, path)| *path != STARTED_BY || *typos < 2);
-        alike.min().map(|(_, path)| path)
     }
 
     fn unknown(&self, path: &str) -> String {
@@ -98,19 +89,28 @@ impl Form {
 struct Check<'a> {
     input: &'a Value,
     form: &'a Form,
+    paths: &'a [String],
     ignored: Vec<String>,
     refused: Vec<Error>,
 }
 
-impl Check<'_> {
+impl<'a> Check<'a> {
+    /// Returns the path of the known field that a name resembles most, wherever it belongs.
+    fn meant(&self, name: &str) -> Option<&'a str> {
+        let alike = self.paths.iter().filter_map(|path| Some((typos(name, split(path).1)?, path.as_str())));
+        // `startedAt` and `startedOn` are words of their own.
+        let alike = alike.filter(|(typos, path)| *path != STARTED_BY || *typos < 2);
+        alike.min().map(|(_, path)| path)
+    }
+
     /// Checks an object whose fields the form lists.
     fn known_object(&mut self, place: &str, object: &Value) {
         for (name, value) in present(object) {
             let path = if place.is_empty() { name.clone() } else { format!("{place}.{name}") };
-            if !self.form.paths().any(|known| split(known) == (place, name.as_str())) {
-                self.unknown_field(&path, (name, value), self.form.meant(name));
+            if !self.paths.iter().any(|known| split(known) == (place, name.as_str())) {
+                self.unknown_field(&path, (name, value), self.meant(name));
                 self.ignored.push(path);
-            } else if self.form.paths().any(|known| split(known).0 == path) {
+            } else if self.paths.iter().any(|known| split(known).0 == path) {
                 self.known_object(&path, value);
             }
         }
@@ -123,7 +123,7 @@ impl Check<'_> {
             let is_nested = path.contains('.') && !meant.contains('.');
             let place = if is_nested { " It belongs at the top of the input" } else { "" };
             self.refused.push(refusal("").hint(format!("did you mean `{meant}`?{place}")));
-        } else if wants_dry_run && !self.form.only_reads && self.form.meant("dryRun").is_none() {
+        } else if wants_dry_run && !self.form.only_reads && self.meant("dryRun").is_none() {
             self.refused
                 .push(refusal(": there is no dry run of this").hint("leave the field out to act for real"));
         } else {
@@ -142,7 +142,7 @@ impl Check<'_> {
                 *meant != STARTED_BY
                     && meant.split('.').fold(self.input, |object, name| &object[name]) != value
             };
-            let meant = self.form.meant(name).filter(is_lost);
+            let meant = self.meant(name).filter(is_lost);
             self.unknown_field(&format!("{place}.{name}"), (name, value), meant);
         }
     }

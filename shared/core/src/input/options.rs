@@ -2,10 +2,11 @@
 
 use std::num::NonZero;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The options of a deploy.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The options of a deploy. The checks of an input follow from this struct, and every step finds it in `run.json`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent switches of the input")]
 pub struct Options {
@@ -79,29 +80,29 @@ impl Default for Options {
 }
 
 /// What a deploy does when it changes the value of an export that stacks outside of the run import.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum OnExportChange {
     /// It names these stacks, if the resource behind the old value stays.
     #[default]
     Warn,
     Refuse,
-    /// It deploys them again ([`crate::run::followers`]).
+    /// It deploys them again ([`crate::run::planning::followers`]).
     Follow,
 }
 
 /// What a deploy does when its template no longer has an export that others import.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum OnExportRemoval {
     #[default]
     Refuse,
-    /// The export stays for these stacks ([`crate::run::retirement`]).
+    /// The export stays for these stacks ([`crate::run::planning::retirement`]).
     Retire,
 }
 
 /// The changes that somebody has to approve, as `--require-approval` of the CDK command line tool names them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Approval {
     #[default]
@@ -114,7 +115,7 @@ pub enum Approval {
 }
 
 /// What a deploy does if it may delete or replace a resource that holds data.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum OnDataLoss {
     #[default]
@@ -123,7 +124,7 @@ pub enum OnDataLoss {
 }
 
 /// What a deploy waits for before it ends (rule P31).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Wait {
     /// Every resource does its work. AWS may still spread some that work earlier.
@@ -137,7 +138,7 @@ pub enum Wait {
 pub const LONGEST_WAIT: u32 = 24 * 60 * 60;
 
 /// How long a run waits in line, and whether it replaces others there.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Patience {
     /// How many seconds the run waits for stacks that other runs work on or wait for.

@@ -38,7 +38,7 @@ fn f5_a_field_that_resembles_a_known_one_is_refused() {
 #[test]
 fn f5_no_slip_in_any_field_of_any_input_is_ignored() {
     for form in ALL {
-        for (place, name) in form.paths().map(split) {
+        for (place, name) in form.fields().iter().map(String::as_str).chain([STARTED_BY]).map(split) {
             let check = |name: &str| {
                 let field = json!({ name: true });
                 check_fields(&if place.is_empty() { field } else { json!({ place: field }) }, &form)
@@ -95,4 +95,23 @@ fn f5_a_dry_run_is_refused_where_there_is_none() {
 fn an_answer_keeps_its_own_warnings() {
     assert_eq!(with_warnings(json!({}), &[]), json!({}));
     assert_eq!(with_warnings(json!({"warnings": ["b"]}), &["a".to_owned()]), json!({"warnings": ["a", "b"]}));
+}
+
+#[test]
+fn a_wrong_type_is_described_by_the_declaration_of_its_field() {
+    for (input, expected) in [
+        (json!({"region": 1}), "a string"),
+        (json!({"stacks": "A"}), "a list of strings"),
+        (json!({"stackTags": {"a": 1}}), "a map of strings"),
+        (json!({"parameters": 1}), "an object"),
+        (json!({"moveResources": 1}), "`auto`, or an object with `auto`, `resources` or `environments`"),
+        (json!({"options": {"useCdkBootstrapAssets": 1}}), "true or false"),
+        (json!({"options": {"onDataLoss": "no"}}), "`allow` or `refuse`"),
+        (json!({"options": {"wait": "no"}}), "`usable` or `settled`"),
+        (json!({"options": {"stackConcurrency": 0}}), "a whole number above 0"),
+        (json!({"options": {"lockWaitSeconds": -1}}), "a whole number that is not negative"),
+    ] {
+        let error = execution::read::<execution::StartDeploy>(&input, &DEPLOY).map(drop).unwrap_err();
+        assert_eq!(error.details()["expected"], expected, "{input}");
+    }
 }

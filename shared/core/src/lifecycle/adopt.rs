@@ -5,9 +5,9 @@ use super::steps::StepEnd;
 use super::target::Target;
 use crate::error::{Code, Error, Result};
 use crate::plan::live::compare::{changed_properties, compare, deployed};
-use crate::plan::{self, Provisioner, Step};
+use crate::plan::{self, Step};
 use crate::protocol::call::attributes;
-use crate::run::apply::Work;
+use crate::run::steps::apply::Work;
 use crate::schema;
 use crate::state::Row;
 
@@ -24,7 +24,7 @@ impl Engine<'_> {
         {
             return Ok(StepEnd::Unchanged);
         }
-        if matches!(step.provisioner, Provisioner::CloudControl | Provisioner::Service) {
+        if step.provisioner.can_import() {
             let place = self.settings.routing.place();
             let found =
                 match schema::identifier_of_reference(&target.schema, place, physical_id, &target.desired) {

@@ -13,12 +13,11 @@ use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::input::options::Wait;
 use crate::plan::live::compare::{changed_properties, compare, deployed};
 use crate::plan::ownership::has_generated_id;
-use crate::plan::provider::keeper;
 use crate::plan::{self, Operation, Plan, Recorded, RequiredChange, Step, identity};
 use crate::protocol::call::{End, attributes};
-use crate::protocol::step::Fault;
+use crate::provider::{Fault, Subject, choose, schema_of};
 use crate::resource_types::facts;
-use crate::run::apply::Work;
+use crate::run::steps::apply::Work;
 use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::secrets::placeholders::SecretPlaceholders;
@@ -122,7 +121,7 @@ impl Deploy<'_> {
         if step.is_forced() && step.before.as_ref().is_some_and(|old| old.is_same_resource(&row)) {
             return self.replace(step, target, &row).await;
         }
-        match target.verdict(&row) {
+        match target.required_change(&row) {
             RequiredChange::Same if plan::differs_on_record(&row, resource, &target.dependencies) => {
                 Ok(engine.change(vec![put(target.logical_id, target.noted(&row))]).await?.did(Work::Note))
             }
@@ -205,7 +204,7 @@ impl Deploy<'_> {
         if error.code() != Code::ProvisioningFailed || is_open || !is_only_undo(row, target) {
             return Err(error);
         }
-        if !keeper(row).is_opaque() {
+        if !choose(Subject::Existing(row)).is_opaque() {
             let Ok(Some(live)) = engine.live_model(row, &engine.identifier(row)).await else {
                 return Err(error);
             };
@@ -260,7 +259,7 @@ impl Deploy<'_> {
     /// and AWS does not return this attribute yet.
     async fn target<'a>(&self, step: &'a Step, resource: &Resource) -> Result<Option<Target<'a>>> {
         let logical_id = step.logical_id.as_str();
-        let (by_type, schema) = plan::provisioner(&resource.type_name)?;
+        let (by_type, schema) = (choose(Subject::Type(&resource.type_name)), schema_of(&resource.type_name)?);
         let (path, own) = parts(logical_id);
         let place = TemplateLocation::stack(self.tree.stack(path)?.key.stack.as_str()).at(own);
         let (node, tags) = self

@@ -6,20 +6,21 @@ use serde_json::Value;
 
 use super::engine::{Engine, Holder, Locked, concerned, finish};
 use super::host::Pending;
-use super::provider::{Address, Sent};
 use crate::error::Result;
 use crate::plan;
 use crate::plan::identity::Thing;
-use crate::plan::provider::{ProviderKind, keeper};
-use crate::protocol::call::{Call, End, Recover, Request, Slice, mark};
-use crate::protocol::journal::{Change, Entry, Intent, Journal};
-use crate::protocol::routing::Question;
-use crate::protocol::step::{Answer, Effect, Fault, Machine, Next, Progress, Reply, Status, out_of_step};
-use crate::run::settling::{Settled, settled};
+use crate::protocol::call::{Call, End, Recover, Request, Slice};
+use crate::protocol::journal::{Entry, Journal};
+use crate::protocol::migration::provider_of_open_call;
+use crate::protocol::stabilization::{Settled, settled};
+use crate::protocol::step::{Effect, Machine, Next, Reply, out_of_step};
+use crate::provider::{
+    Address, Answer, Fault, Intent, Progress, ProviderCall, ProviderKind, Sent, Status, Subject, choose, mark,
+};
 use crate::safeguard::Safeguard;
 use crate::schedule::backoff;
 use crate::services::{self, Operation};
-use crate::state::Row;
+use crate::state::{Change, Row};
 
 /// How often a read is repeated if it is throttled or not answered.
 const READS: u32 = 8;
@@ -43,14 +44,17 @@ impl Engine<'_> {
     }
 
     /// Returns the provider for a call about the resource of a row.
-    pub(super) fn choose(&self, request: &Request, row: Option<&Row>) -> ProviderKind {
-        self.settings.routing.choose(Question {
-            operation: request.operation,
-            type_name: &request.type_name,
-            identifier: request.identifier.as_deref().unwrap_or_default(),
-            body: &request.placeholders.node(&request.body),
-            row,
-        })
+    pub(super) fn provider_for(&self, request: &Request, row: Option<&Row>) -> ProviderKind {
+        choose(Subject::Call(
+            &self.settings.routing,
+            ProviderCall {
+                operation: request.operation,
+                type_name: &request.type_name,
+                identifier: request.identifier.as_deref().unwrap_or_default(),
+                body: &request.placeholders.node(&request.body),
+                row,
+            },
+        ))
     }
 
     /// Makes a call and follows it until it ends or the time of the slice is over. `row` is that of [`Sent::row`].
@@ -65,7 +69,7 @@ impl Engine<'_> {
                     self.pause(NEXT_LOOK, false).await;
                 }
             }
-            let provider = self.choose(&request, row);
+            let provider = self.provider_for(&request, row);
             request.provider = provider;
             request.versions = self.host.read_secrets(&request).await?;
             let gives_permissions = plan::gives_permissions(&request.type_name);
@@ -135,7 +139,7 @@ impl Engine<'_> {
             let Some(position) = position else { return Ok(End::Done) };
             let mut open = self.open.borrow_mut().remove(position);
             let row = self.subject(&open.intent);
-            let provider = self.settings.routing.migrate(&mut open, row.as_ref());
+            let provider = provider_of_open_call(&self.settings.routing, &mut open, row.as_ref());
             if let Err(error) = self.host.recall_secrets(&open.intent).await {
                 // The rollback has to know the call.
                 self.open.borrow_mut().push(open);
@@ -220,7 +224,7 @@ impl Engine<'_> {
     async fn send(&self, provider: ProviderKind, call: Sent<'_>) -> Result<Answer<Progress>> {
         let Intent { logical_id, operation, type_name, identifier, .. } = call.intent;
         let is_nameless = call.again
-            && provider == ProviderKind::Service
+            && !provider.has_client_tokens()
             && *operation == Operation::Create
             && identifier.is_none();
         let refused = match self.host.provider(provider).send(call).await? {
@@ -249,7 +253,7 @@ impl Engine<'_> {
         }
         // Nobody has to wait until it is stored that a call was accepted. Without that, the call is sent again under its token, and
         // gets the same answer. Only a handler would be asked to answer elsewhere.
-        if matches!(entries[..], [Entry::Accepted { .. }]) && running.provider != ProviderKind::Custom {
+        if matches!(entries[..], [Entry::Accepted { .. }]) && !running.provider.responds_by_callback() {
             self.host.append_later(entries.clone());
         } else {
             self.append(entries.clone()).await?;
@@ -277,7 +281,7 @@ impl Engine<'_> {
 
     /// Reads the resource of a row, or a part of it. The model may have secrets of the row, so it is neither kept nor told.
     pub(super) async fn read(&self, row: &Row, type_name: &str, identifier: &str) -> Result<Option<Value>> {
-        let provider = self.host.provider(keeper(row));
+        let provider = self.host.provider(choose(Subject::Existing(row)));
         self.ask(|| provider.read(Address { type_name, identifier, row: Some(row) })).await
     }
 

@@ -9,16 +9,15 @@ use crate::error::{Error, Result};
 use crate::json;
 use crate::plan::identity::{self, Described, Thing};
 use crate::plan::ownership::can_be_marked;
-use crate::plan::provider::{ProviderKind, keeper};
-use crate::plan::{self, Provisioner, RequiredChange, Step};
+use crate::plan::{self, RequiredChange, Step};
 use crate::protocol::call::{End, Request, failed_call};
-use crate::protocol::journal::Change;
 use crate::protocol::rollback::pending;
+use crate::provider::{ProviderKind, Subject, choose};
 use crate::safeguard::Safeguard;
 use crate::schema::{self, NameSeed};
 use crate::services::{self, Operation};
 use crate::state::tree::parts;
-use crate::state::{ProvisionedBy, Row};
+use crate::state::{Change, Row};
 
 /// The name that a resource gets if its template has none.
 pub(super) enum Name {
@@ -95,17 +94,17 @@ impl Engine<'_> {
     /// Returns a resource that a failed deploy has replaced, if it can be what the template asks for again. It still has its data,
     /// and may have the only name that the template allows.
     async fn revivable(&self, target: &Target<'_>) -> Result<Option<Holder>> {
-        let is_whole = matches!(target.by_type, Provisioner::CloudControl | Provisioner::Service);
-        for earlier in
-            self.rows_of(target.logical_id).into_iter().filter(|_| is_whole && Safeguard::Revive.is_on())
-        {
+        if !target.by_type.can_import() || !Safeguard::Revive.is_on() {
+            return Ok(None);
+        }
+        for earlier in self.rows_of(target.logical_id) {
             let row = &earlier.row;
             let fits = earlier.is_pending
                 && earlier.remnant().is_none()
                 && row.resource_type() == target.type_name()
                 && !row.is_unfinished()
-                && !keeper(row).is_opaque()
-                && !matches!(target.verdict(row), RequiredChange::Replace { .. })
+                && !choose(Subject::Existing(row)).is_opaque()
+                && !matches!(target.required_change(row), RequiredChange::Replace { .. })
                 && !target.schema.may_replace(row.properties(), &target.desired);
             if fits
                 && let Some(row) = self.confirm(&earlier).await?
@@ -125,7 +124,7 @@ impl Engine<'_> {
         name: Option<Name>,
         later: Vec<Change>,
     ) -> Result<End> {
-        if target.by_type == Provisioner::Expansion {
+        if target.by_type.has_parts() {
             row.set_parts(Vec::new());
             return self.write_parts(target, &row, later).await;
         }
@@ -136,14 +135,10 @@ impl Engine<'_> {
             wait: target.wait,
             ..target.request(Operation::Create, target.body.clone(), Vec::new())
         };
-        let provider = self.choose(&request, None);
+        let provider = self.provider_for(&request, None);
         // This says in which form the physical id is on record.
-        row.set_provisioned_by(if provider == ProviderKind::CloudControl {
-            ProvisionedBy::CloudControl
-        } else {
-            ProvisionedBy::Sdk
-        });
-        if provider == ProviderKind::Custom {
+        row.set_provisioned_by(provider.provisioned_by());
+        if provider.takes_all_properties() {
             return self.ask_handler(target, None, row, later).await;
         }
         // CloudFormation names a resource itself, and replaces it if its template has another name later.
@@ -168,7 +163,7 @@ impl Engine<'_> {
         new_ids: &[String],
         row: &Row,
     ) -> Result<End> {
-        let provider = self.choose(&request, None);
+        let provider = self.provider_for(&request, None);
         let wanted = Described::of(&request.type_name, request.placeholders.stored(&request.body));
         for left in self.waiting().iter().filter(|it| it.remnant().is_some() && plan::is_deleted(&it.row)) {
             let is_in_the_way = match &wanted {
@@ -181,7 +176,9 @@ impl Engine<'_> {
                 finish!(self.throw_away(left).await?);
             }
         }
-        if let Some(wanted) = wanted.filter(|_| !provider.is_opaque()) {
+        if !provider.is_opaque()
+            && let Some(wanted) = wanted
+        {
             let name = wanted.thing.name.to_lowercase();
             let is_new = new_ids.iter().any(|id| name.contains(&id.to_lowercase()));
             if is_new || self.is_vacant(&request.logical_id, &wanted, provider, row).await? {
@@ -213,7 +210,9 @@ impl Engine<'_> {
         }
         let exists = if overwrites {
             self.look(type_name, properties).await?.is_some()
-        } else if let (Some(identifier), ProviderKind::CloudControl) = (identifier, provider) {
+        } else if provider.refuses_duplicates()
+            && let Some(identifier) = identifier
+        {
             // Cloud Control refuses to create what exists, so the create may be tried without an answer.
             let Ok(found) = self.read(row, type_name, identifier).await else { return Ok(false) };
             found.is_some()

@@ -10,18 +10,15 @@ use super::target::with_placeholders;
 use crate::error::Result;
 use crate::plan::identity::Holding;
 use crate::plan::ownership::{self, Ownership, Remnant, can_be_marked, has_generated_id};
-use crate::plan::provider::{ProviderKind, keeper};
-use crate::plan::{self, Step, custom};
+use crate::plan::{self, Step};
 use crate::protocol::call::{End, Request};
-use crate::protocol::journal::Change;
-use crate::protocol::routing::delete_options;
-use crate::protocol::step::Fault;
-use crate::run::apply::{Work, is_raised};
+use crate::provider::{Fault, Subject, choose, custom, delete_options};
+use crate::run::steps::apply::{Work, is_raised};
 use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::services::{self, Operation, deletes};
-use crate::state::Row;
 use crate::state::tree::{NESTED, is_inside};
+use crate::state::{Change, Row};
 use crate::template::DeletionPolicy;
 
 impl Holder {
@@ -69,7 +66,9 @@ impl Engine<'_> {
                 self.host.log_failure(&left.logical_id, &error);
                 self.log.warn(&left.logical_id, error.message().to_owned());
                 self.undeletable.borrow_mut().insert(left.logical_id.clone());
-                if let Some(mut left) = self.current(left).filter(|it| !keeper(&it.row).is_opaque()) {
+                if let Some(mut left) =
+                    self.current(left).filter(|it| !choose(Subject::Existing(&it.row)).is_opaque())
+                {
                     // Until a later run comes to it, somebody else may take its name.
                     left.row.set_doubtful(true);
                     self.change(left.becomes(left.row.clone())).await?;
@@ -115,7 +114,9 @@ impl Engine<'_> {
         let mut holder = holder.clone();
         let is_deleted = plan::is_deleting(policy, holder.row.resource_type());
         // Without the row, no later run would know a single-resource stack.
-        if !is_deleted && !self.host.provider(keeper(&holder.row)).retain(&holder.row).await {
+        if !is_deleted
+            && !self.host.provider(choose(Subject::Existing(&holder.row))).retain(&holder.row).await
+        {
             return Ok(StepEnd::Later);
         }
         let mut holdings = self.holdings(&holder.logical_id, &holder.row);
@@ -150,7 +151,7 @@ impl Engine<'_> {
         then: Vec<Change>,
     ) -> Result<StepEnd> {
         let Holder { logical_id, row, .. } = holder;
-        let is_doubted = Safeguard::DoubtFailedDeletes.is_on() && keeper(row) != ProviderKind::Custom;
+        let is_doubted = Safeguard::DoubtFailedDeletes.is_on() && choose(Subject::Existing(row)).can_read();
         let request = Request {
             identifier: Some(holding.identifier.clone()),
             otherwise: if is_doubted {
@@ -191,7 +192,7 @@ impl Engine<'_> {
     /// Finds out whether a thing on record is the stack's own. A name from a template may be somebody else's by now.
     pub(super) async fn ownership(&self, holder: &Holder, holding: &Holding) -> Result<Ownership> {
         let (row, remnant) = (&holder.row, holder.remnant());
-        if keeper(row).is_opaque() || !Safeguard::ProveOwnership.is_on() {
+        if choose(Subject::Existing(row)).is_opaque() || !Safeguard::ProveOwnership.is_on() {
             return Ok(Ownership::Own);
         }
         let schema = schema::lookup(&holding.type_name).unwrap_or_default();
@@ -238,7 +239,8 @@ impl Engine<'_> {
     }
 
     async fn send_delete(&self, row: &Row, request: Request, takes_snapshot: bool) -> Result<End> {
-        if keeper(row) == ProviderKind::Custom {
+        let provider = choose(Subject::Existing(row));
+        if provider.takes_all_properties() {
             let properties = self.host.readable(custom::written(&row.lifted())).await?;
             let (body, placeholders) = with_placeholders(&custom::body(&properties, None))?;
             return self.call(Request { body, placeholders, ..request }, Some(row)).await;
@@ -249,8 +251,8 @@ impl Engine<'_> {
             body,
             ..Request::new(operation, &request.logical_id, row.resource_type(), Vec::new())
         };
-        if let Some(patch) =
-            deletes::preparation(row.resource_type(), row.properties()).filter(|_| body.is_object())
+        if body.is_object()
+            && let Some(patch) = deletes::preparation(row.resource_type(), row.properties())
         {
             match self.call(direct(Operation::Update, patch), None).await {
                 // An earlier try has made the update, or the resource is gone.
@@ -258,7 +260,7 @@ impl Engine<'_> {
                 end => finish!(end?),
             }
         }
-        if takes_snapshot && keeper(row) == ProviderKind::SingleResourceStack {
+        if takes_snapshot && provider.has_own_stack() {
             finish!(self.call(direct(Operation::Delete, body), None).await?);
             // CloudFormation deletes the stack, and accepts that its resource is gone.
             return self.call(request, Some(row)).await;

@@ -1,5 +1,6 @@
 //! The state that the steps of one invocation share.
 
+use crate::provider;
 use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -11,15 +12,16 @@ use super::host::{Host, Reach};
 use super::step_log::StepLog;
 use crate::error::Result;
 use crate::name::RecordKey;
-use crate::plan;
 use crate::plan::identity;
 use crate::plan::identity::{Holding, Thing};
 use crate::protocol::call::{End, Slice};
-use crate::protocol::journal::{Change, Entry, Journal, Open};
+use crate::protocol::journal::{Entry, Journal};
 use crate::protocol::rollback::pending;
-use crate::protocol::routing::Routing;
+use crate::provider::Open;
+use crate::provider::Routing;
 use crate::resource_types::facts;
 use crate::safeguard::Safeguard;
+use crate::state::Change;
 use crate::state::{Record, Row};
 
 /// What stays the same during an invocation.
@@ -174,7 +176,7 @@ impl<'h> Engine<'h> {
 
     pub(super) fn holdings(&self, logical_id: &str, row: &Row) -> Vec<Holding> {
         let locate = |it: Holding| Holding {
-            identifier: plan::located(&it.identifier, self.settings.routing.place()),
+            identifier: provider::located(&it.identifier, self.settings.routing.place()),
             ..it
         };
         identity::holdings(logical_id, row).into_iter().map(locate).collect()

@@ -3,14 +3,13 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use super::provider::Provider;
 use crate::error::{Error, Result};
 use crate::name::RecordKey;
 use crate::plan::Step;
 use crate::plan::identity::Thing;
-use crate::plan::provider::ProviderKind;
 use crate::protocol::call::Request;
-use crate::protocol::journal::{Entry, Intent};
+use crate::protocol::journal::Entry;
+use crate::provider::{Intent, Provider, ProviderKind};
 use crate::state::{Record, Row};
 use crate::template::Lookups;
 use crate::value::Node;

@@ -1,7 +1,7 @@
 //! The life of a resource: create, update, replace, delete and undo. `docs/lifecycle.md` states what always holds.
 //!
 //! This code waits for others, so it is `async`, but it has no runtime and no clock. Everything outside comes from a [`Host`]
-//! and its four [providers](provider). The function `provision` gives it AWS, and the simulation a cloud in memory.
+//! and its four [providers](crate::provider). The function `provision` gives it AWS, and the simulation a cloud in memory.
 
 mod adopt;
 mod apply;
@@ -14,7 +14,7 @@ mod engine;
 mod host;
 mod moves;
 mod phases;
-pub mod provider;
+
 mod recover;
 mod snapshots;
 mod step_log;

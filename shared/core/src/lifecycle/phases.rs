@@ -12,9 +12,9 @@ use crate::plan::{self, Plan, Step};
 use crate::protocol::call::End;
 use crate::protocol::journal::{Entry, UndoneRun};
 use crate::resource_types::facts;
-use crate::run::abort::UnfinishedState;
-use crate::run::apply::{AfterFailure, OtherSteps, after_failure, is_raised};
-use crate::run::intent::begin_nested;
+use crate::run::planning::intent::begin_nested;
+use crate::run::steps::abort::UnfinishedState;
+use crate::run::steps::apply::{AfterFailure, OtherSteps, after_failure, is_raised};
 use crate::state::tree::unfinished_resources;
 use crate::template::{StackTree, exported_resources};
 

@@ -10,16 +10,16 @@ use crate::error::Result;
 use crate::plan::identity::Described;
 use crate::plan::live::compare::compare;
 use crate::plan::ownership::{Ownership, Remnant};
-use crate::plan::provider::{ProviderKind, keeper};
 use crate::protocol::call::End;
-use crate::protocol::journal::{Change, Entry, Intent, Outcome};
+use crate::protocol::journal::{Entry, Outcome};
 use crate::protocol::rollback::pending;
-use crate::run::apply::{OtherSteps, PlannedStep, Work, is_raised};
-use crate::run::settling::Settled;
+use crate::protocol::stabilization::Settled;
+use crate::provider::{Intent, ProviderKind, Subject, choose};
+use crate::run::steps::apply::{OtherSteps, PlannedStep, Work, is_raised};
 use crate::schema;
 use crate::services::{self, Operation};
 use crate::state::tree::NESTED;
-use crate::state::{Record, Row};
+use crate::state::{Change, Record, Row};
 use crate::value::Node;
 
 /// Whether a record has rows that may not be true, so that [`Engine::recover`] has to come before the plan.
@@ -71,7 +71,7 @@ impl Engine<'_> {
     /// Gives up a create that would overwrite what somebody else has made since the run of the create died.
     async fn drop_if_taken(&self, intent: &Intent) -> Result<()> {
         if intent.operation != Operation::Create
-            || intent.provider == Some(ProviderKind::CloudControl)
+            || intent.provider.is_some_and(ProviderKind::refuses_duplicates)
             || !services::looks(&intent.type_name)
         {
             return Ok(());
@@ -116,8 +116,7 @@ impl Engine<'_> {
             return Ok(Some(row));
         }
         for holding in self.holdings(&holder.logical_id, &holder.row) {
-            let is_readable = keeper(&row) != ProviderKind::CloudControl
-                || schema::lookup(&holding.type_name).is_some_and(|it| it.provisionable());
+            let is_readable = choose(Subject::Existing(&row)).can_read_type(&holding.type_name);
             let exists =
                 !is_readable || self.read(&row, &holding.type_name, &holding.identifier).await?.is_some();
             // The delete of a remnant without a proof looks for one, and names what it leaves.

@@ -9,10 +9,10 @@ use crate::error::Result;
 use crate::plan::snapshots::{Capture, has_leftovers, tracks_sources};
 use crate::plan::{self, Operation, Plan, Step};
 use crate::protocol::call::End;
-use crate::protocol::step::Fault;
+use crate::provider::Fault;
 use crate::resource_types::snapshot;
-use crate::run::apply::Work;
-use crate::run::retirement;
+use crate::run::planning::retirement;
+use crate::run::steps::apply::Work;
 use crate::state::Row;
 use crate::state::tree::parts;
 use crate::template::{StackTree, exported_resources};
@@ -47,7 +47,7 @@ impl Deploy<'_> {
             // Lambda sees no difference from the last version.
             Err(error)
                 if Fault::of(&error) == Fault::AlreadyExists
-                    && target.verdict(row) == plan::RequiredChange::Same =>
+                    && target.required_change(row) == plan::RequiredChange::Same =>
             {
                 let mut row = target.noted(row);
                 self.note_sources(target, &mut row);
@@ -106,7 +106,7 @@ impl Engine<'_> {
                     && !exported_resources(&stack.template, &stack.conditions).contains(parts(id).1)
             })
         };
-        let mut again = plan::build_tree(tree, &self.record(), &plan.imports)?;
+        let mut again = plan::build(tree, &self.record(), &plan.imports, &[])?;
         again.applies.retain(|step| {
             let follows = || needs.get(&step.id).into_iter().flatten().any(|need| is_renewed(need));
             is_renewed(&step.id) || step.operation == Operation::Update && !step.may_replace && follows()

@@ -5,8 +5,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use super::engine::Engine;
-use crate::run::apply::{DoneStep, PlannedStep, Work, logical_id};
-use crate::run::progress::Progress;
+use crate::run::reports::progress::Progress;
+use crate::run::steps::apply::{DoneStep, PlannedStep, Work, logical_id};
 use crate::schedule::Schedule;
 
 /// What the steps of a slice have done, and what they do now.

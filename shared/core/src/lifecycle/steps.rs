@@ -7,9 +7,9 @@ use futures::stream::FuturesUnordered;
 
 use super::engine::Engine;
 use crate::error::{Error, Result};
-use crate::plan::provider::ProviderKind;
 use crate::protocol::call::End;
-use crate::run::apply::{OtherSteps, Work, error_of_steps, is_raised};
+use crate::provider::ProviderKind;
+use crate::run::steps::apply::{OtherSteps, Work, error_of_steps, is_raised};
 use crate::schedule::{Needs, Schedule};
 
 /// The largest number of steps that run at the same time. Most of its time, a step waits for AWS. Those whose

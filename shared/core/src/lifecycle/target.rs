@@ -4,13 +4,13 @@ use serde_json::Value;
 
 use crate::error::{Code, Error, Result};
 use crate::input::options::Wait;
-use crate::plan::{self, Provisioner, RequiredChange, single_resource_stack};
+use crate::plan::{self, PropertyChange, RequiredChange};
 use crate::protocol::call::Request;
-use crate::protocol::journal::Change;
+use crate::provider::{ProviderKind, Subject, choose, schema_of};
 use crate::schema::TypeSchema;
 use crate::secrets::placeholders::SecretPlaceholders;
 use crate::services::Operation;
-use crate::state::{ProvisionedBy, Row};
+use crate::state::{Change, ProvisionedBy, Row};
 use crate::template::DeletionPolicy;
 use crate::value::{Node, Reason};
 
@@ -19,7 +19,7 @@ pub(super) struct Target<'a> {
     /// For a resource of a nested stack, this begins with the path of that stack.
     pub logical_id: &'a str,
     /// How resources of this type are made.
-    pub by_type: Provisioner,
+    pub by_type: ProviderKind,
     pub schema: TypeSchema,
     /// The desired properties in stored form, with the tags of the stack, but without the name and the tags that cdkd adds to
     /// a create.
@@ -56,7 +56,7 @@ pub(super) fn not_known(reason: &Reason) -> Error {
 impl<'a> Target<'a> {
     /// Returns the state that a row had before the run.
     pub fn of_row(logical_id: &'a str, row: &'a Row) -> Result<Self> {
-        let (by_type, schema) = plan::provisioner(row.resource_type())?;
+        let (by_type, schema) = (choose(Subject::Type(row.resource_type())), schema_of(row.resource_type())?);
         let (body, placeholders) = with_placeholders(&row.lifted())?;
         Ok(Self {
             logical_id,
@@ -92,10 +92,11 @@ impl<'a> Target<'a> {
     }
 
     /// Decides what has to be done with the resource of a row.
-    pub fn verdict(&self, row: &Row) -> RequiredChange {
-        let provisioner =
-            single_resource_stack::provisioner(self.by_type, (self.type_name(), &self.desired), Some(row));
-        plan::change_of_row(plan::verdict(provisioner, &self.schema, &self.before(row), &self.desired), row)
+    pub fn required_change(&self, row: &Row) -> RequiredChange {
+        let (type_name, desired) = (self.type_name(), &self.desired);
+        let provider = choose(Subject::Planned { type_name, properties: desired, row: Some(row) });
+        PropertyChange { provider, schema: &self.schema, before: &self.before(row), desired }
+            .required_for(row)
     }
 
     pub fn request(&self, operation: Operation, body: Value, then: Vec<Change>) -> Request {

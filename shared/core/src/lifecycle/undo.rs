@@ -9,16 +9,15 @@ use super::steps::StepEnd;
 use super::target::Target;
 use crate::error::{Code, Error, Result};
 use crate::plan::ownership::Remnant;
-use crate::plan::provider::keeper;
 use crate::plan::{self, Operation, Plan, Step, dependents_to_undo};
 use crate::protocol::call::End;
-use crate::protocol::journal::Change;
 use crate::protocol::rollback::{self, Undo, pending};
-use crate::run::apply::{OtherSteps, PlannedStep, Work, is_raised};
+use crate::provider::{Subject, choose};
+use crate::run::steps::apply::{OtherSteps, PlannedStep, Work, is_raised};
 use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::state::tree::NESTED;
-use crate::state::{self, Record, Row};
+use crate::state::{self, Change, Record, Row};
 use crate::template::DeletionPolicy;
 
 impl Engine<'_> {
@@ -284,7 +283,7 @@ impl Engine<'_> {
                 own.residue.clone_from(&now.own().residue);
                 own.stack.clone_from(&now.own().stack);
             });
-            if keeper(&now).is_opaque() {
+            if choose(Subject::Existing(&now)).is_opaque() {
                 // The handler or CloudFormation may have returned another physical id during the rollback.
                 row.set_physical_id(now.physical_id());
             }
@@ -345,7 +344,10 @@ impl Engine<'_> {
                 now.own().residue.get().filter(|kept| before.own().residue.get() != Some(kept))
             {
                 format!("keeps the values of {}, which no update can remove", serde_json::json!(kept))
-            } else if is_other && !keeper(&now).is_opaque() && !schema::is_expanded(now.resource_type()) {
+            } else if is_other
+                && !choose(Subject::Existing(&now)).is_opaque()
+                && !schema::is_expanded(now.resource_type())
+            {
                 format!(
                     "was `{}`, which had to be deleted, and is now `{}`",
                     before.physical_id(),
@@ -369,7 +371,10 @@ fn earlier_delete<'p>(plan: &'p Plan, id: &str, row: &Row) -> Option<&'p Row> {
 /// Returns the row of a resource that a rollback retains. AWS may delete it together with what it is built on.
 fn orphaned(row: &Row) -> Row {
     let mut row = row.clone();
-    if !row.dependencies().is_empty() && !keeper(&row).is_opaque() && row.resource_type() != NESTED {
+    if !row.dependencies().is_empty()
+        && !choose(Subject::Existing(&row)).is_opaque()
+        && row.resource_type() != NESTED
+    {
         row.set_doubtful(true);
     }
     row

@@ -6,16 +6,13 @@ use super::create::superseded;
 use super::engine::{Engine, put};
 use super::target::{Target, with_placeholders};
 use crate::error::Result;
-use crate::plan::provider::ProviderKind;
-use crate::plan::{self, Provisioner, custom};
 use crate::protocol::call::{End, Request};
-use crate::protocol::journal::Change;
-use crate::protocol::step::Fault;
+use crate::provider::{Fault, ProviderKind, custom};
 use crate::safeguard::Safeguard;
-use crate::schema;
 use crate::services::Operation;
-use crate::state::Row;
+use crate::state::{Change, Row};
 use crate::value::GeneratedSecret;
+use crate::{plan, schema};
 
 impl Target<'_> {
     /// Returns the patch for the resource of a row, with placeholders for secrets.
@@ -53,13 +50,14 @@ impl Target<'_> {
 impl Engine<'_> {
     /// Brings the resource of a row to the desired state.
     pub(super) async fn update(&self, target: &Target<'_>, row: &Row) -> Result<End> {
-        match target.by_type {
-            Provisioner::Expansion => Box::pin(self.write_parts(target, row, Vec::new())).await,
-            Provisioner::Custom => self.update_custom(target, row).await,
-            _ => match self.shared(target, row) {
-                Some(shared) => Box::pin(self.write_whole(target, row, &shared, Vec::new())).await,
-                None => Box::pin(self.send_patch(target, row)).await,
-            },
+        if target.by_type.has_parts() {
+            Box::pin(self.write_parts(target, row, Vec::new())).await
+        } else if target.by_type.takes_all_properties() {
+            self.update_custom(target, row).await
+        } else if let Some(shared) = self.shared(target, row) {
+            Box::pin(self.write_whole(target, row, &shared, Vec::new())).await
+        } else {
+            Box::pin(self.send_patch(target, row)).await
         }
     }
 
@@ -75,7 +73,7 @@ impl Engine<'_> {
 
     /// Returns the provider that applies a patch.
     pub(super) fn updater(&self, target: &Target<'_>, row: &Row, patch: &[Value]) -> ProviderKind {
-        self.choose(&self.patch_request(target, row, patch, &[]), Some(row))
+        self.provider_for(&self.patch_request(target, row, patch, &[]), Some(row))
     }
 
     async fn send_patch(&self, target: &Target<'_>, row: &Row) -> Result<End> {
@@ -94,7 +92,7 @@ impl Engine<'_> {
         // Cloud Control sets lists as a whole. The others change only the items that differ from those on record.
         let sets_list =
             plan::changes_shared_list(target.type_name(), &own) || plan::changes_tags(&target.schema, &own);
-        if provider == ProviderKind::CloudControl
+        if provider.patches_live_model()
             && (sets_list || plan::has_refused_echoes(target.type_name()))
             && let Some(live) = self.live_model(row, &identifier).await?
         {
@@ -103,7 +101,7 @@ impl Engine<'_> {
         let error = match self.call(self.patch_request(target, row, &patch, &then), Some(row)).await {
             // The reason may be the model to which AWS has applied the patch (rules P21, P24).
             Err(error)
-                if provider == ProviderKind::CloudControl
+                if provider.patches_live_model()
                     && matches!(Fault::of(&error), Fault::Invalid | Fault::NotUpdatable) =>
             {
                 error

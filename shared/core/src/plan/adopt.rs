@@ -4,10 +4,10 @@
 use indexmap::IndexMap;
 
 use super::build::is_passed_over;
-use super::single_resource_stack::is_only_a_note;
-use super::{Operation, Plan, PlannedResources, Provisioner, Step, is_wanted_in};
+use super::{Operation, Plan, PlannedResources, Step, is_wanted_in};
 use crate::error::{Code, Error, Result, TemplateLocation, nearest};
 use crate::name::{Account, Region};
+use crate::provider::single_resource_stack::is_only_a_note;
 use crate::schema;
 use crate::state::Record;
 use crate::state::tree::parts;
@@ -20,11 +20,10 @@ pub const HINT: &str =
 
 /// Whether Cloud Control can find the resource. Values that are not known yet are known when it is looked for.
 fn is_found(step: &Step, place: (&Account, &Region), physical_id: &str) -> bool {
-    let is_read = matches!(step.provisioner, Provisioner::CloudControl | Provisioner::Service);
-    let schema = schema::lookup(&step.type_name).filter(|_| is_read);
-    schema.is_none_or(|schema| {
-        schema::identifier_of_reference(&schema, place, physical_id, &step.desired).is_some()
-    })
+    !step.provisioner.can_import()
+        || schema::lookup(&step.type_name).is_none_or(|schema| {
+            schema::identifier_of_reference(&schema, place, physical_id, &step.desired).is_some()
+        })
 }
 
 /// Turns the steps of a plan into adoptions. `there` has the physical ids of what CloudFormation has created.
@@ -65,7 +64,7 @@ impl Resources for AdoptedResources<'_> {
     }
 
     fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
-        let is_it = |step: &&Step| step.logical_id == logical_id && step.provisioner == Provisioner::Custom;
+        let is_it = |step: &&Step| step.logical_id == logical_id && !step.provisioner.can_read();
         if self.1.applies.iter().any(|step| is_it(&step)) {
             let message = format!(
                 "CloudFormation does not tell the attribute `{name}` of the custom resource `{logical_id}`"
@@ -101,7 +100,7 @@ pub fn check_adoption(
     let mut errors: Vec<Error> = left_out.collect();
     let adopted = AdoptedResources(PlannedResources::new(record, plan), plan);
     let known = ValueSources { resources: &adopted, imports };
-    let steps = plan.applies.iter().filter(|step| step.provisioner != Provisioner::Nested);
+    let steps = plan.applies.iter().filter(|step| !step.provisioner.is_container());
     errors.extend(steps.filter_map(|step| {
         let place = TemplateLocation::stack(plan.key.stack.as_str()).at(&step.logical_id);
         tree.properties(&step.logical_id, known).err().map(|error| error.place(&place))
@@ -112,8 +111,8 @@ pub fn check_adoption(
 
 /// Turns the step of a resource into its adoption.
 fn take_over(step: &mut Step, place: (&Account, &Region), physical_id: &str, hint: &str) -> Result<()> {
-    let is_kept = step.provisioner != Provisioner::SingleResourceStack
-        || is_only_a_note(&step.type_name, physical_id, &step.desired);
+    let is_kept =
+        !step.provisioner.has_own_stack() || is_only_a_note(&step.type_name, physical_id, &step.desired);
     if !is_kept || !is_found(step, place, physical_id) {
         let message = format!(
             "the identifier of `{}` ({}) cannot be found out from `{physical_id}`",
@@ -155,7 +154,7 @@ pub fn adopt_existing(
             let error = refused(format!("the template has no resource `{logical_id}`"))?;
             return Some(near.into_iter().fold(error, Error::hint));
         };
-        if matches!(step.provisioner, Provisioner::Custom | Provisioner::Expansion | Provisioner::Nested) {
+        if !step.provisioner.has_schema() {
             let message = format!("a resource of the type {} cannot be taken over", step.type_name);
             return Some(refused(message)?.hint(hint).place(&place));
         }

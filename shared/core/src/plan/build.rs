@@ -6,83 +6,35 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::rc::Rc;
 
 use indexmap::IndexMap;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
+use super::deletes::{deletes_in, deletion_policy};
 use super::foresight::{Fate, PlannedResources};
 use super::recorded::can_be_read;
 use super::snapshots::{Capture, Freshness, tracks_sources};
+use super::validation::{check_length, check_missing_stack, check_names, check_service_only, place};
 use super::{
-    Operation, Phase, Plan, Provisioner, RequiredChange, Step, companions, comparable, compare_property,
-    dependencies_first, fixed_identity, nested, patch, single_resource_stack, typical_seconds, weights,
-    with_stack_tags,
+    Operation, Phase, Plan, PropertyChange, RequiredChange, Step, comparable, dependencies_first, nested,
+    patch, replacement_policy, typical_seconds, weights, with_stack_tags,
 };
-use crate::assembly::forget::forgotten;
-use crate::assets::table::AssetRedirections;
-use crate::error::{Code, Error, Result, TemplateLocation, nearest};
-use crate::name::{LogicalId, RecordKey};
+use crate::error::{Error, Result};
+use crate::provider::{ProviderKind, Subject, choose, schema_of, single_resource_stack};
 use crate::resource_types::facts;
 use crate::schedule::reachable;
-use crate::schema::{self, TypeSchema, changed};
+use crate::schema::{self, TypeSchema};
 use crate::services;
-use crate::services::deletes::takes_snapshot;
-use crate::state::tree::{NESTED, is_inside, key_of, parts};
+use crate::state::tree::{is_inside, parts};
 use crate::state::{Record, Row};
-use crate::template::cloudformation_only::{self, ATTRIBUTES, TRANSFORM, WAIT_CONDITION};
-use crate::template::{
-    BoundParameters, DeletionPolicy, Doubt, Imports, Lookups, PseudoParameters, Resource, RootStack,
-    StackTree, Template, ValueSources,
-};
-use crate::value::{Node, Reason, Secret};
+use crate::template::{Doubt, Imports, Resource, StackTree, Template, ValueSources};
+use crate::value::{Node, Reason};
 
-/// What [`build`] needs to plan a stack.
-pub struct Inputs<'a> {
-    pub key: &'a RecordKey,
-    pub template: &'a Template,
-    pub parameters: &'a BoundParameters,
-    pub conditions: &'a IndexMap<String, bool>,
-    pub pseudo: &'a PseudoParameters,
-    pub record: &'a Record,
-    /// The stack's tags.
-    pub tags: &'a Map<String, Value>,
-    /// What the stack reads from other stacks.
-    pub imports: &'a dyn Imports,
-    /// The new locations of redirected assets.
-    pub assets: &'a AssetRedirections,
-}
-
-/// Plans a stack without nested stacks. The same inputs always give the same plan.
+/// Plans a stack together with its nested stacks, as one graph and one list of steps. `record` has the rows of the whole tree. The
+/// resources with the ids in `recreate` are replaced, whether or not they have changed.
 ///
 /// # Errors
-/// Returns the errors of [`build_tree`].
-pub fn build(inputs: &Inputs<'_>) -> Result<Plan> {
-    let nested = IndexMap::new();
-    let lookups = Lookups::default();
-    let tree = StackTree::new(RootStack {
-        key: inputs.key,
-        template: inputs.template,
-        nested: &nested,
-        pseudo: inputs.pseudo,
-        parameters: inputs.parameters,
-        conditions: inputs.conditions,
-        tags: inputs.tags,
-        assets: inputs.assets,
-        lookups: &lookups,
-    });
-    build_tree(&tree, inputs.record, inputs.imports)
-}
-
-/// Plans a stack together with its nested stacks, as one graph and one list of steps. `record` has the rows
-/// of the whole tree.
-///
-/// # Errors
-/// Returns the errors of all resources at once: types that cannot be provisioned, replacements of resources
-/// with a fixed name (rule P11), and the errors of expressions.
-pub fn build_tree(tree: &StackTree<'_>, record: &Record, imports: &dyn Imports) -> Result<Plan> {
-    build_recreating(tree, record, imports, &[])
-}
-
-/// Like [`build_tree`], but replaces the resources with the ids in `recreate`, whether or not they have changed.
-pub fn build_recreating(
+/// Returns the errors of all resources at once: unsupported types, replacements of resources with a fixed name (rule P11), and the
+/// errors of expressions.
+pub fn build(
     tree: &StackTree<'_>,
     record: &Record,
     imports: &dyn Imports,
@@ -97,7 +49,7 @@ pub fn build_recreating(
     let foresight = PlannedResources::nothing(record);
     let imports = &foresight.with_imports(imports);
     let planner =
-        Planner { tree, record, foresight: &foresight, imports, recreate, carried: RefCell::default() };
+        Planner { tree, record, foresight: &foresight, imports, recreate, schemas: RefCell::default() };
     let key = &tree.stack("")?.key;
     let mut applies: Vec<Step> = Vec::new();
     let (mut unchanged, mut doubts) = (0, BTreeMap::new());
@@ -133,7 +85,7 @@ pub fn build_recreating(
 
     let ids: HashSet<String> = applies.iter().map(|step| step.id.clone()).collect();
     for step in &mut applies {
-        if step.provisioner == Provisioner::Custom {
+        if step.provisioner.has_hidden_dependencies() {
             // Its handler may call another function whose code changes.
             let all = reachable(step.needs.clone(), |need| needs.get(need).cloned().unwrap_or_default());
             step.needs = all.into_iter().filter(|need| ids.contains(need)).collect();
@@ -167,8 +119,14 @@ pub(super) struct Planner<'p> {
     pub foresight: &'p PlannedResources<'p>,
     pub imports: &'p dyn Imports,
     recreate: &'p [String],
-    /// The results of [`provisioner`] by type.
-    pub(super) carried: RefCell<HashMap<String, Rc<(Provisioner, TypeSchema)>>>,
+    schemas: RefCell<HashMap<String, Rc<TypeSchema>>>,
+}
+
+/// What a step does, and why.
+pub(super) struct Action {
+    pub provider: ProviderKind,
+    pub operation: Operation,
+    pub why: Vec<String>,
 }
 
 /// Whether the resource with this id stays on record, also in a nested stack (see [`is_wanted`]).
@@ -203,17 +161,17 @@ fn warning_about_revival(left: &Step, applies: &[Step]) -> Option<String> {
         .filter(|row| left.id != left.logical_id && crate::plan::ownership::Remnant::of(row).is_none())?;
     let step = applies.iter().find(|step| step.id == left.logical_id && step.type_name == left.type_name)?;
     let is_new = step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace);
-    (is_new && matches!(step.provisioner, Provisioner::CloudControl | Provisioner::Service)).then(|| {
+    (is_new && step.provisioner.can_import()).then(|| {
         format!("`{}` gets `{}` back, which an earlier deploy has left, if an update can make that fit the template", step.id, row.physical_id())
     })
 }
 
 /// Warns of properties that the template no longer has, and that no update can remove.
 fn warning_about_kept_values(step: &Step) -> Option<String> {
-    let before = step
-        .before
-        .as_ref()
-        .filter(|_| step.operation == Operation::Update && step.provisioner == Provisioner::CloudControl)?;
+    if step.operation != Operation::Update || !step.provisioner.patches_live_model() {
+        return None;
+    }
+    let before = step.before.as_ref()?;
     let kept = super::kept_by_aws(&schema::lookup(&step.type_name)?, before.properties(), &step.desired);
     (!kept.is_empty()).then(|| {
         format!(
@@ -224,33 +182,28 @@ fn warning_about_kept_values(step: &Step) -> Option<String> {
     })
 }
 
-fn place(key: &RecordKey, logical_id: &str) -> TemplateLocation {
-    TemplateLocation::stack(key.stack.as_str()).at(logical_id)
-}
-
 impl Planner<'_> {
     pub fn known(&self) -> ValueSources<'_> {
         ValueSources { resources: self.foresight, imports: self.imports }
     }
 
-    /// Calls [`provisioner`] only once for each type.
-    fn provisioner(&self, type_name: &str) -> Result<Rc<(Provisioner, TypeSchema)>> {
-        if let Some(known) = self.carried.borrow().get(type_name) {
+    /// Looks up the schema of each type only once.
+    fn schema(&self, type_name: &str) -> Result<Rc<TypeSchema>> {
+        if let Some(known) = self.schemas.borrow().get(type_name) {
             return Ok(Rc::clone(known));
         }
-        let carried = Rc::new(provisioner(type_name)?);
-        self.carried.borrow_mut().insert(type_name.to_owned(), Rc::clone(&carried));
-        Ok(carried)
+        let schema = Rc::new(schema_of(type_name)?);
+        self.schemas.borrow_mut().insert(type_name.to_owned(), Rc::clone(&schema));
+        Ok(schema)
     }
 
     /// Plans the step of a resource, if it needs one. `own` are its dependencies, all in its own stack, and `earlier` are the steps
     /// that are planned so far.
     fn step(&self, id: &str, resource: &Resource, own: &[String], earlier: &[Step]) -> Result<Option<Step>> {
-        let carried = self.provisioner(&resource.type_name)?;
-        let schema = &carried.1;
-        let of_resource = (resource.type_name.as_str(), &resource.properties);
-        let same_type = self.record.view(id).filter(|row| row.resource_type() == resource.type_name);
-        let provisioner = single_resource_stack::provisioner(carried.0, of_resource, same_type);
+        let (type_name, properties) = (resource.type_name.as_str(), &resource.properties);
+        let schema = &*self.schema(type_name)?;
+        let same_type = self.record.view(id).filter(|row| row.resource_type() == type_name);
+        let provider = choose(Subject::Planned { type_name, properties, row: same_type });
         self.foresight.met.set(None);
 
         let desired = self.tree.properties(id, self.known())?;
@@ -269,63 +222,52 @@ impl Planner<'_> {
             }
         }
 
-        let repoints = row.is_some_and(|_| {
-            let moved = self.tree.assets().repointed(&before);
-            moved.is_some_and(|moved| verdict(provisioner, schema, &moved, &desired) == RequiredChange::Same)
-        });
-        let freshness = same_type
-            .filter(|_| tracks_sources(id, &resource.type_name))
-            .and_then(|_| self.record.row(id))
-            .and_then(|row| Capture::of(&row, own)?.freshness(&row, self.record, earlier));
+        let change = PropertyChange { provider, schema, before: &before, desired: &desired };
+        let repoints = row.is_some()
+            && self.tree.assets().repointed(&before).is_some_and(|moved| {
+                PropertyChange { before: &moved, ..change }.required() == RequiredChange::Same
+            });
+        let freshness = match same_type {
+            Some(row) if tracks_sources(id, type_name) => {
+                Capture::of(row, own).and_then(|capture| capture.freshness(row, self.record, earlier))
+            }
+            _ => None,
+        };
         let is_doubtful = matches!(freshness, Some(Freshness::Doubtful(_)));
+        let outdated_by = if let Some(Freshness::Outdated(source)) = freshness { Some(source) } else { None };
         let (operation, why) = match row {
             None => (Operation::Create, Vec::new()),
-            Some(row) if row.resource_type() != resource.type_name => {
-                nested::check_type(row.resource_type(), resource)?;
-                (Operation::Replace, vec!["Type".to_owned()])
-            }
-            Some(_) if self.recreate.iter().any(|forced| forced == id) => {
-                let why = vec![super::FORCED.to_owned()];
-                self.record.row(id).map_or(Ok(()), |row| check_identity(schema, &row, &desired, &why))?;
-                (Operation::Replace, why)
-            }
-            Some(_) if let Some(Freshness::Outdated(source)) = freshness => {
-                (Operation::Replace, vec![source])
-            }
-            Some(row) => match change_of_row(verdict(provisioner, schema, &before, &desired), row) {
-                RequiredChange::Update { changed } => (Operation::Update, changed),
-                RequiredChange::Replace { because } => {
-                    self.record
-                        .row(id)
-                        .map_or(Ok(()), |row| check_identity(schema, &row, &desired, &because))?;
-                    (Operation::Replace, because)
+            Some(row) => {
+                match change.plan(row, self.recreate.iter().any(|forced| forced == id), outdated_by)? {
+                    RequiredChange::Update { changed } => (Operation::Update, changed),
+                    RequiredChange::Replace { because } => (Operation::Replace, because),
+                    RequiredChange::Same if met_change || is_doubtful => (Operation::Check, Vec::new()),
+                    RequiredChange::Same if differs_on_record(row, resource, own) => {
+                        (Operation::Note, Vec::new())
+                    }
+                    RequiredChange::Same => return Ok(None),
                 }
-                RequiredChange::Same if met_change || is_doubtful => (Operation::Check, Vec::new()),
-                RequiredChange::Same if differs_on_record(row, resource, own) => {
-                    (Operation::Note, Vec::new())
-                }
-                RequiredChange::Same => return Ok(None),
-            },
+            }
         };
         let is_in_place = matches!(operation, Operation::Update | Operation::Check);
-        let may_replace = row.filter(|_| is_in_place).is_some_and(|row| {
-            let needs_new =
-                |desired: &Value| may_need_replacement(provisioner, schema, row, &before, desired);
-            let at_worst = || {
-                let Ok(worst) =
-                    self.foresight.doubting(Doubt::Remote, || self.tree.properties(id, self.known()))
-                else {
-                    return true;
+        let may_replace = is_in_place
+            && row.is_some_and(|row| {
+                let needs_new = |desired: &Value| PropertyChange { desired, ..change }.may_replace(row);
+                let at_worst = || {
+                    let Ok(worst) =
+                        self.foresight.doubting(Doubt::Remote, || self.tree.properties(id, self.known()))
+                    else {
+                        return true;
+                    };
+                    let mut worst = with_stack_tags(schema, worst.into_preview(), &tags);
+                    schema::coerce(schema, &mut worst);
+                    needs_new(&worst)
                 };
-                let mut worst = with_stack_tags(schema, worst.into_preview(), &tags);
-                schema::coerce(schema, &mut worst);
-                needs_new(&worst)
-            };
-            is_doubtful || needs_new(&desired) || met_change && at_worst()
-        });
+                is_doubtful || needs_new(&desired) || met_change && at_worst()
+            });
         let mut step =
-            self.step_of(id, resource, (provisioner, operation, why), desired, self.record.row(id))?;
-        if let Some(old) = step.before.as_ref().filter(|_| may_replace) {
+            self.step_of(id, resource, Action { provider, operation, why }, desired, self.record.row(id))?;
+        if may_replace && let Some(old) = &step.before {
             let given = resource.update_replace_policy;
             step.policy = Some(replacement_policy(given, old, &resource.type_name));
         }
@@ -353,19 +295,19 @@ impl Planner<'_> {
         &self,
         id: &str,
         resource: &Resource,
-        (provisioner, operation, why): (Provisioner, Operation, Vec<String>),
+        Action { provider, operation, why }: Action,
         desired: Value,
         row: Option<Row>,
     ) -> Result<Step> {
         if let Some(row) = &row {
-            single_resource_stack::check_row(row, operation, &desired)?;
+            check_missing_stack(row, operation, &desired)?;
         }
-        if provisioner == Provisioner::SingleResourceStack {
+        if provider.has_own_stack() {
             single_resource_stack::check_limits(&resource.type_name, &desired)?;
         }
         // Types that cdkd creates through their services have no such limit.
-        if provisioner == Provisioner::CloudControl && !services::knows(&resource.type_name) {
-            let schema = &self.provisioner(&resource.type_name)?.1;
+        if provider.patches_live_model() && !services::knows(&resource.type_name) {
+            let schema = &*self.schema(&resource.type_name)?;
             let length = match (&row, operation) {
                 (_, Operation::Create | Operation::Replace) => desired.to_string().chars().count(),
                 (Some(row), Operation::Update) => {
@@ -388,7 +330,7 @@ impl Planner<'_> {
             phase: Phase::Apply,
             operation,
             type_name: resource.type_name.clone(),
-            provisioner,
+            provisioner: provider,
             identifier: row.as_ref().map(|row| row.physical_id().to_owned()),
             policy: Some(policy),
             desired,
@@ -405,423 +347,9 @@ impl Planner<'_> {
     }
 }
 
-/// Refuses properties that are too long for Cloud Control.
-fn check_length(type_name: &str, length: usize) -> Result<()> {
-    // AWS Cloud Control API Reference, `DesiredState` of `CreateResource`, `PatchDocument` of `UpdateResource`.
-    const LONGEST: usize = 262_144;
-    if length <= LONGEST {
-        return Ok(());
-    }
-    let message = format!(
-        "the properties of this {type_name} have {length} characters, and Cloud Control takes at most {LONGEST}"
-    );
-    Err(Error::new(Code::UnsupportedResourceType, message)
-        .hint("keep the long part in a file in S3; for the definition of an API, that is `ApiDefinition.fromAsset`")
-        .detail("type", type_name))
-}
-
-/// Refuses secrets in identifiers, because these can be seen in records, tags, logs and in AWS itself.
-fn check_names(schema: &TypeSchema, desired: &Node) -> Result<()> {
-    let Node::Map(properties) = desired else { return Ok(()) };
-    let name = schema.name.as_ref().map(|rule| rule.property.as_str());
-    let identifiers = schema.primary_identifier.iter().map(schema::PropertyPath::top);
-    let naming = name
-        .into_iter()
-        .chain(identifiers)
-        .filter(|property| properties.get(*property).is_some_and(|value| !value.secrets().is_empty()));
-    let errors = naming.map(|property| {
-        Error::new(
-            Code::SecretInIdentifier,
-            format!("`{property}` names this {}, and holds a secret", schema.type_name),
-        )
-        .hint("name the resource by something that may be seen")
-        .detail("type", schema.type_name.as_str())
-        .detail("property", property)
-    });
-    let mut errors: Vec<Error> = errors.collect();
-    errors.dedup();
-    Error::all(errors)
-}
-
-/// Refuses properties that cdkd cannot set, because Cloud Control does not support the type, and the code for
-/// its service does not know them. That code gets no secrets.
-pub fn check_service_only(type_name: &str, desired: &Node) -> Result<()> {
-    let Node::Map(properties) = desired else { return Ok(()) };
-    let is_made_by_cloudformation = single_resource_stack::is_made_by_cloudformation(type_name);
-    let has_attributes = cloudformation_only::may_have_attributes(type_name)
-        && ATTRIBUTES.iter().any(|name| properties.contains_key(*name));
-    if !services::is_only_way(type_name) && !is_made_by_cloudformation && !has_attributes {
-        return Ok(());
-    }
-    let refuse = |property: &str, why: &str, hint: &str| {
-        let message = format!("cdkd cannot set `{property}` of this {type_name}, because {why}");
-        let error = Error::new(Code::UnsupportedResourceType, message).hint(hint);
-        Err(error.detail("type", type_name).detail("property", property))
-    };
-    if is_made_by_cloudformation || has_attributes {
-        // CloudFormation resolves the dynamic references of this account and region, but not in Base64. It would store any other
-        // secret.
-        let is_stored = |name: &str, secret: &Secret| {
-            has_attributes && ["Metadata", "UserData"].contains(&name)
-                || *secret != Secret::own(&secret.token)
-        };
-        let stores = |(name, value): &(&String, &Node)| {
-            value.secrets().into_iter().any(|secret| is_stored(name.as_str(), secret))
-        };
-        return match properties.iter().find(stores) {
-            Some((property, _)) => refuse(
-                property,
-                "CloudFormation would store the secret in it",
-                "keep the secret in Secrets Manager in this account and region, and use a dynamic reference to it",
-            ),
-            None => Ok(()),
-        };
-    }
-    if let Some(property) = services::unknown_property(type_name, &desired.preview()) {
-        let hint =
-            "check the spelling, or deploy this stack with CloudFormation until a later release knows it";
-        return refuse(&property, "it does not know this property", hint);
-    }
-    let Node::Map(properties) = desired else { return Ok(()) };
-    match properties.iter().find(|(_, value)| !value.secrets().is_empty()) {
-        Some((property, _)) => refuse(
-            property,
-            "it contains a secret, which the service would show to everybody who may read the resource",
-            "name the secret instead of its value, as environment variables of the type `SECRETS_MANAGER` do",
-        ),
-        None => Ok(()),
-    }
-}
-
-/// Returns what carries out the steps of a type, and its schema. Custom resources have no schema, and
-/// expanded types need none. For both, the returned schema contains only the name of the type.
-///
-/// # Errors
-/// Returns `UnsupportedResourceType` with the type.
-pub fn provisioner(type_name: &str) -> Result<(Provisioner, TypeSchema)> {
-    let known = schema::lookup(type_name);
-    let bare = || TypeSchema { type_name: type_name.to_owned(), ..TypeSchema::default() };
-    if schema::is_expanded(type_name) {
-        return Ok((Provisioner::Expansion, bare()));
-    }
-    if schema::is_custom(type_name) {
-        return Ok((Provisioner::Custom, bare()));
-    }
-    match known {
-        Some(schema) if type_name == NESTED => Ok((Provisioner::Nested, schema)),
-        Some(schema) if schema.provisionable() => Ok((Provisioner::CloudControl, schema)),
-        Some(schema) if services::is_only_way(type_name) => Ok((Provisioner::Service, schema)),
-        Some(schema) if single_resource_stack::is_made_by_cloudformation(type_name) => {
-            Ok((Provisioner::SingleResourceStack, schema))
-        }
-        _ => Err(unknown_type(type_name)),
-    }
-}
-
-/// Returns the error for a type that does not exist.
-pub fn unknown_type(type_name: &str) -> Error {
-    let message = format!("cdkd cannot provision the type {type_name}");
-    let hint = if type_name.starts_with("AWS::Serverless::") {
-        "write what the Serverless Application Model makes of it, such as an `AWS::Lambda::Function`"
-            .to_owned()
-    } else if let Some(near) = nearest(type_name, schema::type_names()) {
-        format!("did you mean `{near}`?")
-    } else {
-        "the registry of this account and region has no such type; check its spelling, or activate it"
-            .to_owned()
-    };
-    Error::new(Code::UnsupportedResourceType, message).hint(hint).detail("type", type_name)
-}
-
-/// Refuses resources whose type cannot be provisioned. A resource with a false condition may have any type. Returns the types that
-/// only the registry of the account may know, each with the place of a resource.
-///
-/// # Errors
-/// Returns `UnsupportedResourceType` with all of these types and resources at once.
-pub fn check_types(
-    key: &RecordKey,
-    template: &Template,
-    conditions: &IndexMap<String, bool>,
-) -> Result<BTreeMap<String, TemplateLocation>> {
-    let wanted =
-        template.resources.iter().filter(|(logical_id, _)| is_wanted(template, conditions, logical_id));
-    let mut fine = BTreeMap::new();
-    let errors = wanted.filter_map(|(logical_id, resource)| {
-        if fine.contains_key(&resource.type_name) {
-            return None;
-        }
-        match provisioner(&resource.type_name) {
-            Ok(_) => {
-                fine.insert(resource.type_name.clone(), place(key, logical_id));
-                None
-            }
-            Err(error) => Some(error.place(&place(key, logical_id))),
-        }
-    });
-    Error::all(errors.collect())?;
-    fine.retain(|type_name, _| !schema::is_listed(type_name) && !schema::is_custom(type_name));
-    Ok(fine)
-}
-
-/// Decides whether a resource has to change, and how. Only a resource that Cloud Control or its service
-/// handles as a whole can need a replacement. All others change in place.
-pub fn verdict(
-    provisioner: Provisioner,
-    schema: &TypeSchema,
-    before: &Value,
-    desired: &Value,
-) -> RequiredChange {
-    match provisioner {
-        // CloudFormation replaces the resource in its stack, because the instances know the name of that stack, or because a function
-        // that a macro has made keeps its name.
-        Provisioner::SingleResourceStack
-            if single_resource_stack::known_name(&schema.type_name, desired).is_some()
-                || desired.get(TRANSFORM).is_some() =>
-        {
-            in_place(changed(before, desired))
-        }
-        // CloudFormation cannot change a wait condition.
-        Provisioner::SingleResourceStack if schema.type_name == WAIT_CONDITION => {
-            match in_place(changed(before, desired)) {
-                RequiredChange::Update { changed } => RequiredChange::Replace { because: changed },
-                same => same,
-            }
-        }
-        Provisioner::CloudControl | Provisioner::Service | Provisioner::SingleResourceStack => {
-            compare_property(schema, before, desired)
-        }
-        Provisioner::Expansion | Provisioner::Custom => in_place(changed(before, desired)),
-        Provisioner::Nested => in_place(changed(&nested::compared(before), &nested::compared(desired))),
-    }
-}
-
-/// Whether a change may need a new resource, also if only AWS or a handler can tell.
-fn may_need_replacement(
-    provisioner: Provisioner,
-    schema: &TypeSchema,
-    row: &Row,
-    before: &Value,
-    desired: &Value,
-) -> bool {
-    match change_of_row(verdict(provisioner, schema, before, desired), row) {
-        RequiredChange::Same => false,
-        RequiredChange::Replace { .. } => true,
-        RequiredChange::Update { .. } => {
-            // Handlers and CloudFormation decide by themselves.
-            matches!(provisioner, Provisioner::Custom | Provisioner::SingleResourceStack)
-                || row.is_doubtful()
-                || schema.may_replace(before, desired)
-        }
-    }
-}
-
-/// Corrects a [`verdict`] by what only the row says.
-pub fn change_of_row(change: RequiredChange, row: &Row) -> RequiredChange {
-    let is_hidden = facts(row.resource_type()).hidden_scope(row.properties()).is_some();
-    match single_resource_stack::change_of_row(change, row) {
-        RequiredChange::Same if row.is_incomplete() || row.is_doubtful() => {
-            RequiredChange::Update { changed: Vec::new() }
-        }
-        // Cloud Control would update another resource of this name (rule P23).
-        RequiredChange::Update { changed } if is_hidden => RequiredChange::Replace { because: changed },
-        other => other,
-    }
-}
-
-fn in_place(changed: Vec<String>) -> RequiredChange {
-    if changed.is_empty() { RequiredChange::Same } else { RequiredChange::Update { changed } }
-}
-
-/// Refuses a replacement whose fixed name does not change (rule P11).
-pub fn check_identity(schema: &TypeSchema, row: &Row, desired: &Value, because: &[String]) -> Result<()> {
-    let fixed = fixed_identity(schema, row.properties(), desired);
-    if fixed.is_empty() {
-        return Ok(());
-    }
-    Err(Error::new(
-        Code::CustomNamedResourceReplacement,
-        format!(
-            "a change of {} replaces this {}, but its {} is fixed, so the new one cannot exist beside the old one",
-            because.join(", "),
-            schema.type_name,
-            fixed.join(" and "),
-        ),
-    )
-    .hint(format!("change {} as well, or take it out of the template so that cdkd names the resource", fixed.join(" or ")))
-    .detail("type", schema.type_name.as_str())
-    .detail("because", because.to_vec())
-    .detail("fixed", fixed))
-}
-
 /// Whether the dependencies or policies on record differ from those in the template.
 pub fn differs_on_record(row: &Row, resource: &Resource, needs: &[String]) -> bool {
     !row.dependency_ids().eq(needs.iter().map(String::as_str))
         || row.deletion_policy() != resource.deletion_policy
         || row.update_replace_policy() != resource.update_replace_policy
-}
-
-/// Returns what happens to the old resource of a replacement. `given` is the `UpdateReplacePolicy` in the
-/// template. Without it, the one on record applies, or else CloudFormation's default.
-///
-/// The policy is that of another resource if the type has changed. CloudFormation refuses that, and so loses nothing.
-pub fn replacement_policy(given: Option<DeletionPolicy>, old: &Row, new_type: &str) -> DeletionPolicy {
-    if old.resource_type() != new_type {
-        return policy_of(old);
-    }
-    deletion_policy(given.or(old.update_replace_policy()), old.resource_type(), old.properties())
-}
-
-/// Returns the deletion policy that applies: `given`, or else CloudFormation's default for the type
-/// (rule P12).
-fn deletion_policy(given: Option<DeletionPolicy>, type_name: &str, properties: &Value) -> DeletionPolicy {
-    let default = || match schema::default_deletion_policy(type_name, properties) {
-        schema::DefaultDeletion::Snapshot => DeletionPolicy::Snapshot,
-        schema::DefaultDeletion::Delete => DeletionPolicy::Delete,
-    };
-    let policy = given.unwrap_or_else(default);
-    let has_none = facts(type_name)
-        .no_snapshot_with
-        .iter()
-        .any(|name| properties.get(name).is_some_and(|source| !source.is_null()));
-    if policy == DeletionPolicy::Snapshot && has_none { DeletionPolicy::Delete } else { policy }
-}
-
-/// Plans the deletes of rows that are not `wanted` any more, and all pending deletes. Dependents go first.
-pub fn deletes(key: &RecordKey, record: &Record, wanted: impl Fn(&str) -> bool) -> Result<Vec<Step>> {
-    deletes_but(key, record, wanted, &Retained::default())
-}
-
-/// Like [`deletes`], for what the templates do not have any more. Resources that they list as forgotten stay in AWS.
-pub fn deletes_in(tree: &StackTree<'_>, record: &Record) -> Result<Vec<Step>> {
-    let listed: Vec<LogicalId> = tree.stacks().flat_map(|(_, stack)| forgotten(&stack.template)).collect();
-    let retained = Retained { listed: &listed, all: false };
-    deletes_but(&tree.stack("")?.key, record, |id| is_wanted_in(tree, id), &retained)
-}
-
-/// The resources that a run leaves in AWS, whatever their policies.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Retained<'r> {
-    /// The logical ids of some of them. They may be in nested stacks.
-    pub listed: &'r [LogicalId],
-    /// Whether all stay there. Then also nested stacks leave the record.
-    pub all: bool,
-}
-
-/// Like [`deletes`], but leaves resources in AWS.
-pub(super) fn deletes_but(
-    key: &RecordKey,
-    record: &Record,
-    wanted: impl Fn(&str) -> bool,
-    retained: &Retained<'_>,
-) -> Result<Vec<Step>> {
-    let mut gone: IndexMap<String, (String, Row)> = record
-        .ids()
-        .filter(|logical_id| !wanted(logical_id))
-        .filter_map(|logical_id| {
-            Some((logical_id.to_owned(), (logical_id.to_owned(), record.row(logical_id)?)))
-        })
-        .collect();
-    let mut held = HashSet::new();
-    for (number, pending) in record.pending_deletes().into_iter().enumerate() {
-        // If a row has the physical resource again, it is in use (rules P8, P11).
-        if record.rows().any(|(id, row)| pending.is_held_by(id, row)) {
-            held.insert(format!("{}#{number}", pending.logical_id));
-        }
-        gone.insert(format!("{}#{number}", pending.logical_id), (pending.logical_id, pending.row));
-    }
-    let is_kept = |logical_id: &str| {
-        retained.all || retained.listed.iter().any(|kept| kept.as_str() == parts(logical_id).1)
-    };
-    if !retained.all {
-        nested::keep_retained(&mut gone, |id, row| is_kept(id) || !is_deleted(row));
-    }
-    let needs = Some(nested::before_delete(record, &gone, true));
-    let needs = needs.filter(|needs| dependencies_first(needs).is_ok());
-    let needs = needs.unwrap_or_else(|| nested::before_delete(record, &gone, false));
-    // If the dependencies on record form a circle, the stack can still be deleted, in the reverse order of
-    // the record.
-    let order = dependencies_first(&needs).unwrap_or_else(|_| needs.keys().cloned().collect());
-    let weights = weights(&needs, &order, |_| 1);
-    let mut steps = Vec::new();
-    for id in order.iter().rev() {
-        let Some((logical_id, row)) = gone.get(id) else { continue };
-        let kept = is_kept(logical_id);
-        let policy = if kept { DeletionPolicy::Retain } else { policy_of(row) };
-        let has_left = id != logical_id && row.destination().is_some();
-        let operation = if held.contains(id) || has_left && !kept {
-            Operation::Note
-        } else if kept || !is_deleted(row) {
-            Operation::Retain
-        } else {
-            Operation::Delete
-        };
-        let (by_type, _) =
-            provisioner(row.resource_type()).map_err(|error| error.place(&place(key, logical_id)))?;
-        let of_row = (row.resource_type(), &Value::Null);
-        let provisioner = single_resource_stack::provisioner(by_type, of_row, Some(row));
-        single_resource_stack::check_row(row, operation, &Value::Null)
-            .map_err(|error| error.place(&place(key, logical_id)))?;
-        steps.push(Step {
-            id: id.clone(),
-            stack: key_of(key, parts(logical_id).0).stack.to_string(),
-            logical_id: logical_id.clone(),
-            phase: Phase::CleanUp,
-            operation,
-            type_name: row.resource_type().to_owned(),
-            provisioner,
-            identifier: Some(row.physical_id().to_owned()),
-            desired: Value::Null,
-            before: Some(row.clone()),
-            why: Vec::new(),
-            repoints: false,
-            may_replace: false,
-            provider: None,
-            exports: Vec::new(),
-            is_exposed: false,
-            // Dependents go first.
-            needs: needs
-                .iter()
-                .filter(|(_, list)| list.contains(id))
-                .map(|(other, _)| other.clone())
-                .collect(),
-            weight: weights.get(id).copied().unwrap_or(1),
-            policy: Some(policy),
-        });
-    }
-    companions::spare_what_stays(&mut steps, record);
-    Ok(steps)
-}
-
-/// Whether a policy deletes a resource of this type. The data may stay in a last snapshot (rule P12).
-pub fn is_deleting(policy: DeletionPolicy, type_name: &str) -> bool {
-    policy == DeletionPolicy::Delete || policy == DeletionPolicy::Snapshot && takes_snapshot(type_name)
-}
-
-/// Whether the old resource of a replacement is deleted before the new one is created, because the two cannot
-/// exist side by side. `given` is the `UpdateReplacePolicy` in the template. A resource that it keeps is never
-/// deleted, so AWS may refuse the new one.
-pub fn is_deleted_first(given: Option<DeletionPolicy>, old: &Row, new_type: &str) -> bool {
-    old.resource_type() == new_type
-        && schema::lookup(new_type).is_some_and(|schema| schema.goes_first(old.properties()))
-        && is_deleting(replacement_policy(given, old, new_type), new_type)
-}
-
-/// Returns the deletion policy that applies to a row.
-pub fn policy_of(row: &Row) -> DeletionPolicy {
-    if row.is_unfinished() && row.deletion_policy() == Some(DeletionPolicy::RetainExceptOnCreate) {
-        // The deploy that creates the resource has failed.
-        return DeletionPolicy::Delete;
-    }
-    deletion_policy(row.deletion_policy(), row.resource_type(), row.properties())
-}
-
-/// Whether the policy of a row deletes its resource.
-pub fn is_deleted(row: &Row) -> bool {
-    is_deleting(policy_of(row), row.resource_type())
-}
-
-/// Plans the destroy of a stack, which deletes everything on record except what is retained.
-pub fn destroy(key: &RecordKey, record: &Record, retained: &Retained<'_>) -> Result<Plan> {
-    let deletes = deletes_but(key, record, |_| false, retained)?;
-    Ok(Plan { deletes, ..Plan::new(key) })
 }

@@ -50,7 +50,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use crate::name::LogicalId;
-    use crate::plan::build::deletes_but;
+    use crate::plan::deletes::deletes_but;
     use crate::plan::losses::loses_data;
     use crate::plan::{Retained, Step};
     use crate::references::testing::{key, record};

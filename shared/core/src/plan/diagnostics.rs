@@ -1,10 +1,10 @@
 //! Finds in a plan what AWS would refuse in the middle of the deploy.
 
-use super::single_resource_stack::without_attributes;
-use super::{Operation, Plan, Provisioner, Step};
+use super::{Operation, Plan, Step};
 use crate::error::{Code, Error, TemplateLocation};
 use crate::json;
 use crate::name::{Account, RecordKey};
+use crate::provider::single_resource_stack::without_attributes;
 use crate::resource_types::facts;
 use crate::schema::properties::{Mistake, mistakes};
 use crate::schema::{self, changed};
@@ -25,11 +25,10 @@ pub fn check_properties(plan: &Plan) -> PropertyFindings {
         |step: &&Step| matches!(step.operation, Operation::Create | Operation::Update | Operation::Replace);
     for step in plan.applies.iter().filter(sends) {
         // CloudFormation tolerates more in the types that it has not moved to the registry.
-        let is_strict = match step.provisioner {
-            Provisioner::CloudControl => true,
-            Provisioner::Service | Provisioner::SingleResourceStack | Provisioner::Expansion => false,
-            Provisioner::Nested | Provisioner::Custom => continue,
-        };
+        let is_strict = step.provisioner.validates_strictly();
+        if !step.provisioner.has_schema() && !step.provisioner.has_parts() {
+            continue;
+        }
         let (type_name, id) = (&step.type_name, &step.logical_id);
         let before = step.before.as_ref().filter(|row| row.resource_type() == type_name);
         // AWS has accepted what is on record.
@@ -74,7 +73,7 @@ pub fn fixed_names<'p>(plan: &'p Plan, record: &Record, account: &Account) -> Ve
     let waiting = record.pending_deletes();
     let of_step = |step: &'p Step| {
         let (schema, facts) = (schema::lookup(&step.type_name)?, facts(&step.type_name));
-        let is_new = step.provisioner == Provisioner::CloudControl
+        let is_new = step.provisioner.refuses_duplicates()
             && matches!(step.operation, Operation::Create | Operation::Replace)
             && !facts.is_attachment
             && waiting.iter().all(|left| left.logical_id != step.logical_id);

@@ -1,4 +1,4 @@
-//! Decides what a change of properties means for a resource, and creates the patch for an update.
+//! Prepares the properties on record for a comparison, and creates the patch for an update.
 
 use std::borrow::Cow;
 
@@ -8,80 +8,10 @@ use super::live::compare::is_nothing;
 use super::live::owners::without_recorded;
 use crate::error::{Code, Error, Result};
 use crate::resource_types::facts;
-use crate::schema::{PropertyPath, Reset, TypeSchema, changed, does_harm_again, patched, reset, same};
+use crate::schema::{PropertyPath, Reset, TypeSchema, changed, does_harm_again, patched, reset};
 use crate::services;
 use crate::state::{Record, Row};
 use crate::value::{MASK, Node};
-
-/// What has to be done to bring a resource from its last stored properties to the desired ones.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RequiredChange {
-    Same,
-    /// The resource is updated in place. `changed` are the properties that differ.
-    Update {
-        changed: Vec<String>,
-    },
-    /// A new resource replaces the old one. `because` are the paths that force this.
-    Replace {
-        because: Vec<String>,
-    },
-}
-
-/// Compares the stored forms, so a secret that was rotated behind the same reference is no change. A
-/// create-only property counts as changed only if the value at its exact path differs (rule T7).
-pub fn compare_property(schema: &TypeSchema, before: &Value, desired: &Value) -> RequiredChange {
-    let changed = changed(before, desired);
-    if changed.is_empty() {
-        return RequiredChange::Same;
-    }
-    let because: Vec<String> =
-        schema.changed_create_only(before, desired).iter().map(ToString::to_string).collect();
-    if !because.is_empty() {
-        return RequiredChange::Replace { because };
-    }
-    // What Cloud Control does not support is changed through the API of its service.
-    if schema.mutable() || !schema.provisionable() {
-        RequiredChange::Update { changed }
-    } else {
-        RequiredChange::Replace { because: changed }
-    }
-}
-
-/// Returns the properties with a fixed name or identifier that a replacement would share with the old
-/// resource, so that the two cannot exist at the same time (rule P11). There are none if the new resource
-/// gets another name, or if the type deletes the old one first.
-pub fn fixed_identity(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
-    // A name is unique only within its parent.
-    let scope = facts(&schema.type_name).name_scope.iter().map(|name| PropertyPath::new([*name]));
-    // AWS refuses the create if such a property is no parent after all.
-    let is_named_globally = matches!(&schema.primary_identifier[..], [only] if !schema.is_read_only(only));
-    let may_be_parent = |path: &&PropertyPath| {
-        let name = path.to_string();
-        !is_named_globally
-            && schema.required.contains(&name)
-            && ["Arn", "ARN", "Id", "Identifier", "Name"].iter().any(|end| name.ends_with(end))
-    };
-    let scope = scope.chain(schema.create_only.iter().filter(may_be_parent).cloned());
-    let identifiers = schema.primary_identifier.iter().chain(schema.additional_identifiers.iter().flatten());
-    if schema.goes_first(before)
-        || scope.chain(identifiers.cloned()).any(|path| path.differs(before, desired))
-    {
-        return Vec::new();
-    }
-    let kept = |path: &PropertyPath| {
-        path.first(desired).is_some_and(|new| path.first(before).is_some_and(|old| same(old, new)))
-    };
-    if let Some(rule) = &schema.name {
-        let name = PropertyPath::new([rule.property.clone()]);
-        if kept(&name) {
-            return vec![rule.property.clone()];
-        }
-    }
-    if !schema.primary_identifier.is_empty() && schema.primary_identifier.iter().all(kept) {
-        return schema.primary_identifier.iter().map(ToString::to_string).collect();
-    }
-    Vec::new()
-}
 
 /// Returns the properties on record that the desired ones are compared with. Properties that were changed by hand, or maybe by a
 /// failed update, count as changed, and so do those in which the same stored text now stands for another secret.
@@ -352,6 +282,9 @@ pub(super) fn pointer(key: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use crate::plan::{PropertyChange, RequiredChange, fixed_identity};
+    use crate::provider::ProviderKind;
+
     use super::*;
     use crate::name::RecordKey;
     use crate::schema::lookup;
@@ -359,6 +292,10 @@ mod tests {
 
     fn schema(type_name: &str) -> TypeSchema {
         lookup(type_name).unwrap()
+    }
+
+    fn compare_property(schema: &TypeSchema, before: &Value, desired: &Value) -> RequiredChange {
+        PropertyChange { provider: ProviderKind::CloudControl, schema, before, desired }.required()
     }
 
     #[test]

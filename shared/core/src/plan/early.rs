@@ -77,8 +77,9 @@ pub fn settle_later(applies: &[Step], needs: &[Needs], exported: &BTreeSet<&str>
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Operation, Phase, Provisioner};
+    use super::super::{Operation, Phase};
     use super::*;
+    use crate::provider::ProviderKind;
     use serde_json::Value;
 
     fn step(id: &str, type_name: &str, needs: &[&str]) -> Step {
@@ -89,7 +90,7 @@ mod tests {
             phase: Phase::Apply,
             operation: Operation::Create,
             type_name: type_name.to_owned(),
-            provisioner: Provisioner::CloudControl,
+            provisioner: ProviderKind::CloudControl,
             identifier: None,
             desired: Value::Null,
             before: None,

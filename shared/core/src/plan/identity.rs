@@ -2,17 +2,16 @@
 //!
 //! An `AWS::IAM::Policy`, an `AWS::IAM::RolePolicy` and an item in the `Policies` of a role may all be the same inline policy.
 
+use crate::provider;
 use std::collections::BTreeSet;
 use std::fmt;
 
 use serde_json::{Value, json};
 
-use crate::json;
-use crate::plan;
 use crate::resource_types::{facts, is_of_iam};
-use crate::schema;
 use crate::state::Row;
 use crate::value::MASK;
+use crate::{json, schema};
 
 /// A thing in AWS. Equal values are the same thing, within an account and a region.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -84,7 +83,7 @@ pub fn holdings(logical_id: &str, row: &Row) -> Vec<Holding> {
         };
         Some(Holding { thing: Thing::of(&type_name, Some(&name), properties)?, type_name, identifier })
     };
-    plan::identifiers(row).into_iter().filter_map(holding).collect()
+    provider::identifiers(row).into_iter().filter_map(holding).collect()
 }
 
 /// A thing that properties describe, with its own properties.

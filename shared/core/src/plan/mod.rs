@@ -4,8 +4,9 @@
 mod adopt;
 mod attributes;
 mod build;
+mod calls;
 pub mod companions;
-pub mod custom;
+mod deletes;
 pub mod diagnostics;
 mod diff;
 mod early;
@@ -19,30 +20,27 @@ mod order;
 pub mod ownership;
 mod permissions;
 pub mod provenance;
-pub mod provider;
 mod recorded;
 mod releasable;
 mod release;
 mod removed;
+mod replacement;
 mod rights;
 pub mod show;
-pub mod single_resource_stack;
 pub mod snapshots;
 mod tags;
 #[cfg(test)]
 mod tests;
+mod validation;
 
 use std::collections::BTreeMap;
 
 pub use adopt::{HINT as ADOPT_HINT, adopt, adopt_existing, check_adoption};
-pub use build::{
-    Inputs, Retained, build, build_recreating, build_tree, change_of_row, check_identity, check_service_only,
-    check_types, deletes, deletes_in, destroy, differs_on_record, is_deleted, is_deleted_first, is_deleting,
-    is_wanted, is_wanted_in, policy_of, provisioner, replacement_policy, unknown_type, verdict,
-};
+pub use build::{build, differs_on_record, is_wanted, is_wanted_in};
+pub use deletes::{Retained, deletes, deletes_in, destroy, is_deleted, is_deleting, policy_of};
 pub use diff::{
-    RequiredChange, changes_shared_list, comparable, compare_property, complete_patch, fixed_identity,
-    keep_items_of_others, kept_by_aws, patch, shared_lists, updatable,
+    changes_shared_list, comparable, complete_patch, keep_items_of_others, kept_by_aws, patch, shared_lists,
+    updatable,
 };
 pub use early::{can_use_early, early_needs, is_usable_early, settle_later};
 pub use echoes::{drop_refused_echoes, has_refused_echoes};
@@ -51,19 +49,23 @@ use indexmap::IndexMap;
 pub use nested::{dependents_to_undo, new_stack_id};
 pub use order::{dependencies_first, typical_seconds, weights};
 pub use permissions::{gives_permissions, with_new_dependencies, with_new_permissions};
-pub use recorded::{Recorded, identifiers, located, unread_attributes};
+pub use recorded::{Recorded, unread_attributes};
 pub use releasable::check_current_imports;
 pub use release::{
     Deployed, HandBack, ImportedResource, InlinePolicy, MovedResource, copied_policies, release,
 };
 pub use removed::{Exposure, fingerprints};
+pub use replacement::{
+    PropertyChange, RequiredChange, check_identity, fixed_identity, is_deleted_first, replacement_policy,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 pub use tags::{changes_tags, is_marked, keep_tags_of_others, mark, tag, with_stack_tags};
+pub use validation::{check_service_only, check_types};
 
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
-use crate::plan::provider::ProviderKind;
+use crate::provider::ProviderKind;
 use crate::references::holders::UntracedValue;
 use crate::references::imported::Imported;
 use crate::references::proxy::ProxyPlan;
@@ -118,23 +120,6 @@ pub enum Phase {
     CleanUp,
 }
 
-/// How resources of a type are made. [`Step::provider`] says who gets the calls of one step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum Provisioner {
-    CloudControl,
-    /// The API of the service, because Cloud Control does not support the type.
-    Service,
-    /// CloudFormation, in a stack that has nothing else, because Cloud Control does not support the type.
-    SingleResourceStack,
-    /// Cloud Control, but part by part, because it does not support the type as a whole.
-    Expansion,
-    /// Nothing, because a nested stack consists of its resources, which have steps of their own.
-    Nested,
-    /// The Lambda function or SNS topic that a custom resource names.
-    Custom,
-}
-
 /// What a run does to one resource. Plan, schedule, journal and rollback all use this unit.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -149,7 +134,8 @@ pub struct Step {
     pub operation: Operation,
     #[serde(rename = "type")]
     pub type_name: String,
-    pub provisioner: Provisioner,
+    /// The provider of the resource as a whole.
+    pub provisioner: ProviderKind,
     /// Who makes the calls of the step, if it has any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub provider: Option<ProviderKind>,
@@ -213,6 +199,7 @@ pub struct Counts {
     #[serde(default, skip_serializing_if = "is_zero")]
     pub retain: usize,
     /// The number of resources that stay as they are.
+    #[serde(default)]
     pub unchanged: usize,
 }
 

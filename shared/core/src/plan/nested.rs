@@ -5,16 +5,15 @@
 //! other way, and the row of the nested stack is deleted last: as long as anything of a nested stack is on
 //! record, its parent has a row for it (rule E8).
 
-use std::fmt::Write as _;
-
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 
-use super::build::{Planner, differs_on_record};
-use super::{Operation, Provisioner, Step};
+use super::build::{Action, Planner, differs_on_record};
+use super::{Operation, Step};
 use crate::error::{Code, Error, Result};
 use crate::name::{Account, RecordKey};
+use crate::provider::ProviderKind;
 use crate::schema::changed;
 use crate::state::tree::{NESTED, ancestors, is_inside, parts};
 use crate::state::{Record, Row};
@@ -49,24 +48,24 @@ pub(super) fn stack_ids(tree: &StackTree<'_>) -> IndexMap<String, String> {
 
 /// Refuses to replace a resource by a nested stack, or the reverse, because a nested stack consists of many
 /// resources.
-pub(super) fn check_type(before: &str, resource: &Resource) -> Result<()> {
+pub(super) fn check_type(before: &str, after: &str) -> Result<()> {
     // A handler may answer with the same physical id, and the clean-up would then delete what is in use. CloudFormation refuses
     // every change of a type.
-    let is_renamed = crate::schema::is_custom(before) && crate::schema::is_custom(&resource.type_name);
-    if (before == NESTED) == (resource.type_name == NESTED) && !is_renamed {
+    let is_renamed = crate::schema::is_custom(before) && crate::schema::is_custom(after);
+    if (before == NESTED) == (after == NESTED) && !is_renamed {
         return Ok(());
     }
     Err(Error::new(
         Code::UnsupportedResourceType,
-        format!("a resource of type {} cannot take the place of a {}", resource.type_name, before),
+        format!("a resource of type {after} cannot take the place of a {before}"),
     )
     .hint("give the new one another logical id")
-    .detail("type", resource.type_name.as_str()))
+    .detail("type", after))
 }
 
 /// Returns the properties of a nested stack that are compared. Its template is compared resource by resource,
 /// so the location of the template's copy does not matter.
-pub(super) fn compared(properties: &Value) -> Value {
+fn compared(properties: &Value) -> Value {
     let mut properties = properties.clone();
     if let Some(properties) = properties.as_object_mut() {
         properties.shift_remove("TemplateURL");
@@ -95,7 +94,7 @@ impl Planner<'_> {
         let (operation, why) = match &row {
             None => (Operation::Create, Vec::new()),
             Some(row) => {
-                check_type(row.resource_type(), resource)?;
+                check_type(row.resource_type(), &resource.type_name)?;
                 let mut why = changed(&compared(row.properties()), &compared(&desired));
                 if known.is_some_and(|known| known != row.attributes()) {
                     why.push("Outputs".to_owned());
@@ -108,7 +107,8 @@ impl Planner<'_> {
                 }
             }
         };
-        self.step_of(id, resource, (Provisioner::Nested, operation, why), desired, row).map(Some)
+        self.step_of(id, resource, Action { provider: ProviderKind::Nested, operation, why }, desired, row)
+            .map(Some)
     }
 }
 
@@ -182,10 +182,7 @@ pub fn new_stack_id(key: &RecordKey, account: &Account, parent_stack_id: &str, s
         hash.update(part.as_bytes());
         hash.update([0]);
     }
-    let mut digits = String::with_capacity(64);
-    for byte in hash.finalize() {
-        let _ = write!(digits, "{byte:02x}");
-    }
+    let digits = hex::encode(hash.finalize());
     // This is the form of a UUID of version 8, whose digits can be chosen freely (RFC 9562).
     let group = |from: usize, to: usize| digits.get(from..to).unwrap_or_default();
     format!(
@@ -203,16 +200,17 @@ pub fn new_stack_id(key: &RecordKey, account: &Account, parent_stack_id: &str, s
 
 #[cfg(test)]
 mod tests {
-    use super::super::build::{Retained, build_tree, deletes_but};
+    use super::super::build::build;
+    use super::super::deletes::{Retained, deletes_but};
     use super::super::tests::read_back;
     use super::super::{Plan, Recorded};
     use super::*;
     use crate::assets::table::AssetRedirections;
     use crate::name::LogicalId;
     use crate::state::PendingDelete;
-    use crate::template::DeletionPolicy;
     use crate::template::{
-        BoundParameters, Lookups, NestedStack, NoImports, PseudoParameters, RootStack, Template, ValueSources,
+        BoundParameters, DeletionPolicy, Lookups, NestedStack, NoImports, PseudoParameters, RootStack,
+        Template, ValueSources,
     };
     use serde_json::json;
 
@@ -297,7 +295,7 @@ mod tests {
         }
 
         fn plan(&self) -> Result<Plan> {
-            self.with(|tree| build_tree(tree, &self.record, &NoImports))
+            self.with(|tree| build(tree, &self.record, &NoImports, &[]))
         }
 
         fn steps(&self) -> Vec<String> {
@@ -329,7 +327,7 @@ mod tests {
                 let (desired, attributes, own) = self.with(|tree| {
                     let recorded = Recorded(&self.record);
                     let known = ValueSources { resources: &recorded, imports: &NoImports };
-                    let attributes = (step.provisioner == Provisioner::Nested)
+                    let attributes = (step.provisioner == ProviderKind::Nested)
                         .then(|| tree.attributes(&step.id, known).unwrap());
                     let own = tree.dependencies().unwrap()[&step.id].clone();
                     (tree.properties(&step.id, known).unwrap().stored().unwrap(), attributes, own)

@@ -4,9 +4,9 @@
 use serde_json::Value;
 
 use super::identity::Holding;
-use super::provider::keeper;
 use crate::name::StackName;
 use crate::plan;
+use crate::provider::{Subject, choose};
 use crate::resource_types::facts;
 use crate::schema::{self, PropertyPath, TypeSchema};
 use crate::services::MARK;
@@ -117,8 +117,8 @@ pub fn after_failed_delete(row: &Row, holding: &Holding) -> Row {
     if holding.thing.is_attachment() {
         after.set_stale(&holding.identifier);
         after.set_incomplete(true);
-    } else if let Some(schema) =
-        schema::lookup(row.resource_type()).filter(|it| it.mutable() && !keeper(row).is_opaque())
+    } else if let Some(schema) = schema::lookup(row.resource_type())
+        .filter(|it| it.mutable() && !choose(Subject::Existing(row)).is_opaque())
     {
         let can_be_set_again = |name: &&str| {
             let path = PropertyPath::new([*name]);

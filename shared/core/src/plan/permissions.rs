@@ -76,7 +76,8 @@ fn with_parents(id: &str) -> impl Iterator<Item = String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::{Phase, Provisioner};
+    use crate::plan::Phase;
+    use crate::provider::ProviderKind;
     use serde_json::Value;
 
     fn step(id: &str, type_name: &str, operation: Operation) -> Step {
@@ -87,7 +88,7 @@ mod tests {
             phase: Phase::Apply,
             operation,
             type_name: type_name.into(),
-            provisioner: Provisioner::CloudControl,
+            provisioner: ProviderKind::CloudControl,
             identifier: None,
             desired: Value::Null,
             before: None,

@@ -15,13 +15,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::order::dependencies_first;
-use super::recorded::{identifiers, located};
 use super::releasable::check_releasable;
-use super::single_resource_stack::{
-    identifier_by_name, imported_resource, is_made_by_cloudformation, is_only_a_note,
-};
 use crate::error::{Code, Error, Result};
 use crate::name::{Account, RecordKey};
+use crate::provider::single_resource_stack::{
+    identifier_by_name, imported_resource, is_made_by_cloudformation, is_only_a_note,
+};
+use crate::provider::{identifiers, located};
 use crate::resource_types::facts;
 use crate::revision::Revision;
 use crate::services::deletes::is_rule;

@@ -7,7 +7,7 @@ use super::*;
 use crate::assets::table::AssetRedirections;
 use crate::assets::testing;
 use crate::error::{Code, Result};
-use crate::run::resolve::PlanDocument;
+use crate::run::steps::resolve::PlanDocument;
 use crate::secrets::placeholders;
 use crate::state::{PendingDelete, ProvisionedBy, Record};
 use crate::template::{self, DeletionPolicy, ParameterSources, PseudoParameters, Template};
@@ -59,10 +59,10 @@ impl Case {
     }
 
     fn plan(&self) -> Result<Plan> {
-        self.with_inputs(build)
+        self.with_tree(|tree| build(tree, &self.record, &template::NoImports, &[]))
     }
 
-    fn with_inputs<T>(&self, then: impl FnOnce(&Inputs<'_>) -> Result<T>) -> Result<T> {
+    fn with_tree<T>(&self, then: impl FnOnce(&template::StackTree<'_>) -> Result<T>) -> Result<T> {
         let template = Template::parse(self.template.to_string().as_bytes(), "Web")?;
         let pseudo = PseudoParameters {
             account: "123456789012".into(),
@@ -76,17 +76,17 @@ impl Case {
         let sources = ParameterSources { run: self.parameters.clone(), ..ParameterSources::default() };
         let parameters = template::bind(&template, &sources)?;
         let conditions = template::conditions(&template, &parameters, &pseudo)?;
-        then(&Inputs {
+        then(&template::StackTree::new(template::RootStack {
             key: &key(),
             template: &template,
             parameters: &parameters,
             conditions: &conditions,
             pseudo: &pseudo,
-            record: &self.record,
+            nested: &IndexMap::new(),
             tags: &self.tags,
-            imports: &template::NoImports,
+            lookups: &template::Lookups::default(),
             assets: &self.assets,
-        })
+        }))
     }
 
     /// Returns the steps as `operation logicalId (why)`, applies before deletes.
@@ -165,23 +165,12 @@ fn an_adoption_loses_no_resource_and_knows_all_values() {
         })
     };
     let check = |display_name: Value, ids: &[&str]| {
-        Case::new(template(display_name)).with_inputs(|inputs| {
-            let (nested, lookups) = (IndexMap::new(), template::Lookups::default());
-            let tree = template::StackTree::new(template::RootStack {
-                key: inputs.key,
-                template: inputs.template,
-                nested: &nested,
-                pseudo: inputs.pseudo,
-                parameters: inputs.parameters,
-                conditions: inputs.conditions,
-                tags: inputs.tags,
-                assets: inputs.assets,
-                lookups: &lookups,
-            });
+        Case::new(template(display_name)).with_tree(|tree| {
+            let record = Record::new(&key());
             let there = ids.iter().map(|id| ((*id).to_owned(), "id".to_owned())).collect();
-            let mut plan = build(inputs)?;
+            let mut plan = build(tree, &record, &template::NoImports, &[])?;
             adopt(&mut plan, &"123456789012".parse()?, &there)?;
-            check_adoption(&tree, inputs.record, inputs.imports, &plan, &there)
+            check_adoption(tree, &record, &template::NoImports, &plan, &there)
         })
     };
     let all = ["Answer", "Topic", "CDKMetadata"];
@@ -419,7 +408,7 @@ fn what_only_a_service_can_create_is_updated_in_place_if_its_properties_are_know
     assert_eq!(of(json!({"RuleAction": "deny"})).steps(), ["update Entry (RuleAction)"]);
     assert_eq!(of(json!({"RuleNumber": 99})).steps(), ["replace Entry (RuleNumber)"]);
     let plan = Case::new(template(json!({}))).plan().unwrap();
-    assert_eq!(plan.applies[0].provisioner, Provisioner::Service);
+    assert_eq!(plan.applies[0].provisioner, ProviderKind::Service);
 
     let secret = "{{resolve:secretsmanager:token}}";
     for (changes, property) in [
@@ -460,7 +449,7 @@ fn a_custom_resource_changes_in_place_and_all_of_it_may_change() {
     };
     assert_eq!(of(1).steps(), [] as [String; 0]);
     assert_eq!(of(2).steps(), ["update Thing (Size)", "check ByRef", "check ByArn"]);
-    assert_eq!(of(2).plan().unwrap().applies[0].provisioner, Provisioner::Custom);
+    assert_eq!(of(2).plan().unwrap().applies[0].provisioner, ProviderKind::Custom);
 
     // Only what the handler returned is an attribute, not the properties in the template.
     let mut document = template(1);
@@ -484,7 +473,7 @@ fn an_expanded_policy_changes_in_place() {
     );
     let case = Case::new(template(json!(["a", "b"]))).on_record("Policy", before.clone());
     assert_eq!(case.steps(), ["update Policy (Roles)"]);
-    assert_eq!(case.plan().unwrap().applies[0].provisioner, Provisioner::Expansion);
+    assert_eq!(case.plan().unwrap().applies[0].provisioner, ProviderKind::Expansion);
     assert_eq!(Case::new(template(json!(["a"]))).on_record("Policy", before).steps(), [] as [String; 0]);
 }
 
@@ -561,7 +550,7 @@ fn cloudformation_may_replace_what_has_a_stack_of_its_own() {
     let plan = of(&db, 7).unwrap();
     let operations: Vec<Operation> = plan.applies.iter().map(|step| step.operation).collect();
     assert_eq!(operations, [Operation::Update, Operation::Check]);
-    assert_eq!(plan.applies[0].provisioner, Provisioner::SingleResourceStack);
+    assert_eq!(plan.applies[0].provisioner, ProviderKind::SingleResourceStack);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use super::lock::{Hold, Release};
 use super::step::{Effect, Machine, Next, Reply, inside, only, out_of_step};
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
-use crate::state::lock::instant;
+use crate::text::format_time;
 
 /// How often a write is tried if other writers are faster.
 const TRIES: u32 = 8;
@@ -287,7 +287,7 @@ impl Lease {
     fn alive(&self, deadline: i64) -> Error {
         Error::new(
             Code::EarlierInvocationAlive,
-            format!("an earlier invocation may work on {} until {}", self.key, instant(deadline)),
+            format!("an earlier invocation may work on {} until {}", self.key, format_time(deadline)),
         )
         .hint("the state machine tries again")
         .detail("until", deadline)

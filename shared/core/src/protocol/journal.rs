@@ -7,60 +7,17 @@
 //! the journal, and so does an abort if no call is open.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::error::Result;
 use crate::format::{self, Format};
-use crate::plan::provider::ProviderKind;
+use crate::provider::{Intent, Open};
 use crate::schema;
 use crate::services::Operation;
-use crate::state::{PendingDelete, Record, Row, tree};
-
-/// A call that is about to be sent.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Intent {
-    /// The id is unique within the journal.
-    #[serde(rename = "intent")]
-    pub id: String,
-    pub logical_id: String,
-    pub operation: Operation,
-    /// The type that Cloud Control is asked for. For a part of an expanded type, this is the type of the
-    /// part.
-    #[serde(rename = "type")]
-    pub type_name: String,
-    /// The key of the part that the call is about. It is empty for a type that is not expanded.
-    pub part: String,
-    /// The identifier of the resource. A create has one only if the desired state determines it.
-    pub identifier: Option<String>,
-    /// For a create, this is the desired state, and for an update the patch. The document form (see
-    /// [`crate::value`]) has references instead of secrets.
-    pub body: Value,
-    /// The version of each secret that is sent, by the name of the secret.
-    #[serde(default)]
-    pub versions: BTreeMap<String, String>,
-    /// The changes of the record once the call is done.
-    pub then: Vec<Change>,
-    /// The changes of the record if the call fails after it may have changed something.
-    #[serde(default)]
-    pub otherwise: Vec<Change>,
-    /// Who carries out the call. Journals of earlier releases do not say.
-    pub provider: Option<ProviderKind>,
-    /// For a create, a name or an identifier that nothing had before: it was generated, or a read found nothing (rule P2).
-    /// It is empty if the read has found nothing by other properties, so that any identifier is new.
-    pub unused_name: Option<String>,
-    /// Whether an update has to fail instead of replacing the resource. Only CloudFormation would do that by itself.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub denies_replacement: bool,
-    /// The idempotency token of the call.
-    pub client_token: String,
-    /// When the call was intended, in milliseconds since 1970. A create or update is sent again only within
-    /// [`TOKEN_LIFE`].
-    pub at: i64,
-}
+use crate::state::{Change, Record, tree};
 
 /// How a call ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -71,38 +28,6 @@ pub enum Outcome {
     /// The call succeeded, and the resource has this identifier now.
     #[serde(untagged)]
     Done { identifier: String },
-}
-
-/// A change of a record. All changes, replayed in order, bring any older version of the record to the same
-/// state.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
-pub enum Change {
-    /// Notes a physical resource that has to be deleted later.
-    Later(PendingDelete),
-    /// Removes that note, because the resource is deleted or in use again.
-    Forget(PendingDelete),
-    /// Adds or replaces a row.
-    #[serde(untagged)]
-    Put {
-        #[serde(rename = "put")]
-        logical_id: String,
-        row: Row,
-    },
-    /// Removes a row.
-    #[serde(untagged)]
-    Remove {
-        #[serde(rename = "remove")]
-        logical_id: String,
-    },
-    /// Notes that an update has failed, after which the resource was to have this row. It may have changed some properties.
-    #[serde(untagged)]
-    FailedUpdate {
-        #[serde(rename = "failedUpdate")]
-        logical_id: String,
-        row: Row,
-        call: String,
-    },
 }
 
 /// Returns the paths of the nested stacks that have rows in the record of a tree, before or after the changes
@@ -227,15 +152,6 @@ pub struct Journal {
     pub intents: u64,
 }
 
-/// A call that was intended and has no outcome.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Open {
-    pub intent: Intent,
-    pub request_token: Option<String>,
-    pub identifier: Option<String>,
-}
-
 /// Whether an object of the journal has a checkpoint. If so, the objects before it need not be read.
 pub fn has_checkpoint(body: &[u8]) -> bool {
     format::read::<Segment<'_>>(body)
@@ -348,36 +264,6 @@ impl Journal {
     }
 }
 
-impl Change {
-    /// Returns the row that the change puts on record, with its logical id.
-    pub fn row(&self) -> Option<(&str, &Row)> {
-        match self {
-            Change::Put { logical_id, row }
-            | Change::FailedUpdate { logical_id, row, .. }
-            | Change::Later(PendingDelete { logical_id, row }) => Some((logical_id, row)),
-            Change::Remove { .. } | Change::Forget(_) => None,
-        }
-    }
-
-    /// Applies the change to a record. A second time it changes nothing.
-    pub fn apply(&self, record: &mut Record) {
-        match self {
-            Change::Put { logical_id, row } => record.put_row(logical_id, row.clone()),
-            Change::Remove { logical_id } => {
-                record.remove_row(logical_id);
-            }
-            Change::FailedUpdate { logical_id, row, call } => {
-                if let Some(mut known) = record.row(logical_id).filter(|known| known.is_same_resource(row)) {
-                    known.note_failed_update(row, call);
-                    record.put_row(logical_id, known);
-                }
-            }
-            Change::Later(pending) => record.add_pending_delete(pending),
-            Change::Forget(pending) => record.remove_pending_delete(pending),
-        }
-    }
-}
-
 /// How long a call is repeated under its client token, in milliseconds. Cloud Control forgets the token after
 /// 36 hours, and one hour is kept for clocks that differ.
 pub const TOKEN_LIFE: i64 = 35 * 60 * 60 * 1000;
@@ -415,7 +301,7 @@ pub fn next_recovery_step(open: &Open, now: i64) -> RecoveryStep {
 /// Whether a create goes straight to its service, which finds an earlier try by its name and needs no token for that.
 fn is_repeated_by_name(intent: &Intent) -> bool {
     intent.operation == Operation::Create
-        && intent.provider == Some(ProviderKind::Service)
+        && intent.provider.is_some_and(|provider| !provider.has_client_tokens())
         && schema::lookup(&intent.type_name).is_some_and(|schema| schema.name.is_some())
 }
 
@@ -430,22 +316,22 @@ pub fn client_token(
     attempt: u64,
 ) -> String {
     use sha2::{Digest as _, Sha256};
-    use std::fmt::Write as _;
+
     let mut hash = Sha256::new();
     for part in [nonce, stack, logical_id, operation.name(), &attempt.to_string()] {
         hash.update(part.as_bytes());
         hash.update([0]);
     }
-    let mut token = String::with_capacity(64);
-    for byte in hash.finalize() {
-        let _ = write!(token, "{byte:02x}");
-    }
-    token
+    hex::encode(hash.finalize())
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
+    use crate::provider::ProviderKind;
+    use crate::state::PendingDelete;
+    use crate::state::Row;
     use serde_json::json;
+    use std::collections::BTreeMap;
 
     use super::*;
     use crate::error::Code;

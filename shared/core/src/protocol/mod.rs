@@ -4,14 +4,17 @@
 //! ([`step`]). They take and release the [`lock`] of a stack, let an invocation enter and leave a stack
 //! ([`fence`]), do the [`handshake`] with other stacks, and make each [`call`] from its intent to its
 //! outcome. The other modules are the document of the [`journal`], the choice of a provider ([`routing`])
-//! and the rules for undoing a run ([`rollback`]). How a run ends is decided in [`crate::run::finish`].
+//! and the rules for undoing a run ([`rollback`]). How a run ends is decided in [`crate::run::steps::finish`].
 
 pub mod call;
+pub mod claim;
 pub mod fence;
 pub mod handshake;
 pub mod journal;
 pub mod lock;
+pub(crate) mod migration;
 pub mod rollback;
-pub mod routing;
+pub mod stabilization;
+
 pub mod stack_status;
 pub mod step;

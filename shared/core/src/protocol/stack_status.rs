@@ -1,6 +1,6 @@
 //! Reads the status of a single-resource stack as that of a call.
 
-use super::step::Status;
+use crate::provider::Status;
 use crate::services::Operation;
 
 /// Says what the status of the stack means for an operation. `reason` is why it failed.

@@ -7,9 +7,10 @@
 
 use serde_json::Value;
 
-use super::journal::{Entry, Intent, Journal};
+use super::journal::{Entry, Journal};
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
+use crate::provider::{Answer, Intent, Progress};
 use crate::references::export_state::ReleasedExports;
 use crate::references::holders::Holders;
 use crate::references::removed::RemovedResources;
@@ -173,51 +174,6 @@ pub enum Seen {
     Gone,
 }
 
-/// The status of a request to Cloud Control.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Progress {
-    pub request_token: String,
-    pub status: Status,
-    /// The identifier of the resource. It may be known while the request is still in progress.
-    pub identifier: Option<String>,
-    /// The properties of the resource, if the answer contains them.
-    pub model: Option<Value>,
-    /// When to ask again, in milliseconds since 1970.
-    pub retry_after: Option<i64>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Status {
-    InProgress,
-    Success,
-    /// `code` is a `HandlerErrorCode` such as `AlreadyExists`.
-    Failed {
-        code: String,
-        message: String,
-    },
-}
-
-/// The answer of Cloud Control.
-pub type Answer<T> = std::result::Result<T, Box<Refused>>;
-
-/// A call that was refused or not answered.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Refused {
-    pub code: String,
-    pub message: String,
-    pub throttled: bool,
-    /// Whether nobody knows if the call took effect.
-    pub unknown: bool,
-    pub error: Error,
-}
-
-impl Refused {
-    /// Whether the same question may be asked again.
-    pub fn may_pass(&self) -> bool {
-        self.throttled || self.unknown
-    }
-}
-
 /// Returns the one answer to the one effect of the last step.
 ///
 /// # Errors
@@ -269,37 +225,5 @@ pub(crate) fn inside<I: Machine, O: Machine>(
     match next {
         Next::Go(inner, effects) => Next::Go(wrap(inner), effects),
         Next::End(output) => then(output),
-    }
-}
-
-/// Why a call has failed, as far as that decides what comes next.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
-    NotFound,
-    /// Only a new resource can have the desired properties (rule P22).
-    NotUpdatable,
-    /// The update would have replaced the resource, and its intent denied that.
-    ReplacementDenied,
-    AlreadyExists,
-    /// The request is wrong, or the model to which AWS has applied it.
-    Invalid,
-    Other,
-}
-
-impl Fault {
-    /// Reads the code of a refusal or of a failed request.
-    pub fn of_code(code: &str) -> Self {
-        match code {
-            "NotFound" | "ResourceNotFoundException" => Self::NotFound,
-            "NotUpdatable" | "NotUpdatableException" => Self::NotUpdatable,
-            "ReplacementDenied" => Self::ReplacementDenied,
-            "AlreadyExists" | "AlreadyExistsException" => Self::AlreadyExists,
-            "InvalidRequest" | "ValidationException" => Self::Invalid,
-            _ => Self::Other,
-        }
-    }
-
-    pub fn of(error: &Error) -> Self {
-        Self::of_code(error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default())
     }
 }

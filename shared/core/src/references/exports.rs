@@ -323,11 +323,13 @@ pub fn difference(
 mod tests {
     use super::super::testing::{producer, record, record_of};
     use super::*;
-    use crate::plan::{Operation, Phase, Provisioner, Recorded, Step};
+    use crate::plan::{Operation, Phase, Recorded, Step};
+    use crate::provider::ProviderKind;
     use crate::references::contains_name;
     use crate::state::{PendingDelete, Row};
-    use crate::template::DeletionPolicy;
-    use crate::template::{self, NoImports, ParameterSources, PseudoParameters, Scope, Template};
+    use crate::template::{
+        self, DeletionPolicy, NoImports, ParameterSources, PseudoParameters, Scope, Template,
+    };
     use serde_json::json;
 
     /// Evaluates outputs with the resources on `record`, and collects their references.
@@ -565,7 +567,7 @@ mod tests {
             phase: Phase::Apply,
             operation,
             type_name: row.resource_type().into(),
-            provisioner: Provisioner::CloudControl,
+            provisioner: ProviderKind::CloudControl,
             identifier: None,
             desired: Value::Null,
             before: Some(row.clone()),

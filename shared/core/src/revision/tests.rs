@@ -4,7 +4,7 @@ use super::*;
 use crate::assembly::description::assembly;
 use crate::error::{Code, Result};
 use crate::name::RecordKey;
-use crate::run::conversion::convert;
+use crate::state::conversion::convert;
 use crate::state::stack_records::StackRecords;
 use crate::state::tree::key_of;
 use crate::state::{Deploy, Record, Row};
@@ -150,7 +150,7 @@ fn e50_a_stack_that_is_taken_over_has_no_revision() {
 
         let mut attempted = bucket.overwrite("", |record| record["deploy"] = Value::Null);
         assert_eq!(attempted.refusal(), Code::StackNotFound);
-        attempted.change(|records| crate::run::begin::note_deploy(&mut records.record, true, "id"));
+        attempted.change(|records| crate::run::steps::begin::note_deploy(&mut records.record, true, "id"));
         assert_eq!(attempted.refusal(), Code::StackNotFound);
     }
 }
@@ -182,7 +182,7 @@ fn a_revision_is_built_from_what_an_earlier_release_has_kept() {
 #[test]
 fn e44_a_stack_does_not_follow_while_a_resource_of_its_revision_is_deleted() {
     let mut record = Record::new(&key());
-    let deleted = |record: &Record| crate::run::followers::deleted_resource(record, &revision());
+    let deleted = |record: &Record| crate::run::planning::followers::deleted_resource(record, &revision());
     assert_eq!(deleted(&record).unwrap(), "Child");
     record.put_row("Child", Row::new(NESTED, "child"));
     assert_eq!(deleted(&record).unwrap(), "Child~Q");

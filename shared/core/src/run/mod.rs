@@ -6,65 +6,27 @@
 //! again may find a document that it wrote before. It recognizes the document by the ARN of the execution,
 //! because an execution of the other state machine may have the same name.
 //!
-//! | step | documents | decides |
+//! | step | document | decides |
 //! |---|---|---|
-//! | `read-assembly` | [`assembly`] | |
-//! | [`rewrite`] | [`config`], [`assets`] | where assets go, and the references to them |
-//! | [`begin`] | `begun.json` | whether the run waits in line ([`line`]), and the order of its clean-up ([`order`]) |
-//! | [`prepare`] | `prepared.json` | which exports stay until the clean-up |
-//! | `prepare` of a deploy | `unchanged.json` | which stacks skip all later steps ([`unchanged`]) |
-//! | [`review`] | `prepared.json` | whether the plan is approved ([`saved_plan`]), and which resources move ([`moves`]) |
-//! | `wait`, `signal` | `waiter.json`, `signal.json` | when a stack takes its [`turn`] |
-//! | [`resolve`] | `plan.json` | the plan of a stack, and what its records say before it is carried out ([`intent`]) |
-//! | `resolve` of a dry run | `plan.txt`, `result.json` | what a destroy would delete, retain and be refused for ([`destroy`]) |
-//! | [`apply`] | `done/` | what happens after a resource failed |
-//! | [`publish`] | | which outputs, exports, imports and revision the records have |
-//! | [`clean_up`] | `released.json` | how exports that were held are withdrawn |
-//! | [`commit`] | `ended.json` | the final records of a deployed stack, and its row in the result |
-//! | [`abort`] | `ended.json` | what the records keep of a stack that was not finished |
-//! | [`finish`] | `result.json` | the outcome of the run, and the answer of its execution |
-//!
-//! Three documents are for people: [`constructs`] has their names for resources, [`progress`] says what a step does, and
-//! [`timeline`] what it has done.
+//! | `read-assembly` | `assembly.json` | |
+//! | [`steps::rewrite`] | `run.json`, `assets.json` | where assets go, and the references to them |
+//! | [`steps::begin`] | `begun.json` | whether the run waits in the [`queue`], and the order of its clean-up |
+//! | [`steps::prepare`] | `prepared.json`, `unchanged.json` | which exports stay until the clean-up, and which stacks skip their steps |
+//! | [`steps::review`] | `prepared.json` | whether the plan is approved |
+//! | [`steps::resolve`] | `plan.json` | the plan of a stack, with the help of [`planning`] |
+//! | [`steps::apply`] | `done/` | what happens after a resource has failed |
+//! | [`steps::publish`] | | which outputs, exports, imports and revision the records have |
+//! | [`steps::clean_up`] | `released.json` | how exports that were held are withdrawn |
+//! | [`steps::commit`], [`steps::abort`] | `ended.json` | the final records of a stack, and its summary |
+//! | [`steps::finish`] | `result.json` | the outcome of the run, and the output of its execution |
 //!
 //! Nothing here calls AWS. The functions carry the decisions out, and so does the model checker in `tests/model`.
 
-pub mod abort;
-pub mod apply;
-pub mod assembly;
-pub mod assets;
-pub mod begin;
-pub mod claim;
-pub mod clean_up;
-pub mod commit;
-pub mod config;
-pub mod constructs;
-pub mod conversion;
-mod counts;
-pub mod destroy;
-pub mod finish;
-pub mod followers;
-pub mod intent;
-pub mod line;
-pub mod moves;
-pub mod notice;
-pub mod order;
-pub mod prepare;
-pub mod progress;
-pub mod proxy;
-pub mod publish;
-pub mod repeat;
-pub mod resolve;
-pub mod retirement;
-pub mod review;
-pub mod rewrite;
-pub mod role;
-pub mod saved_plan;
-pub mod settling;
-pub mod stack;
-pub mod timeline;
-pub mod turn;
-pub mod unchanged;
+pub mod documents;
+pub mod planning;
+pub mod queue;
+pub mod reports;
+pub mod steps;
 
 use std::collections::BTreeMap;
 use std::fmt;

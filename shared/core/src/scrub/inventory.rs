@@ -8,8 +8,9 @@ use super::clean::{CleanStacks, SecretVersions};
 use crate::input::selection::Selection;
 use crate::name::{RecordKey, Region, StackName};
 use crate::references::export_state::lock_of;
-use crate::run::progress::Progress;
-use crate::run::{Document as _, timeline};
+use crate::run::Document as _;
+use crate::run::reports::progress::Progress;
+use crate::run::reports::timeline;
 
 /// How many versions of objects one batch has at most, unless a single stack has more.
 const BATCH_OBJECTS: usize = 10_000;

@@ -14,9 +14,8 @@ use crate::input::with_warnings;
 use crate::name::RecordKey;
 use crate::plan::dependencies_first;
 use crate::references::abridged;
-use crate::run::finish::first_items;
-use crate::state::lock::instant;
-use crate::text::{several, wrap};
+use crate::run::steps::finish::first_items;
+use crate::text::{format_time, several, wrap};
 use crate::value::Secret;
 
 /// How many secrets and stacks the answer of an execution lists. The report has all.
@@ -302,7 +301,7 @@ impl Report {
         let secrets = self.secrets();
         let listed = secrets.iter().take(LISTED).map(|secret| {
             json!({
-                "reference": secret.reference, "region": secret.region, "since": instant(secret.since),
+                "reference": secret.reference, "region": secret.region, "since": format_time(secret.since),
                 "rotated": secret.rotated, "places": secret.places.len(),
             })
         });
@@ -370,7 +369,10 @@ impl Report {
                 Some(false) => "NOT ROTATED SINCE",
                 None => "not known whether it was rotated since",
             };
-            say(2, &format!("{}, in plain text since {}, {rotated}", secret.region, instant(secret.since)));
+            say(
+                2,
+                &format!("{}, in plain text since {}, {rotated}", secret.region, format_time(secret.since)),
+            );
             for Place { object, path, versions, remedy } in &secret.places {
                 let versions = if *versions > 1 { format!(" ({versions} versions)") } else { String::new() };
                 say(4, &format!("{object}{versions}"));

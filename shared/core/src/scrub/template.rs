@@ -11,9 +11,9 @@ use serde_json::Value;
 use crate::error::{Error, Result, TemplateLocation};
 use crate::name::{Account, RecordKey};
 use crate::plan::Recorded;
-use crate::run::stack::placeholder_stack_id;
 use crate::secrets::dynamic_reference::{DynamicReference, HEAD, find_all};
 use crate::state::Record;
+use crate::state::stack_id::placeholder_stack_id;
 use crate::template::{
     self, Imports, Lookups, Output, OutputRead, ParameterSources, PseudoParameters, Scope, Template,
 };

@@ -38,7 +38,9 @@ pub(super) const TYPE: ServiceType = ServiceType {
     ],
     create: Some(create),
     update: Some(update),
-    delete: Some(|calls, name| calls.call(CodeBuild, "DeleteProject", json!({ "name": name })).map(drop)),
+    delete: Some(|calls, name| {
+        calls.call(CodeBuild.idempotent("DeleteProject"), json!({ "name": name })).map(drop)
+    }),
 };
 
 pub(super) const ONLY: ServiceOnly = ServiceOnly {
@@ -88,7 +90,7 @@ const VISIBILITY: &[&str] = &["ResourceAccessRole", "Visibility"];
 
 fn create(calls: &mut Calls<'_>, project: &Value) -> Step<Value> {
     let name = text(project, "Name");
-    match calls.attempt(CodeBuild, "CreateProject", Value::Object(settings(project, |_| true)))? {
+    match calls.attempt(CodeBuild.idempotent("CreateProject"), Value::Object(settings(project, |_| true)))? {
         Ok(_) => {}
         Err(refusal) if refusal.code == "ResourceAlreadyExistsException" => {
             let there = read(calls, name)?;
@@ -124,7 +126,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     }
     if !input.is_empty() {
         input.insert("name".into(), json!(name));
-        calls.call(CodeBuild, "UpdateProject", Value::Object(input))?;
+        calls.call(CodeBuild.idempotent("UpdateProject"), Value::Object(input))?;
     }
     if change.of_any(VISIBILITY) {
         let arn = arn(calls, name);
@@ -173,7 +175,7 @@ fn settings(project: &Value, wanted: impl Fn(&str) -> bool) -> Map<String, Value
 
 /// Returns a project as CodeBuild describes it, or `Null` if there is none with this name.
 fn read(calls: &mut Calls<'_>, name: &str) -> Step<Value> {
-    let found = calls.call(CodeBuild, "BatchGetProjects", json!({ "names": [name] }))?;
+    let found = calls.call(CodeBuild.idempotent("BatchGetProjects"), json!({ "names": [name] }))?;
     Ok(found["projects"][0].clone())
 }
 
@@ -188,7 +190,7 @@ fn set_visibility(calls: &mut Calls<'_>, arn: &str, project: &Value) -> Step<()>
     if let Some(role) = project.get("ResourceAccessRole") {
         input["resourceAccessRole"] = role.clone();
     }
-    calls.call(CodeBuild, "UpdateProjectVisibility", input).map(drop)
+    calls.call(CodeBuild.idempotent("UpdateProjectVisibility"), input).map(drop)
 }
 
 fn has_webhook(project: &Value) -> bool {
@@ -210,7 +212,11 @@ fn create_webhook(calls: &mut Calls<'_>, name: &str, project: &Value) -> Step<()
         input.insert("scopeConfiguration".into(), Value::Object(scope));
     }
     // An earlier try may have created it.
-    calls.remove((CodeBuild, "CreateWebhook"), Value::Object(input), &["ResourceAlreadyExistsException"])
+    calls.remove(
+        CodeBuild.idempotent("CreateWebhook"),
+        Value::Object(input),
+        &["ResourceAlreadyExistsException"],
+    )
 }
 
 fn update_webhook(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
@@ -224,11 +230,11 @@ fn update_webhook(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         let mut input = webhook(name, desired);
         input.entry("buildType").or_insert(json!("BUILD"));
         input.entry("filterGroups").or_insert(json!([]));
-        return calls.call(CodeBuild, "UpdateWebhook", Value::Object(input)).map(drop);
+        return calls.call(CodeBuild.idempotent("UpdateWebhook"), Value::Object(input)).map(drop);
     }
     if has_webhook(before) {
         let input = json!({ "projectName": name });
-        calls.remove((CodeBuild, "DeleteWebhook"), input, &["ResourceNotFoundException"])?;
+        calls.remove(CodeBuild.idempotent("DeleteWebhook"), input, &["ResourceNotFoundException"])?;
     }
     if has_webhook(desired) { create_webhook(calls, name, desired) } else { Ok(()) }
 }

@@ -4,7 +4,7 @@
 //!   request that deletes, so it has everything that was ever written. EC2 does not: there the volume is deleted once its
 //!   snapshot is complete.
 //! - The command line tool creates some resources that Cloud Control does not support. cdkd makes each such resource in a
-//!   [single-resource stack](crate::plan::single_resource_stack), but those of the tool have none.
+//!   [single-resource stack](crate::provider::single_resource_stack), but those of the tool have none.
 //!
 //! Source: AWS CloudFormation Template Reference, "`DeletionPolicy` attribute", which lists the types with snapshots.
 
@@ -101,12 +101,12 @@ pub fn begin(type_name: &str, identifier: &str, snapshot: Option<&str>, options:
         let (group, permission) = identifier.split_once('|').unwrap_or_default();
         let permission: Value = serde_json::from_str(permission).unwrap_or_default();
         let input = json!({ "GroupId": group, "IpPermissions": [permission] });
-        return ServiceRequest { service: Service::Ec2, action: "RevokeSecurityGroupIngress", input };
+        return Service::Ec2.idempotent("RevokeSecurityGroupIngress").with(input);
     }
     let Some(known) = find(type_name) else {
         let tags = json!([{ "ResourceType": "snapshot", "Tags": [{ "Key": "Name", "Value": snapshot }] }]);
         let input = json!({ "VolumeId": identifier, "TagSpecifications": tags });
-        return ServiceRequest { service: Service::Ec2, action: "CreateSnapshot", input };
+        return Service::Ec2.action("CreateSnapshot").with(input);
     };
     let parts = known.identifier.iter().zip(identifier.split('|'));
     let mut input: Map<String, Value> = parts.map(|(name, part)| parameter(name, part)).collect();
@@ -116,7 +116,7 @@ pub fn begin(type_name: &str, identifier: &str, snapshot: Option<&str>, options:
         _ => {}
     }
     input.extend(options.as_object().cloned().unwrap_or_default());
-    ServiceRequest { service: known.service, action: known.action, input: Value::Object(input) }
+    known.service.idempotent(known.action).with(Value::Object(input))
 }
 
 /// Returns the request that tells how far the delete is, unless [`begin`] was all. `snapshot` is that of a volume.
@@ -126,21 +126,18 @@ pub fn look(type_name: &str, identifier: &str, snapshot: &str) -> Option<Service
     }
     let Some(known) = find(type_name) else {
         let input = json!({ "SnapshotIds": [snapshot] });
-        return Some(ServiceRequest { service: Service::Ec2, action: "DescribeSnapshots", input });
+        return Some(Service::Ec2.idempotent("DescribeSnapshots").with(input));
     };
     let [action, name, _] = known.describe?;
     let input = Value::Object([parameter(name, identifier)].into_iter().collect());
-    Some(ServiceRequest { service: known.service, action, input })
+    Some(known.service.idempotent(action).with(input))
 }
 
 /// Returns the request that deletes a volume after its snapshot.
 pub fn end(type_name: &str, identifier: &str) -> Option<ServiceRequest> {
     let input = json!({ "VolumeId": identifier });
-    is_deleted_as(type_name, ServiceDelete::Volume).then_some(ServiceRequest {
-        service: Service::Ec2,
-        action: "DeleteVolume",
-        input,
-    })
+    is_deleted_as(type_name, ServiceDelete::Volume)
+        .then_some(Service::Ec2.idempotent("DeleteVolume").with(input))
 }
 
 /// Whether a service refuses a request because the resource does not exist.
@@ -183,7 +180,7 @@ pub fn state(type_name: &str, answer: &ServiceAnswer) -> State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::single_resource_stack::is_made_by_cloudformation;
+    use crate::provider::single_resource_stack::is_made_by_cloudformation;
     use crate::services::Refusal;
 
     const ACCESS_KEY: &str = "AWS::IAM::AccessKey";

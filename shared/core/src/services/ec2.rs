@@ -32,13 +32,13 @@ pub(super) fn create(
 ) -> Step<Value> {
     if calls.task.again {
         let filter = json!({ "Name": format!("tag:{MARK}"), "Values": [calls.task.mark] });
-        let found = calls.call(Ec2, kind.describe, json!({ "Filters": [filter] }))?;
+        let found = calls.call(Ec2.idempotent(kind.describe), json!({ "Filters": [filter] }))?;
         if let Some(there) = items(&found, kind.list).into_iter().next() {
             return Ok(there);
         }
     }
     let tags = json!([{ "ResourceType": kind.tagged_as, "Tags": items(properties, "Tags") }]);
     input.insert("TagSpecifications".into(), tags);
-    let made = calls.call(Ec2, kind.create, Value::Object(input))?;
+    let made = calls.call(Ec2.action(kind.create), Value::Object(input))?;
     Ok(if kind.element.is_empty() { made } else { made[kind.element].clone() })
 }

@@ -18,7 +18,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
     update: None,
     delete: Some(|calls, identifier| {
         let (_, allocation) = identifier.split_once('|').ok_or(Stop::ByCloudControl)?;
-        match calls.attempt(Ec2, "ReleaseAddress", json!({ "AllocationId": allocation }))? {
+        match calls.attempt(Ec2.idempotent("ReleaseAddress"), json!({ "AllocationId": allocation }))? {
             Err(Refusal { code, message }) if LEAVING.contains(&code.as_str()) => {
                 let message = format!("{code}: {message}");
                 Err(Stop::Refused(Refusal { code: "ConcurrentModificationException".to_owned(), message }))

@@ -28,13 +28,15 @@ pub(super) const TYPE: ServiceType = ServiceType {
     ],
     create: Some(create),
     update: Some(|calls, change| {
-        calls.call(Ec2, "ReplaceNetworkAclEntry", Value::Object(parameters(change.desired))).map(drop)
+        calls
+            .call(Ec2.idempotent("ReplaceNetworkAclEntry"), Value::Object(parameters(change.desired)))
+            .map(drop)
     }),
     delete: Some(|calls, identifier| {
         let (acl, number, egress) = place(identifier)?;
         let input = json!({ "NetworkAclId": acl, "RuleNumber": number, "Egress": egress });
         let gone = &["InvalidNetworkAclEntry.NotFound", NO_ACL];
-        calls.remove((Ec2, "DeleteNetworkAclEntry"), input, gone)
+        calls.remove(Ec2.idempotent("DeleteNetworkAclEntry"), input, gone)
     }),
 };
 
@@ -60,7 +62,7 @@ const NO_ACL: &str = "InvalidNetworkAclID.NotFound";
 fn create(calls: &mut Calls<'_>, entry: &Value) -> Step<Value> {
     let input = parameters(entry);
     let identifier = identifier(entry);
-    match calls.attempt(Ec2, "CreateNetworkAclEntry", Value::Object(input.clone()))? {
+    match calls.attempt(Ec2.action("CreateNetworkAclEntry"), Value::Object(input.clone()))? {
         Ok(_) => {}
         Err(refusal) if refusal.code == "NetworkAclEntryAlreadyExists" => {
             // Entries have no tags. If an earlier try was not answered, an entry that is the same was made by
@@ -98,10 +100,11 @@ fn place(identifier: &str) -> Step<(&str, u64, bool)> {
 
 /// Returns an entry as EC2 describes it, if it exists.
 fn find(calls: &mut Calls<'_>, (acl, number, egress): (&str, u64, bool)) -> Step<Option<Value>> {
-    let found = match calls.attempt(Ec2, "DescribeNetworkAcls", json!({ "NetworkAclIds": [acl] }))? {
-        Err(refusal) if refusal.code == NO_ACL => return Ok(None),
-        answer => answer.map_err(Stop::Refused)?,
-    };
+    let found =
+        match calls.attempt(Ec2.idempotent("DescribeNetworkAcls"), json!({ "NetworkAclIds": [acl] }))? {
+            Err(refusal) if refusal.code == NO_ACL => return Ok(None),
+            answer => answer.map_err(Stop::Refused)?,
+        };
     let entries = items(&found["networkAclSet"][0], "entrySet").into_iter();
     let wanted =
         |entry: &Value| same(&entry["ruleNumber"], &json!(number)) && same(&entry["egress"], &json!(egress));

@@ -34,6 +34,6 @@ pub(super) const ASSOCIATION: ServiceType = ServiceType {
     update: None,
     delete: Some(|calls, id| {
         let gone = &["InvalidAssociationID.NotFound"];
-        calls.remove((Ec2, "DisassociateRouteTable"), json!({ "AssociationId": id }), gone)
+        calls.remove(Ec2.idempotent("DisassociateRouteTable"), json!({ "AssociationId": id }), gone)
     }),
 };

@@ -21,7 +21,11 @@ pub(super) const TYPE: ServiceType = ServiceType {
     create: Some(create),
     update: Some(update),
     delete: Some(|calls, id| {
-        calls.remove((Ec2, "DeleteSecurityGroup"), json!({ "GroupId": id }), &["InvalidGroup.NotFound"])
+        calls.remove(
+            Ec2.idempotent("DeleteSecurityGroup"),
+            json!({ "GroupId": id }),
+            &["InvalidGroup.NotFound"],
+        )
     }),
 };
 
@@ -53,7 +57,7 @@ fn create(calls: &mut Calls<'_>, group: &Value) -> Step<Value> {
 fn revoke_default(calls: &mut Calls<'_>, id: &str) -> Step<()> {
     for rule in rules_of_new_group() {
         let input = json!({ "GroupId": id, "IpPermissions": [permission(&rule)?] });
-        calls.remove((Ec2, "RevokeSecurityGroupEgress"), input, REVOKED)?;
+        calls.remove(Ec2.idempotent("RevokeSecurityGroupEgress"), input, REVOKED)?;
     }
     Ok(())
 }
@@ -158,7 +162,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
                 // The next try could not add these again.
                 for (_, remove, permissions) in added[..at].iter().filter(|(.., rules)| !rules.is_empty()) {
                     calls.remove(
-                        (Ec2, remove),
+                        Ec2.idempotent(remove),
                         json!({ "GroupId": id, "IpPermissions": permissions }),
                         REVOKED,
                     )?;
@@ -168,15 +172,19 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         }
     }
     for (action, permission, known) in others {
-        calls.remove((Ec2, action), json!({ "GroupId": id, "IpPermissions": [permission] }), known)?;
+        calls.remove(
+            Ec2.idempotent(action),
+            json!({ "GroupId": id, "IpPermissions": [permission] }),
+            known,
+        )?;
     }
     let (tags, keys) = change.tags();
     if !tags.is_empty() {
-        calls.call(Ec2, "CreateTags", json!({ "Resources": [id], "Tags": tags }))?;
+        calls.call(Ec2.idempotent("CreateTags"), json!({ "Resources": [id], "Tags": tags }))?;
     }
     if !keys.is_empty() {
         let keys: Vec<Value> = keys.into_iter().map(|key| json!({ "Key": key })).collect();
-        calls.call(Ec2, "DeleteTags", json!({ "Resources": [id], "Tags": keys }))?;
+        calls.call(Ec2.idempotent("DeleteTags"), json!({ "Resources": [id], "Tags": keys }))?;
     }
     Ok(())
 }
@@ -188,7 +196,7 @@ fn allow(calls: &mut Calls<'_>, action: &'static str, id: &str, permissions: &[V
     // EC2 adds all rules of a request or none, so only an earlier try may have added them.
     let known: &[&str] = if calls.task.again { &["InvalidPermission.Duplicate"] } else { &[] };
     let input = json!({ "GroupId": id, "IpPermissions": permissions });
-    calls.remove((Ec2, action), input, known)
+    calls.remove(Ec2.action(action), input, known)
 }
 
 /// Converts the rules of a template. EC2 refuses a request that has a rule twice, so only the first counts.

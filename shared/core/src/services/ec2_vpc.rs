@@ -14,7 +14,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
     create: Some(create),
     update: None,
     delete: Some(|calls, id| {
-        calls.remove((Ec2, "DeleteVpc"), json!({ "VpcId": id }), &["InvalidVpcID.NotFound"])
+        calls.remove(Ec2.idempotent("DeleteVpc"), json!({ "VpcId": id }), &["InvalidVpcID.NotFound"])
     }),
 };
 
@@ -29,7 +29,7 @@ fn create(calls: &mut Calls<'_>, vpc: &Value) -> Step<Value> {
     for (property, value) in [("EnableDnsSupport", false), ("EnableDnsHostnames", true)] {
         if vpc.get(property) == Some(&json!(value)) {
             let input = json!({ "VpcId": id, property: { "Value": value } });
-            calls.call(Ec2, "ModifyVpcAttribute", input)?;
+            calls.call(Ec2.idempotent("ModifyVpcAttribute"), input)?;
         }
     }
     // Cloud Control knows the other attributes.

@@ -44,9 +44,10 @@ fn create(calls: &mut Calls<'_>, rule: &Value) -> Step<Value> {
     know_targets(rule)?;
     let place = pick(rule, &["EventBusName", "Name"]);
     // `PutRule` also changes a rule that somebody else has made.
-    match calls.attempt(Events, "DescribeRule", Value::Object(place))? {
+    match calls.attempt(Events.idempotent("DescribeRule"), Value::Object(place))? {
         Ok(there) => {
-            let tags = calls.call(Events, "ListTagsForResource", json!({ "ResourceARN": there["Arn"] }))?;
+            let tags = calls
+                .call(Events.idempotent("ListTagsForResource"), json!({ "ResourceARN": there["Arn"] }))?;
             calls.must_be_ours(&tags["Tags"])?;
         }
         Err(refusal) if refusal.code == GONE => {}
@@ -84,14 +85,15 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
 
 fn delete(calls: &mut Calls<'_>, arn: &str) -> Step<()> {
     let (bus, name) = place(arn)?;
-    let targets =
-        match calls.attempt(Events, "ListTargetsByRule", json!({ "EventBusName": bus, "Rule": name }))? {
-            Err(refusal) if refusal.code == GONE => return Ok(()),
-            answer => answer.map_err(Stop::Refused)?,
-        };
+    let targets = match calls
+        .attempt(Events.idempotent("ListTargetsByRule"), json!({ "EventBusName": bus, "Rule": name }))?
+    {
+        Err(refusal) if refusal.code == GONE => return Ok(()),
+        answer => answer.map_err(Stop::Refused)?,
+    };
     let ids: Vec<Value> = items(&targets, "Targets").iter().map(|target| target["Id"].clone()).collect();
     remove_targets(calls, (bus, name), &ids)?;
-    calls.remove((Events, "DeleteRule"), json!({ "EventBusName": bus, "Name": name }), &[GONE])
+    calls.remove(Events.idempotent("DeleteRule"), json!({ "EventBusName": bus, "Name": name }), &[GONE])
 }
 
 /// How many targets a rule may have (Amazon EventBridge User Guide, "Quotas").
@@ -122,7 +124,7 @@ fn put(calls: &mut Calls<'_>, rule: &Value, is_new: bool) -> Step<Value> {
     if is_new {
         input.extend(pick(rule, &["Tags"]));
     }
-    Ok(calls.call(Events, "PutRule", Value::Object(input))?["RuleArn"].clone())
+    Ok(calls.call(Events.idempotent("PutRule"), Value::Object(input))?["RuleArn"].clone())
 }
 
 fn put_targets(calls: &mut Calls<'_>, rule: &Value, targets: Vec<Value>) -> Step<()> {
@@ -132,7 +134,7 @@ fn put_targets(calls: &mut Calls<'_>, rule: &Value, targets: Vec<Value>) -> Step
     let mut input = pick(rule, &["EventBusName"]);
     input.insert("Rule".into(), rule["Name"].clone());
     input.insert("Targets".into(), Value::Array(targets));
-    let answer = calls.call(Events, "PutTargets", Value::Object(input))?;
+    let answer = calls.call(Events.idempotent("PutTargets"), Value::Object(input))?;
     all_done(&answer)
 }
 
@@ -141,7 +143,7 @@ fn remove_targets(calls: &mut Calls<'_>, (bus, name): (&str, &str), ids: &[Value
         return Ok(());
     }
     let input = json!({ "EventBusName": bus, "Rule": name, "Ids": ids });
-    all_done(&calls.call(Events, "RemoveTargets", input)?)
+    all_done(&calls.call(Events.idempotent("RemoveTargets"), input)?)
 }
 
 /// Fails with the first target that EventBridge has refused in an answer that looks like a success.

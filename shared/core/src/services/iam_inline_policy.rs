@@ -60,7 +60,7 @@ const GROUP: Principal = Principal {
 
 fn find(calls: &mut Calls<'_>, policy: &Value, of: &Principal) -> Step<Option<String>> {
     let (name, principal) = (text(policy, "PolicyName"), text(policy, of.name));
-    match calls.attempt(Iam, of.get, json!({ of.name: principal, "PolicyName": name }))? {
+    match calls.attempt(Iam.idempotent(of.get), json!({ of.name: principal, "PolicyName": name }))? {
         Ok(_) => Ok(Some(format!("{name}|{principal}"))),
         Err(refusal) if refusal.code == "NoSuchEntity" => Ok(None),
         Err(refusal) => Err(Stop::Refused(refusal)),
@@ -80,13 +80,13 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>, of: &Principal) -> Step<()
 
 fn put(calls: &mut Calls<'_>, of: &Principal, principal: &str, policy: &str, text: &Value) -> Step<()> {
     let input = json!({ of.name: principal, "PolicyName": policy, "PolicyDocument": document(text) });
-    calls.call(Iam, of.put, input).map(drop)
+    calls.call(Iam.idempotent(of.put), input).map(drop)
 }
 
 fn delete(calls: &mut Calls<'_>, identifier: &str, of: &Principal) -> Step<()> {
     let (policy, principal) = parts(identifier)?;
     let input = json!({ of.name: principal, "PolicyName": policy });
-    calls.remove((Iam, of.delete), input, &["NoSuchEntity"])
+    calls.remove(Iam.idempotent(of.delete), input, &["NoSuchEntity"])
 }
 
 /// Returns the names of the policy and of its principal.

@@ -21,7 +21,7 @@ fn create(calls: &mut Calls<'_>, profile: &Value) -> Step<Value> {
     let mut input = pick(profile, &["InstanceProfileName", "Path"]);
     // CloudFormation has no tags for this type, but IAM has.
     input.insert("Tags".into(), json!([{ "Key": MARK, "Value": calls.task.mark }]));
-    let made = match calls.attempt(Iam, "CreateInstanceProfile", Value::Object(input))? {
+    let made = match calls.attempt(Iam.idempotent("CreateInstanceProfile"), Value::Object(input))? {
         Ok(made) => made,
         Err(refusal) if refusal.code == "EntityAlreadyExists" => {
             let there = read(calls, name)?;
@@ -51,18 +51,23 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
 }
 
 fn delete(calls: &mut Calls<'_>, name: &str) -> Step<()> {
-    let there = match calls.attempt(Iam, "GetInstanceProfile", json!({ "InstanceProfileName": name }))? {
-        Err(refusal) if refusal.code == "NoSuchEntity" => return Ok(()),
-        answer => answer.map_err(Stop::Refused)?,
-    };
+    let there =
+        match calls.attempt(Iam.idempotent("GetInstanceProfile"), json!({ "InstanceProfileName": name }))? {
+            Err(refusal) if refusal.code == "NoSuchEntity" => return Ok(()),
+            answer => answer.map_err(Stop::Refused)?,
+        };
     for role in roles(&there) {
         remove(calls, name, &role)?;
     }
-    calls.remove((Iam, "DeleteInstanceProfile"), json!({ "InstanceProfileName": name }), &["NoSuchEntity"])
+    calls.remove(
+        Iam.idempotent("DeleteInstanceProfile"),
+        json!({ "InstanceProfileName": name }),
+        &["NoSuchEntity"],
+    )
 }
 
 fn read(calls: &mut Calls<'_>, name: &str) -> Step<Value> {
-    calls.call(Iam, "GetInstanceProfile", json!({ "InstanceProfileName": name }))
+    calls.call(Iam.idempotent("GetInstanceProfile"), json!({ "InstanceProfileName": name }))
 }
 
 fn roles(answer: &Value) -> Vec<Value> {
@@ -71,7 +76,7 @@ fn roles(answer: &Value) -> Vec<Value> {
 
 fn add(calls: &mut Calls<'_>, name: &str, role: &Value) -> Step<()> {
     let input = json!({ "InstanceProfileName": name, "RoleName": role });
-    match calls.attempt(Iam, "AddRoleToInstanceProfile", input)? {
+    match calls.attempt(Iam.idempotent("AddRoleToInstanceProfile"), input)? {
         // An update whose answer was lost has added the role already.
         Err(refusal) if refusal.code == "LimitExceeded" && roles(&read(calls, name)?).contains(role) => {
             Ok(())
@@ -82,5 +87,5 @@ fn add(calls: &mut Calls<'_>, name: &str, role: &Value) -> Step<()> {
 
 fn remove(calls: &mut Calls<'_>, name: &str, role: &Value) -> Step<()> {
     let input = json!({ "InstanceProfileName": name, "RoleName": role });
-    calls.remove((Iam, "RemoveRoleFromInstanceProfile"), input, &["NoSuchEntity"])
+    calls.remove(Iam.idempotent("RemoveRoleFromInstanceProfile"), input, &["NoSuchEntity"])
 }

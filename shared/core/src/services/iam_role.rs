@@ -34,10 +34,10 @@ fn create(calls: &mut Calls<'_>, role: &Value) -> Step<Value> {
     let mut input =
         pick(role, &["RoleName", "Path", "Description", "MaxSessionDuration", "PermissionsBoundary", "Tags"]);
     input.insert("AssumeRolePolicyDocument".into(), document(&role["AssumeRolePolicyDocument"]));
-    let made = match calls.attempt(Iam, "CreateRole", Value::Object(input))? {
+    let made = match calls.attempt(Iam.idempotent("CreateRole"), Value::Object(input))? {
         Ok(made) => made,
         Err(refusal) if refusal.code == "EntityAlreadyExists" => {
-            let there = calls.call(Iam, "GetRole", json!({ "RoleName": name }))?;
+            let there = calls.call(Iam.idempotent("GetRole"), json!({ "RoleName": name }))?;
             calls.must_be_ours(&there["Role"]["Tags"])?;
             there
         }
@@ -54,7 +54,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     if change.of("AssumeRolePolicyDocument") {
         let document = document(&role["AssumeRolePolicyDocument"]);
         let input = json!({ "RoleName": name, "PolicyDocument": document });
-        calls.call(Iam, "UpdateAssumeRolePolicy", input)?;
+        calls.call(Iam.idempotent("UpdateAssumeRolePolicy"), input)?;
     }
     if change.of_any(&["Description", "MaxSessionDuration"]) {
         // `UpdateRole` keeps what a request does not mention.
@@ -62,15 +62,15 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         input.entry("MaxSessionDuration").or_insert(json!(DEFAULT_SESSION));
         input.insert("RoleName".into(), json!(name));
         input.insert("Description".into(), json!(text(role, "Description")));
-        calls.call(Iam, "UpdateRole", Value::Object(input))?;
+        calls.call(Iam.idempotent("UpdateRole"), Value::Object(input))?;
     }
     if change.of("PermissionsBoundary") {
         if let Some(boundary) = role.get("PermissionsBoundary") {
             let input = json!({ "RoleName": name, "PermissionsBoundary": boundary });
-            calls.call(Iam, "PutRolePermissionsBoundary", input)?;
+            calls.call(Iam.idempotent("PutRolePermissionsBoundary"), input)?;
         } else {
             let input = json!({ "RoleName": name });
-            calls.remove((Iam, "DeleteRolePermissionsBoundary"), input, &["NoSuchEntity"])?;
+            calls.remove(Iam.idempotent("DeleteRolePermissionsBoundary"), input, &["NoSuchEntity"])?;
         }
     }
     // New rights come before old ones go, because the role may be in use.
@@ -85,10 +85,10 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     }
     let (tags, keys) = change.tags();
     if !tags.is_empty() {
-        calls.call(Iam, "TagRole", json!({ "RoleName": name, "Tags": tags }))?;
+        calls.call(Iam.idempotent("TagRole"), json!({ "RoleName": name, "Tags": tags }))?;
     }
     if !keys.is_empty() {
-        calls.call(Iam, "UntagRole", json!({ "RoleName": name, "TagKeys": keys }))?;
+        calls.call(Iam.idempotent("UntagRole"), json!({ "RoleName": name, "TagKeys": keys }))?;
     }
     Ok(())
 }
@@ -96,23 +96,23 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
 /// Deletes a role with its inline policies. IAM refuses to delete a role that has any, or attached ones.
 fn delete(calls: &mut Calls<'_>, name: &str) -> Step<()> {
     let role = || json!({ "RoleName": name });
-    let attached = match calls.attempt(Iam, "ListAttachedRolePolicies", role())? {
+    let attached = match calls.attempt(Iam.idempotent("ListAttachedRolePolicies"), role())? {
         Err(refusal) if refusal.code == "NoSuchEntity" => return Ok(()),
         answer => answer.map_err(Stop::Refused)?,
     };
     let attached: Vec<Value> =
         items(&attached, "AttachedPolicies").iter().map(|policy| policy["PolicyArn"].clone()).collect();
     detach(calls, name, &attached)?;
-    let own = calls.call(Iam, "ListRolePolicies", role())?;
+    let own = calls.call(Iam.idempotent("ListRolePolicies"), role())?;
     for policy in items(&own, "PolicyNames") {
         delete_policy(calls, name, &policy)?;
     }
-    calls.remove((Iam, "DeleteRole"), role(), &["NoSuchEntity"])
+    calls.remove(Iam.idempotent("DeleteRole"), role(), &["NoSuchEntity"])
 }
 
 fn attach(calls: &mut Calls<'_>, name: &str, arns: &[Value]) -> Step<()> {
     for arn in arns {
-        calls.call(Iam, "AttachRolePolicy", json!({ "RoleName": name, "PolicyArn": arn }))?;
+        calls.call(Iam.idempotent("AttachRolePolicy"), json!({ "RoleName": name, "PolicyArn": arn }))?;
     }
     Ok(())
 }
@@ -120,7 +120,7 @@ fn attach(calls: &mut Calls<'_>, name: &str, arns: &[Value]) -> Step<()> {
 fn detach(calls: &mut Calls<'_>, name: &str, arns: &[Value]) -> Step<()> {
     for arn in arns {
         let input = json!({ "RoleName": name, "PolicyArn": arn });
-        calls.remove((Iam, "DetachRolePolicy"), input, &["NoSuchEntity"])?;
+        calls.remove(Iam.idempotent("DetachRolePolicy"), input, &["NoSuchEntity"])?;
     }
     Ok(())
 }
@@ -130,12 +130,12 @@ fn put(calls: &mut Calls<'_>, name: &str, policies: &[Value]) -> Step<()> {
         let document = document(&policy["PolicyDocument"]);
         let input =
             json!({ "RoleName": name, "PolicyName": policy["PolicyName"], "PolicyDocument": document });
-        calls.call(Iam, "PutRolePolicy", input)?;
+        calls.call(Iam.idempotent("PutRolePolicy"), input)?;
     }
     Ok(())
 }
 
 fn delete_policy(calls: &mut Calls<'_>, name: &str, policy: &Value) -> Step<()> {
     let input = json!({ "RoleName": name, "PolicyName": policy });
-    calls.remove((Iam, "DeleteRolePolicy"), input, &["NoSuchEntity"])
+    calls.remove(Iam.idempotent("DeleteRolePolicy"), input, &["NoSuchEntity"])
 }

@@ -14,10 +14,10 @@ pub(super) const TYPE: ServiceType = ServiceType {
     update: Some(|calls, change| {
         let key = &change.desired["TargetKeyId"];
         let input = json!({ "AliasName": change.identifier, "TargetKeyId": key });
-        calls.call(Kms, "UpdateAlias", input).map(drop)
+        calls.call(Kms.idempotent("UpdateAlias"), input).map(drop)
     }),
     delete: Some(|calls, name| {
-        calls.remove((Kms, "DeleteAlias"), json!({ "AliasName": name }), &["NotFoundException"])
+        calls.remove(Kms.idempotent("DeleteAlias"), json!({ "AliasName": name }), &["NotFoundException"])
     }),
 };
 
@@ -25,7 +25,7 @@ pub(super) const LOOK: Look = Look {
     name: TYPE.name,
     find: |calls, alias| {
         let name = text(alias, "AliasName");
-        let exists = match calls.attempt(Kms, "DescribeKey", json!({ "KeyId": name }))? {
+        let exists = match calls.attempt(Kms.idempotent("DescribeKey"), json!({ "KeyId": name }))? {
             Ok(_) => true,
             Err(refusal) if refusal.code == "NotFoundException" => false,
             // The policy of a key can hide the key, but not its aliases.
@@ -41,7 +41,7 @@ pub(super) const LOOK: Look = Look {
 fn create(calls: &mut Calls<'_>, alias: &Value) -> Step<Value> {
     let (name, key) = (text(alias, "AliasName"), &alias["TargetKeyId"]);
     let input = json!({ "AliasName": name, "TargetKeyId": key });
-    match calls.attempt(Kms, "CreateAlias", input)? {
+    match calls.attempt(Kms.action("CreateAlias"), input)? {
         Ok(_) => Ok(json!({})),
         Err(refusal) if refusal.code == "AlreadyExistsException" => {
             // Aliases have no tags. If an earlier try was not answered, it has made the one that leads to the
@@ -56,7 +56,7 @@ fn create(calls: &mut Calls<'_>, alias: &Value) -> Step<Value> {
 /// Whether an alias is on any page that `ListAliases` returns for this input.
 fn is_listed(calls: &mut Calls<'_>, name: &str, mut input: Value) -> Step<bool> {
     loop {
-        let page = calls.call(Kms, "ListAliases", input.clone())?;
+        let page = calls.call(Kms.idempotent("ListAliases"), input.clone())?;
         let is_there = items(&page, "Aliases").iter().any(|known| known["AliasName"] == name);
         if is_there || page["Truncated"] != true {
             return Ok(is_there);

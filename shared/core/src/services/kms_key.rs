@@ -39,10 +39,10 @@ fn create(calls: &mut Calls<'_>, key: &Value) -> Step<Value> {
     calls.made = Some(id.to_owned());
     if key["EnableKeyRotation"] == true {
         // An earlier try may have disabled the key after that.
-        calls.remove((Kms, "EnableKeyRotation"), rotation(id, key), &["DisabledException"])?;
+        calls.remove(Kms.idempotent("EnableKeyRotation"), rotation(id, key), &["DisabledException"])?;
     }
     if key["Enabled"] == false {
-        calls.call(Kms, "DisableKey", json!({ "KeyId": id }))?;
+        calls.call(Kms.idempotent("DisableKey"), json!({ "KeyId": id }))?;
     }
     Ok(json!({ "Arn": calls.arn("kms", &format!("key/{id}")), "KeyId": id }))
 }
@@ -56,7 +56,7 @@ fn make(calls: &mut Calls<'_>, key: &Value) -> Step<Value> {
         input.insert("Policy".into(), document(policy));
     }
     input.insert("Tags".into(), tags(&items(key, "Tags")));
-    Ok(calls.call(Kms, "CreateKey", Value::Object(input))?["KeyMetadata"]["KeyId"].clone())
+    Ok(calls.call(Kms.action("CreateKey"), Value::Object(input))?["KeyMetadata"]["KeyId"].clone())
 }
 
 /// Returns the id of the key that an earlier try of this create has made. KMS has neither client tokens nor a
@@ -64,9 +64,10 @@ fn make(calls: &mut Calls<'_>, key: &Value) -> Step<Value> {
 fn find_own(calls: &mut Calls<'_>) -> Step<Option<Value>> {
     let mut input = json!({ "Limit": 1000 });
     loop {
-        let page = calls.call(Kms, "ListKeys", input)?;
+        let page = calls.call(Kms.idempotent("ListKeys"), input)?;
         for key in items(&page, "Keys") {
-            let answer = calls.attempt(Kms, "ListResourceTags", json!({ "KeyId": key["KeyId"] }))?;
+            let answer =
+                calls.attempt(Kms.idempotent("ListResourceTags"), json!({ "KeyId": key["KeyId"] }))?;
             let tags = match answer {
                 // The policy of another key may hide it, and a key may be gone by now.
                 Err(refusal)
@@ -94,36 +95,36 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     let (id, key) = (change.identifier, change.desired);
     let is_enabled = key["Enabled"] != false;
     if change.of("Enabled") && is_enabled {
-        calls.call(Kms, "EnableKey", json!({ "KeyId": id }))?;
+        calls.call(Kms.idempotent("EnableKey"), json!({ "KeyId": id }))?;
     }
     if change.of("KeyPolicy") {
         let mut input = pick(key, &["BypassPolicyLockoutSafetyCheck"]);
         input.insert("KeyId".into(), json!(id));
         let policy = key.get("KeyPolicy").cloned().unwrap_or_else(|| default_policy(calls.task));
         input.insert("Policy".into(), document(&policy));
-        calls.call(Kms, "PutKeyPolicy", Value::Object(input))?;
+        calls.call(Kms.idempotent("PutKeyPolicy"), Value::Object(input))?;
     }
     if change.of("Description") {
         let input = json!({ "KeyId": id, "Description": text(key, "Description") });
-        calls.call(Kms, "UpdateKeyDescription", input)?;
+        calls.call(Kms.idempotent("UpdateKeyDescription"), input)?;
     }
     if key["EnableKeyRotation"] == true {
         if change.of_any(&["EnableKeyRotation", "RotationPeriodInDays"]) {
-            calls.call(Kms, "EnableKeyRotation", rotation(id, key))?;
+            calls.call(Kms.idempotent("EnableKeyRotation"), rotation(id, key))?;
         }
     } else if change.before["EnableKeyRotation"] == true {
-        calls.call(Kms, "DisableKeyRotation", json!({ "KeyId": id }))?;
+        calls.call(Kms.idempotent("DisableKeyRotation"), json!({ "KeyId": id }))?;
     }
     let (changed, gone) = change.tags();
     if !changed.is_empty() {
-        calls.call(Kms, "TagResource", json!({ "KeyId": id, "Tags": tags(&changed) }))?;
+        calls.call(Kms.idempotent("TagResource"), json!({ "KeyId": id, "Tags": tags(&changed) }))?;
     }
     if !gone.is_empty() {
-        calls.call(Kms, "UntagResource", json!({ "KeyId": id, "TagKeys": gone }))?;
+        calls.call(Kms.idempotent("UntagResource"), json!({ "KeyId": id, "TagKeys": gone }))?;
     }
     // The rotation of a disabled key cannot be changed.
     if change.of("Enabled") && !is_enabled {
-        calls.call(Kms, "DisableKey", json!({ "KeyId": id }))?;
+        calls.call(Kms.idempotent("DisableKey"), json!({ "KeyId": id }))?;
     }
     Ok(())
 }
@@ -131,7 +132,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
 fn delete(calls: &mut Calls<'_>, id: &str) -> Step<()> {
     let mut input = pick(calls.task.before, &["PendingWindowInDays"]);
     input.insert("KeyId".into(), json!(id));
-    match calls.attempt(Kms, "ScheduleKeyDeletion", Value::Object(input))? {
+    match calls.attempt(Kms.idempotent("ScheduleKeyDeletion"), Value::Object(input))? {
         Err(refusal)
             if refusal.code == "NotFoundException" || refusal.message.contains("pending deletion") =>
         {

@@ -5,7 +5,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Calls, Change, NOT_FOUND, NOT_STABILIZED, Refusal, ServiceRequest, Step, Stop, text};
+use super::{Calls, Change, NOT_FOUND, NOT_STABILIZED, Refusal, Step, Stop, text};
 use crate::resource_types::Service::Lambda;
 use crate::schema::{self, PropertyPath};
 
@@ -57,16 +57,14 @@ fn send(
     mut input: Map<String, Value>,
 ) -> Step<()> {
     input.insert("FunctionName".to_owned(), json!(change.identifier));
-    calls.attempt(Lambda, action, input.into())?.map_err(|refusal| match refusal.code.as_str() {
-        "ResourceNotFoundException" => refused(NOT_FOUND, &refusal.message),
-        _ => Stop::Refused(refusal),
+    calls.attempt(Lambda.idempotent(action), input.into())?.map_err(|refusal| {
+        match refusal.code.as_str() {
+            "ResourceNotFoundException" => refused(NOT_FOUND, &refusal.message),
+            _ => Stop::Refused(refusal),
+        }
     })?;
     // `GetFunctionConfiguration` would share a quota of 15 requests a second with all changes of functions.
-    let look = || ServiceRequest {
-        service: Lambda,
-        action: "GetFunction",
-        input: json!({ "FunctionName": change.identifier }),
-    };
+    let look = || Lambda.idempotent("GetFunction").with(json!({ "FunctionName": change.identifier }));
     for _ in 0..LOOKS {
         let function = match calls.answers.next().ok_or_else(|| Stop::AskLater(look()))? {
             Ok(function) => &function["Configuration"],

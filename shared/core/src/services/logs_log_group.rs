@@ -14,7 +14,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
     update: Some(update),
     delete: Some(|calls, name| {
         calls.remove(
-            (Logs, "DeleteLogGroup"),
+            Logs.idempotent("DeleteLogGroup"),
             json!({ "logGroupName": name }),
             &["ResourceNotFoundException"],
         )
@@ -30,10 +30,10 @@ fn create(calls: &mut Calls<'_>, group: &Value) -> Step<Value> {
             input[parameter] = value.clone();
         }
     }
-    match calls.attempt(Logs, "CreateLogGroup", input)? {
+    match calls.attempt(Logs.idempotent("CreateLogGroup"), input)? {
         Ok(_) => {}
         Err(refusal) if refusal.code == "ResourceAlreadyExistsException" => {
-            let there = calls.call(Logs, "ListTagsForResource", json!({ "resourceArn": arn }))?;
+            let there = calls.call(Logs.idempotent("ListTagsForResource"), json!({ "resourceArn": arn }))?;
             calls.must_be_ours(&there["tags"])?;
         }
         Err(refusal) => return Err(Stop::Refused(refusal)),
@@ -48,14 +48,18 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         return Err(Stop::ByCloudControl);
     }
     match change.desired.get("RetentionInDays") {
-        None => {
-            calls.remove((Logs, "DeleteRetentionPolicy"), json!({ "logGroupName": change.identifier }), &[])
-        }
+        None => calls.remove(
+            Logs.idempotent("DeleteRetentionPolicy"),
+            json!({ "logGroupName": change.identifier }),
+            &[],
+        ),
         days => keep_for(calls, change.identifier, days),
     }
 }
 
 fn keep_for(calls: &mut Calls<'_>, name: &str, days: Option<&Value>) -> Step<()> {
     let Some(days) = days else { return Ok(()) };
-    calls.call(Logs, "PutRetentionPolicy", json!({ "logGroupName": name, "retentionInDays": days })).map(drop)
+    calls
+        .call(Logs.idempotent("PutRetentionPolicy"), json!({ "logGroupName": name, "retentionInDays": days }))
+        .map(drop)
 }

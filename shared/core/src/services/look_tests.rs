@@ -2,9 +2,10 @@
 
 use serde_json::{Value, json};
 
-use super::Operation;
 use super::tests::shown;
-use super::{LOOKS, Next, Refusal, ServiceAnswer, Task, looks, next, next_to_look, region_to_look};
+use super::{
+    LOOKS, Next, Operation, Refusal, ServiceAnswer, Task, looks, next, next_to_look, region_to_look,
+};
 
 const TOPIC: &str = "arn:aws:sns:eu-west-1:123456789012:t";
 const SUBSCRIPTION: &str = "AWS::SNS::Subscription";
@@ -115,7 +116,7 @@ fn the_first_try_of_a_create_refuses_what_exists_and_is_sent_only_once() {
     for (type_name, answers) in table {
         let resource = (type_name, json!({}));
         let create = after(next, &resource, &answers[..answers.len() - 1]);
-        assert!(matches!(&create, Next::Ask(request) if !request.is_repeatable()), "{create:?}");
+        assert!(matches!(&create, Next::Ask(request) if !request.is_idempotent()), "{create:?}");
         let end = after(next, &resource, &answers);
         assert!(matches!(end, Next::Failed { identifier: None, code: "AlreadyExists", .. }), "{end:?}");
     }

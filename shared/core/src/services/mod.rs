@@ -16,11 +16,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::name::{Account, Region};
-use crate::resource_types::Service;
 use crate::schema;
 
 pub use ec2_security_group::{is_same_rule, knows_rules, rules_of_new_group};
 pub use lambda_function::log_group_of_function;
+pub use request::{Action, ServiceRequest};
 
 mod codebuild_project;
 pub mod deletes;
@@ -41,42 +41,13 @@ mod lambda_function;
 mod logs_log_group;
 #[cfg(test)]
 mod look_tests;
+mod request;
 mod s3_bucket;
 mod sns_subscription;
 mod sns_topic;
 mod sqs_queue;
 #[cfg(test)]
 mod tests;
-
-/// A request to the API of a service. The parameters are those of the service's model.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ServiceRequest {
-    pub service: Service,
-    pub action: &'static str,
-    pub input: Value,
-}
-
-/// The actions that make another resource each time, or fail the second time.
-const ONLY_ONCE: &[&str] = &[
-    "AllocateAddress",
-    "AuthorizeSecurityGroupEgress",
-    "AuthorizeSecurityGroupIngress",
-    "CreateAlias",
-    "CreateBucket",
-    "CreateInternetGateway",
-    "CreateKey",
-    "CreateNetworkAclEntry",
-    "CreateRouteTable",
-    "CreateSecurityGroup",
-    "CreateVpc",
-];
-
-impl ServiceRequest {
-    /// Whether the request does no harm if it takes effect twice.
-    pub fn is_repeatable(&self) -> bool {
-        !ONLY_ONCE.contains(&self.action)
-    }
-}
 
 /// What a service says when it refuses a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -465,13 +436,13 @@ impl Calls<'_> {
     }
 
     /// Calls an action and returns its output.
-    fn call(&mut self, service: Service, action: &'static str, input: Value) -> Step<Value> {
-        self.attempt(service, action, input)?.map_err(Stop::Refused)
+    fn call(&mut self, action: Action, input: Value) -> Step<Value> {
+        self.attempt(action, input)?.map_err(Stop::Refused)
     }
 
     /// Calls an action that may be refused for a reason which the caller knows. An action on a new resource is called again
     /// if not all of the service knows the resource yet.
-    fn attempt(&mut self, service: Service, action: &'static str, input: Value) -> Step<ServiceAnswer> {
+    fn attempt(&mut self, action: Action, input: Value) -> Step<ServiceAnswer> {
         let is_new = self.made.is_some() && self.task.operation == Operation::Create;
         let mut tries = 0;
         loop {
@@ -483,7 +454,7 @@ impl Calls<'_> {
                 }
                 Some(answer) => return Ok(answer.clone()),
                 None => {
-                    let request = ServiceRequest { service, action, input };
+                    let request = action.with(input);
                     return Err(if tries == 0 { Stop::Ask(request) } else { Stop::AskLater(request) });
                 }
             }
@@ -492,13 +463,8 @@ impl Calls<'_> {
 
     /// Calls an action that removes something. It is no error if AWS answers with one of these codes, which say that it is
     /// gone.
-    fn remove(
-        &mut self,
-        (service, action): (Service, &'static str),
-        input: Value,
-        gone: &[&str],
-    ) -> Step<()> {
-        match self.attempt(service, action, input)? {
+    fn remove(&mut self, action: Action, input: Value, gone: &[&str]) -> Step<()> {
+        match self.attempt(action, input)? {
             Err(refusal) if !gone.contains(&refusal.code.as_str()) => Err(Stop::Refused(refusal)),
             _ => Ok(()),
         }

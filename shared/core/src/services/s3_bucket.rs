@@ -27,7 +27,7 @@ pub(super) const LOOK: Look = Look {
     find: |calls, bucket| {
         // A bucket without a name gets one that is free.
         let Some(name) = bucket["BucketName"].as_str() else { return Ok(None) };
-        match calls.attempt(S3, "GetBucketTagging", json!({ "Bucket": name }))? {
+        match calls.attempt(S3.idempotent("GetBucketTagging"), json!({ "Bucket": name }))? {
             Err(refusal) if refusal.code == "NoSuchBucket" => Ok(None),
             Err(refusal) if !EXISTS.contains(&refusal.code.as_str()) => Err(Stop::Refused(refusal)),
             _ => Ok(Some(name.to_owned())),
@@ -50,7 +50,7 @@ fn create(calls: &mut Calls<'_>, bucket: &Value) -> Step<Value> {
     if !encryption.iter().all(is_known) {
         return Err(Stop::ByCloudControl);
     }
-    match calls.attempt(S3, "GetBucketTagging", json!({ "Bucket": name }))? {
+    match calls.attempt(S3.idempotent("GetBucketTagging"), json!({ "Bucket": name }))? {
         Err(refusal) if refusal.code == "NoSuchBucket" => make(calls, name)?,
         // The earlier try found no bucket, so it is the one that made this, and did not come to the tags.
         Err(refusal) if refusal.code == "NoSuchTagSet" && calls.task.again => {}
@@ -95,7 +95,7 @@ fn make(calls: &mut Calls<'_>, name: &str) -> Step<()> {
     if region != "us-east-1" {
         input["CreateBucketConfiguration"] = json!({ "LocationConstraint": region });
     }
-    match calls.attempt(S3, "CreateBucket", input)? {
+    match calls.attempt(S3.action("CreateBucket"), input)? {
         Err(refusal) if refusal.code == "BucketAlreadyOwnedByYou" => {
             if calls.task.again {
                 Ok(())
@@ -111,5 +111,5 @@ fn make(calls: &mut Calls<'_>, name: &str) -> Step<()> {
 }
 
 fn put(calls: &mut Calls<'_>, name: &str, action: &'static str, parameter: &str, value: &Value) -> Step<()> {
-    calls.call(S3, action, json!({ "Bucket": name, parameter: value })).map(drop)
+    calls.call(S3.idempotent(action), json!({ "Bucket": name, parameter: value })).map(drop)
 }

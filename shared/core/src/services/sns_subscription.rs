@@ -32,7 +32,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
         // Otherwise the answer has no ARN until the receiver has confirmed the subscription.
         input.insert("ReturnSubscriptionArn".into(), json!(true));
         // This also succeeds if the subscription exists. Only `find` tells whether it does.
-        match calls.attempt(Sns, "Subscribe", Value::Object(input))? {
+        match calls.attempt(Sns.idempotent("Subscribe"), Value::Object(input))? {
             Ok(made) => Ok(json!({ "Arn": made["SubscriptionArn"] })),
             Err(refusal) if refusal.message.contains("already exists") => Err(made_by_others()),
             Err(refusal) => Err(Stop::Refused(refusal)),
@@ -81,7 +81,7 @@ fn search(
             && ["TopicArn", "Endpoint"].iter().all(|name| text(there, name) == text(wanted, name))
     };
     loop {
-        let page = calls.call(Sns, action, input.clone())?;
+        let page = calls.call(Sns.idempotent(action), input.clone())?;
         if let Some(there) = items(&page, "Subscriptions").iter().find(is_same) {
             return Ok(Some(text(there, "SubscriptionArn").to_owned()));
         }
@@ -113,14 +113,14 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         let value = document(&value);
         let input =
             json!({ "SubscriptionArn": change.identifier, "AttributeName": name, "AttributeValue": value });
-        calls.call(Sns, "SetSubscriptionAttributes", input)?;
+        calls.call(Sns.idempotent("SetSubscriptionAttributes"), input)?;
     }
     Ok(())
 }
 
 fn delete(calls: &mut Calls<'_>, arn: &str) -> Step<()> {
     let subscription = json!({ "SubscriptionArn": arn });
-    let found = match calls.attempt(Sns, "GetSubscriptionAttributes", subscription.clone())? {
+    let found = match calls.attempt(Sns.idempotent("GetSubscriptionAttributes"), subscription.clone())? {
         Err(refusal) if refusal.code == GONE => return Ok(()),
         answer => answer.map_err(Stop::Refused)?,
     };
@@ -130,7 +130,7 @@ fn delete(calls: &mut Calls<'_>, arn: &str) -> Step<()> {
         let message = format!("the subscription {arn} is pending confirmation");
         return Err(Stop::Refused(Refusal { code: "InvalidRequest".to_owned(), message }));
     }
-    calls.remove((Sns, "Unsubscribe"), subscription, &[GONE])
+    calls.remove(Sns.idempotent("Unsubscribe"), subscription, &[GONE])
 }
 
 const GONE: &str = "NotFound";

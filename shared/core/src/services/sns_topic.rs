@@ -23,7 +23,9 @@ pub(super) const TYPE: ServiceType = ServiceType {
     ],
     create: Some(create),
     update: Some(update),
-    delete: Some(|calls, arn| calls.remove((Sns, "DeleteTopic"), json!({ "TopicArn": arn }), &["NotFound"])),
+    delete: Some(|calls, arn| {
+        calls.remove(Sns.idempotent("DeleteTopic"), json!({ "TopicArn": arn }), &["NotFound"])
+    }),
 };
 
 fn create(calls: &mut Calls<'_>, topic: &Value) -> Step<Value> {
@@ -33,7 +35,7 @@ fn create(calls: &mut Calls<'_>, topic: &Value) -> Step<Value> {
     }
     // This also succeeds if the topic exists with the same tags. One of them is `cdkd:token`, so an earlier
     // try has made the topic.
-    match calls.attempt(Sns, "CreateTopic", input)? {
+    match calls.attempt(Sns.idempotent("CreateTopic"), input)? {
         Ok(made) => Ok(json!({ "TopicArn": made["TopicArn"] })),
         Err(refusal) if refusal.message.contains("already exists") => Err(made_by_others()),
         Err(refusal) => Err(Stop::Refused(refusal)),
@@ -45,14 +47,14 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     change.must_keep(ATTRIBUTES)?;
     for (name, value) in attributes(change.desired, |name| change.of(name)) {
         let input = json!({ "TopicArn": arn, "AttributeName": name, "AttributeValue": value });
-        calls.call(Sns, "SetTopicAttributes", input)?;
+        calls.call(Sns.idempotent("SetTopicAttributes"), input)?;
     }
     let (tags, keys) = change.tags();
     if !tags.is_empty() {
-        calls.call(Sns, "TagResource", json!({ "ResourceArn": arn, "Tags": tags }))?;
+        calls.call(Sns.idempotent("TagResource"), json!({ "ResourceArn": arn, "Tags": tags }))?;
     }
     if !keys.is_empty() {
-        calls.call(Sns, "UntagResource", json!({ "ResourceArn": arn, "TagKeys": keys }))?;
+        calls.call(Sns.idempotent("UntagResource"), json!({ "ResourceArn": arn, "TagKeys": keys }))?;
     }
     Ok(())
 }

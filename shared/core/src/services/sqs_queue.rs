@@ -29,7 +29,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
     ],
     create: Some(create),
     update: Some(update),
-    delete: Some(|calls, url| calls.remove((Sqs, "DeleteQueue"), json!({ "QueueUrl": url }), GONE)),
+    delete: Some(|calls, url| calls.remove(Sqs.idempotent("DeleteQueue"), json!({ "QueueUrl": url }), GONE)),
 };
 
 /// Two ways in which SQS says that there is no such queue.
@@ -38,16 +38,17 @@ const GONE: &[&str] = &["QueueDoesNotExist", "AWS.SimpleQueueService.NonExistent
 fn create(calls: &mut Calls<'_>, queue: &Value) -> Step<Value> {
     let name = text(queue, "QueueName");
     // `CreateQueue` also succeeds if somebody else has made a queue with the same name and attributes.
-    let url = match calls.attempt(Sqs, "GetQueueUrl", json!({ "QueueName": name }))? {
+    let url = match calls.attempt(Sqs.idempotent("GetQueueUrl"), json!({ "QueueName": name }))? {
         Ok(there) => {
-            let tags = calls.call(Sqs, "ListQueueTags", json!({ "QueueUrl": there["QueueUrl"] }))?;
+            let tags =
+                calls.call(Sqs.idempotent("ListQueueTags"), json!({ "QueueUrl": there["QueueUrl"] }))?;
             calls.must_be_ours(&tags["Tags"])?;
             there["QueueUrl"].clone()
         }
         Err(refusal) if GONE.contains(&refusal.code.as_str()) => {
             let tags = tag_map(&items(queue, "Tags"));
             let input = json!({ "QueueName": name, "Attributes": attributes(queue, |_| true), "tags": tags });
-            calls.call(Sqs, "CreateQueue", input)?["QueueUrl"].clone()
+            calls.call(Sqs.idempotent("CreateQueue"), input)?["QueueUrl"].clone()
         }
         Err(refusal) => return Err(Stop::Refused(refusal)),
     };
@@ -60,14 +61,17 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     let url = change.identifier;
     let attributes = attributes(change.desired, |name| change.of(name));
     if !attributes.is_empty() {
-        calls.call(Sqs, "SetQueueAttributes", json!({ "QueueUrl": url, "Attributes": attributes }))?;
+        calls.call(
+            Sqs.idempotent("SetQueueAttributes"),
+            json!({ "QueueUrl": url, "Attributes": attributes }),
+        )?;
     }
     let (tags, keys) = change.tags();
     if !tags.is_empty() {
-        calls.call(Sqs, "TagQueue", json!({ "QueueUrl": url, "Tags": tag_map(&tags) }))?;
+        calls.call(Sqs.idempotent("TagQueue"), json!({ "QueueUrl": url, "Tags": tag_map(&tags) }))?;
     }
     if !keys.is_empty() {
-        calls.call(Sqs, "UntagQueue", json!({ "QueueUrl": url, "TagKeys": keys }))?;
+        calls.call(Sqs.idempotent("UntagQueue"), json!({ "QueueUrl": url, "TagKeys": keys }))?;
     }
     Ok(())
 }

@@ -3,9 +3,9 @@
 
 use serde_json::{Value, json};
 
-use super::Operation;
 use super::{
-    Next, ONLY, Refusal, ServiceAnswer, ServiceRequest, Task, creates, next, next_to_find, unknown_property,
+    Next, ONLY, Operation, Refusal, ServiceAnswer, ServiceRequest, Task, creates, next, next_to_find,
+    unknown_property,
 };
 use crate::schema;
 
@@ -126,7 +126,7 @@ fn only_code_and_settings_of_a_function_go_to_lambda_and_are_done_when_they_are_
     before["Arn"] = json!("arn:f");
     before["FunctionName"] = json!("f");
     let after = |desired: &Value, answers: &[ServiceAnswer]| {
-        let reading = crate::protocol::routing::reading((&account, &region), (FUNCTION, "f"), desired);
+        let reading = crate::provider::reading((&account, &region), (FUNCTION, "f"), desired);
         next(&Task { operation: UPDATE, before: &before, ..reading }, answers)
     };
     let new = function("new.zip");

@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 use crate::error::{Code, Error, Result};
 use crate::format::{self, Format};
 use crate::name::RecordKey;
+use crate::text::format_time;
 
 /// How long a lock holds without renewal, in milliseconds. The command line tool has the same value.
 pub const HOLDS_FOR: i64 = 30 * 60 * 1000;
@@ -173,8 +174,8 @@ impl Lock {
             format!(
                 "{key} is locked by `{holder}` ({}) since {} until {}",
                 self.operation().unwrap_or("no operation named"),
-                instant(since),
-                instant(self.expires_at()),
+                format_time(since),
+                format_time(self.expires_at()),
             ),
         )
         .hint(hint)
@@ -218,24 +219,6 @@ pub fn decide(
         Liveness::Unknown if lock.has_expired(now) => Decision::TakeOver,
         Liveness::Running | Liveness::Unknown => Decision::Refuse(lock.refusal(key)),
     }
-}
-
-/// Writes a time for people, such as `2026-11-30 20:25:52 UTC`.
-pub fn instant(millis: i64) -> String {
-    let seconds = millis.div_euclid(1000);
-    let (days, rest) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
-    // Converts days since 1970 to a date. The years begin in March here, so that a leap day is the last day
-    // of its year.
-    let shifted = days + 719_468;
-    let era = shifted.div_euclid(146_097);
-    let day_of_era = shifted.rem_euclid(146_097);
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let march_month = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * march_month + 2) / 5 + 1;
-    let month = if march_month < 10 { march_month + 3 } else { march_month - 9 };
-    let year = year_of_era + era * 400 + i64::from(month <= 2);
-    format!("{year:04}-{month:02}-{day:02} {:02}:{:02}:{:02} UTC", rest / 3600, rest % 3600 / 60, rest % 60)
 }
 
 #[cfg(test)]
@@ -400,7 +383,7 @@ mod tests {
             (4_102_444_800_000, "2100-01-01 00:00:00 UTC"),
         ];
         for (millis, text) in table {
-            assert_eq!(instant(millis), text);
+            assert_eq!(format_time(millis), text);
         }
     }
 }

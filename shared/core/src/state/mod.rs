@@ -1,7 +1,9 @@
 //! The stored documents of a stack: its record, with the migration of older versions, and its lock.
 
+mod change;
 mod checksum;
-mod field;
+pub mod conversion;
+pub(crate) mod field;
 pub mod lock;
 mod metadata;
 mod moves;
@@ -10,11 +12,14 @@ mod provenance;
 mod record;
 mod references;
 mod row;
+mod row_secrets;
+pub mod stack_id;
 pub mod stack_records;
 #[cfg(test)]
 mod tests;
 pub mod tree;
 
+pub use change::Change;
 pub use field::Object;
 pub use metadata::Remnant;
 pub use moves::{Arrival, Place};

@@ -390,12 +390,6 @@ impl Record {
             .collect()
     }
 
-    /// Sets the outputs and the list of those keys that are exports.
-    pub fn set_outputs(&mut self, outputs: Map<String, Value>, exports: &[String]) {
-        self.outputs.set(Some(Object(outputs)));
-        self.export_names.set_items(exports.iter().cloned());
-    }
-
     pub fn pending_deletes(&self) -> Vec<PendingDelete> {
         self.pending_rows()
             .map(|(id, row)| PendingDelete { logical_id: id.to_owned(), row: row.clone() })
@@ -660,6 +654,13 @@ mod tests {
         assert_eq!(record.migrate(&key()), Some(1));
         let keys = fields(&record);
         assert_eq!(keys, ["version", "stackName", "region", "resources", "outputs"]);
+    }
+
+    impl Record {
+        fn set_outputs(&mut self, outputs: Map<String, Value>, exports: &[String]) {
+            self.outputs.set(Some(Object(outputs)));
+            self.export_names.set_items(exports.iter().cloned());
+        }
     }
 
     #[test]

@@ -5,10 +5,10 @@ use proptest::sample::Index;
 use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 
-use super::{Deploy, Record};
+use super::{Change, Deploy, Record};
 use crate::error::Code;
 use crate::name::RecordKey;
-use crate::protocol::journal::{self, Change, Entry, Journal};
+use crate::protocol::journal::{self, Entry, Journal};
 
 fn key() -> RecordKey {
     RecordKey::parse("Web", "us-east-1").unwrap()

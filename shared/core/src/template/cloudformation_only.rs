@@ -1,7 +1,7 @@
 //! Features of resources that only CloudFormation has: what an `UpdatePolicy` asks for, such as rolling updates and traffic
 //! shifting by `CodeDeploy`, signals of instances, and the macros with which AWS rotates secrets.
 //!
-//! Such a resource gets a single-resource stack ([`crate::plan::single_resource_stack`]). Its attributes then stand among its
+//! Such a resource gets a single-resource stack ([`crate::provider::single_resource_stack`]). Its attributes then stand among its
 //! properties, so that their references count, and a change of them is a change of the resource.
 //!
 //! Instances read their configuration from a stack, and send their signals to it, with the programs `cfn-init` and

@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use cdkd_aws::edge::{Invocation, StartupError};
+use cdkd_aws::Invocation;
+use cdkd_aws::edge::StartupError;
 use cdkd_bench::records::{self, REGION};
 use cdkd_bench::{resident, told};
 use serde_json::{Value, json};

@@ -11,9 +11,10 @@
 
 use std::time::Instant;
 
+use cdkd_aws::Invocation;
 use cdkd_aws::assets::images::ImageRegistry;
 use cdkd_aws::clients::failure::Refusal;
-use cdkd_aws::edge::{Invocation, StartupError};
+use cdkd_aws::edge::StartupError;
 use cdkd_bench::{records, resident, told};
 use serde_json::{Value, json};
 

@@ -10,7 +10,8 @@
 
 use std::time::Instant;
 
-use cdkd_aws::edge::{Invocation, StartupError};
+use cdkd_aws::Invocation;
+use cdkd_aws::edge::StartupError;
 use cdkd_bench::{resident, told};
 use futures::stream::{self, StreamExt as _};
 use serde_json::{Value, json};

@@ -8,9 +8,9 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use cdkd_aws::edge::settings;
-use cdkd_aws::edge::{Invocation, StartupError};
+use cdkd_aws::edge::StartupError;
 use cdkd_aws::references::View;
+use cdkd_aws::{Invocation, settings};
 use cdkd_bench::records::{self, AT_ONCE, OUTPUTS, PRODUCERS, REGION, export, key, producer_of};
 use cdkd_bench::{resident, told};
 use cdkd_core::name::RecordKey;

@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use cdkd_aws::edge::settings;
-use cdkd_aws::edge::{Invocation, StartupError};
+use cdkd_aws::edge::StartupError;
+use cdkd_aws::{Invocation, settings};
 use cdkd_bench::records::{self, AT_ONCE, REGION};
 use cdkd_bench::{resident, told};
 use cdkd_core::scrub::clean;

@@ -1,11 +1,10 @@
 //! The calls that bring the resources of a stack to its template.
 
 use cdkd_core::protocol::call::{Request, Slice};
-use cdkd_core::protocol::journal::Change;
 use cdkd_core::schema;
 use cdkd_core::services::Operation;
 use cdkd_core::state::tree::{self, NESTED};
-use cdkd_core::state::{PendingDelete, Row};
+use cdkd_core::state::{Change, PendingDelete, Row};
 use serde_json::{Value, json};
 
 use super::{Q, Run};

@@ -5,29 +5,30 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_core::error::TemplateLocation;
 use cdkd_core::plan::provenance::fingerprint;
-use cdkd_core::plan::{self, Exposure, Operation, Phase, Plan, Provisioner, Step};
-use cdkd_core::protocol::journal::{self, Change, Entry};
+use cdkd_core::plan::{self, Exposure, Operation, Phase, Plan, Step};
+use cdkd_core::protocol::journal::{self, Entry};
 use cdkd_core::protocol::step::{Effect, Reply};
+use cdkd_core::provider::ProviderKind;
 use cdkd_core::references::export_state::{forget_superseded, lock_of};
 use cdkd_core::references::exports::{OutputRow, OutputRows, Published};
 use cdkd_core::references::extract::{RecordReferences, digest};
 use cdkd_core::references::holders::UntracedValue;
 use cdkd_core::references::imported::Imported;
 use cdkd_core::references::imports::{Fate, Save, record_imports};
-use cdkd_core::references::origins;
 use cdkd_core::references::removed::RemovedResources;
 use cdkd_core::references::resolve::FoundValue;
-use cdkd_core::references::scan;
-use cdkd_core::run::abort::{self, Keep};
-use cdkd_core::run::begin::Begun;
-use cdkd_core::run::clean_up::{take_back_held, withdraw_held};
-use cdkd_core::run::prepare::{PreparedStack, held};
-use cdkd_core::run::publish::{self, Evaluation, StackEvaluation};
-use cdkd_core::run::resolve::{Planned, StackChanges, before};
-use cdkd_core::run::{commit, intent, retirement};
+use cdkd_core::references::{origins, scan};
+use cdkd_core::run::planning::{intent, retirement};
+use cdkd_core::run::steps::abort::{self, Keep};
+use cdkd_core::run::steps::begin::Begun;
+use cdkd_core::run::steps::clean_up::{take_back_held, withdraw_held};
+use cdkd_core::run::steps::commit;
+use cdkd_core::run::steps::prepare::{PreparedStack, held};
+use cdkd_core::run::steps::publish::{self, Evaluation, StackEvaluation};
+use cdkd_core::run::steps::resolve::{Planned, StackChanges, before};
 use cdkd_core::state::stack_records::{StackRecords, Write};
 use cdkd_core::state::tree::{self, NESTED};
-use cdkd_core::state::{Deploy, Provenance, Record, RetiredExports, Row};
+use cdkd_core::state::{Change, Deploy, Provenance, Record, RetiredExports, Row};
 use cdkd_core::template::Reads;
 use cdkd_core::value::{Node, Piece, Reason, Text};
 use cdkd_core::{Code, Error, Result};
@@ -468,7 +469,7 @@ fn replace(logical_id: &str, row: Row) -> Step {
         phase: Phase::Apply,
         operation: Operation::Replace,
         type_name: QUEUE.to_owned(),
-        provisioner: Provisioner::CloudControl,
+        provisioner: ProviderKind::CloudControl,
         identifier: Some(row.physical_id().to_owned()),
         desired: Value::Null,
         before: Some(row),

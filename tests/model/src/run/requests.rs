@@ -2,7 +2,8 @@
 
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::journal::Entry;
-use cdkd_core::protocol::step::{Draft, Effect, Progress, Refused, Reply, Seen, Status};
+use cdkd_core::protocol::step::{Draft, Effect, Reply, Seen};
+use cdkd_core::provider::{Progress, Refused, Status};
 use cdkd_core::references::export_state::conflicts;
 use cdkd_core::references::extract::RecordReferences;
 use cdkd_core::references::{holders, scan};

@@ -6,11 +6,11 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cdkd_aws::edge::settings::Settings;
-use cdkd_aws::edge::{CaughtError, Invocation};
-use cdkd_aws::{Aws, system};
+use cdkd_aws::edge::CaughtError;
+use cdkd_aws::settings::Settings;
+use cdkd_aws::{Aws, Invocation, system};
 use cdkd_core::lifecycle::Pending;
-use cdkd_core::run::finish;
+use cdkd_core::run::steps::finish;
 use futures::channel::oneshot;
 use futures::future::{AbortHandle, Abortable};
 use serde_json::{Value, json};

@@ -9,8 +9,8 @@ use std::rc::Rc;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use cdkd_aws::edge::{CaughtError, settings};
-use cdkd_aws::system;
+use cdkd_aws::edge::CaughtError;
+use cdkd_aws::{settings, system};
 use cdkd_core::lifecycle::Pending;
 use cdkd_http::Failure;
 use futures::channel::oneshot;

@@ -1,11 +1,12 @@
 //! Lists what has to be read to check the resource of a row.
 
+use crate::provider;
 use std::borrow::Cow;
 
 use serde_json::Value;
 
 use super::compare::deployed;
-use crate::plan::{self, single_resource_stack};
+use crate::provider::single_resource_stack;
 use crate::schema::{self, Handler};
 use crate::services;
 use crate::services::deletes::is_rule;
@@ -91,7 +92,7 @@ pub fn of_row(logical_id: &str, row: &Row) -> Result<Vec<Resource>, &'static str
     let identifier = match row.stack() {
         // `Ref` returns the identifier of all types that may be in such a stack although Cloud Control supports them.
         Some(_) => Some(row.physical_id().to_owned()),
-        None => plan::identifiers(row).into_iter().next().map(|(_, identifier)| identifier),
+        None => provider::identifiers(row).into_iter().next().map(|(_, identifier)| identifier),
     };
     let identifier = identifier.filter(|identifier| !is_rule(type_name, identifier));
     let identifier = identifier.ok_or("its identifier is not known")?;

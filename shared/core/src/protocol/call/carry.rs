@@ -6,17 +6,15 @@ use super::outcome::{completed, failed_update, remnant};
 use super::verdict::{
     attributes, attributes_of_identifier, failed_call, model_of_identifier, stays_by_design, unknown,
 };
-use super::{Slice, TRIES, mark};
+use super::{Slice, TRIES};
 use crate::error::Error;
 use crate::input::options::Wait;
-use crate::plan::provider::ProviderKind;
-use crate::protocol::journal::{Change, Entry, Intent, Open, Outcome, RecoveryStep, next_recovery_step};
-use crate::protocol::step::{
-    Answer, Effect, Fault, Machine, Next, Progress, Refused, Reply, Status, all, out_of_step,
-};
+use crate::protocol::journal::{Entry, Outcome, RecoveryStep, next_recovery_step};
+use crate::protocol::step::{Effect, Machine, Next, Reply, all, out_of_step};
+use crate::provider::{Answer, Fault, Intent, Open, Progress, ProviderKind, Refused, Status, mark};
 use crate::schedule::backoff;
 use crate::services::Operation;
-use crate::state::PendingDelete;
+use crate::state::{Change, PendingDelete};
 use crate::{plan, schema};
 
 /// How often a read from AWS is repeated if it is throttled or not answered.

@@ -13,17 +13,20 @@ use self::carry::{Carried, Carry};
 use self::verdict::{Again, FailedCall, again, note_answer, note_mark};
 pub use self::verdict::{attributes, is_refused_as_too_many};
 pub(crate) use self::verdict::{attributes_of_identifier, failed_call};
-use super::journal::{Change, Entry, Intent, Open, client_token};
+use super::journal::{Entry, client_token};
 use super::step::{Effect, Machine, Next, Reply, all, inside, only, out_of_step};
 use crate::error::Error;
 use crate::input::options::Wait;
 use crate::name::RecordKey;
 use crate::plan;
-use crate::plan::provider::ProviderKind;
+use crate::provider::ProviderKind;
+use crate::provider::mark;
+use crate::provider::{Intent, Open};
 use crate::schedule::backoff;
 use crate::schema;
 use crate::secrets::placeholders::SecretPlaceholders;
 use crate::services::Operation;
+use crate::state::Change;
 
 mod carry;
 mod outcome;
@@ -124,11 +127,6 @@ pub struct Slice {
     pub in_use_until: i64,
 }
 
-/// Returns the value of the tag `cdkd:token` that a create gives its resource.
-pub fn mark(client_token: &str) -> &str {
-    client_token.get(..16).unwrap_or(client_token)
-}
-
 /// How a call or step ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
@@ -188,7 +186,7 @@ impl Call {
                 body = plan::mark(&schema, body, stack, &request.logical_id, mark);
             }
         }
-        if request.provider == ProviderKind::Custom {
+        if request.provider.responds_by_callback() {
             note_answer(&mut then, &token);
         }
         Intent {

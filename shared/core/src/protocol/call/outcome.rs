@@ -3,20 +3,17 @@
 use serde_json::{Map, Value};
 
 use crate::plan::ownership::{Remnant, is_generated};
-use crate::plan::provider::ProviderKind;
-use crate::plan::single_resource_stack;
-use crate::protocol::journal::{Change, Intent};
-use crate::protocol::step::Fault;
+use crate::provider::{Fault, Intent, ProviderKind, single_resource_stack};
 use crate::resource_types::facts;
 use crate::schema;
 use crate::services::Operation;
-use crate::state::{self, PendingDelete, ProvisionedBy, Row};
+use crate::state::{self, Change, PendingDelete, ProvisionedBy, Row};
 
 /// Returns the changes of the record after a call has succeeded. They contain what only AWS knows: the
 /// identifier of the resource or part, and the attributes. If a replacement got the same physical id again,
 /// there is nothing to delete (rule P8).
 pub fn completed(intent: &Intent, identifier: &str, attributes: Option<&Map<String, Value>>) -> Vec<Change> {
-    let in_stack = intent.provider == Some(ProviderKind::SingleResourceStack);
+    let in_stack = intent.provider.is_some_and(ProviderKind::has_own_stack);
     let mut changes = intent.then.clone();
     let mut now = None;
     for change in &mut changes {
@@ -64,7 +61,7 @@ fn physical_id(row: &Row, identifier: &str) -> String {
 pub fn remnant(intent: &Intent, named: Option<&str>, code: &str) -> Option<PendingDelete> {
     let identifier = named.or(intent.identifier.as_deref()).filter(|identifier| !identifier.is_empty())?;
     // Only Cloud Control names what it has not made.
-    let is_made = named.is_some() && intent.provider != Some(ProviderKind::CloudControl);
+    let is_made = named.is_some() && !intent.provider.is_some_and(ProviderKind::refuses_duplicates);
     let has_collided = Fault::of_code(code) == Fault::AlreadyExists || code == "ResourceConflict";
     if intent.operation != Operation::Create || has_collided && !is_made {
         return None;
@@ -84,7 +81,7 @@ pub fn remnant(intent: &Intent, named: Option<&str>, code: &str) -> Option<Pendi
         || schema::lookup(&intent.type_name)
             .is_some_and(|schema| is_generated(&schema, identifier, row.properties()));
     if is_proven { Remnant::Proven } else { Remnant::Unproven }.note(&mut row);
-    if intent.provider == Some(ProviderKind::SingleResourceStack) {
+    if intent.provider.is_some_and(ProviderKind::has_own_stack) {
         row.set_stack(identifier);
     }
     Some(PendingDelete { logical_id: intent.logical_id.clone(), row })
@@ -96,7 +93,7 @@ pub fn remnant(intent: &Intent, named: Option<&str>, code: &str) -> Option<Pendi
 pub fn failed_update(intent: &Intent) -> Vec<Change> {
     if intent.operation != Operation::Update
         || !intent.part.is_empty()
-        || intent.provider == Some(ProviderKind::SingleResourceStack)
+        || intent.provider.is_some_and(ProviderKind::has_own_stack)
     {
         return Vec::new();
     }
@@ -115,7 +112,8 @@ mod tests {
     use super::*;
     use crate::name::RecordKey;
     use crate::protocol::journal::tests::{intent, row};
-    use crate::protocol::journal::{Open, RecoveryStep, next_recovery_step};
+    use crate::protocol::journal::{RecoveryStep, next_recovery_step};
+    use crate::provider::Open;
     use crate::state::Record;
     use serde_json::json;
 

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::error::{Code, Result};
 use crate::protocol::journal::Outcome;
-use crate::protocol::step::{Answer, Progress, Refused, Status};
+use crate::provider::{Answer, Progress, Refused, Status};
 use crate::services::Operation;
 use crate::state::Row;
 

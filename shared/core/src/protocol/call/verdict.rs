@@ -4,11 +4,12 @@ use serde_json::{Map, Value, json};
 
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
-use crate::protocol::journal::{Change, Intent};
+use crate::provider::Intent;
 use crate::resource_types::facts;
 use crate::schedule::is_throttled;
 use crate::schema::{self, ADDED_LATER, TypeSchema, names_of_attributes};
 use crate::services::Operation;
+use crate::state::Change;
 use crate::state::tree::{key_of, parts};
 
 /// Stores the mark of a create in the row, because an update of the tags sends it again.

@@ -9,6 +9,7 @@ mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::export_state::lock_of;
@@ -66,13 +67,39 @@ struct StackNode {
 }
 
 /// A retired export, and what it waits for.
-#[derive(Clone, Debug, PartialEq)]
-struct Retired {
-    export: String,
-    resources: BTreeSet<String>,
-    importers: BTreeSet<RecordKey>,
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Retired {
+    pub export: String,
+    pub resources: BTreeSet<String>,
+    pub importers: BTreeSet<RecordKey>,
     /// Whether stacks of CloudFormation may import it.
+    #[serde(skip)]
     is_in_proxy: bool,
+}
+
+/// What a client reads of [`Picture::to_json`].
+#[derive(Debug, Default, Deserialize)]
+pub struct PictureView {
+    stacks: Vec<StackView>,
+}
+
+#[derive(Debug, Deserialize)]
+struct StackView {
+    #[serde(flatten)]
+    key: RecordKey,
+    #[serde(default)]
+    retired: Vec<Retired>,
+}
+
+impl PictureView {
+    /// Returns the retired exports of a stack and of its nested stacks.
+    pub fn retired(&self, root: &RecordKey) -> Vec<&Retired> {
+        self.stacks
+            .iter()
+            .filter(|stack| lock_of(&stack.key) == *root)
+            .flat_map(|stack| &stack.retired)
+            .collect()
+    }
 }
 
 /// An export or output that a stack reads from another one.
@@ -264,11 +291,7 @@ impl StackNode {
             "withdrawing": self.withdrawing,
         });
         if !self.retired.is_empty() {
-            let retired = self.retired.iter().map(|it| {
-                let importers = it.importers.iter().map(|key| json!({ "stack": key.stack, "region": key.region }));
-                json!({ "export": it.export, "resources": it.resources, "importers": importers.collect::<Value>() })
-            });
-            document["retired"] = retired.collect();
+            document["retired"] = json!(self.retired);
         }
         document
     }

@@ -2,7 +2,7 @@
 //!
 //! Source: AWS CloudFormation API Reference.
 
-use cdkd_aws::edge::settings;
+use cdkd_aws::settings;
 use cdkd_http::Failure;
 use serde_json::{Map, Value, json};
 

@@ -1,0 +1,125 @@
+//! Reads the environment variables of a function. No other module does so. `docs/contracts.md` lists them.
+
+use std::time::Duration;
+
+use cdkd_core::name::{Account, RecordKey, Region};
+use cdkd_core::provider::Routing;
+use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::{Code, Error, Result};
+
+pub use crate::system::{now, random};
+
+/// The settings of the installation that every function gets.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    pub account: Account,
+    pub region: Region,
+    pub state_bucket: String,
+    pub prefix: String,
+    pub runs_bucket: String,
+    /// Buckets of this installation that contain neither records nor documents of runs. Only `bootstrap` gets
+    /// them.
+    pub other_buckets: Vec<String>,
+    /// The role with which Cloud Control acts.
+    pub exec_role: Option<String>,
+    /// The ARNs, or patterns for them, of the roles that stacks may name instead. Only `read-assembly` and `provision` get them.
+    pub stack_roles: Vec<String>,
+    /// Whether services are called directly where Cloud Control would wait. They always are for types that it
+    /// does not support.
+    pub service_calls: bool,
+    /// How long it takes until all services know a new role or policy. Only `provision` gets it.
+    pub permission_delay: Duration,
+    /// The CodeBuild project that builds container images, if the installation has one. Only `publish-assets`
+    /// gets it.
+    pub image_builder: Option<String>,
+    /// The names, or globs for them, of buckets and repositories of the user's own for assets. Only `rewrite-template` gets
+    /// them.
+    pub own_asset_storage: Vec<String>,
+    /// The topic that is told of every run that has ended, if the installation has one. Only `save-state` gets it.
+    pub notice_topic: Option<String>,
+}
+
+/// Returns an environment variable if it is set and not empty.
+pub fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+impl Settings {
+    /// Reads the settings. Fails if a variable is missing or malformed.
+    pub fn load() -> Result<Self> {
+        let need = |name: &str| {
+            variable(name).ok_or_else(|| {
+                Error::new(Code::InternalError, format!("the environment variable `{name}` is not set"))
+                    .hint("functions get it from `infra/template.yaml`; install the template that belongs to this code")
+            })
+        };
+        let list = |name: &str| variable(name).map(|names| names.split(',').map(str::to_owned).collect());
+        let account: Account = need("CDKD_ACCOUNT")?.parse()?;
+        let region: Region = need("AWS_REGION")?.parse()?;
+        Ok(Self {
+            state_bucket: variable("CDKD_STATE_BUCKET").unwrap_or_else(|| format!("cdkd-state-{account}")),
+            prefix: variable("CDKD_STATE_PREFIX").unwrap_or_else(|| "cdkd".to_owned()),
+            runs_bucket: variable("CDKD_RUNS_BUCKET")
+                .unwrap_or_else(|| format!("cdkd-runs-{account}-{region}")),
+            other_buckets: list("CDKD_OTHER_BUCKETS").unwrap_or_default(),
+            exec_role: variable("CDKD_EXEC_ROLE"),
+            stack_roles: list("CDKD_STACK_ROLES").unwrap_or_default(),
+            service_calls: variable("CDKD_SERVICE_CALLS").is_none_or(|calls| calls == "on"),
+            permission_delay: Duration::from_secs(
+                variable("CDKD_PERMISSION_DELAY").and_then(|seconds| seconds.parse().ok()).unwrap_or(10),
+            ),
+            image_builder: variable("CDKD_IMAGE_BUILDER"),
+            own_asset_storage: list("CDKD_ASSET_STORAGE").unwrap_or_default(),
+            notice_topic: variable("CDKD_NOTICE_TOPIC"),
+            account,
+            region,
+        })
+    }
+}
+
+impl Settings {
+    /// Returns what decides about the providers for a stack. Both the installation and a deploy can switch service calls off.
+    pub fn routing(&self, key: &RecordKey, config: Option<&RunConfig>) -> Routing {
+        let is_wanted =
+            config.and_then(|config| config.deploy().ok()).is_none_or(|deploy| deploy.options.service_calls);
+        Routing {
+            account: self.account.clone(),
+            region: key.region.clone(),
+            service_calls: self.service_calls && is_wanted,
+        }
+    }
+
+    /// Returns the buckets that are never used as asset storage (rule U2).
+    pub fn reserved_buckets(&self) -> Vec<String> {
+        let own = [self.state_bucket.clone(), self.runs_bucket.clone()];
+        own.into_iter().chain(self.other_buckets.clone()).collect()
+    }
+}
+
+/// Returns the current time in ISO 8601, for example `2026-12-01T12:00:00Z`.
+pub fn timestamp() -> String {
+    at(now())
+}
+
+/// Converts a time from milliseconds since 1970 to ISO 8601.
+pub fn at(millis: i64) -> String {
+    let moment = aws_smithy_types::DateTime::from_secs(millis / 1000);
+    moment.fmt(aws_smithy_types::date_time::Format::DateTime).unwrap_or_default()
+}
+
+/// Returns a random nonce of 32 hexadecimal digits.
+pub fn nonce() -> Result<String> {
+    random().map(hex::encode)
+}
+
+/// Returns a random part of `span`, at least half of it. Retries that wait for different times do not collide
+/// again.
+pub fn jitter(span: Duration) -> Duration {
+    let byte = random().map_or(255, |bytes| bytes[0]);
+    span.mul_f64(0.5 + f64::from(byte) / 510.0)
+}
+
+pub(crate) fn time_left(deadline: i64, margin: Duration) -> Duration {
+    let left = deadline - now() - i64::try_from(margin.as_millis()).unwrap_or(0);
+    Duration::from_millis(u64::try_from(left).unwrap_or(0))
+}

@@ -1,0 +1,41 @@
+//! The response of `cdkd-bootstrap` to the action `info`.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::error::Cause;
+
+/// What the state bucket has, and which regions have asset storage.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct StorageInfo {
+    pub message: String,
+    pub version: String,
+    pub state_bucket: String,
+    pub prefix: String,
+    pub region: String,
+    pub created: bool,
+    pub settings: Value,
+    pub stacks: usize,
+    pub records: usize,
+    /// How many records have each version.
+    pub versions: BTreeMap<String, u64>,
+    pub unreadable: Vec<String>,
+    pub assets: Vec<RegionInfo>,
+}
+
+/// The asset storage of a region, or the reason why it cannot be described.
+#[serde_with::skip_serializing_none]
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct RegionInfo {
+    pub region: String,
+    pub asset_bucket: Option<String>,
+    pub container_repo: Option<String>,
+    pub created_at: Option<Value>,
+    pub asset_bucket_exists: Option<bool>,
+    pub container_repo_exists: Option<bool>,
+    pub error: Option<Cause>,
+}

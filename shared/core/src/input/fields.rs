@@ -1,0 +1,64 @@
+//! Reads the fields of an input and their types from its struct.
+
+use schemars::JsonSchema;
+use schemars::generate::SchemaSettings;
+use serde_json::Value;
+
+use super::STARTED_BY;
+
+#[derive(Clone, Debug)]
+pub(super) struct Field {
+    /// A path such as `options.dryRun`. A field without paths below it may hold any names.
+    pub path: String,
+    /// The type in words, for error messages.
+    pub expected: String,
+}
+
+/// Returns fields whose types are checked elsewhere.
+pub(super) fn named(paths: &[&str]) -> Vec<Field> {
+    paths.iter().map(|path| Field { path: (*path).to_owned(), expected: String::new() }).collect()
+}
+
+/// Returns the fields of a struct. An object comes before the fields in it.
+pub(super) fn of<T: JsonSchema>() -> Vec<Field> {
+    let settings = SchemaSettings::default().with(|settings| settings.inline_subschemas = true);
+    let mut fields = Vec::new();
+    collect(settings.into_generator().into_root_schema_for::<T>().as_value(), "", &mut fields);
+    fields.retain(|field| field.path != STARTED_BY);
+    fields
+}
+
+fn collect(schema: &Value, prefix: &str, fields: &mut Vec<Field>) {
+    for (name, property) in schema["properties"].as_object().into_iter().flatten() {
+        fields.push(Field { path: format!("{prefix}{name}"), expected: describe(property) });
+        collect(property, &format!("{prefix}{name}."), fields);
+    }
+}
+
+/// Describes a type in words. The attribute `#[schemars(title = "…")]` overrides them.
+fn describe(schema: &Value) -> String {
+    if let Some(title) = schema["title"].as_str() {
+        return title.to_owned();
+    }
+    if let Some((last, others)) = variants(schema).split_last() {
+        return format!("{} or {last}", others.join(", "));
+    }
+    // The type of an optional field is a list with `null` at its end.
+    let words = match schema["type"].as_str().or(schema["type"][0].as_str()).unwrap_or_default() {
+        "boolean" => "true or false",
+        "integer" if schema["minimum"] == 1 => "a whole number above 0",
+        "integer" => "a whole number that is not negative",
+        "string" => "a string",
+        "array" => "a list of strings",
+        _ if schema["additionalProperties"]["type"] == "string" => "a map of strings",
+        _ => "an object",
+    };
+    words.to_owned()
+}
+
+/// Returns the values of an enum, each in backticks.
+fn variants(schema: &Value) -> Vec<String> {
+    let listed = schema["enum"].as_array().into_iter().flatten().chain([&schema["const"]]);
+    let documented = schema["oneOf"].as_array().into_iter().flatten().flat_map(variants);
+    listed.filter_map(Value::as_str).map(|value| format!("`{value}`")).chain(documented).collect()
+}

@@ -1,0 +1,47 @@
+//! Predicts the provider that will get the calls of each step.
+
+use super::{Operation, Plan, Step, patch};
+use crate::provider::{ProviderCall, ProviderKind, Routing, Subject, choose, delete_options, identifiers};
+use crate::secrets::placeholders;
+use crate::state::tree::NESTED;
+use crate::template::DeletionPolicy;
+use crate::{schema, services};
+
+impl Plan {
+    /// Names the provider in each step that makes calls, by the values that are known when the plan is made.
+    pub fn name_providers(&mut self, routing: &Routing) {
+        for step in self.applies.iter_mut().chain(&mut self.deletes) {
+            step.provider = provider_of(step, routing);
+        }
+    }
+}
+
+fn provider_of(step: &Step, routing: &Routing) -> Option<ProviderKind> {
+    let (row, type_name) = (step.before.as_ref(), step.type_name.as_str());
+    let (operation, body, properties) = match step.operation {
+        _ if type_name == NESTED => return None,
+        Operation::Create | Operation::Replace => {
+            (services::Operation::Create, step.desired.clone(), &step.desired)
+        }
+        Operation::Update | Operation::Check => {
+            let patch =
+                patch(&schema::lookup(type_name).unwrap_or_default(), row?.properties(), &step.desired);
+            (services::Operation::Update, patch.into(), &step.desired)
+        }
+        Operation::Delete => {
+            let options = delete_options(row?, step.policy == Some(DeletionPolicy::Snapshot));
+            (services::Operation::Delete, options, row?.properties())
+        }
+        Operation::Adopt | Operation::Note | Operation::Retain => return None,
+    };
+    let (_, identifier) = row.and_then(|row| identifiers(row).pop()).unwrap_or_default();
+    let (operation, type_name, identifier, body, row) = match schema::expand(type_name, properties) {
+        Some(parts) => {
+            let part = parts.into_iter().next()?;
+            (services::Operation::Create, part.type_name, "", part.desired, None)
+        }
+        None => (operation, type_name, identifier.as_str(), body, row),
+    };
+    let body = &placeholders::lift(&body, None);
+    Some(choose(Subject::Call(routing, ProviderCall { operation, type_name, identifier, body, row })))
+}

@@ -1,0 +1,168 @@
+//! Plans the deletes of a deploy or a destroy, and decides which deletion policy applies.
+
+use std::collections::HashSet;
+
+use indexmap::IndexMap;
+use serde_json::Value;
+
+use super::validation::{check_missing_stack, place};
+use super::{Operation, Phase, Plan, Step, companions, dependencies_first, is_wanted_in, nested, weights};
+use crate::assembly::forget::forgotten;
+use crate::error::Result;
+use crate::name::{LogicalId, RecordKey};
+use crate::provider::{Subject, choose, schema_of};
+use crate::resource_types::facts;
+use crate::schema;
+use crate::services::deletes::takes_snapshot;
+use crate::state::tree::{key_of, parts};
+use crate::state::{Record, Row};
+use crate::template::{DeletionPolicy, StackTree};
+
+/// Plans the deletes of rows that are not `wanted` any more, and all pending deletes. Dependents go first.
+pub fn deletes(key: &RecordKey, record: &Record, wanted: impl Fn(&str) -> bool) -> Result<Vec<Step>> {
+    deletes_but(key, record, wanted, &Retained::default())
+}
+
+/// Like [`deletes`], for what the templates do not have any more. Resources that they list as forgotten stay in AWS.
+pub fn deletes_in(tree: &StackTree<'_>, record: &Record) -> Result<Vec<Step>> {
+    let listed: Vec<LogicalId> = tree.stacks().flat_map(|(_, stack)| forgotten(&stack.template)).collect();
+    let retained = Retained { listed: &listed, all: false };
+    deletes_but(&tree.stack("")?.key, record, |id| is_wanted_in(tree, id), &retained)
+}
+
+/// Plans the destroy of a stack, which deletes everything on record except what is retained.
+pub fn destroy(key: &RecordKey, record: &Record, retained: &Retained<'_>) -> Result<Plan> {
+    let deletes = deletes_but(key, record, |_| false, retained)?;
+    Ok(Plan { deletes, ..Plan::new(key) })
+}
+
+/// The resources that a run leaves in AWS, whatever their policies.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Retained<'r> {
+    /// The logical ids of some of them. They may be in nested stacks.
+    pub listed: &'r [LogicalId],
+    /// Whether all stay there. Then also nested stacks leave the record.
+    pub all: bool,
+}
+
+/// Like [`deletes`], but leaves resources in AWS.
+pub(super) fn deletes_but(
+    key: &RecordKey,
+    record: &Record,
+    wanted: impl Fn(&str) -> bool,
+    retained: &Retained<'_>,
+) -> Result<Vec<Step>> {
+    let mut gone: IndexMap<String, (String, Row)> = record
+        .ids()
+        .filter(|logical_id| !wanted(logical_id))
+        .filter_map(|logical_id| {
+            Some((logical_id.to_owned(), (logical_id.to_owned(), record.row(logical_id)?)))
+        })
+        .collect();
+    let mut held = HashSet::new();
+    for (number, pending) in record.pending_deletes().into_iter().enumerate() {
+        // If a row has the physical resource again, it is in use (rules P8, P11).
+        if record.rows().any(|(id, row)| pending.is_held_by(id, row)) {
+            held.insert(format!("{}#{number}", pending.logical_id));
+        }
+        gone.insert(format!("{}#{number}", pending.logical_id), (pending.logical_id, pending.row));
+    }
+    let is_kept = |logical_id: &str| {
+        retained.all || retained.listed.iter().any(|kept| kept.as_str() == parts(logical_id).1)
+    };
+    if !retained.all {
+        nested::keep_retained(&mut gone, |id, row| is_kept(id) || !is_deleted(row));
+    }
+    let needs = Some(nested::before_delete(record, &gone, true));
+    let needs = needs.filter(|needs| dependencies_first(needs).is_ok());
+    let needs = needs.unwrap_or_else(|| nested::before_delete(record, &gone, false));
+    // If the dependencies on record form a circle, the stack can still be deleted, in the reverse order of
+    // the record.
+    let order = dependencies_first(&needs).unwrap_or_else(|_| needs.keys().cloned().collect());
+    let weights = weights(&needs, &order, |_| 1);
+    let mut steps = Vec::new();
+    for id in order.iter().rev() {
+        let Some((logical_id, row)) = gone.get(id) else { continue };
+        let kept = is_kept(logical_id);
+        let policy = if kept { DeletionPolicy::Retain } else { policy_of(row) };
+        let has_left = id != logical_id && row.destination().is_some();
+        let operation = if held.contains(id) || has_left && !kept {
+            Operation::Note
+        } else if kept || !is_deleted(row) {
+            Operation::Retain
+        } else {
+            Operation::Delete
+        };
+        let (type_name, properties) = (row.resource_type(), &Value::Null);
+        schema_of(type_name)
+            .and_then(|_| check_missing_stack(row, operation, properties))
+            .map_err(|error| error.place(&place(key, logical_id)))?;
+        let provisioner = choose(Subject::Planned { type_name, properties, row: Some(row) });
+        steps.push(Step {
+            id: id.clone(),
+            stack: key_of(key, parts(logical_id).0).stack.to_string(),
+            logical_id: logical_id.clone(),
+            phase: Phase::CleanUp,
+            operation,
+            type_name: row.resource_type().to_owned(),
+            provisioner,
+            identifier: Some(row.physical_id().to_owned()),
+            desired: Value::Null,
+            before: Some(row.clone()),
+            why: Vec::new(),
+            repoints: false,
+            may_replace: false,
+            provider: None,
+            exports: Vec::new(),
+            is_exposed: false,
+            // Dependents go first.
+            needs: needs
+                .iter()
+                .filter(|(_, list)| list.contains(id))
+                .map(|(other, _)| other.clone())
+                .collect(),
+            weight: weights.get(id).copied().unwrap_or(1),
+            policy: Some(policy),
+        });
+    }
+    companions::spare_what_stays(&mut steps, record);
+    Ok(steps)
+}
+
+/// Returns the deletion policy that applies: `given`, or else CloudFormation's default for the type
+/// (rule P12).
+pub(super) fn deletion_policy(
+    given: Option<DeletionPolicy>,
+    type_name: &str,
+    properties: &Value,
+) -> DeletionPolicy {
+    let default = || match schema::default_deletion_policy(type_name, properties) {
+        schema::DefaultDeletion::Snapshot => DeletionPolicy::Snapshot,
+        schema::DefaultDeletion::Delete => DeletionPolicy::Delete,
+    };
+    let policy = given.unwrap_or_else(default);
+    let has_none = facts(type_name)
+        .no_snapshot_with
+        .iter()
+        .any(|name| properties.get(name).is_some_and(|source| !source.is_null()));
+    if policy == DeletionPolicy::Snapshot && has_none { DeletionPolicy::Delete } else { policy }
+}
+
+/// Returns the deletion policy that applies to a row.
+pub fn policy_of(row: &Row) -> DeletionPolicy {
+    if row.is_unfinished() && row.deletion_policy() == Some(DeletionPolicy::RetainExceptOnCreate) {
+        // The deploy that creates the resource has failed.
+        return DeletionPolicy::Delete;
+    }
+    deletion_policy(row.deletion_policy(), row.resource_type(), row.properties())
+}
+
+/// Whether a policy deletes a resource of this type. The data may stay in a last snapshot (rule P12).
+pub fn is_deleting(policy: DeletionPolicy, type_name: &str) -> bool {
+    policy == DeletionPolicy::Delete || policy == DeletionPolicy::Snapshot && takes_snapshot(type_name)
+}
+
+/// Whether the policy of a row deletes its resource.
+pub fn is_deleted(row: &Row) -> bool {
+    is_deleting(policy_of(row), row.resource_type())
+}

@@ -1,0 +1,234 @@
+//! Decides whether a change replaces a resource, whether that is possible, and what happens to the old resource.
+
+use serde_json::Value;
+
+use super::deletes::{deletion_policy, is_deleting, policy_of};
+use crate::error::{Code, Error, Result};
+use crate::provider::ProviderKind;
+use crate::provider::single_resource_stack::{is_only_a_note, known_name};
+use crate::resource_types::facts;
+use crate::schema::{self, PropertyPath, TypeSchema, changed, same};
+use crate::state::Row;
+use crate::template::DeletionPolicy;
+use crate::template::cloudformation_only::{TRANSFORM, WAIT_CONDITION};
+
+/// What has to be done to bring a resource from its last stored properties to the desired ones.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RequiredChange {
+    Same,
+    /// The resource is updated in place. `changed` are the properties that differ.
+    Update {
+        changed: Vec<String>,
+    },
+    /// A new resource replaces the old one. `because` are the paths that force this.
+    Replace {
+        because: Vec<String>,
+    },
+}
+
+/// The properties of a resource before and after a change. Both are stored forms, so a secret that was rotated behind the same
+/// reference is no change.
+#[derive(Clone, Copy)]
+pub struct PropertyChange<'a> {
+    pub provider: ProviderKind,
+    pub schema: &'a TypeSchema,
+    pub before: &'a Value,
+    pub desired: &'a Value,
+}
+
+impl PropertyChange<'_> {
+    /// Decides by the properties alone. A create-only property counts as changed only if the value at its exact path differs
+    /// (rule T7).
+    pub fn required(self) -> RequiredChange {
+        let Self { provider, schema, before, desired } = self;
+        let mut changed = changed(before, desired);
+        // The resources of a nested stack show what has changed in its template.
+        changed.retain(|name| !provider.is_container() || name != "TemplateURL");
+        if changed.is_empty() {
+            return RequiredChange::Same;
+        }
+        // CloudFormation replaces the resource within its stack, because the instances know the name of that stack, or because a
+        // function that a macro has created keeps its name.
+        let keeps_stack = provider.has_own_stack()
+            && (known_name(&schema.type_name, desired).is_some() || desired.get(TRANSFORM).is_some());
+        if keeps_stack || !provider.has_schema() {
+            return RequiredChange::Update { changed };
+        }
+        // CloudFormation cannot update a wait condition.
+        if provider.has_own_stack() && schema.type_name == WAIT_CONDITION {
+            return RequiredChange::Replace { because: changed };
+        }
+        let because: Vec<String> =
+            schema.changed_create_only(before, desired).iter().map(ToString::to_string).collect();
+        if !because.is_empty() {
+            RequiredChange::Replace { because }
+        } else if schema.provisionable() && !schema.mutable() {
+            RequiredChange::Replace { because: changed }
+        } else {
+            RequiredChange::Update { changed }
+        }
+    }
+
+    /// Decides for a resource on record, whose row may show that an update is needed or impossible.
+    pub fn required_for(self, row: &Row) -> RequiredChange {
+        let (type_name, properties) = (row.resource_type(), row.properties());
+        // Cloud Control would update another resource of this name (rule P23).
+        let is_hidden = || facts(type_name).hidden_scope(properties).is_some();
+        // What another tool has created gets a single-resource stack only by a replacement.
+        let lacks_stack =
+            || row.stack().is_none() && is_only_a_note(type_name, row.physical_id(), properties);
+        match self.required() {
+            RequiredChange::Same if row.is_incomplete() || row.is_doubtful() => {
+                RequiredChange::Update { changed: Vec::new() }
+            }
+            RequiredChange::Update { changed } if is_hidden() || lacks_stack() => {
+                RequiredChange::Replace { because: changed }
+            }
+            other => other,
+        }
+    }
+
+    /// Whether the change may need a new resource, also if only AWS or a handler can tell.
+    pub(super) fn may_replace(self, row: &Row) -> bool {
+        match self.required_for(row) {
+            RequiredChange::Same => false,
+            RequiredChange::Replace { .. } => true,
+            RequiredChange::Update { .. } => {
+                self.provider.is_opaque()
+                    || row.is_doubtful()
+                    || self.schema.may_replace(self.before, self.desired)
+            }
+        }
+    }
+
+    /// Like [`Self::required_for`], but also replaces for reasons outside of the properties, and refuses impossible replacements.
+    /// `is_forced` stands for `--recreate`, and `outdated_by` names a resource of which this one is an outdated snapshot.
+    pub(super) fn plan(
+        self,
+        row: &Row,
+        is_forced: bool,
+        outdated_by: Option<String>,
+    ) -> Result<RequiredChange> {
+        let change = if row.resource_type() != self.schema.type_name {
+            super::nested::check_type(row.resource_type(), &self.schema.type_name)?;
+            return Ok(RequiredChange::Replace { because: vec!["Type".to_owned()] });
+        } else if is_forced {
+            RequiredChange::Replace { because: vec![super::FORCED.to_owned()] }
+        } else if let Some(source) = outdated_by {
+            return Ok(RequiredChange::Replace { because: vec![source] });
+        } else {
+            self.required_for(row)
+        };
+        if let RequiredChange::Replace { because } = &change {
+            check_identity(self.schema, row, self.desired, because)?;
+        }
+        Ok(change)
+    }
+}
+
+/// Refuses a replacement whose fixed name does not change (rule P11).
+pub fn check_identity(schema: &TypeSchema, row: &Row, desired: &Value, because: &[String]) -> Result<()> {
+    let fixed = fixed_identity(schema, row.properties(), desired);
+    if fixed.is_empty() {
+        return Ok(());
+    }
+    Err(Error::new(
+        Code::CustomNamedResourceReplacement,
+        format!(
+            "a change of {} replaces this {}, but its {} is fixed, so the new one cannot exist beside the old one",
+            because.join(", "),
+            schema.type_name,
+            fixed.join(" and "),
+        ),
+    )
+    .hint(format!("change {} as well, or take it out of the template so that cdkd names the resource", fixed.join(" or ")))
+    .detail("type", schema.type_name.as_str())
+    .detail("because", because.to_vec())
+    .detail("fixed", fixed))
+}
+
+/// Returns the properties with a fixed name or identifier that a replacement would share with the old
+/// resource, so that the two cannot exist at the same time (rule P11). There are none if the new resource
+/// gets another name, or if the type deletes the old one first.
+pub fn fixed_identity(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
+    // A name is unique only within its parent.
+    let scope = facts(&schema.type_name).name_scope.iter().map(|name| PropertyPath::new([*name]));
+    // AWS refuses the create if such a property is no parent after all.
+    let is_named_globally = matches!(&schema.primary_identifier[..], [only] if !schema.is_read_only(only));
+    let may_be_parent = |path: &&PropertyPath| {
+        let name = path.to_string();
+        !is_named_globally
+            && schema.required.contains(&name)
+            && ["Arn", "ARN", "Id", "Identifier", "Name"].iter().any(|end| name.ends_with(end))
+    };
+    let scope = scope.chain(schema.create_only.iter().filter(may_be_parent).cloned());
+    let identifiers = schema.primary_identifier.iter().chain(schema.additional_identifiers.iter().flatten());
+    if schema.goes_first(before)
+        || scope.chain(identifiers.cloned()).any(|path| path.differs(before, desired))
+    {
+        return Vec::new();
+    }
+    let kept = |path: &PropertyPath| {
+        path.first(desired).is_some_and(|new| path.first(before).is_some_and(|old| same(old, new)))
+    };
+    if let Some(rule) = &schema.name {
+        let name = PropertyPath::new([rule.property.clone()]);
+        if kept(&name) {
+            return vec![rule.property.clone()];
+        }
+    }
+    if !schema.primary_identifier.is_empty() && schema.primary_identifier.iter().all(kept) {
+        return schema.primary_identifier.iter().map(ToString::to_string).collect();
+    }
+    Vec::new()
+}
+
+/// Returns what happens to the old resource of a replacement. `given` is the `UpdateReplacePolicy` in the
+/// template. Without it, the one on record applies, or else CloudFormation's default.
+///
+/// The policy is that of another resource if the type has changed. CloudFormation refuses that, and so loses nothing.
+pub fn replacement_policy(given: Option<DeletionPolicy>, old: &Row, new_type: &str) -> DeletionPolicy {
+    if old.resource_type() != new_type {
+        return policy_of(old);
+    }
+    deletion_policy(given.or(old.update_replace_policy()), old.resource_type(), old.properties())
+}
+
+/// Whether the old resource of a replacement is deleted before the new one is created, because the two cannot
+/// exist side by side. `given` is the `UpdateReplacePolicy` in the template. A resource that it keeps is never
+/// deleted, so AWS may refuse the new one.
+pub fn is_deleted_first(given: Option<DeletionPolicy>, old: &Row, new_type: &str) -> bool {
+    old.resource_type() == new_type
+        && schema::lookup(new_type).is_some_and(|schema| schema.goes_first(old.properties()))
+        && is_deleting(replacement_policy(given, old, new_type), new_type)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn what_is_only_a_note_can_be_replaced_after_another_tool_has_made_it() {
+        for (type_name, stack, is_replaced) in [
+            ("AWS::AppSync::GraphQLSchema", None, true),
+            ("AWS::AppSync::GraphQLSchema", Some("cdkd-resource-Shop-Schema-1"), false),
+            ("AWS::DocDB::DBCluster", None, false),
+            ("AWS::SQS::Queue", None, false),
+        ] {
+            let mut row = Row::new(type_name, "r");
+            if let Some(stack) = stack {
+                row.set_stack(stack);
+            }
+            let change = PropertyChange {
+                provider: ProviderKind::Custom,
+                schema: &TypeSchema::default(),
+                before: &json!({}),
+                desired: &json!({ "Definition": 1 }),
+            }
+            .required_for(&row);
+            assert_eq!(matches!(change, RequiredChange::Replace { .. }), is_replaced, "{type_name}");
+        }
+    }
+}

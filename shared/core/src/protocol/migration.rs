@@ -1,0 +1,109 @@
+//! Reads the open calls in journals of earlier releases, which do not name their providers.
+
+use serde_json::json;
+
+use crate::provider::single_resource_stack::{self, is_made_by_cloudformation, is_needed};
+use crate::provider::{
+    Open, ProviderCall, ProviderKind, Routing, Subject, WITH_OPTIONS, WITH_SNAPSHOT, choose,
+};
+use crate::schema;
+use crate::services::{self, Operation, deletes};
+use crate::state::{Change, Row};
+use crate::value::Node;
+
+/// Returns the provider of an open call. A journal of a release that names none gets the one that this release has used.
+pub(crate) fn provider_of_open_call(routing: &Routing, open: &mut Open, row: Option<&Row>) -> ProviderKind {
+    let intent = &mut open.intent;
+    if let Some(provider) = intent.provider {
+        return provider;
+    }
+    let (type_name, identifier) =
+        (intent.type_name.as_str(), intent.identifier.as_deref().unwrap_or_default());
+    let is_stack = single_resource_stack::is_name(identifier);
+    let has_options = intent.body[WITH_OPTIONS].is_object();
+    let is_by_service = intent.body[WITH_SNAPSHOT] == true
+        || !is_stack && (has_options || is_made_by_cloudformation(type_name))
+        || deletes::is_rule(type_name, identifier);
+    let provider = if schema::is_custom(type_name) {
+        ProviderKind::Custom
+    } else if intent.operation == Operation::Delete && is_by_service {
+        if !has_options {
+            intent.body[WITH_OPTIONS] = json!({});
+        }
+        ProviderKind::Service
+    } else if is_stack || is_in_single_resource_stack(type_name, &intent.then) {
+        ProviderKind::SingleResourceStack
+    } else if let (None, Ok(body)) = (&open.request_token, &Node::from_document(&intent.body))
+        && !services::has_everyday_updates(type_name)
+    {
+        choose(Subject::Call(
+            routing,
+            ProviderCall { operation: intent.operation, type_name, identifier, body, row },
+        ))
+    } else {
+        ProviderKind::CloudControl
+    };
+    *intent.provider.insert(provider)
+}
+
+/// Whether the resource that a call creates or changes is in a single-resource stack.
+fn is_in_single_resource_stack(type_name: &str, then: &[Change]) -> bool {
+    then.iter().any(|change| match change {
+        Change::Put { row, .. } => row.stack().is_some() || is_needed(type_name, row.properties()),
+        _ => false,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+    use crate::protocol::journal;
+
+    #[test]
+    fn an_open_call_of_a_journal_without_providers_goes_where_it_was_sent() {
+        use ProviderKind::{CloudControl, Custom, Service, SingleResourceStack};
+        let routing = Routing {
+            account: "123456789012".parse().unwrap(),
+            region: "us-east-1".parse().unwrap(),
+            service_calls: true,
+        };
+        let (queue, stack) = (json!({"QueueName": "q"}), Some("cdkd-resource-Web-A-1"));
+        for (operation, type_name, identifier, body, accepted, expected) in [
+            ("create", "AWS::SQS::Queue", None, queue.clone(), None, Service),
+            ("create", "AWS::SQS::Queue", None, queue, Some("4f2c"), CloudControl),
+            ("create", "AWS::SSM::Parameter", None, json!({}), None, CloudControl),
+            ("create", "AWS::WAF::IPSet", None, json!({}), None, SingleResourceStack),
+            ("update", "Custom::Thing", Some("a"), json!({}), Some("answer"), Custom),
+            ("delete", "AWS::EC2::Instance", stack, Value::Null, Some("stack"), SingleResourceStack),
+            (
+                "delete",
+                "AWS::RDS::DBCluster",
+                Some("db"),
+                json!({"Snapshot": true, "Options": null}),
+                Some("delete"),
+                Service,
+            ),
+            ("delete", "AWS::EMR::Cluster", Some("j-1"), Value::Null, None, Service),
+        ] {
+            let mut entries = vec![
+                json!({"fence": "i", "execution": "e", "deadline": 1, "stackId": "s"}),
+                json!({
+                    "intent": "1", "logicalId": "A", "operation": operation, "type": type_name, "part": "",
+                    "identifier": identifier, "body": body, "versions": {}, "then": [], "clientToken": "t", "at": 1,
+                }),
+            ];
+            entries.extend(
+                accepted.map(|token| json!({"accepted": "1", "requestToken": token, "identifier": null})),
+            );
+            let mut found =
+                journal::read(&[(0, json!({ "entries": entries }).to_string().into_bytes())]).unwrap();
+            assert_eq!(
+                provider_of_open_call(&routing, &mut found.open[0], None),
+                expected,
+                "{operation} {type_name}"
+            );
+        }
+    }
+}

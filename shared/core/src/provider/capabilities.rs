@@ -1,0 +1,109 @@
+//! The kinds of providers, and what each of them can do. Other modules ask for a capability, and not for the kind.
+
+use serde::{Deserialize, Serialize};
+
+use crate::schema;
+use crate::state::ProvisionedBy;
+
+/// A way to manage a resource. Plans and journals store it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum ProviderKind {
+    /// The API of the resource's own service.
+    Service,
+    CloudControl,
+    /// CloudFormation, in a stack that has no other resource.
+    SingleResourceStack,
+    /// The Lambda function or SNS topic that a custom resource names.
+    Custom,
+    /// cdkd divides the resource into parts, and chooses a provider for each call about a part.
+    Expansion,
+    /// A nested stack gets no calls, because its resources have steps of their own.
+    Nested,
+}
+
+impl ProviderKind {
+    /// The providers that are chosen for calls.
+    pub const ALL: [Self; 4] = [Self::Service, Self::CloudControl, Self::SingleResourceStack, Self::Custom];
+
+    /// Whether the provider stands between cdkd and the resource. It then names the resource, returns its attributes, may replace it
+    /// in an update, and returns only identifiers of what it has created for this stack.
+    pub const fn is_opaque(self) -> bool {
+        matches!(self, Self::SingleResourceStack | Self::Custom)
+    }
+
+    /// Whether cdkd addresses the whole resource by its identifier, so that it can also manage one that exists already.
+    pub const fn can_import(self) -> bool {
+        matches!(self, Self::Service | Self::CloudControl)
+    }
+
+    /// Whether a schema says which properties there are, and which of them need a replacement.
+    pub const fn has_schema(self) -> bool {
+        matches!(self, Self::Service | Self::CloudControl | Self::SingleResourceStack)
+    }
+
+    /// Whether the resource consists of parts that are created and deleted one by one.
+    pub const fn has_parts(self) -> bool {
+        matches!(self, Self::Expansion)
+    }
+
+    /// Whether the resource only groups other resources.
+    pub const fn is_container(self) -> bool {
+        matches!(self, Self::Nested)
+    }
+
+    /// Whether the provider can say, outside of a call, whether the resource exists and which attributes it has.
+    pub const fn can_read(self) -> bool {
+        !matches!(self, Self::Custom)
+    }
+
+    /// Whether each request has all properties. Other providers get a patch for an update, and an identifier for a delete.
+    pub const fn takes_all_properties(self) -> bool {
+        matches!(self, Self::Custom)
+    }
+
+    /// Whether the outcome of a call arrives at an address that the request has named.
+    pub const fn responds_by_callback(self) -> bool {
+        matches!(self, Self::Custom)
+    }
+
+    /// Whether a call may use resources that its properties name only indirectly.
+    pub const fn has_hidden_dependencies(self) -> bool {
+        matches!(self, Self::Custom)
+    }
+
+    /// Whether a patch is applied to the model that AWS has, so that it sets lists as a whole and AWS validates the result.
+    pub const fn patches_live_model(self) -> bool {
+        matches!(self, Self::CloudControl)
+    }
+
+    /// Whether every create of an existing resource is refused. The refusal may name that resource.
+    pub const fn refuses_duplicates(self) -> bool {
+        matches!(self, Self::CloudControl)
+    }
+
+    /// Whether properties that are not in the schema are always refused.
+    pub const fn validates_strictly(self) -> bool {
+        matches!(self, Self::CloudControl)
+    }
+
+    /// Whether a request that is repeated with its client token gets the first response again.
+    pub const fn has_client_tokens(self) -> bool {
+        !matches!(self, Self::Service)
+    }
+
+    /// Whether the identifier of a call names a CloudFormation stack, which rolls a failed update back by itself.
+    pub const fn has_own_stack(self) -> bool {
+        matches!(self, Self::SingleResourceStack)
+    }
+
+    /// Whether the provider has a way to read resources of a type.
+    pub fn can_read_type(self, type_name: &str) -> bool {
+        self != Self::CloudControl || schema::lookup(type_name).is_some_and(|schema| schema.provisionable())
+    }
+
+    /// Returns the form in which the provider returns physical ids.
+    pub const fn provisioned_by(self) -> ProvisionedBy {
+        if matches!(self, Self::CloudControl) { ProvisionedBy::CloudControl } else { ProvisionedBy::Sdk }
+    }
+}

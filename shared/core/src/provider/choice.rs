@@ -1,0 +1,153 @@
+//! The one place where a provider is chosen.
+
+use serde_json::Value;
+
+use super::single_resource_stack::is_needed;
+use super::{ProviderKind, States, WITH_OPTIONS, reading};
+use crate::error::{Code, Error, Result, nearest};
+use crate::name::{Account, Region};
+use crate::resource_types::facts;
+use crate::schema::{self, TypeSchema};
+use crate::services::{self, Next, Operation, Task};
+use crate::state::Row;
+use crate::state::tree::NESTED;
+use crate::value::Node;
+
+/// What a provider is needed for.
+#[derive(Clone, Copy)]
+pub enum Subject<'a> {
+    /// Resources of a type in general.
+    Type(&'a str),
+    /// A resource in a plan, with its properties and its row if it has one of this type.
+    Planned {
+        type_name: &'a str,
+        properties: &'a Value,
+        row: Option<&'a Row>,
+    },
+    /// A resource on record that is to be read or retained.
+    Existing(&'a Row),
+    Call(&'a Routing, ProviderCall<'a>),
+}
+
+/// The settings that decide between Cloud Control and the API of a service.
+#[derive(Clone, Debug)]
+pub struct Routing {
+    pub account: Account,
+    pub region: Region,
+    /// Whether services are called also for types that Cloud Control supports.
+    pub service_calls: bool,
+}
+
+/// A create, an update or a delete that is about to be sent.
+#[derive(Clone, Copy)]
+pub struct ProviderCall<'a> {
+    pub operation: Operation,
+    pub type_name: &'a str,
+    pub identifier: &'a str,
+    /// The desired state, the patch, or the options of a delete.
+    pub body: &'a Node,
+    /// The row of what is updated or deleted. A part has none.
+    pub row: Option<&'a Row>,
+}
+
+/// Returns the provider that is responsible. The first rule that applies decides.
+pub fn choose(subject: Subject<'_>) -> ProviderKind {
+    let (type_name, row) = match subject {
+        Subject::Type(type_name) => (type_name, None),
+        Subject::Planned { type_name, row, .. } => (type_name, row),
+        Subject::Existing(row) => (row.resource_type(), Some(row)),
+        Subject::Call(_, call) if call.operation == Operation::Create => (call.type_name, None),
+        Subject::Call(_, call) => (call.type_name, call.row),
+    };
+    if schema::is_custom(type_name) {
+        return ProviderKind::Custom;
+    }
+    let (needs_stack, otherwise) = match subject {
+        // Another tool may have created the resource without a stack, although its type would get one.
+        Subject::Existing(_) => (false, ProviderKind::CloudControl),
+        Subject::Type(_) => (is_needed(type_name, &Value::Null), for_whole_resource(type_name)),
+        Subject::Planned { properties, .. } => {
+            (is_needed(type_name, properties), for_whole_resource(type_name))
+        }
+        Subject::Call(routing, call) => {
+            let (call, body) = (ProviderCall { row, ..call }, call.body.stored().unwrap_or_default());
+            if call.is_special_delete(&body) {
+                return ProviderKind::Service;
+            }
+            let allows_service = routing.service_calls && !call.needs_live_model(&body);
+            let States { before, desired } = States::new(call.operation, body, row);
+            let read = reading(routing.place(), (type_name, call.identifier), &desired);
+            let task = Task { operation: call.operation, before: &before, ..read };
+            let is_direct = allows_service && services::next(&task, &[]) != Next::ByCloudControl;
+            (
+                is_needed(type_name, &desired),
+                if is_direct { ProviderKind::Service } else { ProviderKind::CloudControl },
+            )
+        }
+    };
+    if needs_stack || row.is_some_and(|row| row.stack().is_some()) {
+        ProviderKind::SingleResourceStack
+    } else if services::is_only_way(type_name) {
+        ProviderKind::Service
+    } else {
+        otherwise
+    }
+}
+
+fn for_whole_resource(type_name: &str) -> ProviderKind {
+    match type_name {
+        NESTED => ProviderKind::Nested,
+        _ if schema::is_expanded(type_name) => ProviderKind::Expansion,
+        _ => ProviderKind::CloudControl,
+    }
+}
+
+impl ProviderCall<'_> {
+    /// Whether this is a delete that has options, or whose resource Cloud Control would confuse with another one.
+    fn is_special_delete(&self, body: &Value) -> bool {
+        let is_hidden = |row: &Row| facts(self.type_name).hidden_scope(row.properties()).is_some();
+        self.operation == Operation::Delete
+            && (body[WITH_OPTIONS].is_object() || self.row.is_some_and(is_hidden))
+    }
+
+    /// Whether the call has secrets, which the code of the services never gets, or changes something that is not on record.
+    fn needs_live_model(&self, body: &Value) -> bool {
+        let is_unrecorded = || match self.row {
+            Some(row) => !row.lifted().secrets().is_empty() || row.may_deviate(),
+            None => body.as_array().is_some_and(|patch| patch.iter().any(|it| it["op"] == "remove")),
+        };
+        !self.body.secrets().is_empty() || self.operation == Operation::Update && is_unrecorded()
+    }
+}
+
+impl Routing {
+    pub(crate) fn place(&self) -> (&Account, &Region) {
+        (&self.account, &self.region)
+    }
+}
+
+/// Returns the schema of a type. For custom resources and expanded types, it has only the name of the type.
+///
+/// # Errors
+/// Returns `UnsupportedResourceType` if no provider knows the type.
+pub fn schema_of(type_name: &str) -> Result<TypeSchema> {
+    if schema::is_expanded(type_name) || schema::is_custom(type_name) {
+        return Ok(TypeSchema { type_name: type_name.to_owned(), ..TypeSchema::default() });
+    }
+    schema::lookup(type_name).ok_or_else(|| unknown_type(type_name))
+}
+
+/// Returns the error for a type that does not exist.
+pub fn unknown_type(type_name: &str) -> Error {
+    let message = format!("cdkd cannot provision the type {type_name}");
+    let hint = if type_name.starts_with("AWS::Serverless::") {
+        "write what the Serverless Application Model makes of it, such as an `AWS::Lambda::Function`"
+            .to_owned()
+    } else if let Some(near) = nearest(type_name, schema::type_names()) {
+        format!("did you mean `{near}`?")
+    } else {
+        "the registry of this account and region has no such type; check its spelling, or activate it"
+            .to_owned()
+    };
+    Error::new(Code::UnsupportedResourceType, message).hint(hint).detail("type", type_name)
+}

@@ -1,0 +1,22 @@
+//! A provider creates, reads, updates and deletes resources. [`choose`] decides which one is responsible for a resource or a call.
+//! The planner and the engine then ask for its [capabilities], and call it through [`Provider`].
+//!
+//! The function `provision` implements the providers for AWS, and the simulation for a cloud in memory.
+
+mod capabilities;
+mod choice;
+pub mod custom;
+mod identifiers;
+mod interface;
+mod request;
+mod response;
+pub mod single_resource_stack;
+
+pub use capabilities::ProviderKind;
+pub use choice::{ProviderCall, Routing, Subject, choose, schema_of, unknown_type};
+pub(crate) use identifiers::tool_identifier;
+pub use identifiers::{identifiers, located};
+pub use interface::{Address, Provider, call_service};
+pub(crate) use request::delete_options;
+pub use request::{Intent, Open, Sent, States, WITH_OPTIONS, WITH_SNAPSHOT, mark, reading};
+pub use response::{Answer, Fault, Progress, Refused, Status, refusal};

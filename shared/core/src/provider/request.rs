@@ -1,0 +1,168 @@
+//! The requests that providers get.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::ProviderKind;
+use super::single_resource_stack::is_made_by_cloudformation;
+use crate::error::Result;
+use crate::name::{Account, Region};
+use crate::services::{self, Operation, Task, deletes};
+use crate::state::{Change, Row};
+use crate::value::Node;
+
+/// A call that is about to be sent.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Intent {
+    /// The id is unique within the journal.
+    #[serde(rename = "intent")]
+    pub id: String,
+    pub logical_id: String,
+    pub operation: Operation,
+    /// The type that Cloud Control is asked for. For a part of an expanded type, this is the type of the
+    /// part.
+    #[serde(rename = "type")]
+    pub type_name: String,
+    /// The key of the part that the call is about. It is empty for a type that is not expanded.
+    pub part: String,
+    /// The identifier of the resource. A create has one only if the desired state determines it.
+    pub identifier: Option<String>,
+    /// For a create, this is the desired state, and for an update the patch. The document form (see
+    /// [`crate::value`]) has references instead of secrets.
+    pub body: Value,
+    /// The version of each secret that is sent, by the name of the secret.
+    #[serde(default)]
+    pub versions: BTreeMap<String, String>,
+    /// The changes of the record once the call is done.
+    pub then: Vec<Change>,
+    /// The changes of the record if the call fails after it may have changed something.
+    #[serde(default)]
+    pub otherwise: Vec<Change>,
+    /// Who carries out the call. Journals of earlier releases do not say.
+    pub provider: Option<ProviderKind>,
+    /// For a create, a name or an identifier that nothing had before: it was generated, or a read found nothing (rule P2).
+    /// It is empty if the read has found nothing by other properties, so that any identifier is new.
+    pub unused_name: Option<String>,
+    /// Whether an update has to fail instead of replacing the resource. Only CloudFormation would do that by itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub denies_replacement: bool,
+    /// The idempotency token of the call.
+    pub client_token: String,
+    /// When the call was intended, in milliseconds since 1970. A create or update is sent again only within
+    /// [`TOKEN_LIFE`](crate::protocol::journal::TOKEN_LIFE).
+    pub at: i64,
+}
+
+/// A call that was intended and has no outcome.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Open {
+    pub intent: Intent,
+    pub request_token: Option<String>,
+    pub identifier: Option<String>,
+}
+
+/// A call whose intent is in the journal.
+#[derive(Clone, Copy)]
+pub struct Sent<'a> {
+    pub intent: &'a Intent,
+    /// The row of the resource: as it is, or for a create as it will be. A part has none.
+    pub row: Option<&'a Row>,
+    /// Whether the same call may have arrived before.
+    pub again: bool,
+}
+
+impl<'a> Sent<'a> {
+    /// Returns the properties in stored form.
+    pub fn states(self) -> Result<States> {
+        let body = Node::from_document(&self.intent.body)?.stored().unwrap_or_default();
+        Ok(States::new(self.intent.operation, body, self.row))
+    }
+
+    /// Returns the call as the code of a service takes it.
+    pub fn task(self, states: &'a States, (account, region): (&'a Account, &'a Region)) -> Task<'a> {
+        Task {
+            type_name: &self.intent.type_name,
+            operation: self.intent.operation,
+            account,
+            region,
+            identifier: self
+                .intent
+                .identifier
+                .as_deref()
+                .filter(|_| self.intent.operation != Operation::Create)
+                .unwrap_or_default(),
+            before: &states.before,
+            desired: &states.desired,
+            again: self.again,
+            mark: mark(&self.intent.client_token),
+        }
+    }
+}
+
+/// Returns the value of the tag `cdkd:token` that a create gives its resource.
+pub fn mark(client_token: &str) -> &str {
+    client_token.get(..16).unwrap_or(client_token)
+}
+
+/// Returns the body of a delete. It is null unless only the service can delete the resource as it has to be.
+pub(crate) fn delete_options(row: &Row, takes_snapshot: bool) -> Value {
+    let (type_name, properties) = (row.resource_type(), row.properties());
+    let options = deletes::options(type_name, properties, takes_snapshot);
+    let lacks_id =
+        row.model().get("Id").is_none() && deletes::rule(type_name, row.physical_id(), properties).is_some();
+    let is_special = options.is_object() || lacks_id || is_made_by_cloudformation(type_name);
+    if takes_snapshot || is_special && row.stack().is_none() {
+        json!({ WITH_SNAPSHOT: takes_snapshot, WITH_OPTIONS: options.as_object().cloned().unwrap_or_default() })
+    } else {
+        Value::Null
+    }
+}
+
+/// The field in the body of a delete that asks for a final snapshot.
+pub const WITH_SNAPSHOT: &str = "Snapshot";
+
+/// The field in the body of a delete that [`services::deletes`] carries out. It has further parameters.
+pub const WITH_OPTIONS: &str = "Options";
+
+/// The properties of a resource before and after a call.
+pub struct States {
+    /// The properties and attributes on record.
+    pub before: Value,
+    pub desired: Value,
+}
+
+impl States {
+    pub(crate) fn new(operation: Operation, body: Value, row: Option<&Row>) -> Self {
+        let before = row.filter(|_| operation != Operation::Create).map(Row::model).unwrap_or_default();
+        let desired = match operation {
+            Operation::Create => body,
+            Operation::Update => services::patched(row.map_or(&Value::Null, Row::properties), &body),
+            Operation::Delete => Value::Null,
+        };
+        Self { before, desired }
+    }
+}
+
+/// Returns a task that only reads.
+pub fn reading<'a>(
+    (account, region): (&'a Account, &'a Region),
+    (type_name, identifier): (&'a str, &'a str),
+    desired: &'a Value,
+) -> Task<'a> {
+    let operation = Operation::Create;
+    Task {
+        type_name,
+        operation,
+        account,
+        region,
+        identifier,
+        before: &Value::Null,
+        desired,
+        again: false,
+        mark: "",
+    }
+}

@@ -1,0 +1,89 @@
+//! The responses of providers.
+
+use serde_json::Value;
+
+use crate::error::{Code, Error};
+
+/// The answer of a provider.
+pub type Answer<T> = std::result::Result<T, Box<Refused>>;
+
+/// The status of a request to a provider.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Progress {
+    pub request_token: String,
+    pub status: Status,
+    /// The identifier of the resource. It may be known while the request is still in progress.
+    pub identifier: Option<String>,
+    /// The properties of the resource, if the answer contains them.
+    pub model: Option<Value>,
+    /// When to ask again, in milliseconds since 1970.
+    pub retry_after: Option<i64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Status {
+    InProgress,
+    Success,
+    /// `code` is a `HandlerErrorCode` such as `AlreadyExists`.
+    Failed {
+        code: String,
+        message: String,
+    },
+}
+
+/// A call that was refused or not answered.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Refused {
+    pub code: String,
+    pub message: String,
+    pub throttled: bool,
+    /// Whether nobody knows if the call took effect.
+    pub unknown: bool,
+    pub error: Error,
+}
+
+impl Refused {
+    /// Whether the same question may be asked again.
+    pub fn may_pass(&self) -> bool {
+        self.throttled || self.unknown
+    }
+}
+
+/// Why a call has failed, as far as that decides what comes next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    NotFound,
+    /// Only a new resource can have the desired properties (rule P22).
+    NotUpdatable,
+    /// The update would have replaced the resource, and its intent denied that.
+    ReplacementDenied,
+    AlreadyExists,
+    /// The request is wrong, or the model to which AWS has applied it.
+    Invalid,
+    Other,
+}
+
+impl Fault {
+    /// Reads the code of a refusal or of a failed request.
+    pub fn of_code(code: &str) -> Self {
+        match code {
+            "NotFound" | "ResourceNotFoundException" => Self::NotFound,
+            "NotUpdatable" | "NotUpdatableException" => Self::NotUpdatable,
+            "ReplacementDenied" => Self::ReplacementDenied,
+            "AlreadyExists" | "AlreadyExistsException" => Self::AlreadyExists,
+            "InvalidRequest" | "ValidationException" => Self::Invalid,
+            _ => Self::Other,
+        }
+    }
+
+    pub fn of(error: &Error) -> Self {
+        Self::of_code(error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default())
+    }
+}
+
+/// Returns the answer to a call that has changed nothing.
+pub fn refusal(code: &str, message: &str) -> Box<Refused> {
+    let error = Error::new(Code::ProvisioningFailed, format!("{code}: {message}")).detail("awsCode", code);
+    let (throttled, code, message) = (code == "Throttling", code.to_owned(), message.to_owned());
+    Box::new(Refused { code, message, throttled, unknown: false, error })
+}

@@ -1,0 +1,512 @@
+//! Resources of types that Cloud Control does not support. CloudFormation makes each of them, in a stack that has nothing else.
+//!
+//! Sources: AWS CloudFormation User Guide, "Resource attribute reference", and API Reference, `CreateStack`, `Stack`.
+
+use indexmap::IndexMap;
+use serde_json::{Map, Value, json};
+
+use super::identifiers;
+use crate::error::{Code, Error, Result};
+use crate::name::StackName;
+use crate::resource_types::facts;
+use crate::schema::{self, TypeSchema, patched};
+use crate::services::{self, deletes};
+use crate::state::Row;
+use crate::state::tree::{NESTED, parts};
+use crate::template::cloudformation_only::{
+    self, APPLICATION, ATTRIBUTES, STACK_NAME, TRANSFORM, WAIT_CONDITION,
+};
+use crate::value::Secret;
+
+/// How the names of these stacks begin. The role of the function may only change stacks with such names.
+const PREFIX: &str = "cdkd-resource-";
+
+/// Whether an identifier is the name of such a stack. Its type does not tell: Cloud Control may support it by now.
+pub fn is_name(identifier: &str) -> bool {
+    identifier.starts_with(PREFIX)
+}
+
+/// Whether a resource needs a single-resource stack, because of its type or its attributes.
+pub fn is_needed(type_name: &str, properties: &Value) -> bool {
+    is_made_by_cloudformation(type_name) || cloudformation_only::is_needed(type_name, properties)
+}
+
+/// Refuses a resource that CloudFormation would refuse in the middle of a run.
+///
+/// # Errors
+/// Returns `UnsupportedResourceType`.
+pub fn check_limits(type_name: &str, desired: &Value) -> Result<()> {
+    // AWS CloudFormation User Guide, "Quotas". Some kilobytes are left for the rest of the template.
+    let message = if desired.to_string().len() > 1_000_000 {
+        format!("the properties of a resource of the type {type_name} are longer than 1,000,000 bytes")
+    } else if let Some(name) = known_name(type_name, desired).filter(|name| name.len() > 128) {
+        format!("the name of the single-resource stack would be longer than 128 letters: {name}")
+    } else {
+        return Ok(());
+    };
+    let hint = "shorten the properties, for example with a file in S3, or the logical id";
+    Err(Error::new(Code::UnsupportedResourceType, message).hint(hint).detail("type", type_name))
+}
+
+/// What `Ref` returns, among the attributes that a stack tells. It is also the name of its output, which cannot be `Ref`: CloudFormation
+/// would take the outputs for a call of that function.
+pub const REFERENCE: &str = "Reference";
+/// The output with what `Ref` returns for a wait condition, which may be in the stack of its handle.
+const CONDITION: &str = "ConditionReference";
+/// The identifiers that schemas have for types without handlers. CloudFormation has no such attributes.
+const NO_ATTRIBUTES: [&str; 2] = ["Id", "StackId"];
+
+/// Whether CloudFormation makes resources of this type.
+pub fn is_made_by_cloudformation(type_name: &str) -> bool {
+    let is_handled = |schema: &TypeSchema| schema.provisionable();
+    type_name != NESTED
+        && !schema::is_custom(type_name)
+        && !schema::is_expanded(type_name)
+        && !services::is_only_way(type_name)
+        && schema::lookup(type_name).is_some_and(|schema| !is_handled(&schema))
+}
+
+/// Returns the URL of the handle at which a wait condition looks for signals. CloudFormation accepts a handle only from the stack
+/// of the condition, so the condition is added to the stack of the handle, and is deleted with it.
+pub fn handle<'p>(type_name: &str, properties: &'p Value) -> Option<&'p str> {
+    properties.get("Handle").filter(|_| type_name == WAIT_CONDITION)?.as_str()
+}
+
+/// Adds a wait condition to the template of its handle. `mark` tells it from an earlier one, because CloudFormation cannot
+/// change a wait condition.
+pub fn with_condition(mut of_handle: Value, of_condition: &Value, mark: &str) -> Value {
+    let resources = of_condition["Resources"].as_object().into_iter().flatten();
+    let (mut outputs, mut added) = (of_condition["Outputs"].clone(), Map::new());
+    for (logical_id, condition) in resources {
+        let name = format!("{logical_id}{mark}");
+        for output in outputs.as_object_mut().into_iter().flat_map(Map::values_mut) {
+            match output["Value"].get_mut("Fn::GetAtt") {
+                Some(attribute) => attribute[0] = json!(name),
+                None => output["Value"]["Ref"] = json!(name),
+            }
+        }
+        added.insert(name, condition.clone());
+    }
+    for (part, more) in [("Resources", Value::Object(added)), ("Outputs", outputs)] {
+        if let (Some(all), Value::Object(more)) = (of_handle[part].as_object_mut(), more) {
+            all.extend(more);
+        }
+    }
+    of_handle
+}
+
+/// Returns the name of the output with what `Ref` returns.
+fn reference_output(type_name: &str) -> &'static str {
+    if type_name == WAIT_CONDITION { CONDITION } else { REFERENCE }
+}
+
+/// Returns the stack policy under which an update fails instead of replacing a resource.
+pub fn policy_without_replacement() -> Value {
+    json!({ "Statement": [
+        { "Effect": "Allow", "Action": "Update:*", "Principal": "*", "Resource": "*" },
+        { "Effect": "Deny", "Action": "Update:Replace", "Principal": "*", "Resource": "*" },
+    ] })
+}
+
+/// Whether nothing has to be deleted of a resource that another tool has made, so that a new one can take its place.
+pub fn is_only_a_note(type_name: &str, physical_id: &str, properties: &Value) -> bool {
+    is_made_by_cloudformation(type_name)
+        && deletes::identifiers(type_name, physical_id, properties).is_some_and(|left| left.is_empty())
+}
+
+/// Returns the name of the stack that instances know for a resource with these properties.
+pub fn known_name<'p>(type_name: &str, properties: &'p Value) -> Option<&'p str> {
+    let may_have = cloudformation_only::may_have_attributes(type_name);
+    properties.get(STACK_NAME).filter(|_| may_have)?.as_str()
+}
+
+/// Returns the name of the stack for a resource of `stack`. `mark` tells it from the stacks of earlier resources.
+pub fn name(stack: &StackName, logical_id: &str, mark: &str) -> String {
+    // Names have at most 128 letters and digits.
+    let part = |text: &str| -> String {
+        text.chars().filter(|letter| letter.is_ascii_alphanumeric() || *letter == '-').take(45).collect()
+    };
+    format!("{PREFIX}{}-{}-{mark}", part(stack.as_str()), part(parts(logical_id).1))
+}
+
+/// Returns the logical id of a resource in its single-resource stack. CloudFormation would replace it under another one.
+fn id_in_stack<'a>(logical_id: &'a str, row: &'a Row) -> &'a str {
+    row.own().id_in_stack.as_str().unwrap_or(parts(logical_id).1)
+}
+
+/// Lets a row that is about to leave a logical id keep that id in its single-resource stack.
+pub fn keep_id_in_stack(logical_id: &str, row: &mut Row) {
+    if row.stack().is_some() {
+        let id = id_in_stack(logical_id, row).to_owned();
+        row.change_own(|own| own.id_in_stack.set(Some(id)));
+    }
+}
+
+/// Returns the template for a resource of `stack`. Its outputs have what `Ref` and `Fn::GetAtt` return. Where Cloud Control can
+/// read the attributes, there is only the first: a stack fails if an output asks for an attribute that has no value yet.
+///
+/// Everybody who may describe the stack sees its outputs. So an attribute that is a secret is stored in Secrets Manager, and the
+/// output has the ARN of that secret.
+pub fn template(
+    schema: &TypeSchema,
+    stack: &StackName,
+    (logical_id, row): (&str, &Row),
+    properties: &Value,
+) -> Value {
+    let logical_id = id_in_stack(logical_id, row);
+    let mut outputs = Map::new();
+    outputs.insert(reference_output(&schema.type_name).to_owned(), json!({ "Value": { "Ref": logical_id } }));
+    let is_output = |attribute: &str| !schema.provisionable() && has(schema, properties, attribute);
+    let mut resources = Map::new();
+    for (name, attribute) in attributes(schema).filter(|(_, attribute)| is_output(attribute)) {
+        let mut value = json!({ "Fn::GetAtt": [logical_id, attribute] });
+        if is_secret(&schema.type_name, &attribute) {
+            let secret = format!("{logical_id}{name}");
+            let description = format!("{attribute} of {logical_id} in the stack {stack}");
+            let properties = json!({ "Description": description, "SecretString": value });
+            resources.insert(
+                secret.clone(),
+                json!({ "Type": "AWS::SecretsManager::Secret", "Properties": properties }),
+            );
+            value = json!({ "Ref": secret });
+        }
+        outputs.insert(name, json!({ "Value": value }));
+    }
+    let mut template = json!({
+        "Description": format!(
+            "cdkd changes and deletes this stack together with {stack}, to which `{logical_id}` belongs. {}",
+            made_by(row.token().unwrap_or_default())
+        ),
+    });
+    let mut resource = json!({ "Type": schema.type_name, "Properties": properties });
+    if let Some(policy) = row.update_replace_policy() {
+        resource["UpdateReplacePolicy"] = json!(policy);
+    }
+    if cloudformation_only::is_needed(&schema.type_name, properties)
+        && let Some(properties) = resource["Properties"].as_object_mut()
+    {
+        properties.shift_remove(STACK_NAME);
+        let attributes = ATTRIBUTES.map(|name| Some((name, properties.shift_remove(name)?)));
+        for (name, attribute) in attributes.into_iter().flatten() {
+            let whole = if name == TRANSFORM { &mut template } else { &mut resource };
+            whole[name] = attribute;
+        }
+    }
+    resources.insert(logical_id.to_owned(), resource);
+    template["Resources"] = Value::Object(resources);
+    template["Outputs"] = Value::Object(outputs);
+    template
+}
+
+/// Returns the ARN of the nested stack that CloudFormation has made of a resource. Its outputs are attributes of the resource.
+pub fn nested_stack<'a>(type_name: &str, attributes: &'a Value) -> Option<&'a str> {
+    attributes.get(REFERENCE).filter(|_| type_name == APPLICATION)?.as_str()
+}
+
+/// Returns the template with which CloudFormation imports an existing resource. It can neither add outputs nor do without a policy.
+/// An update then gives the stack the result of [`template`].
+pub fn template_of_import(logical_id: &str, row: &Row) -> Value {
+    let mut resource = imported_resource(row);
+    // The stack may stay with this template, and the resource has to go with it.
+    resource["DeletionPolicy"] = json!("Delete");
+    json!({ "Resources": { id_in_stack(logical_id, row): resource } })
+}
+
+/// Returns a resource as a template for an import has it.
+pub fn imported_resource(row: &Row) -> Value {
+    let type_name = row.resource_type();
+    let properties = without_attributes(type_name, row.properties().clone());
+    json!({ "Type": type_name, "DeletionPolicy": "Retain", "Properties": properties })
+}
+
+/// Returns the properties of a resource without the attributes that stand among them.
+pub fn without_attributes(type_name: &str, mut properties: Value) -> Value {
+    if cloudformation_only::may_have_attributes(type_name)
+        && let Some(properties) = properties.as_object_mut()
+    {
+        properties.retain(|name, _| !is_attribute(name));
+    }
+    properties
+}
+
+fn is_attribute(name: &str) -> bool {
+    ATTRIBUTES.contains(&name) || name == STACK_NAME
+}
+
+/// Returns the properties to put on record for a resource that somebody has deleted, so that the next deploy makes it again in its
+/// stack. Returns `None` if the new one would have another identifier.
+pub fn deleted_by_hand(schema: &TypeSchema, mut properties: Value) -> Option<Value> {
+    let is_fixed = |name: &str| schema.create_only.iter().any(|path| path.top() == name);
+    properties.as_object_mut()?.retain(|name, _| is_fixed(name) || is_attribute(name));
+    (!facts(&schema.type_name).is_made_again_with_new_id).then_some(properties)
+}
+
+/// Returns the properties with which a resource that somebody has deleted is made again under the same identifier.
+pub fn made_again(schema: &TypeSchema, properties: Value, identifier: &str) -> Value {
+    let mut properties = without_attributes(&schema.type_name, properties);
+    for path in schema.primary_identifier.iter().filter(|path| !schema.read_only.contains(path)) {
+        properties[path.top()] = json!(identifier);
+    }
+    properties
+}
+
+/// Returns the operations of a patch that change what AWS has. CloudFormation does nothing if its template stays the same, even
+/// if somebody has changed the resource by hand.
+pub fn undoing(patch: &Value, live: &Value) -> Value {
+    let is_needed = |operation: &&Value| {
+        patched(operation).is_some_and(|name| {
+            let is_by_cloudformation = is_attribute(&name) || cloudformation_only::is_for_macro(&name);
+            !is_by_cloudformation && live.get(&name) != operation.get("value")
+        })
+    };
+    patch.as_array().into_iter().flatten().filter(is_needed).cloned().collect()
+}
+
+/// Returns what tells CloudFormation which resource it shall import. Returns `None` if its identifier is not known.
+pub fn import_of(logical_id: &str, row: &Row) -> Option<Value> {
+    let identifier = identifier_by_name(row)?;
+    Some(json!({
+        "ResourceType": row.resource_type(), "LogicalResourceId": id_in_stack(logical_id, row), "ResourceIdentifier": identifier,
+    }))
+}
+
+/// Returns the properties that identify a resource, with their values.
+pub fn identifier_by_name(row: &Row) -> Option<IndexMap<String, String>> {
+    let schema = schema::lookup(row.resource_type()).filter(TypeSchema::provisionable)?;
+    let [(_, identifier)] = identifiers(row).try_into().ok()?;
+    let names = schema.primary_identifier.iter().map(ToString::to_string);
+    let identifier: IndexMap<String, String> = names.zip(identifier.split('|').map(str::to_owned)).collect();
+    (identifier.len() == schema.primary_identifier.len()).then_some(identifier)
+}
+
+/// Returns what the description of a stack says about the create that has made it. `mark` is the value of `cdkd:token`.
+pub fn made_by(mark: &str) -> String {
+    format!("It was made by the request {mark}.")
+}
+
+/// Returns the attributes with the names of their outputs.
+fn attributes(schema: &TypeSchema) -> impl Iterator<Item = (String, String)> {
+    let listed = schema.read_only.iter().map(|path| path.segments().join("."));
+    let more = facts(&schema.type_name).more_attributes.iter();
+    let all = listed
+        .chain(more.map(|name| (*name).to_owned()))
+        .filter(|name| !NO_ATTRIBUTES.contains(&name.as_str()));
+    // The name of an output has only letters and digits.
+    all.map(|name| (name.replace('.', "0"), name))
+}
+
+/// Returns a template without the output that CloudFormation has refused, because this type has no such attribute.
+pub fn without_refused(mut template: Value, message: &str) -> Option<Value> {
+    let (_, rest) = message.split_once("does not support attribute type ")?;
+    let name = rest.split_whitespace().next()?.replace('.', "0");
+    template["Outputs"].as_object_mut()?.shift_remove(&name).map(|_| template)
+}
+
+/// Whether a resource with these properties has an attribute.
+fn has(schema: &TypeSchema, properties: &Value, attribute: &str) -> bool {
+    let known = facts(&schema.type_name).conditional_attributes.iter().find(|(of, _)| attribute == *of);
+    known.is_none_or(|(_, condition)| {
+        condition.is_some_and(|(name, values)| values.iter().any(|value| properties[name] == **value))
+    })
+}
+
+/// Whether an attribute is a secret that AWS has generated.
+fn is_secret(type_name: &str, attribute: &str) -> bool {
+    schema::minted_secrets(type_name).contains(&attribute)
+}
+
+/// Returns an attribute of a resource in a single-resource stack that is a secret. The record has a dynamic reference to it.
+pub fn secret_attribute(row: &Row, attribute: &str) -> Option<Secret> {
+    row.stack().filter(|_| is_secret(row.resource_type(), attribute))?;
+    Some(Secret::own(row.stored_attributes()?.get(attribute)?.as_str()?))
+}
+
+/// Reads the outputs of the stack. Returns the attributes, and under [`REFERENCE`] what `Ref` returns.
+pub fn read_outputs(schema: &TypeSchema, outputs: &Map<String, Value>) -> Map<String, Value> {
+    // `Fn::GetAtt` also finds a name with dots.
+    let reference = reference_output(&schema.type_name).to_owned();
+    let attributes = attributes(schema).chain([(reference, REFERENCE.to_owned())]);
+    let read = |(output, name): (String, String)| {
+        let value = outputs.get(&output)?;
+        let arn = value.as_str().filter(|_| is_secret(&schema.type_name, &name));
+        let value =
+            arn.map_or_else(|| value.clone(), |arn| json!(format!("{{{{resolve:secretsmanager:{arn}}}}}")));
+        Some((name, value))
+    };
+    attributes.filter_map(read).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::schema::lookup;
+    use crate::template::{DeletionPolicy, Template};
+
+    #[test]
+    fn which_types_have_a_stack_of_their_own() {
+        for (type_name, has) in [
+            ("AWS::DocDB::DBCluster", true),
+            ("AWS::Elasticsearch::Domain", true),
+            ("AWS::CloudFormation::WaitConditionHandle", true),
+            (WAIT_CONDITION, true),
+            ("AWS::IAM::AccessKey", true),
+            ("AWS::CloudFormation::Macro", true),
+            ("AWS::IAM::Policy", false),
+            ("AWS::SQS::Queue", false),
+            ("AWS::CodeBuild::Project", false),
+            (NESTED, false),
+            ("Custom::Thing", false),
+            ("Acme::Monitoring::Check", true),
+            ("AWS::Serverless::Function", false),
+            ("AWS::SQS", false),
+        ] {
+            assert_eq!(is_made_by_cloudformation(type_name), has, "{type_name}");
+        }
+    }
+
+    #[test]
+    fn the_stack_tells_what_the_resource_is_called_and_has() {
+        let schema = lookup("AWS::DocDB::DBCluster").unwrap();
+        let stack: StackName = "Shop".parse().unwrap();
+        assert_eq!(name(&stack, "Nested~Db", "0a1b"), "cdkd-resource-Shop-Db-0a1b");
+        let mut row = Row::new("AWS::DocDB::DBCluster", "");
+        row.set_token("0a1b");
+        row.set_update_replace_policy(Some(DeletionPolicy::Snapshot));
+        let properties = json!({"MasterUsername": "{{resolve:secretsmanager:s}}"});
+        let template = template(&schema, &stack, ("Nested~Db", &row), &properties);
+        assert_eq!(
+            template["Resources"]["Db"],
+            json!({"Type": "AWS::DocDB::DBCluster", "Properties": properties, "UpdateReplacePolicy": "Snapshot"})
+        );
+        assert_eq!(template["Outputs"]["Reference"], json!({"Value": {"Ref": "Db"}}));
+        assert!(template["Description"].as_str().unwrap().ends_with(&made_by("0a1b")));
+        let named: Vec<&Value> = template["Outputs"]
+            .as_object()
+            .unwrap()
+            .values()
+            .map(|it| &it["Value"]["Fn::GetAtt"][1])
+            .collect();
+        assert_eq!(json!(named), json!([null, "ClusterResourceId", "Endpoint", "ReadEndpoint", "Port"]));
+        let outputs = json!({"Reference": "db-1", "Endpoint": "db-1.example.com"});
+        let read = read_outputs(&schema, outputs.as_object().unwrap());
+        assert_eq!(Value::Object(read), json!({"Endpoint": "db-1.example.com", "Reference": "db-1"}));
+
+        let refused = "Template error: resource Db does not support attribute type Port in Fn::GetAtt";
+        let smaller = without_refused(template.clone(), refused).unwrap();
+        assert_eq!((smaller["Outputs"].get("Port"), &smaller["Resources"]), (None, &template["Resources"]));
+        assert_eq!(without_refused(smaller, refused), None);
+
+        let file_system = lookup("AWS::FSx::FileSystem").unwrap();
+        let has_mount = |kind: &str| has(&file_system, &json!({ "FileSystemType": kind }), "LustreMountName");
+        assert_eq!((has_mount("LUSTRE"), has_mount("WINDOWS")), (true, false));
+    }
+
+    #[test]
+    fn a_resource_has_its_macro_in_its_stack() {
+        let transform = "AWS::Serverless-2016-10-31";
+        let location = json!({ "ApplicationId": "a", "SemanticVersion": "1.0.0" });
+        let whole = json!({ "Transform": transform, "Resources": {
+            "App": { "Type": APPLICATION, "Properties": { "Location": location } },
+        } });
+        let app = Template::parse(whole.to_string().as_bytes(), "Shop").unwrap().resources["App"].clone();
+        assert!(is_needed(APPLICATION, &app.properties));
+        let schema = lookup(APPLICATION).unwrap();
+        let row = Row::new(APPLICATION, "");
+        let template = template(&schema, &"Shop".parse().unwrap(), ("App", &row), &app.properties);
+        assert_eq!(
+            (&template["Transform"], &template["Resources"]),
+            (&whole["Transform"], &whole["Resources"])
+        );
+        assert_eq!(template["Outputs"], json!({ "Reference": { "Value": { "Ref": "App" } } }));
+
+        let told = json!({ "Reference": "arn:nested" });
+        assert_eq!(nested_stack(APPLICATION, &told), Some("arn:nested"));
+        assert_eq!(nested_stack("AWS::DocDB::DBCluster", &told), None);
+    }
+
+    #[test]
+    fn p14_a_wait_condition_is_in_the_stack_of_its_handle() {
+        let stack: StackName = "Shop".parse().unwrap();
+        let of = |type_name: &str, logical_id: &str, properties: Value| {
+            let schema = lookup(type_name).unwrap();
+            template(&schema, &stack, (logical_id, &Row::new(type_name, "")), &properties)
+        };
+        let properties = json!({"Handle": "https://example.com/signals", "Timeout": 60});
+        assert_eq!(handle(WAIT_CONDITION, &properties), Some("https://example.com/signals"));
+        let of_handle = of("AWS::CloudFormation::WaitConditionHandle", "Nested~Signals", json!({}));
+        let both = with_condition(of_handle, &of(WAIT_CONDITION, "Wait", properties.clone()), "0a1b");
+        assert_eq!(both["Resources"]["Signals"]["Type"], "AWS::CloudFormation::WaitConditionHandle");
+        assert_eq!(both["Resources"]["Wait0a1b"], json!({"Type": WAIT_CONDITION, "Properties": properties}));
+        assert_eq!(
+            both["Outputs"],
+            json!({
+                "Reference": {"Value": {"Ref": "Signals"}},
+                "ConditionReference": {"Value": {"Ref": "Wait0a1b"}},
+                "Data": {"Value": {"Fn::GetAtt": ["Wait0a1b", "Data"]}},
+            })
+        );
+        let outputs =
+            json!({"Reference": "https://example.com/signals", "ConditionReference": "wait-1", "Data": "{}"});
+        let read = read_outputs(&lookup(WAIT_CONDITION).unwrap(), outputs.as_object().unwrap());
+        assert_eq!(Value::Object(read), json!({"Data": "{}", "Reference": "wait-1"}));
+    }
+
+    #[test]
+    fn only_what_somebody_has_changed_is_undone() {
+        let operation = |op: &str, name: &str, value: Value| json!({"op": op, "path": format!("/{name}"), "value": value});
+        let remove = |name: &str| json!({"op": "remove", "path": format!("/{name}")});
+        let patch = json!([
+            operation("replace", "MaxSize", json!(2)),
+            operation("add", "MinSize", json!(1)),
+            operation("add", "UpdatePolicy", json!({})),
+            remove("Cooldown"),
+            remove("Context"),
+            operation("replace", "HostedRotationLambda", json!({})),
+        ]);
+        let live = json!({"MaxSize": 3, "MinSize": 1, "Context": "c"});
+        assert_eq!(undoing(&patch, &live), json!([patch[0], patch[4]]));
+    }
+
+    #[test]
+    fn what_somebody_has_deleted_is_made_again_if_it_keeps_its_identifier() {
+        let alias = json!({"FunctionName": "f", "Name": "live", "FunctionVersion": "1", "UpdatePolicy": {}});
+        let group = json!({"MinSize": 1, "StackName": "s"});
+        for (type_name, properties, left, again) in [
+            (
+                "AWS::Lambda::Alias",
+                alias,
+                Some(json!({"FunctionName": "f", "Name": "live", "UpdatePolicy": {}})),
+                json!({"FunctionName": "f", "Name": "live", "FunctionVersion": "1"}),
+            ),
+            (
+                "AWS::AutoScaling::AutoScalingGroup",
+                group,
+                Some(json!({"StackName": "s"})),
+                json!({"MinSize": 1, "AutoScalingGroupName": "id"}),
+            ),
+            ("AWS::EC2::Instance", json!({}), None, json!({})),
+        ] {
+            let schema = lookup(type_name).unwrap();
+            assert_eq!(deleted_by_hand(&schema, properties.clone()), left);
+            assert_eq!(made_again(&schema, properties, "id"), again);
+        }
+    }
+
+    #[test]
+    fn the_secret_of_an_access_key_is_in_secrets_manager_only() {
+        let schema = lookup("AWS::IAM::AccessKey").unwrap();
+        let mut row = Row::new("AWS::IAM::AccessKey", "");
+        let template = template(&schema, &"Shop".parse().unwrap(), ("Key", &row), &json!({"UserName": "u"}));
+        assert_eq!(
+            template["Resources"]["KeySecretAccessKey"]["Properties"]["SecretString"],
+            json!({"Fn::GetAtt": ["Key", "SecretAccessKey"]})
+        );
+        assert_eq!(template["Outputs"]["SecretAccessKey"], json!({"Value": {"Ref": "KeySecretAccessKey"}}));
+        let outputs = json!({"Reference": "AKIA1", "SecretAccessKey": "arn:aws:secretsmanager:s"});
+        row.set_attributes(read_outputs(&schema, outputs.as_object().unwrap()));
+        assert_eq!(secret_attribute(&row, "SecretAccessKey"), None, "another tool has made it");
+        row.set_stack("cdkd-resource-Shop-Key-1");
+        let secret = Secret::own("{{resolve:secretsmanager:arn:aws:secretsmanager:s}}");
+        assert_eq!(secret_attribute(&row, "SecretAccessKey"), Some(secret));
+    }
+}

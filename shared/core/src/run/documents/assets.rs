@@ -1,0 +1,255 @@
+//! The document `assets.json` of a stack: the assets to publish before its resources are touched, and the
+//! upload that has them.
+//!
+//! Publishing reads the assets from the upload again, which must still be the one that `read-assembly` has
+//! read (rule U4). A zip is recognized by its `ETag`, and an asset below a prefix by its objects.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::assembly::path::canonical;
+use crate::assets::collect::{File, merge};
+use crate::assets::images::{Image, merge_images, tagged_name};
+use crate::digest::Digest;
+use crate::error::{Code, Error, Result};
+use crate::run::document;
+
+/// The assets to publish for a stack.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StackAssets {
+    pub execution: String,
+    pub upload: Upload,
+    #[serde(flatten)]
+    pub assets: Assets,
+}
+
+/// Files and container images to publish.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Assets {
+    pub files: Vec<File>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub images: Vec<Image>,
+}
+
+impl Assets {
+    pub fn len(&self) -> usize {
+        self.files.len() + self.images.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns the names of the assets in their storage, as `collect-garbage` marks them.
+    pub fn names(&self) -> Vec<String> {
+        let images = self.images.iter().map(|image| tagged_name(&image.name.repository, &image.name.tag));
+        self.files.iter().map(|file| file.key.clone()).chain(images).collect()
+    }
+
+    /// Returns the paths of the assets in the assembly.
+    pub fn paths(&self) -> impl Iterator<Item = &str> {
+        self.files.iter().map(|file| file.path.as_str()).chain(self.images.iter().filter_map(Image::path))
+    }
+}
+
+document!(StackAssets, "assets.json", execution);
+
+/// The document `unpublished.json` of a stack, which has assets that could not be published.
+///
+/// Such a stack is not deployed. Stacks that do not need these assets go on.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct UnpublishedAssets {
+    pub execution: String,
+    /// The [cause](Error::cause) of the error.
+    pub error: Value,
+}
+
+document!(UnpublishedAssets, "unpublished.json", execution);
+
+/// The upload that has the assembly of a run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Upload {
+    /// The address `s3://…`, as the input of the run names it.
+    pub address: String,
+    pub version: UploadVersion,
+}
+
+/// Identifies the content of an upload, so that another one at the same address is noticed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum UploadVersion {
+    /// The `ETag` of a zip.
+    Zip(String),
+    /// For objects below a prefix, the digest of each asset by its path. It covers the paths and `ETag`s of
+    /// the objects of which the asset consists.
+    Prefix(BTreeMap<String, Digest>),
+}
+
+/// The upload that is at the address now.
+#[derive(Clone, Debug)]
+pub enum FoundUpload {
+    /// The `ETag` of a zip.
+    Zip(String),
+    Prefix(Listing),
+}
+
+/// The `ETag`s of the objects below the prefix of an upload, by their paths in the assembly.
+#[derive(Clone, Debug, Default)]
+pub struct Listing(BTreeMap<String, String>);
+
+impl Listing {
+    /// Creates a listing from the keys of the objects, without the prefix, and their `ETag`s.
+    pub fn new<'o>(objects: impl IntoIterator<Item = (&'o str, &'o str)>) -> Self {
+        // An invalid path can stay as it is, because no asset has one.
+        let path = |path: &str| canonical(path.as_bytes()).unwrap_or_else(|_| path.to_owned());
+        Self(objects.into_iter().map(|(key, etag)| (path(key), etag.to_owned())).collect())
+    }
+
+    /// Returns the digest of a file, or of all files in a folder.
+    fn digest(&self, path: &str) -> Digest {
+        let folder = format!("{path}/");
+        let below = self.0.range(folder.clone()..).take_while(|(key, _)| key.starts_with(&folder));
+        let mut text = String::new();
+        for (key, etag) in self.0.get_key_value(path).into_iter().chain(below) {
+            // Writing to a string cannot fail.
+            let _ = writeln!(text, "{key:?} {etag:?}");
+        }
+        Digest::of(text.as_bytes())
+    }
+}
+
+impl Upload {
+    /// Describes the upload at an address. `assets` are the paths of the assets to be published from it.
+    pub fn new<'p>(address: String, found: &FoundUpload, assets: impl IntoIterator<Item = &'p str>) -> Self {
+        let version = match found {
+            FoundUpload::Zip(etag) => UploadVersion::Zip(etag.clone()),
+            FoundUpload::Prefix(listing) => {
+                let digest = |path: &str| (path.to_owned(), listing.digest(path));
+                UploadVersion::Prefix(assets.into_iter().map(digest).collect())
+            }
+        };
+        Self { address, version }
+    }
+
+    /// Returns the same upload with only those of its assets that have the given paths.
+    #[must_use]
+    pub fn with_assets<'p>(&self, paths: impl IntoIterator<Item = &'p str>) -> Self {
+        let version = match &self.version {
+            UploadVersion::Zip(etag) => UploadVersion::Zip(etag.clone()),
+            UploadVersion::Prefix(digests) => {
+                let digest = |path: &str| Some((path.to_owned(), digests.get(path)?.clone()));
+                UploadVersion::Prefix(paths.into_iter().filter_map(digest).collect())
+            }
+        };
+        Self { address: self.address.clone(), version }
+    }
+
+    /// Checks that the upload at the address is still the one that the run has read.
+    ///
+    /// # Errors
+    /// Returns `RunDocumentChanged` with the address of what was changed.
+    pub fn check(&self, found: &FoundUpload) -> Result<()> {
+        match (&self.version, found) {
+            (UploadVersion::Zip(known), FoundUpload::Zip(etag)) if known == etag => Ok(()),
+            (UploadVersion::Prefix(known), FoundUpload::Prefix(listing)) => {
+                let changed = known.iter().find(|(path, digest)| listing.digest(path) != **digest);
+                changed.map_or(Ok(()), |(path, _)| Err(upload_changed(&format!("{}{path}", self.address))))
+            }
+            _ => Err(upload_changed(&self.address)),
+        }
+    }
+}
+
+/// Returns a warning for each asset of which an upload with these files has nothing.
+pub fn missing_assets<'f>(assets: &BTreeSet<String>, files: impl Iterator<Item = &'f str>) -> Vec<String> {
+    let mut missing: BTreeSet<&str> =
+        assets.iter().map(String::as_str).filter(|path| !path.is_empty()).collect();
+    for file in files {
+        for end in file.match_indices('/').map(|(at, _)| at).chain([file.len()]) {
+            missing.remove(file.get(..end).unwrap_or_default());
+        }
+    }
+    missing
+        .iter()
+        .map(|path| {
+            format!("the assembly lacks the asset `{path}`: a deploy fails unless it is published already")
+        })
+        .collect()
+}
+
+/// Returns the error for an upload that was changed after an earlier step had read it. `address` is that of
+/// the changed object or folder.
+pub fn upload_changed(address: &str) -> Error {
+    Error::new(
+        Code::RunDocumentChanged,
+        format!("the upload `{address}` was changed since the run has read it"),
+    )
+    .hint("start a new run; let each run of a pipeline upload under a name of its own")
+    .detail("document", address)
+}
+
+/// Combines the lists of several stacks of a run, so that each object and each image occurs once. Returns `None` if there
+/// are no stacks.
+///
+/// # Errors
+/// Returns the errors of [`merge`].
+pub fn together(lists: Vec<StackAssets>) -> Result<Option<(Upload, Assets)>> {
+    let mut all: Option<(Upload, Assets)> = None;
+    for StackAssets { upload, assets, .. } in lists {
+        let Some((known, all)) = &mut all else {
+            all = Some((upload, assets));
+            continue;
+        };
+        if let (UploadVersion::Prefix(known), UploadVersion::Prefix(more)) =
+            (&mut known.version, upload.version)
+        {
+            known.extend(more);
+        }
+        all.files.extend(assets.files);
+        all.images.extend(assets.images);
+    }
+    let merged = |(upload, assets): (Upload, Assets)| {
+        Ok((upload, Assets { files: merge(assets.files)?, images: merge_images(assets.images) }))
+    };
+    all.map(merged).transpose()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn prefix(objects: &[(&str, &str)]) -> FoundUpload {
+        FoundUpload::Prefix(Listing::new(objects.iter().copied()))
+    }
+
+    #[test]
+    fn u4_an_upload_that_was_changed_since_is_refused_by_name() {
+        let found =
+            [("app", "1"), ("application", "2"), ("site-2/x", "3"), ("./site/a", "4"), ("site/b/c", "5")];
+        let upload = Upload::new("s3://b/p/".into(), &prefix(&found), ["app", "site"]);
+        assert_eq!(upload.check(&prefix(&found)), Ok(()));
+        // Files that are not part of an asset may change.
+        let beside = [("app", "1"), ("manifest.json", "9"), ("site/a", "4"), ("site/b/c", "5")];
+        assert_eq!(upload.check(&prefix(&beside)), Ok(()));
+        let changed = [
+            (&[("app", "other"), ("site/a", "4"), ("site/b/c", "5")][..], "s3://b/p/app"),
+            (&[("app", "1"), ("site/a", "4"), ("site/b/c", "other")], "s3://b/p/site"),
+            (&[("app", "1"), ("site/a", "4")], "s3://b/p/site"),
+            (&[("app", "1"), ("site/a", "4"), ("site/b/c", "5"), ("site/d", "6")], "s3://b/p/site"),
+        ];
+        for (objects, named) in changed {
+            let error = upload.check(&prefix(objects)).unwrap_err();
+            assert_eq!(
+                (error.code(), &error.details()["document"]),
+                (Code::RunDocumentChanged, &named.into())
+            );
+        }
+        let zip = |etag: &str| FoundUpload::Zip(etag.into());
+        let upload = Upload::new("s3://b/app.zip".into(), &zip("1"), ["app"]);
+        assert_eq!(upload.check(&zip("1")), Ok(()));
+        assert_eq!(upload.check(&zip("2")).unwrap_err().details()["document"], "s3://b/app.zip");
+    }
+}

@@ -1,0 +1,335 @@
+//! The document `run.json`: what a run has to do. It is written before anything is touched, by
+//! `rewrite-template` for a deploy and by `begin` for a destroy.
+
+use indexmap::IndexMap;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::assembly::description::AdoptedStack;
+use crate::assets::table::AssetRedirections;
+use crate::digest::Digest;
+use crate::error::{Cause, Code, Error, Result};
+use crate::input::options::{Options, is_default};
+use crate::input::pending::PendingOutputs;
+use crate::name::{LogicalId, RecordKey, Region, RoleArn, StackName};
+use crate::plan::Retained;
+use crate::run::queue::order;
+use crate::run::steps::review::Review;
+use crate::run::{Run, document};
+use crate::state::tree::key_of;
+use crate::template::Lookups;
+
+/// What a run has to do.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RunConfig {
+    pub run: Run,
+    pub task: Task,
+    /// The stacks in their order. Those of one level do not depend on each other.
+    pub levels: Vec<Vec<StackOfLevel>>,
+    pub notices: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+document!(RunConfig, "run.json", run.execution);
+
+/// The options of a run, from its input.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[expect(clippy::large_enum_variant, reason = "an invocation has only one")]
+pub enum Task {
+    Deploy(DeployTask),
+    Destroy(DestroyTask),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct DeployTask {
+    #[serde(flatten, serialize_with = "with_required_options")]
+    pub options: Options,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub review: Review,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pending_outputs: PendingOutputs,
+    pub stacks: Vec<StackConfig>,
+}
+
+/// Writes the options together with those that earlier releases require even if they have their defaults.
+fn with_required_options<S: serde::Serializer>(
+    options: &Options,
+    to: S,
+) -> std::result::Result<S::Ok, S::Error> {
+    let Options { rollback, fail, cfn_fallback, on_export_change, wait, service_calls, patience, .. } =
+        options;
+    let mut all = serde_json::json!({
+        "rollback": rollback, "fail": fail, "cfnFallback": cfn_fallback, "onExportChange": on_export_change, "wait": wait,
+        "serviceCalls": service_calls, "lockWaitSeconds": patience.lock_wait_seconds, "supersede": patience.supersede,
+    });
+    for (name, value) in serde_json::json!(options).as_object().into_iter().flatten() {
+        all[name] = value.clone();
+    }
+    all.serialize(to)
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DestroyTask {
+    /// The resources to leave in AWS, in whichever stacks have them.
+    pub retain: Vec<LogicalId>,
+    /// Whether all resources stay there.
+    #[serde(default)]
+    pub retain_all: bool,
+    /// Whether CloudFormation has the stacks, so that their consumers lose nothing.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub hand_over: bool,
+    /// Only in a dry run: the errors with which `begin` would refuse a real destroy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refusals: Vec<Cause>,
+}
+
+/// A stack, with the stacks of the run on which it depends.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StackOfLevel {
+    pub stack: StackName,
+    pub region: Region,
+    /// The ids of these stacks, which are deployed before this one and destroyed after it. Those that follow
+    /// from the dependencies of others are left out.
+    pub needs: Vec<String>,
+}
+
+impl StackOfLevel {
+    pub fn new<'k>(key: &RecordKey, needs: impl IntoIterator<Item = &'k RecordKey>) -> Self {
+        let RecordKey { stack, region } = key.clone();
+        Self { stack, region, needs: needs.into_iter().map(order::id).collect() }
+    }
+}
+
+/// What the assembly and the run's input say about a stack.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct StackConfig {
+    pub stack: StackName,
+    pub region: Region,
+    pub parameters: GivenParameters,
+    pub tags: Map<String, Value>,
+    pub termination_protection: bool,
+    pub notification_arns: Vec<String>,
+    /// The role that changes the resources, if it is not that of cdkd.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<RoleArn>,
+    pub templates: Templates,
+    /// What CloudFormation has created, if the run takes the stack over.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub adopted: Option<AdoptedStack>,
+    /// The physical ids of existing resources that become part of the stack, by the ids of the resources.
+    #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
+    pub existing: IndexMap<String, String>,
+    /// The digest of the revision that the run [repeats](crate::run::planning::repeat), unless the stack comes from an app.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repeated_revision: Option<Digest>,
+    /// Whether the stack is in the run only as a [follower](crate::run::planning::followers).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub follows: bool,
+    /// Whether the app no longer has the stack, and a mapping file moves its resources. Its template is empty.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_former: bool,
+    /// The folder of the stage in the assembly. It is empty outside of stages.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stage: String,
+    /// The ids of the resources that the metadata of the assembly excludes from moves.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub do_not_refactor: Vec<String>,
+}
+
+/// The ARNs of a stack of CloudFormation and of its nested stacks, parents first.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct StackTreeIds {
+    pub region: Region,
+    pub ids: Vec<String>,
+    /// When CloudFormation had updated the stack when it was read, unless it is on record already.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_update: Option<i64>,
+    /// The outputs that others use. If there are any, the first stack becomes a proxy stack with them instead of being deleted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept_outputs: Vec<String>,
+}
+
+/// The values of parameters, by their names.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GivenParameters {
+    /// The values in the input of the run.
+    pub run: IndexMap<String, String>,
+    /// The values in the manifest of the assembly.
+    pub manifest: IndexMap<String, String>,
+    /// For a new stack, the values of the last deploy of the stacks that it takes over, in stored form.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub inherited: Map<String, Value>,
+    /// Whether the values of the last deploy do not count.
+    #[serde(default, rename = "ignoresPrevious", skip_serializing_if = "is_default")]
+    pub ignores_previous: bool,
+}
+
+/// The templates of a stack, and the places of the assets to which they refer.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Templates {
+    /// The digests of the templates by their paths. That of the stack has the empty path, and those of nested
+    /// stacks come after their parents'. [`Templates::key_of`] says where the templates are.
+    pub digests: IndexMap<String, Digest>,
+    /// The redirections of the assets. There are none if the assets stay where the assembly says.
+    #[serde(default, skip_serializing_if = "AssetRedirections::is_empty")]
+    pub assets: AssetRedirections,
+    /// How many assets the stack publishes, or finds published.
+    pub asset_count: usize,
+}
+
+impl RunConfig {
+    /// Returns the stacks of the run, in the order of the levels.
+    pub fn stacks(&self) -> Vec<RecordKey> {
+        let all = self.levels.iter().flatten();
+        all.map(|stack| RecordKey::new(stack.stack.clone(), stack.region.clone())).collect()
+    }
+
+    /// Whether a stack depends on others of the run.
+    pub fn reads_from_run(&self, key: &RecordKey) -> bool {
+        let mut stacks = self.levels.iter().flatten();
+        stacks.any(|stack| stack.stack == key.stack && stack.region == key.region && !stack.needs.is_empty())
+    }
+
+    /// Returns the look-ups with which a stack is evaluated before the run is carried out. An earlier stack of the run may
+    /// create the SSM parameters that this one uses.
+    pub fn early_lookups(&self, key: &RecordKey) -> Lookups {
+        if self.reads_from_run(key) { Lookups::before_others() } else { Lookups::default() }
+    }
+
+    /// Returns the options of a deploy.
+    ///
+    /// # Errors
+    /// Returns `InternalError` if the run is a destroy.
+    pub fn deploy(&self) -> Result<&DeployTask> {
+        match &self.task {
+            Task::Deploy(task) => Ok(task),
+            Task::Destroy(_) => Err(self.wrong_task()),
+        }
+    }
+
+    /// Returns the options of a destroy.
+    ///
+    /// # Errors
+    /// Returns `InternalError` if the run is a deploy.
+    pub fn destroy(&self) -> Result<&DestroyTask> {
+        match &self.task {
+            Task::Destroy(task) => Ok(task),
+            Task::Deploy(_) => Err(self.wrong_task()),
+        }
+    }
+
+    fn wrong_task(&self) -> Error {
+        Error::new(
+            Code::InternalError,
+            format!(
+                "the run `{}` is a {}, and a step took it for the other",
+                self.run.name, self.run.operation
+            ),
+        )
+    }
+}
+
+impl DestroyTask {
+    pub fn retained(&self) -> Retained<'_> {
+        Retained { listed: &self.retain, all: self.retain_all }
+    }
+}
+
+impl DeployTask {
+    /// Returns the settings of one of the stacks.
+    ///
+    /// # Errors
+    /// Returns `InvalidState` if the run has no such stack.
+    pub fn stack(&self, key: &RecordKey) -> Result<&StackConfig> {
+        let found = self.stacks.iter().find(|stack| stack.stack == key.stack && stack.region == key.region);
+        found.ok_or_else(|| Error::new(Code::InvalidState, format!("the run has no stack {key}")))
+    }
+}
+
+impl StackConfig {
+    /// Notes the digests of the templates, which are given by path. Returns them with the keys under which they have to be written.
+    pub fn set_templates(
+        &mut self,
+        run: &Run,
+        templates: impl IntoIterator<Item = (String, Vec<u8>)>,
+    ) -> Vec<(String, Vec<u8>)> {
+        let (root, mut placed) = (RecordKey::new(self.stack.clone(), self.region.clone()), Vec::new());
+        self.templates.digests.clear();
+        for (path, template) in templates {
+            let key = self.templates.key_of(run, &key_of(&root, &path));
+            self.templates.digests.insert(path, Digest::of(&template));
+            placed.push((key, template));
+        }
+        placed
+    }
+}
+
+impl Templates {
+    /// Returns the key of a template in the runs bucket. `key` is that of the stack, or of one nested in it.
+    ///
+    /// Rewritten templates do not replace those of the assembly, so that the rewrite can be repeated.
+    pub fn key_of(&self, run: &Run, key: &RecordKey) -> String {
+        let folder = if self.assets.is_empty() { "templates" } else { "rewritten" };
+        run.document(&format!("{folder}/{}/{}.json", key.region, key.stack))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::run::{RunOperation, read_own, write};
+
+    #[test]
+    fn what_a_run_is_to_do_is_read_back_and_nothing_of_it_is_guessed() {
+        let run = Run::new("arn:e".into(), "e".into(), RunOperation::Deploy);
+        let (web, db) =
+            (RecordKey::parse("Web", "us-east-1").unwrap(), RecordKey::parse("Db", "us-east-1").unwrap());
+        let document = json!({
+            "run": run,
+            "task": {"deploy": {
+                "rollback": false, "fail": false, "cfnFallback": true, "onExportChange": "warn", "wait": "usable", "serviceCalls": true,
+                "lockWaitSeconds": 60, "supersede": false,
+                "stacks": [{
+                    "stack": "Web", "region": "us-east-1", "parameters": {"run": {"Size": "2"}, "manifest": {}},
+                    "tags": {"team": "a"}, "terminationProtection": true, "notificationArns": [],
+                    "templates": {"digests": {"": "ab"}, "assetCount": 2},
+                }],
+            }},
+            "levels": [[StackOfLevel::new(&db, [])], [StackOfLevel::new(&web, [&db])]],
+            "notices": [], "warnings": [],
+        });
+        let body = serde_json::to_vec(&document).unwrap();
+        let config = read_own::<RunConfig>("k", &body, &run).unwrap().unwrap();
+        assert_eq!(config.stacks(), [db.clone(), web.clone()]);
+        let task = config.deploy().unwrap();
+        assert_eq!((task.options.rollback, task.options.patience.lock_wait_seconds), (false, 60));
+        assert_eq!(task.stack(&web).unwrap().parameters.run["Size"], "2");
+        assert_eq!(task.stack(&db).unwrap_err().code(), Code::InvalidState);
+        assert_eq!(config.destroy().unwrap_err().code(), Code::InternalError);
+        let (again, _) = write(&config);
+        assert_eq!(serde_json::from_slice::<Value>(&again).unwrap(), document);
+
+        let mut without = document;
+        without["task"]["deploy"].as_object_mut().unwrap().shift_remove("rollback");
+        let error = read_own::<RunConfig>("k", without.to_string().as_bytes(), &run).unwrap_err();
+        assert!(error.message().contains("missing field `rollback`"), "{error}");
+    }
+
+    #[test]
+    fn where_templates_lie() {
+        let run = Run::new("arn:e".into(), "e".into(), RunOperation::Deploy);
+        let nested = RecordKey::parse("Web~Db", "us-east-1").unwrap();
+        let mut templates = Templates::default();
+        assert_eq!(templates.key_of(&run, &nested), "runs/e/templates/us-east-1/Web~Db.json");
+        let redirected = json!({"redirections": [{"kind": "bucket", "from": "a", "to": "b"}]});
+        templates.assets = serde_json::from_value(redirected).unwrap();
+        assert_eq!(templates.key_of(&run, &nested), "runs/e/rewritten/us-east-1/Web~Db.json");
+    }
+}

@@ -1,0 +1,231 @@
+//! A plan that can be deployed later. Its id is the digest of its document, so nobody can change what an id stands for (rule U8).
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::assets::UploadVersion;
+use crate::digest::Digest;
+use crate::error::{Code, Error, Result};
+use crate::format::{self, Format};
+use crate::input::execution::{PLAN_ID_LENGTH, StartDeploy, is_plan_id, read};
+use crate::input::forms;
+use crate::input::options::{Approval, OnDataLoss, Options};
+use crate::name::RecordKey;
+use crate::plan::Plan;
+use crate::references::export_state::lock_of;
+use crate::references::resolve::FoundValue;
+use crate::run::queue::order;
+use crate::run::steps::resolve::UnplannedStack;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SavedPlan {
+    /// The fields of the input that decide what changes.
+    input: Value,
+    upload: UploadVersion,
+    /// What the plan of each stack was made from, by the id of the stack.
+    pub stacks: BTreeMap<String, Basis>,
+}
+
+impl Format for SavedPlan {
+    const VERSION: u64 = 1;
+}
+
+/// The digests of everything that decides the plan of a stack.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Basis {
+    record: Digest,
+    imports: Digest,
+    lookups: Digest,
+    templates: Digest,
+    steps: Digest,
+}
+
+/// Returns the id of the plan that an input wants deployed.
+///
+/// # Errors
+/// Returns `InvalidInput` if the input also has a field that could change the plan.
+pub fn requested_id(input: &Value) -> Result<Option<String>> {
+    if input["planId"].is_null() {
+        return Ok(None);
+    }
+    let (given, _) = read::<StartDeploy>(input, &forms::DEPLOY)?;
+    let id = given.plan_id.clone().filter(|id| is_plan_id(id));
+    let id =
+        id.ok_or_else(|| forms::DEPLOY.wrong_field("planId", "the 40 characters that a plan has printed"))?;
+    let Options { dry_run, publish_only, .. } = given.options;
+    let mut others = planned_part(StartDeploy { allow_data_loss: Vec::new(), ..given });
+    others.options = Options { dry_run, publish_only, on_data_loss: OnDataLoss::Allow, ..others.options };
+    let others = json!(others);
+    let options = others["options"].as_object().into_iter().flat_map(|it| it.keys());
+    match options.chain(others.as_object().into_iter().flat_map(|it| it.keys())).next() {
+        Some(field) => {
+            Err(Error::new(Code::InvalidInput, format!("a deploy of a plan cannot have `{field}`"))
+                .hint("give it to the plan instead, and deploy the id of that one"))
+        }
+        None => Ok(Some(id.to_ascii_lowercase())),
+    }
+}
+
+/// Leaves out of an input what only decides how a plan is carried out.
+fn planned_part(given: StartDeploy) -> StartDeploy {
+    let Options {
+        cfn_fallback,
+        use_cdk_bootstrap_assets,
+        exclusively,
+        on_export_change,
+        on_export_removal,
+        on_data_loss,
+        previous_parameters,
+        ..
+    } = given.options;
+    let options = Options {
+        cfn_fallback,
+        use_cdk_bootstrap_assets,
+        exclusively,
+        on_export_change,
+        on_export_removal,
+        on_data_loss,
+        previous_parameters,
+        ..Options::default()
+    };
+    StartDeploy { options, plan_id: None, started_by: String::new(), ..given }
+}
+
+impl SavedPlan {
+    /// Begins the document with the input of a dry run, and with the upload that it has read.
+    pub fn new(input: &Value, upload: UploadVersion) -> Result<Self> {
+        let (given, _) = read::<StartDeploy>(input, &forms::DEPLOY)?;
+        Ok(Self { input: json!(planned_part(given)), upload, stacks: BTreeMap::new() })
+    }
+
+    /// Returns the key of the document in the runs bucket. No execution can have a name with `~`.
+    pub fn key(id: &str) -> String {
+        format!("runs/~{id}/plan.json")
+    }
+
+    /// Returns the id and the bytes of the document.
+    pub(crate) fn write(&self) -> (String, Vec<u8>) {
+        let body = format::write(self);
+        (id_of(&body), body)
+    }
+
+    /// Returns the id, and the keys and texts of the objects to store. If the input has values that may turn out to be secrets, an
+    /// empty object for each stack tells `cdkd-scrub` whose secrets it has to look for.
+    pub fn objects(&self) -> (String, Vec<(String, String)>) {
+        let (id, body) = self.write();
+        let has_values =
+            ["parameters", "stackTags", "adopt"].iter().any(|field| self.input.get(field).is_some());
+        let stacks = self
+            .stacks
+            .keys()
+            .filter(|_| has_values)
+            .map(|stack| (format!("runs/~{id}/{stack}/planned.json"), "{}".to_owned()));
+        let objects = stacks.chain([(Self::key(&id), String::from_utf8_lossy(&body).into_owned())]).collect();
+        (id, objects)
+    }
+
+    /// Parses the object at the key of an id, if there is one.
+    pub fn read(id: &str, body: Option<&[u8]>) -> Result<Self> {
+        let Some(body) = body.filter(|body| id_of(body) == id) else {
+            return Err(Error::new(
+                Code::PlanNotFound,
+                format!("no plan `{id}` is kept in this account and region"),
+            )
+            .hint("plans are kept for 14 days; make a new one with `cdkdctl plan`"));
+        };
+        format::read(body)
+            .map_err(|why| why.into_error(&format!("the plan `{id}`"), "make a new one with `cdkdctl plan`"))
+    }
+
+    /// Completes the input of a deploy that names this plan. Whoever names a plan has approved it.
+    pub fn input_of(&self, given: &Value) -> Value {
+        let mut input = given.clone();
+        input["planId"] = Value::Null;
+        input["options"]["requireApproval"] = json!(Approval::Never);
+        for (field, saved) in self.input.as_object().into_iter().flatten() {
+            match (&mut input[field], saved) {
+                (Value::Object(options), Value::Object(saved)) => options.extend(saved.clone()),
+                (Value::Array(allowed), Value::Array(saved)) => allowed.extend(saved.clone()),
+                (other, _) => *other = saved.clone(),
+            }
+        }
+        input
+    }
+
+    /// Refuses another upload than the one that was planned.
+    pub fn check_upload(&self, found: &UploadVersion) -> Result<()> {
+        if self.upload == *found { Ok(()) } else { Err(outdated("the uploaded assembly has changed")) }
+    }
+}
+
+fn id_of(body: &[u8]) -> String {
+    Digest::of(body).to_string().chars().take(PLAN_ID_LENGTH).collect()
+}
+
+pub(crate) fn outdated(why: &str) -> Error {
+    Error::new(Code::PlanOutdated, format!("the plan does not hold any more: {why}"))
+        .hint("make a new one with `cdkdctl plan`, read it, and deploy that")
+}
+
+/// Returns a digest that does not depend on the order of fields, nor on that of the outermost list.
+fn digest(mut value: Value) -> Digest {
+    value.sort_all_objects();
+    if let Some(items) = value.as_array_mut() {
+        items.sort_by_cached_key(Value::to_string);
+    }
+    Digest::of(value.to_string().as_bytes())
+}
+
+/// Returns the digest of a stack's records. It has to be taken before any resource is moved.
+pub fn digest_of_records(stack: &UnplannedStack) -> Digest {
+    digest(stack.records().map(|(path, record)| (path, record.content())).collect())
+}
+
+impl Basis {
+    /// `record` is the [digest of the records](digest_of_records), and `run` are all stacks of the run. What a stack reads from
+    /// these follows from their own plans.
+    pub fn new(record: Digest, stack: &UnplannedStack, plan: &Plan, run: &[RecordKey]) -> Self {
+        let outside =
+            |found: &FoundValue| (!run.contains(&lock_of(&found.producer))).then(|| found.value.clone());
+        let read = &plan.imports;
+        let exports = read.exports.iter().filter_map(|(name, found)| Some(json!([name, outside(found)?])));
+        let outputs =
+            read.outputs.iter().filter_map(|(it, found)| Some(json!([it.to_string(), outside(found)?])));
+        let foreign = read.foreign_exports.iter().map(|(name, found)| json!([name, found.value]));
+        let foreign =
+            foreign.chain(read.foreign_outputs.iter().map(|(it, value)| json!([it.to_string(), value])));
+        Self {
+            record,
+            imports: digest(exports.chain(outputs).chain(foreign).collect()),
+            lookups: digest(json!(plan.lookups)),
+            templates: digest(json!(stack.stack.inputs.config)),
+            steps: digest(plan.steps().map(|it| json!([it.id, it.operation, it.may_replace])).collect()),
+        }
+    }
+
+    fn change(&self, now: &Self) -> Option<&'static str> {
+        let parts = [
+            (self.record != now.record, "its state record has changed"),
+            (self.imports != now.imports, "a value that it imports has changed"),
+            (self.lookups != now.lookups, "a value that it looks up in the account has changed"),
+            (self.templates != now.templates, "its template or the place of its assets has changed"),
+            (self.steps != now.steps, "it needs other steps now"),
+        ];
+        parts.into_iter().find(|(differs, _)| *differs).map(|(_, change)| change)
+    }
+}
+
+/// Refuses a deploy whose stacks are not as they were when the plan was approved.
+pub fn check_bases(approved: &BTreeMap<String, Basis>, now: &[(RecordKey, Basis)]) -> Result<()> {
+    if approved.len() != now.len() {
+        return Err(outdated("the run has other stacks now"));
+    }
+    let changed = now.iter().filter_map(|(key, now)| {
+        let change =
+            approved.get(&order::id(key)).map_or(Some("it was not planned"), |then| then.change(now))?;
+        Some(outdated(&format!("{key}: {change}")))
+    });
+    Error::all(changed.collect())
+}

@@ -1,0 +1,140 @@
+//! With `onExportChange: follow`, the consumers of a run's stacks become stacks of the run too, with their revisions.
+//! So they are locked, ordered and planned like all others. Those that hold no old value are left alone.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::assembly::SelectedStack;
+use crate::error::{Error, Result};
+use crate::name::{RecordKey, Region};
+use crate::references::export_state::lock_of;
+use crate::references::extract::RecordReferences;
+use crate::references::imports::Reads;
+use crate::revision::{Revision, required_resources};
+use crate::run::steps::resolve::{Planned, UnplannedStack};
+use crate::safeguard::Safeguard;
+use crate::state::tree::id;
+use crate::state::{Provenance, Record};
+
+/// For each stack, the other stacks from which it has values on record. A nested stack counts as its root.
+#[derive(Clone, Debug, Default)]
+pub struct Producers(pub BTreeMap<RecordKey, BTreeSet<RecordKey>>);
+
+impl Producers {
+    /// Adds the records of a region. Those that cannot be read are ignored, because the scan for consumers refuses what they might
+    /// forbid. `selected` are the stacks of the run, which may export a name for the first time.
+    pub fn add<'r>(
+        &mut self,
+        records: impl IntoIterator<Item = (&'r RecordKey, Result<&'r RecordReferences, &'r Error>)>,
+        selected: &[SelectedStack],
+    ) {
+        let records: Vec<_> =
+            records.into_iter().filter_map(|(key, record)| Some((key, record.ok()?))).collect();
+        let mut exporters: BTreeMap<(&Region, &str), Vec<RecordKey>> = BTreeMap::new();
+        for (key, record) in records.iter().filter(|(_, record)| record.says_exports) {
+            for name in record.exports.keys().chain(&record.withdrawing) {
+                exporters.entry((&key.region, name)).or_default().push((*key).clone());
+            }
+        }
+        for stack in selected {
+            for name in &stack.exports {
+                exporters.entry((&stack.region, name)).or_default().push(stack.key());
+            }
+        }
+        for (key, reads) in
+            records.iter().filter_map(|(key, record)| Some((*key, record.reads.as_ref().ok()?)))
+        {
+            let sources =
+                reads.imports.iter().map(|it| (it.source_stack.as_str(), it.source_region.as_str()));
+            let chains = reads.holds.values().flatten().flat_map(|held| held.resources.values()).flatten();
+            let sources = sources.chain(chains.map(|stack| (stack.as_str(), key.region.as_str())));
+            let sources = sources.filter_map(|(stack, region)| RecordKey::parse(stack, region).ok());
+            let names = reads
+                .imports
+                .iter()
+                .map(|it| &it.export_name)
+                .chain(reads.cfn_imports.iter().map(|it| &it.export_name));
+            let owners =
+                names.filter_map(|name| exporters.get(&(&key.region, name.as_str()))).flatten().cloned();
+            let owners = owners.filter(|_| Safeguard::FollowExportNames.is_on());
+            let root = lock_of(key);
+            let all: Vec<RecordKey> =
+                sources.chain(owners).map(|it| lock_of(&it)).filter(|it| *it != root).collect();
+            self.0.entry(root).or_default().extend(all);
+        }
+    }
+
+    /// Returns the stacks that import from any of these.
+    pub fn consumers_of<'p>(
+        &'p self,
+        stacks: &'p BTreeSet<RecordKey>,
+    ) -> impl Iterator<Item = &'p RecordKey> {
+        self.0.iter().filter(|(_, producers)| !producers.is_disjoint(stacks)).map(|(key, _)| key)
+    }
+}
+
+/// Returns a resource that a failed destroy or deploy has deleted. Following would create it again, so the stack does not follow.
+/// `record` has the rows of nested stacks.
+pub fn deleted_resource(record: &Record, revision: &Revision) -> Option<String> {
+    // A moved resource goes back, and accepted drift is meant to be undone.
+    if record.has_unfinished_moves() || record.deploy().is_some_and(|deploy| deploy.has_accepted_changes) {
+        return None;
+    }
+    let templates =
+        revision.templates.iter().filter(|(path, _)| path.is_empty() || record.view(path).is_some());
+    let mut ids =
+        templates.flat_map(|(path, template)| required_resources(template).map(|own| id(path, own)));
+    ids.find(|id| record.view(id).is_none())
+}
+
+impl UnplannedStack {
+    pub fn follows(&self) -> bool {
+        self.stack.inputs.config.follows
+    }
+
+    /// Whether a record of the stack lists an import that its templates do not have. A deploy that fails without a rollback leaves such
+    /// imports.
+    pub fn has_left_over_imports(&self) -> bool {
+        let wanted = self.reads().exports;
+        let listed = self.records().filter_map(|(_, record)| Reads::of(record).ok());
+        listed.flat_map(|reads| reads.imports).any(|import| !wanted.contains_key(&import.export_name))
+    }
+
+    /// Whether the stack holds only the values that the plan imports, and has them from the same stacks.
+    pub fn holds_current_values(&self, planned: &Planned) -> bool {
+        Safeguard::SpareCurrentConsumers.is_on()
+            && self.records().all(|(path, record)| {
+                let (Ok(before), Some(part)) = (Reads::of(record), planned.parts.get(path)) else {
+                    return false;
+                };
+                part.reads.imports.iter().all(|import| {
+                    let name = &import.export_name;
+                    let now = part.reads.holds.get(name).and_then(|values| values.first());
+                    let is_current = |held: &Provenance| {
+                        now.is_some_and(|now| {
+                            held.value == now.value
+                                && held.resources.keys().all(|it| now.resources.contains_key(it))
+                        })
+                    };
+                    (before.imports.contains(import)
+                        || before.cfn_imports.iter().any(|it| it.export_name == *name))
+                        && before.holds.get(name).is_some_and(|values| values.iter().all(is_current))
+                })
+            })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::references::testing::{consumer, key};
+
+    #[test]
+    fn nested_stacks_count_as_their_roots() {
+        let imports = [("Web~Api", ("X", "Net~Vpc")), ("Net", ("X", "Net~Vpc")), ("Far", ("Y", "Web"))];
+        let records =
+            imports.map(|(name, import)| (key(name), RecordReferences::of(&consumer(name, &[import]))));
+        let mut producers = Producers::default();
+        producers.add(records.iter().map(|(key, record)| (key, Ok(record))), &[]);
+        assert_eq!(producers.consumers_of(&[key("Net")].into()).collect::<Vec<_>>(), [&key("Web")]);
+    }
+}

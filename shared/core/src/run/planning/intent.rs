@@ -1,0 +1,234 @@
+//! A run writes its intent towards other stacks into its own records before it looks at theirs.
+//!
+//! A consumer records what it imports, and then looks at the producer a second time. A producer withdraws
+//! what it takes away, and then scans for consumers. So one of the two always sees the other. A refusal
+//! leaves the records as they were found. See `docs/decisions/record-intent-before-looking.md`.
+
+use std::collections::BTreeMap;
+
+use crate::name::RecordKey;
+use crate::plan::{self, Exposure, Plan, Retained};
+use crate::protocol::handshake::{ExportLoss, StackIntent};
+use crate::references::export_state;
+use crate::references::imports::{Fate, Reads, Save, record_imports};
+use crate::references::removed::RemovedResources;
+use crate::run::steps::begin::{Begun, note_deploy};
+use crate::run::steps::resolve::Planned;
+use crate::state::stack_records::StackRecords;
+use crate::state::tree::{self, key_of, parts};
+use crate::state::{Change, Record};
+
+impl Planned {
+    /// Returns the intent of the stack for the handshake with others.
+    pub fn intent(&self) -> StackIntent {
+        let key = &self.plan.key;
+        let claims =
+            self.parts.iter().map(|(path, part)| (key_of(key, path), part.difference.claims.clone()));
+        let difference = self.difference();
+        StackIntent {
+            key: key.clone(),
+            sources: self.plan.imports.sources(),
+            claims: claims.collect(),
+            takes: ExportLoss::Some { lost: difference.lost(), changed: difference.changed },
+            removed: self.removed.clone(),
+        }
+    }
+
+    /// Writes the intent: what the stack is about to import, to export for the first time, and to take away.
+    /// `stack_id` is for a stack that has no id on record.
+    pub fn write_intent(&self, records: &mut StackRecords, stack_id: &str) {
+        let stored = records.stored("").is_some();
+        records.sync();
+        for (path, record) in records.own_mut() {
+            let Some(part) = self.parts.get(path) else { continue };
+            record_imports(record, &part.reads, Save::Midway);
+            export_state::claim(record, part.difference.claims.iter().map(String::as_str));
+            let names = part.difference.withdrawn_names();
+            export_state::withdraw(record, names.iter().map(String::as_str));
+        }
+        if !stored {
+            // This run creates the stack. If nothing comes of it, no record must be left (rule E28).
+            note_deploy(&mut records.record, false, stack_id);
+        }
+    }
+}
+
+/// Returns the changes that put new nested stacks on record. Their imports are in records of their own, which
+/// must exist before any resource is created in them.
+pub fn begin_nested(plan: &Plan, record: &Record) -> Vec<Change> {
+    let missing = tree::missing(record, &plan.nested);
+    missing.into_iter().map(|(logical_id, row)| Change::Put { logical_id, row }).collect()
+}
+
+/// Writes the intent of a destroy: all exports are withdrawn.
+pub fn withdraw_all(records: &mut StackRecords) {
+    for (_, record) in records.own_mut() {
+        export_state::withdraw_all(record);
+    }
+}
+
+/// Returns the intent of a destroy for the handshake with other stacks. `records` are those of the stack and of its nested stacks,
+/// by path.
+pub fn destroy_intent(
+    key: &RecordKey,
+    records: &BTreeMap<String, Record>,
+    retained: &Retained<'_>,
+) -> StackIntent {
+    let importable = records.values().any(export_state::has_exports);
+    let takes = if importable { ExportLoss::All } else { ExportLoss::Nothing };
+    let (exposure, mut removed) = (Exposure::of(records.values()), RemovedResources::default());
+    if records.values().flat_map(|it| it.rows().chain(it.pending_rows())).any(|(_, row)| exposure.covers(row))
+    {
+        let record = StackRecords::new(key, records.clone()).record;
+        // A destroy that cannot be planned deletes nothing, and says why in its own step.
+        let mut deletes = plan::destroy(key, &record, retained).map(|plan| plan.deletes).unwrap_or_default();
+        exposure.mark(&mut deletes);
+        removed = RemovedResources::exposed(&deletes, &record);
+    }
+    StackIntent { key: key.clone(), sources: Vec::new(), claims: Vec::new(), takes, removed }
+}
+
+/// Returns the changes that take the nested stacks of [`begin_nested`] off the record again. They come before
+/// [`take_back`]. `found` are the records by their paths, as they were before the intent.
+pub fn remove_empty_nested(record: &Record, found: &BTreeMap<String, Record>) -> Vec<Change> {
+    let was_there = |path: &str| {
+        let (parent, logical_id) = parts(path);
+        found.get(parent).is_some_and(|record| record.row(logical_id).is_some())
+    };
+    tree::empty_unfinished(record, was_there)
+        .into_iter()
+        .map(|logical_id| Change::Remove { logical_id })
+        .collect()
+}
+
+/// Takes the intent back. A run that was refused before its first call leaves the records as it found them
+/// (rule E28). Returns what has to be done with the record of the root.
+pub fn take_back(records: &mut StackRecords, found: &BTreeMap<String, Record>, begun: &Begun) -> Fate {
+    let mut fate = Fate::Save;
+    for (path, record) in records.own_mut() {
+        let found = found.get(path);
+        export_state::undo(record, found, begun.withdrawn(path));
+        let own = record_imports(record, &Reads::default(), Save::Undone { found });
+        if path.is_empty() {
+            fate = own;
+        }
+    }
+    fate
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::references::exports::{Difference, Why, Withdrawal};
+    use crate::references::testing::{key, producer, record, record_of};
+    use crate::run::steps::resolve::StackChanges;
+    use crate::state::Import;
+    use serde_json::json;
+
+    fn planned() -> Planned {
+        let import =
+            Import { export_name: "I".into(), source_stack: "O".into(), source_region: "us-east-1".into() };
+        let changes = |withdrawn: &[&str], claims: &[&str]| StackChanges {
+            difference: Difference {
+                withdrawn: withdrawn
+                    .iter()
+                    .map(|name| Withdrawal { name: (*name).into(), why: Why::NotExported })
+                    .collect(),
+                claims: claims.iter().map(|name| (*name).to_owned()).collect(),
+                ..Difference::default()
+            },
+            reads: Reads { imports: [import.clone()].into(), ..Reads::default() },
+            ..StackChanges::default()
+        };
+        Planned {
+            removed: RemovedResources::default(),
+            plan: Plan { nested: [("N".to_owned(), "arn:n".to_owned())].into(), ..Plan::new(&key("P")) },
+            parts: [(String::new(), changes(&["X"], &["New"])), ("N".to_owned(), changes(&[], &["Inner"]))]
+                .into(),
+        }
+    }
+
+    /// Writes the intent to the stored records, and takes it back.
+    fn there_and_back(
+        stored: &BTreeMap<String, Record>,
+        begun: &Begun,
+    ) -> (StackRecords, StackRecords, Fate) {
+        let planned = planned();
+        let mut records = StackRecords::new(&key("P"), stored.clone());
+        for change in begin_nested(&planned.plan, &records.record) {
+            change.apply(&mut records.record);
+        }
+        planned.write_intent(&mut records, "id");
+        let written = records.clone();
+        for change in remove_empty_nested(&records.record, stored) {
+            change.apply(&mut records.record);
+        }
+        let fate = take_back(&mut records, stored, begun);
+        (written, records, fate)
+    }
+
+    #[test]
+    fn e28_the_intent_stands_on_record_and_a_refusal_leaves_the_records_as_they_were() {
+        let exports = json!({"X": "x", "Y": "y"});
+        let before = record("P", json!({"resources": {}, "outputs": exports, "exportNames": ["X", "Y"]}));
+        let stored: BTreeMap<_, _> = [(String::new(), before.clone())].into();
+        let begun = Begun::new("e", &StackRecords::new(&key("P"), stored.clone()), "id");
+        let (written, mut back, fate) = there_and_back(&stored, &begun);
+        assert_eq!(
+            (written.record.claims(), written.record.export_names()),
+            (vec!["New".into()], vec!["Y".into()])
+        );
+        assert_eq!(written.record.reads::<Import>().unwrap().len(), 1);
+        assert_eq!(written.record.deploy(), None, "it is another tool's still");
+        let nested = written.own().find(|(path, _)| *path == "N").unwrap().1;
+        assert_eq!((nested.claims(), nested.reads::<Import>().unwrap().len()), (vec!["Inner".into()], 1));
+        assert_eq!((fate, &back.record), (Fate::Save, &before));
+        assert!(back.writes(false).is_empty());
+    }
+
+    #[test]
+    fn e28_a_stack_that_was_not_on_record_leaves_no_record() {
+        let begun = Begun::new("e", &StackRecords::new(&key("P"), BTreeMap::new()), "id");
+        let (written, _, fate) = there_and_back(&BTreeMap::new(), &begun);
+        let deploy = written.record.deploy().unwrap();
+        assert_eq!((deploy.stack_id.as_str(), deploy.deployed, fate), ("id", false, Fate::Delete));
+    }
+
+    #[test]
+    fn e38_a_stack_without_exports_is_destroyed_without_a_look_at_others() {
+        let row = json!({"resources": {"Q": {"physicalId": "q", "resourceType": "AWS::SQS::Queue"}}});
+        let mut withdrawn = producer("P", &["X"]);
+        export_state::withdraw_all(&mut withdrawn);
+        // Before version 9, any output may be imported.
+        let old = record_of(8, "P", json!({"outputs": {"O": "o"}}));
+        let nested = [record("P", row.clone()), producer("P~N", &["Y"])];
+        let table = [
+            (&[][..], ExportLoss::Nothing),
+            (&[record("P", row)], ExportLoss::Nothing),
+            (&[record("P", json!({"outputs": {"O": "o"}, "exportNames": []}))], ExportLoss::Nothing),
+            (&[producer("P", &["X"])], ExportLoss::All),
+            (&[withdrawn], ExportLoss::All),
+            (&[old], ExportLoss::All),
+            (&nested, ExportLoss::All),
+        ];
+        for (records, expected) in table {
+            let records = ["", "N"].map(str::to_owned).into_iter().zip(records.iter().cloned()).collect();
+            assert_eq!(
+                destroy_intent(&key("P"), &records, &Retained::default()).takes,
+                expected,
+                "{records:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn what_the_handshake_is_about() {
+        let intent = planned().intent();
+        assert_eq!(intent.claims, [(key("P"), vec!["New".into()]), (key("P~N"), vec!["Inner".into()])]);
+        let ExportLoss::Some { lost, changed } = intent.takes else { panic!("a deploy") };
+        assert_eq!((lost.len(), changed.len()), (1, 0));
+        let mut records = StackRecords::new(&key("P"), [(String::new(), producer("P", &["X"]))].into());
+        withdraw_all(&mut records);
+        assert!(records.record.importable().is_empty());
+    }
+}

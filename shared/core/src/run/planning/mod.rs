@@ -1,0 +1,11 @@
+//! What the plan of a stack has to consider beyond its own template and record.
+
+pub mod followers;
+pub mod intent;
+pub mod moves;
+pub mod proxy;
+pub mod repeat;
+pub mod retirement;
+pub mod role;
+pub mod stack;
+pub mod unchanged;

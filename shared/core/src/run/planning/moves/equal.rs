@@ -1,0 +1,347 @@
+//! Finds the resources that disappear in one place while an equal one appears in another.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+use serde_json::Value;
+
+use super::{Membership, Move, Mover, MovingStack, describe};
+use crate::error::{Code, Error, Result};
+use crate::name::RecordKey;
+use crate::plan::snapshots::{self, Capture, Freshness, tracks_sources};
+use crate::plan::{self, Plan, PropertyChange, Recorded, RequiredChange, identity};
+use crate::provider::{self, Subject};
+use crate::references::exports::{self, OutputRows};
+use crate::references::imported::Imported;
+use crate::resource_types::{companion, holds_data, snapshot};
+use crate::run::steps::resolve::UnplannedStack;
+use crate::schema::{self, PropertyPath, changed};
+use crate::state::tree::{key_of, parts};
+use crate::state::{Place, Row};
+use crate::template::ValueSources;
+
+/// What a stack and its nested stacks would publish.
+type Listings = Vec<(RecordKey, OutputRows)>;
+
+/// A row that the templates do not have any more, with its stack and its id.
+type Leaver<'m> = (&'m MovingStack, &'m str, &'m Row);
+
+/// A resource that the templates have and the record does not, with its stack.
+type Vacancy<'m> = (&'m MovingStack, &'m Newcomer);
+
+/// A resource that a deploy would create.
+#[derive(Clone, Debug)]
+pub struct Newcomer {
+    key: RecordKey,
+    id: String,
+    /// The properties in stored form. Unknown parts are replaced by their reason.
+    desired: Value,
+    /// The resources on which it depends.
+    needs: Vec<String>,
+}
+
+/// Resources that are equal to each other, so that nothing tells which one becomes which.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Ambiguity {
+    #[serde(rename = "type")]
+    pub type_name: String,
+    pub from: Vec<Place>,
+    pub to: Vec<Place>,
+    #[serde(skip)]
+    pub key: RecordKey,
+}
+
+impl Ambiguity {
+    /// Returns the error for a run that was to keep equal resources, and would lose the data of these. `allowed` are the names of
+    /// those whose data may go.
+    pub(super) fn refusal(&self, allowed: &[String]) -> Option<Error> {
+        let list =
+            |places: &[Place]| places.iter().map(|it| format!("`{it}`")).collect::<Vec<_>>().join(", ");
+        let is_lost = self.from.iter().any(|it| !allowed.contains(&it.to_string()));
+        (is_lost && holds_data(&self.type_name)).then(|| {
+            Error::new(Code::CannotMove, format!("nothing tells which of {} becomes which of {}", list(&self.from), list(&self.to)))
+                .hint("say it in a mapping file with `--moves FILE`, or name each old one with `--allow-data-loss Stack.LogicalId`")
+        })
+    }
+}
+
+/// How alike two resources are. The stronger kinds come first, and decide first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Likeness {
+    /// The stack is renamed as a whole, and both have the same id, whatever else differs.
+    InRenamedStack,
+    /// The template gives both the same name in AWS, whatever else differs.
+    SameName,
+    SameId,
+    Equal,
+    /// CDK writes construct paths into tags, and stacks have tags of their own.
+    EqualButForTags,
+    /// Both are companions that work on the same resource.
+    SameTarget,
+}
+
+/// How far a resource would move. Of resources that are equally alike, the nearest decide first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Distance {
+    WithinTemplate,
+    WithinStack,
+    BetweenStacks,
+}
+
+struct Pair<'m> {
+    rank: (Likeness, Distance),
+    found: Move,
+    source: &'m MovingStack,
+    obstacle: Option<String>,
+}
+
+impl Mover {
+    /// Whether a resource that may move disappears while one of its type appears. Otherwise nothing has to be evaluated.
+    pub fn has_candidates(&self) -> bool {
+        self.has_vacancy_for(|_| true)
+    }
+
+    /// Whether [`Self::move_snapshots`] may find anything.
+    pub fn has_snapshot_candidates(&self) -> bool {
+        self.has_vacancy_for(|type_name| snapshot(type_name).is_some_and(|it| !it.sources.is_empty()))
+    }
+
+    fn has_vacancy_for(&self, counts: impl Fn(&str) -> bool) -> bool {
+        let is_asked = self.is_auto
+            || self.stacks.iter().any(|it| it.successor.is_some() || it.record.has_unfinished_moves());
+        let leaving = self.leaving_types();
+        let is_candidate = |type_name: &str| leaving.contains(type_name) && counts(type_name);
+        is_asked
+            && self
+                .stacks
+                .iter()
+                .any(|stack| stack.wanted.keys().any(|id| stack.vacancy(id).is_some_and(is_candidate)))
+    }
+
+    fn leaving_types(&self) -> BTreeSet<String> {
+        self.stacks
+            .iter()
+            .flat_map(MovingStack::leavers)
+            .map(|(_, row)| row.resource_type().to_owned())
+            .collect()
+    }
+
+    /// Evaluates a stack after the moves so far. Returns what it would create, and what it and its nested stacks would publish.
+    pub fn evaluate(&self, stack: &UnplannedStack, imports: &Imported) -> Result<(Vec<Newcomer>, Listings)> {
+        let Some(own) = self.stacks.iter().find(|it| it.key == *stack.key()) else {
+            return Ok(Default::default());
+        };
+        let (tree, leaving) = (stack.tree()?, self.leaving_types());
+        let (known, needs) =
+            (ValueSources { resources: &Recorded(&own.record), imports }, tree.dependencies()?);
+        let newcomer = |id: &String| {
+            let type_name =
+                own.vacancy(id).filter(|it| leaving.contains(*it) && !stack.existing.contains_key(id))?;
+            let schema = provider::schema_of(type_name).ok()?;
+            // The plan reports what cannot be evaluated.
+            let (properties, tags) = (tree.properties(id, known).ok()?, tree.tags(parts(id).0, known).ok()?);
+            let mut desired = plan::with_stack_tags(&schema, properties.into_preview(), &tags);
+            schema::coerce(&schema, &mut desired);
+            Some(Newcomer {
+                key: own.key.clone(),
+                id: id.clone(),
+                desired,
+                needs: needs.get(id).cloned().unwrap_or_default(),
+            })
+        };
+        let listings = tree
+            .stacks()
+            .map(|(path, _)| Ok((key_of(&own.key, path), exports::listing(&tree.outputs(path, known)?))));
+        Ok((own.wanted.keys().filter_map(newcomer).collect(), listings.collect::<Result<_>>()?))
+    }
+
+    /// Moves each resource that is equal to exactly one of the `newcomers`, if that is equal to no other. Returns whether there
+    /// were any. Then the stacks have to be evaluated again.
+    pub fn move_equal(&mut self, newcomers: &[Newcomer]) -> bool {
+        let (moves, ambiguities, blocked) =
+            choose(self.pairs(newcomers, |from, to, likeness| self.may_move(from, to, likeness)));
+        (self.ambiguities, self.blocked) = (ambiguities, blocked);
+        let has_moved = !moves.is_empty();
+        self.make(moves);
+        has_moved
+    }
+
+    /// Moves the snapshots that still show their sources after `plans`. Lambda would refuse a second version of an unchanged
+    /// function. A deployment of an API moves only if it keeps its logical id. Returns whether there were any.
+    pub fn move_snapshots(&mut self, newcomers: &[Newcomer], plans: &[Plan]) -> bool {
+        let is_current = |(_, id, row): Leaver<'_>, (target, new): Vacancy<'_>, _| {
+            let keeps_id = parts(id).1 == parts(&new.id).1;
+            let is_of_api = snapshot(row.resource_type()).is_some_and(|it| it.parent.is_some());
+            // If the row does not tell what it has captured, only a move of something else explains its new logical id.
+            let is_comparable = snapshots::knows_sources(row) || !self.moves.is_empty();
+            let plan = plans
+                .iter()
+                .find(|plan| plan.key == target.key)
+                .filter(|_| is_comparable && (keeps_id || !is_of_api));
+            let capture = plan.zip(Capture::of(row, &new.needs));
+            match capture.and_then(|(plan, capture)| capture.freshness(row, &target.record, &plan.applies)) {
+                Some(Freshness::Current) => true,
+                // The deploy replaces such a snapshot if its source does change, which the stack that it leaves would not expect.
+                Some(Freshness::Doubtful(_)) => {
+                    tracks_sources(&new.id, row.resource_type()) && target.record.view(id).is_some()
+                }
+                Some(Freshness::Outdated(_)) | None => false,
+            }
+        };
+        let (moves, ..) = choose(self.pairs(newcomers, is_current));
+        let has_moved = !moves.is_empty();
+        self.make(moves);
+        has_moved
+    }
+
+    /// Whether a resource may move to an alike one although no mapping file lists it.
+    fn may_move(
+        &self,
+        (source, id, row): Leaver<'_>,
+        (target, new): Vacancy<'_>,
+        likeness: Likeness,
+    ) -> bool {
+        if likeness == Likeness::InRenamedStack {
+            return !tracks_sources(id, row.resource_type());
+        }
+        if snapshot(row.resource_type()).is_some()
+            || source.pinned.contains(id)
+            || target.pinned.contains(&new.id)
+        {
+            return false;
+        }
+        let is_in_stage =
+            matches!(source.membership, Membership::App(_)) && source.membership == target.membership;
+        if self.is_auto && is_in_stage || source.successor.as_ref() == Some(&target.key.stack) {
+            return true;
+        }
+        // A setting of a resource goes where that has gone, if it cannot exist twice or cannot stay.
+        let is_bound = likeness == Likeness::SameName
+            || companion(row.resource_type()).is_some()
+            || source.membership == Membership::Former;
+        let has_moved = |need: &str| {
+            let mut moves = self.moves.iter().filter(|it| it.leaves(&source.key) && it.enters(&target.key));
+            // A rename within a stack has changed the dependencies on record too.
+            moves.any(|it| it.from.logical_id == need || !it.crosses() && it.to.logical_id == need)
+        };
+        is_bound && !holds_data(row.resource_type()) && row.dependency_ids().any(has_moved)
+    }
+
+    fn pairs(
+        &self,
+        newcomers: &[Newcomer],
+        counts: impl Fn(Leaver<'_>, Vacancy<'_>, Likeness) -> bool,
+    ) -> Vec<Pair<'_>> {
+        let mut pairs = Vec::new();
+        for source in &self.stacks {
+            for (id, row) in source.leavers() {
+                for new in newcomers.iter().filter(|new| new.key.region == source.key.region) {
+                    let target = self
+                        .stacks
+                        .iter()
+                        .find(|it| it.key == new.key && it.vacancy(&new.id) == Some(row.resource_type()));
+                    if let Some(target) = target
+                        && let Some(likeness) = likeness((source, id, &row), new)
+                        && counts((source, id, &row), (target, new), likeness)
+                    {
+                        let distance = match (source.key == target.key, parts(id).0 == parts(&new.id).0) {
+                            (true, true) => Distance::WithinTemplate,
+                            (true, false) => Distance::WithinStack,
+                            (false, _) => Distance::BetweenStacks,
+                        };
+                        pairs.push(Pair {
+                            rank: (likeness, distance),
+                            found: describe((source, id), (target, &new.id), &row),
+                            source,
+                            obstacle: self.obstacle((source, id), &row, target),
+                        });
+                    }
+                }
+            }
+        }
+        pairs
+    }
+}
+
+/// Returns the moves that have no rival of the same rank, what is ambiguous, and the moves that something prevents.
+fn choose(mut pairs: Vec<Pair<'_>>) -> (Vec<Move>, Vec<Ambiguity>, Vec<(Move, String)>) {
+    let (mut moves, mut ambiguities, mut blocked) = (Vec::new(), Vec::new(), Vec::new());
+    while let Some(strongest) = pairs.iter().map(|pair| pair.rank).min() {
+        let (now, later): (Vec<_>, Vec<_>) = pairs.into_iter().partition(|pair| pair.rank == strongest);
+        let meet = |a: &Move, b: &Move| a.region == b.region && (a.from == b.from || a.to == b.to);
+        for pair in &now {
+            if now.iter().filter(|other| meet(&pair.found, &other.found)).count() == 1 {
+                match &pair.obstacle {
+                    Some(why) => blocked.push((pair.found.clone(), why.clone())),
+                    None => moves.push(pair.found.clone()),
+                }
+            } else {
+                note(&mut ambiguities, pair);
+            }
+        }
+        pairs = later
+            .into_iter()
+            .filter(|pair| now.iter().all(|other| !meet(&pair.found, &other.found)))
+            .collect();
+    }
+    (moves, ambiguities, blocked)
+}
+
+fn note(ambiguities: &mut Vec<Ambiguity>, Pair { found, source, .. }: &Pair<'_>) {
+    let is_it = |it: &&mut Ambiguity| {
+        it.key.region == found.region && (it.from.contains(&found.from) || it.to.contains(&found.to))
+    };
+    let Some(known) = ambiguities.iter_mut().find(is_it) else {
+        let (from, to) = (vec![found.from.clone()], vec![found.to.clone()]);
+        ambiguities.push(Ambiguity { type_name: found.type_name.clone(), from, to, key: source.key.clone() });
+        return;
+    };
+    for (list, place) in [(&mut known.from, &found.from), (&mut known.to, &found.to)] {
+        if !list.contains(place) {
+            list.push(place.clone());
+        }
+    }
+}
+
+fn likeness((source, id, row): Leaver<'_>, new: &Newcomer) -> Option<Likeness> {
+    let (type_name, before) = (row.resource_type(), row.properties());
+    let schema = provider::schema_of(type_name).ok()?;
+    let change = PropertyChange {
+        provider: provider::choose(Subject::Type(type_name)),
+        schema: &schema,
+        before,
+        desired: &new.desired,
+    };
+    if matches!(change.required(), RequiredChange::Replace { .. }) {
+        return None;
+    }
+    let things = |properties: &Value| {
+        identity::described(type_name, properties).into_iter().map(|it| it.thing).collect::<BTreeSet<_>>()
+    };
+    if id == new.id && source.successor.as_ref() == Some(&new.key.stack) {
+        return Some(Likeness::InRenamedStack);
+    }
+    let named = things(before);
+    // A name that no update can change is the same by now, and so is the parent in which it is unique.
+    let has_fixed_name = before["Name"].is_string()
+        && schema.create_only.contains(&PropertyPath::new(["Name"]))
+        || !plan::fixed_identity(&schema, before, &new.desired).is_empty();
+    if has_fixed_name || !named.is_empty() && named == things(&new.desired) {
+        return Some(Likeness::SameName);
+    }
+    // Each stack has its own copy of a handler, and another handler is no change of a custom resource.
+    let mut differing = changed(before, &new.desired);
+    differing.retain(|name| !schema::is_custom(type_name) || name != "ServiceToken");
+    match differing.as_slice() {
+        [] if parts(id).1 == parts(&new.id).1 => Some(Likeness::SameId),
+        [] => Some(Likeness::Equal),
+        _ if companion(type_name).is_some_and(|it| it.has_same_target(before, &new.desired)) => {
+            Some(Likeness::SameTarget)
+        }
+        [only] => schema
+            .tagging
+            .filter(|it| it.property.segments() == [only.as_str()])
+            .map(|_| Likeness::EqualButForTags),
+        _ => None,
+    }
+}

@@ -1,0 +1,425 @@
+//! Decides which resources get another logical id or stack, instead of being deleted and created (rule P33).
+//!
+//! A [`Mover`] has copies of the records of a run, and makes each move in them as soon as it is decided. The properties of
+//! other resources then have values, and can be compared in the next round. [`changes`] makes the same moves in the real records.
+
+pub mod changes;
+mod equal;
+pub mod former;
+pub mod mapping;
+mod requested;
+#[cfg(test)]
+mod tests;
+mod unmade;
+
+use std::collections::BTreeSet;
+
+use indexmap::IndexMap;
+use serde::{Deserialize, Serialize};
+
+pub use self::equal::{Ambiguity, Newcomer};
+use self::mapping::Mapping;
+pub use self::unmade::UnmadeEntries;
+use crate::assembly::metadata::DO_NOT_REFACTOR;
+use crate::error::{Code, Error, Result};
+use crate::name::{RecordKey, Region, StackName};
+use crate::plan::{Operation, Plan, identity, is_wanted_in};
+use crate::provider::single_resource_stack;
+use crate::resource_types::holds_data;
+use crate::run::steps::resolve::UnplannedStack;
+use crate::safeguard::Safeguard;
+use crate::state::tree::{self, NESTED, ancestors};
+use crate::state::{PendingDelete, Place, Record, Row};
+use crate::template::Template;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Move {
+    pub region: Region,
+    pub from: Place,
+    pub to: Place,
+    #[serde(rename = "type")]
+    pub type_name: String,
+    pub physical_id: String,
+    /// The `AWS::StackId` of each nested stack around the new place, by its path.
+    #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
+    pub nested: IndexMap<String, String>,
+}
+
+impl Move {
+    pub fn leaves(&self, key: &RecordKey) -> bool {
+        self.region == key.region && self.from.stack == key.stack
+    }
+
+    pub fn enters(&self, key: &RecordKey) -> bool {
+        self.region == key.region && self.to.stack == key.stack
+    }
+
+    fn crosses(&self) -> bool {
+        self.from.stack != self.to.stack
+    }
+
+    /// Returns the move as the document of a plan has it.
+    pub fn shown(&self) -> serde_json::Value {
+        serde_json::json!({ "from": self.from, "to": self.to, "type": self.type_name, "physicalId": self.physical_id })
+    }
+
+    /// Refuses a move to a stack whose plan replaces the resource at once. Its former stack may still use the old one.
+    pub fn check(&self, plan: &Plan) -> Result<()> {
+        let step = plan
+            .applies
+            .iter()
+            .find(|step| step.id == self.to.logical_id && step.operation == Operation::Replace);
+        match step.filter(|_| self.crosses() && self.enters(&plan.key)) {
+            Some(step) => Err(refused(
+                &self.from,
+                &self.to,
+                &format!("a change of {} would replace it", step.why.join(", ")),
+            )
+            .hint("move it as it is, and change it with the next deploy")),
+            None => Ok(()),
+        }
+    }
+}
+
+fn refused(from: &Place, to: &Place, why: &str) -> Error {
+    Error::new(Code::CannotMove, format!("`{from}` cannot move to `{to}`, because {why}"))
+}
+
+/// Returns the error for a resource that would be created again while its move to another stack is not finished.
+pub fn old_id_in_use(from: &Place, to: &Place) -> Error {
+    let message = format!("`{from}` cannot be created, because its move to `{to}` is not finished");
+    let hint = format!(
+        "deploy `{}` and `{}` in one run, with only one of the two resources in the app; the other can be added afterwards",
+        from.stack, to.stack
+    );
+    Error::new(Code::CannotMove, message).hint(hint)
+}
+
+/// Why a stack is in the run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Membership {
+    /// The app has it, in this stage.
+    App(String),
+    /// It is deployed with the template of its last deploy.
+    Repeated,
+    /// The app [no longer has it](former).
+    Former,
+}
+
+#[derive(Clone, Debug)]
+struct MovingStack {
+    key: RecordKey,
+    membership: Membership,
+    /// The new name of a stack that a mapping file renames as a whole.
+    successor: Option<StackName>,
+    /// The old and new ids of the resources that move only if a mapping file says so. Retired exports keep theirs in place.
+    pinned: BTreeSet<String>,
+    record: Record,
+    /// The types of the resources that the templates have, by their ids.
+    wanted: IndexMap<String, String>,
+    /// The `AWS::StackId` of each nested stack, by its path.
+    nested: IndexMap<String, String>,
+    /// The rows that have left and have arrived nowhere, by their ids. The templates do not have these ids.
+    strays: Vec<(String, Row)>,
+}
+
+impl MovingStack {
+    fn place(&self, logical_id: &str) -> Place {
+        Place { stack: self.key.stack.clone(), logical_id: logical_id.to_owned() }
+    }
+
+    /// Returns the rows that the templates do not have any more.
+    fn leavers(&self) -> impl Iterator<Item = (&str, Row)> {
+        let gone = self.record.ids().filter(|id| !self.wanted.contains_key(*id));
+        let strays = self.strays.iter().map(|(id, row)| (id.as_str(), row.clone()));
+        gone.filter_map(|id| Some((id, self.record.row(id)?))).chain(strays)
+    }
+
+    /// Returns the type of a resource that the templates have, and the record does not.
+    fn vacancy(&self, id: &str) -> Option<&str> {
+        self.wanted.get(id).filter(|_| self.record.view(id).is_none()).map(String::as_str)
+    }
+}
+
+/// The stacks of a run, with the moves that have been decided so far.
+#[derive(Clone, Debug)]
+pub struct Mover {
+    stacks: Vec<MovingStack>,
+    /// The records of stacks outside of the run that take part in unfinished or listed moves.
+    partners: Vec<(RecordKey, Record)>,
+    mappings: Vec<(Mapping, Region)>,
+    /// Whether equal resources move although no mapping file lists them.
+    pub is_auto: bool,
+    pub moves: Vec<Move>,
+    /// What the last round could not decide.
+    pub ambiguities: Vec<Ambiguity>,
+    /// The moves of equal resources that something prevents, each with the reason.
+    blocked: Vec<(Move, String)>,
+}
+
+impl Mover {
+    /// Begins with the moves that earlier runs have not finished. Each goes on or back, as the templates say.
+    pub fn new(stacks: &[UnplannedStack]) -> Result<Self> {
+        let stack = |stack: &UnplannedStack| {
+            let tree = stack.tree()?;
+            let ids = tree.dependencies()?.into_keys().filter(|id| is_wanted_in(&tree, id));
+            let wanted = ids
+                .filter_map(|id| tree.resource(&id).map(|(_, it)| it.type_name.clone()).map(|it| (id, it)));
+            let nested = tree.stacks().map(|(path, it)| (path.to_owned(), it.pseudo.stack_id.clone()));
+            let templates = tree.stacks().map(|(path, it)| (path, &*it.template));
+            let templates =
+                templates.chain(stack.deployed.templates.iter().map(|(path, it)| (path.as_str(), it)));
+            let config = &stack.stack.inputs.config;
+            let membership = match (config.is_former, config.repeated_revision.is_none()) {
+                (true, _) => Membership::Former,
+                (false, true) => Membership::App(config.stage.clone()),
+                (false, false) => Membership::Repeated,
+            };
+            let retired = stack.record.retired().into_values().flatten();
+            Ok(MovingStack {
+                key: stack.key().clone(),
+                membership,
+                successor: None,
+                pinned: templates
+                    .flat_map(pinned)
+                    .chain(config.do_not_refactor.iter().cloned())
+                    .chain(retired.filter(|_| Safeguard::PinRetiredResources.is_on()))
+                    .collect(),
+                record: stack.record.clone(),
+                wanted: wanted.collect(),
+                nested: nested.collect(),
+                strays: Vec::new(),
+            })
+        };
+        let stacks = stacks.iter().map(stack).collect::<Result<_>>()?;
+        let mut mover = Self {
+            stacks,
+            partners: Vec::new(),
+            mappings: Vec::new(),
+            is_auto: false,
+            moves: Vec::new(),
+            ambiguities: Vec::new(),
+            blocked: Vec::new(),
+        };
+        if Safeguard::ResumeMoves.is_on() {
+            mover.make(mover.unfinished());
+        }
+        mover.find_strays();
+        Ok(mover)
+    }
+
+    /// Returns the stacks outside of the run for which a resource has left, from which one has come that may move on, or
+    /// that a mapping file names together with a stack of the run.
+    pub fn partners(&self) -> Vec<RecordKey> {
+        let of = |stack: &MovingStack| {
+            let names: Vec<_> = stack.leavers().filter_map(|(_, row)| row.former_stack()).collect();
+            let region = stack.key.region.clone();
+            names
+                .into_iter()
+                .chain(stack.record.departures().into_iter().map(|(_, to)| to.stack))
+                .map(move |name| RecordKey::new(name, region.clone()))
+        };
+        let mut keys: BTreeSet<RecordKey> = self.stacks.iter().flat_map(of).collect();
+        for (mapping, region) in &self.mappings {
+            for entry in mapping.own.iter().chain(mapping.foreign.iter().map(|(entry, _)| entry)) {
+                let places = [&entry.from, &entry.to];
+                if places.iter().any(|place| self.stack(region, place).is_some()) {
+                    keys.extend(places.map(|place| RecordKey::new(place.stack.clone(), region.clone())));
+                }
+            }
+        }
+        keys.into_iter().filter(|key| self.stacks.iter().all(|stack| stack.key != *key)).collect()
+    }
+
+    /// Takes the record of one of the [partners](Self::partners).
+    pub fn know(&mut self, key: RecordKey, record: Record) {
+        self.partners.push((key, record));
+        self.find_strays();
+    }
+
+    fn record_of(&self, stack: &StackName, region: &Region) -> Option<&Record> {
+        let own = self.stacks.iter().map(|it| (&it.key, &it.record));
+        let mut known = own.chain(self.partners.iter().map(|(key, record)| (key, record)));
+        known.find(|(key, _)| key.stack == *stack && key.region == *region).map(|(_, record)| record)
+    }
+
+    fn find_strays(&mut self) {
+        let of = |stack: &MovingStack| {
+            let has_arrived = |row: &Row, to: &Place| {
+                self.record_of(&to.stack, &stack.key.region).is_some_and(|it| it.owns(row))
+            };
+            let left = stack.record.departures().into_iter().filter(|(left, to)| {
+                !stack.wanted.contains_key(&left.logical_id) && !has_arrived(&left.row, to)
+            });
+            left.map(|(left, _)| (left.logical_id, left.row)).collect()
+        };
+        let strays: Vec<_> = self.stacks.iter().map(of).collect();
+        self.stacks.iter_mut().zip(strays).for_each(|(stack, strays)| stack.strays = strays);
+    }
+
+    /// Returns an error for each resource with data that was to move and does not: a deploy would delete it, or leave it without an
+    /// owner. `allowed` are the names of those whose data may go.
+    pub fn refusals(&self, allowed: &[String]) -> Vec<Error> {
+        let is_guarded =
+            |type_name: &str, from: &Place| holds_data(type_name) && !allowed.contains(&from.to_string());
+        let let_go = |from: &Place| format!("or give it up with `--allow-data-loss {from}`");
+        let mut errors: Vec<Error> = self.ambiguities.iter().filter_map(|it| it.refusal(allowed)).collect();
+        for (Move { from, to, .. }, why) in
+            self.blocked.iter().filter(|(it, _)| is_guarded(&it.type_name, &it.from))
+        {
+            errors.push(
+                refused(from, to, why).hint(format!("deploy the app as it was first, {}", let_go(from))),
+            );
+        }
+        for stack in &self.stacks {
+            let strays =
+                stack.strays.iter().filter(|(id, row)| is_guarded(row.resource_type(), &stack.place(id)));
+            errors.extend(strays.filter_map(|(id, row)| {
+                let (from, to) = (stack.place(id), row.destination()?);
+                let hint = format!(
+                    "deploy it together with its new stack, and list its move with `--moves FILE`, {}",
+                    let_go(&from)
+                );
+                Some(
+                    Error::new(
+                        Code::CannotMove,
+                        format!("`{from}` was to become `{to}`, and has not arrived"),
+                    )
+                    .hint(hint),
+                )
+            }));
+        }
+        errors.extend(self.refusals_of_former_stacks(allowed));
+        errors.extend(self.stacks.iter().flat_map(|stack| self.refusals_of_old_ids(stack)));
+        errors
+    }
+
+    /// Refuses templates that have the old id of a resource which has arrived in another stack and does not go back.
+    fn refusals_of_old_ids(&self, stack: &MovingStack) -> Vec<Error> {
+        if !matches!(stack.membership, Membership::App(_)) {
+            return Vec::new();
+        }
+        let refusal = |(left, to): (PendingDelete, Place)| {
+            let has_arrived = self.record_of(&to.stack, &stack.key.region)?.owns(&left.row);
+            let is_created = stack.vacancy(&left.logical_id).is_some();
+            (has_arrived && is_created).then(|| old_id_in_use(&stack.place(&left.logical_id), &to))
+        };
+        stack.record.departures().into_iter().filter_map(refusal).collect()
+    }
+
+    /// Returns the records after the moves, in the order of the stacks.
+    pub fn records(&self) -> impl Iterator<Item = &Record> {
+        self.stacks.iter().map(|stack| &stack.record)
+    }
+
+    fn unfinished(&self) -> Vec<Move> {
+        let mut moves = Vec::new();
+        for stack in &self.stacks {
+            // The new stack may be deployed already. The move is open for as long as the old one has not let go.
+            let origin = |row: &Row| {
+                let former = row.former_stack()?;
+                let departures = self.record_of(&former, &stack.key.region)?.departures();
+                let (left, _) = departures.into_iter().find(|(left, _)| left.row.has_same_id(row))?;
+                Some(Place { stack: former, logical_id: left.logical_id })
+            };
+            let back = stack.leavers().filter_map(|(id, row)| {
+                let from = row.arrival().map(|it| it.from).or_else(|| origin(&row))?;
+                Some((id.to_owned(), from, row))
+            });
+            let on = stack.record.departures().into_iter().map(|(left, to)| (left.logical_id, to, left.row));
+            for (id, to, row) in back.chain(on) {
+                let Some(target) = self.stack(&stack.key.region, &to) else { continue };
+                let is_due = row.destination().is_none()
+                    || !target.record.owns(&row) && !stack.wanted.contains_key(&id);
+                let is_taken = moves.iter().any(|it: &Move| it.to == to && it.region == stack.key.region);
+                if is_due
+                    && !is_taken
+                    && target.vacancy(&to.logical_id) == Some(row.resource_type())
+                    && is_settled(&row)
+                {
+                    moves.push(describe((stack, &id), (target, &to.logical_id), &row));
+                }
+            }
+        }
+        moves
+    }
+
+    fn stack(&self, region: &Region, place: &Place) -> Option<&MovingStack> {
+        self.stacks.iter().find(|stack| stack.key.region == *region && stack.key.stack == place.stack)
+    }
+
+    /// Says why a row cannot move to a stack.
+    fn obstacle(
+        &self,
+        (source, id): (&MovingStack, &str),
+        row: &Row,
+        target: &MovingStack,
+    ) -> Option<String> {
+        if row.resource_type() == NESTED {
+            return Some("it is a nested stack; move the resources in it".to_owned());
+        }
+        if single_resource_stack::known_name(row.resource_type(), row.properties()).is_some() {
+            return Some("its instances know the name of its stack".to_owned());
+        }
+        if !is_settled(row) {
+            return Some("an earlier run has left it unfinished".to_owned());
+        }
+        if source.key == target.key {
+            return None;
+        }
+        let own = identity::things(id, row);
+        let shares = |other: &str, row: &Row| other != id && !identity::things(other, row).is_disjoint(&own);
+        if let Some((other, _)) = source.record.rows().find(|(other, row)| shares(other, row)) {
+            return Some(format!("`{other}` stands for the same thing in AWS"));
+        }
+        let former = row.former_stack().filter(|former| *former != target.key.stack)?;
+        let is_unfinished = self.record_of(&former, &source.key.region)?.has_departure_of(row);
+        is_unfinished.then(|| format!("its move from `{former}` is not finished"))
+    }
+
+    /// Adds moves, and makes them in the copies of the records.
+    fn make(&mut self, moves: Vec<Move>) {
+        if moves.is_empty() {
+            return;
+        }
+        self.moves.extend(moves);
+        for MovingStack { key, record, .. } in &mut self.stacks {
+            for change in changes::departures(key, record, &self.moves) {
+                change.apply(record);
+            }
+        }
+        let left: Vec<_> =
+            self.stacks.iter().flat_map(|it| changes::in_transit(&it.key, &it.record, &self.moves)).collect();
+        for MovingStack { key, record, .. } in &mut self.stacks {
+            for change in changes::arrivals(key, record, &left, &self.moves) {
+                change.apply(record);
+            }
+        }
+        self.find_strays();
+    }
+}
+
+/// Returns the ids of the resources that the template at a path excludes from moves.
+fn pinned((path, template): (&str, &Template)) -> Vec<String> {
+    let marked = template.resources.iter().filter(|(_, resource)| resource.metadata[DO_NOT_REFACTOR] == true);
+    marked.map(|(logical_id, _)| tree::id(path, logical_id)).collect()
+}
+
+/// Whether a row is known to be true.
+fn is_settled(row: &Row) -> bool {
+    !row.is_unfinished() && !row.is_doubtful()
+}
+
+fn describe((source, from): (&MovingStack, &str), (target, to): (&MovingStack, &str), row: &Row) -> Move {
+    Move {
+        region: source.key.region.clone(),
+        from: source.place(from),
+        to: target.place(to),
+        type_name: row.resource_type().to_owned(),
+        physical_id: row.physical_id().to_owned(),
+        nested: ancestors(to)
+            .filter_map(|path| Some((path.to_owned(), target.nested.get(path)?.clone())))
+            .collect(),
+    }
+}

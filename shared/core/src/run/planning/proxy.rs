@@ -1,0 +1,69 @@
+//! Plans what a deploy does with the [proxy stack](crate::references::proxy) of a stack.
+
+use crate::error::{Code, Error, Result};
+use crate::plan::Plan;
+use crate::references::export_state::{ReleasedExports, lock_of};
+use crate::references::exports::OutputRow;
+use crate::references::proxy::{self, ProxyPlan};
+use crate::run::steps::resolve::{Planned, UnplannedStack, before};
+use crate::template::Template;
+
+fn is_secret(row: &OutputRow) -> bool {
+    !row.value.secrets().is_empty() || row.value.as_plain().is_some_and(|text| text.contains("{{resolve:"))
+}
+
+impl UnplannedStack {
+    /// Adds the plan of the proxy stack, with warnings about what stays out of it.
+    pub(crate) fn plan_proxy(&self, template: &Template, planned: &mut Planned) -> Result<()> {
+        let (key, on_record) = (self.key(), self.record.proxy());
+        // The record also has what a deploy has asked for that has failed.
+        let settings = proxy::settings(template, self.deployed.proxy.unwrap_or(on_record))?;
+        let Some(root) = planned.parts.get("").filter(|_| on_record.or(settings).has_any()) else {
+            return Ok(());
+        };
+        let mut kept = self.adopted.iter().flat_map(|adopted| &adopted.kept_outputs);
+        if let Some(name) = kept.find(|name| root.listing.rows.get(*name).is_some_and(is_secret)) {
+            return Err(secret_in_use(&key.to_string(), name));
+        }
+        let exported =
+            self.records().flat_map(|(_, record)| before(record).importable()).map(|(name, _)| name);
+        let plan =
+            ProxyPlan::new((on_record, settings), exported.collect(), &planned.difference(), &root.listing);
+        let rows = planned.parts.values().flat_map(|part| &part.listing.rows);
+        let secrets = rows.filter(|(_, row)| settings.exports && row.export && is_secret(row));
+        planned.plan.warnings.extend(secrets.map(|(name, _)| {
+            format!(
+                "stacks of CloudFormation cannot import `{name}` from {key}, because it contains a secret"
+            )
+        }));
+        planned.plan.proxy = Some(ProxyPlan { deployed: self.deployed.proxy.unwrap_or_default(), ..plan });
+        Ok(())
+    }
+}
+
+impl Planned {
+    /// Notes which exports of the proxy stack come from other stacks of the run. CloudFormation allows one owner for a name.
+    pub fn note_arriving_exports(&mut self, released: &ReleasedExports) {
+        let key = &self.plan.key;
+        let Some(proxy) = self.plan.proxy.as_mut().filter(|proxy| proxy.settings.exports) else { return };
+        let is_exported =
+            |name: &str| self.parts.values().any(|part| part.listing.export_names().any(|it| it == name));
+        let of_others =
+            released.iter().filter(|(owner, _)| owner.region == key.region && lock_of(owner) != *key);
+        proxy.arriving = of_others.map(|(_, name)| name.clone()).filter(|name| is_exported(name)).collect();
+    }
+}
+
+impl Plan {
+    /// Whether the proxy stack is complete only after a clean-up that has waited for the other stacks of the run.
+    pub fn awaits_exports(&self) -> bool {
+        self.proxy.as_ref().is_some_and(|proxy| !proxy.arriving.is_empty())
+    }
+}
+
+/// Returns the error for an adoption whose proxy stack would have to keep an output with a secret.
+pub fn secret_in_use(stack: &str, output: &str) -> Error {
+    let message = format!("others use the output `{output}` of {stack}, which contains a secret");
+    Error::new(Code::CannotAdopt, message)
+        .hint("cdkd puts no secret into a proxy stack: take these stacks over too, or pass on the ARN of the secret")
+}

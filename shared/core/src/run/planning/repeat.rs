@@ -1,0 +1,69 @@
+//! A run can repeat the [revision](crate::revision) of a stack: for a redeploy, to undo drift, or because the stack
+//! [follows](super::followers). These checks keep it from undoing a later deploy.
+
+use crate::assembly::forget::forgotten;
+use crate::error::{Code, Error, Result};
+use crate::name::RecordKey;
+use crate::plan::{Operation, Step};
+use crate::revision::Revision;
+use crate::run::documents::config::StackConfig;
+use crate::run::steps::resolve::{Planned, UnplannedStack};
+use crate::state::tree::{NESTED, parts};
+use crate::template::Template;
+
+/// Refuses to repeat a revision that is no longer the deployed one. It was read before the stack was locked (rule E45).
+///
+/// # Errors
+/// Returns `PlanOutdated`.
+pub fn check_is_deployed(key: &RecordKey, config: &StackConfig, deployed: Option<&Revision>) -> Result<()> {
+    let Some(repeated) = &config.repeated_revision else { return Ok(()) };
+    if deployed.is_some_and(|deployed| deployed.clone().encode().digest == *repeated) {
+        return Ok(());
+    }
+    let message = format!("another run has changed {key} since its revision was read");
+    Err(Error::new(Code::PlanOutdated, message).hint("start the run again"))
+}
+
+impl UnplannedStack {
+    /// Refuses a repeat that would remove what a later deploy has created before it failed. The owners of the stack have to decide
+    /// that. What the deploy of the revision was about to delete may go.
+    ///
+    /// # Errors
+    /// Returns `StackHasActiveImportsError` for a follower, and otherwise `RevisionMismatch`.
+    pub fn check_repeat(&self, planned: &Planned) -> Result<()> {
+        let config = &self.stack.inputs.config;
+        if config.repeated_revision.is_none() {
+            return Ok(());
+        }
+        let (tree, left_over) = (self.tree()?, self.record.deploy().unwrap_or_default().left_over);
+        let is_asked_for = |step: &Step| {
+            let (path, logical_id) = parts(&step.logical_id);
+            let lists = |template: &Template| forgotten(template).any(|it| it.as_str() == logical_id);
+            // If the revision lists the id already, an earlier run has forgotten it, and this is another resource.
+            let is_forgotten = tree.stack(path).is_ok_and(|stack| lists(&stack.template))
+                && !self.deployed.templates.get(path).is_some_and(lists);
+            // Other values of parameters may make conditions false.
+            is_forgotten || !config.parameters.run.is_empty() || config.parameters.ignores_previous
+        };
+        let is_unknown = |step: &&Step| {
+            // The resources of a nested stack that is deleted have steps of their own.
+            (step.operation == Operation::Retain
+                || step.operation == Operation::Delete && step.type_name != NESTED)
+                && step.id == step.logical_id
+                && !left_over.contains(&step.id)
+                && !is_asked_for(step)
+        };
+        let Some(step) = planned.plan.deletes.iter().find(is_unknown) else { return Ok(()) };
+        let (code, verb) = if config.follows {
+            (Code::StackHasActiveImportsError, "follow")
+        } else {
+            (Code::RevisionMismatch, "be deployed again")
+        };
+        let message = format!(
+            "{} cannot {verb}, because its last successful deploy did not have `{}`",
+            self.key(),
+            step.id
+        );
+        Err(Error::new(code, message).hint("deploy its app first"))
+    }
+}

@@ -1,0 +1,289 @@
+//! An export in use can be retired: the template no longer has it, but it stays on record for the stacks that import it, with the
+//! resources that it names. No other stack may begin to import it.
+//!
+//! A retired export is protected like any other. The first deploy that finds no importer withdraws it, and scans again before it
+//! deletes anything. So safety does not depend on the refusal of new importers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use indexmap::IndexMap;
+use serde_json::Value;
+
+use crate::assembly::forget::forgotten;
+use crate::error::{Code, Error, Result};
+use crate::name::RecordKey;
+use crate::plan::{Operation, Plan, Step};
+use crate::references::export_state::{self, lock_of};
+use crate::references::extract::digest;
+use crate::references::imported::Imported;
+use crate::references::imports::Reads;
+use crate::references::origins;
+use crate::references::removed::RemovedResources;
+use crate::references::scan::Consumer;
+use crate::run::steps::resolve::{UnplannedStack, before};
+use crate::schedule::reachable;
+use crate::state::tree::id;
+use crate::state::{Provenance, Provenances, Record};
+use crate::template::StackTree;
+
+/// A stack of a run, with the stacks that import the exports which it may retire.
+#[derive(Clone, Debug)]
+pub struct Candidate {
+    key: RecordKey,
+    /// The names that its templates import.
+    imports: BTreeSet<String>,
+    /// The stacks of cdkd that have these exports on record as imports.
+    pub consumers: Vec<Consumer>,
+    /// The stacks of CloudFormation that import them.
+    pub importers: Vec<Consumer>,
+}
+
+impl Candidate {
+    pub fn new(key: &RecordKey, imports: impl Iterator<Item = String>) -> Self {
+        Self { key: key.clone(), imports: imports.collect(), consumers: Vec::new(), importers: Vec::new() }
+    }
+}
+
+/// Returns for each stack the exports to retire, each with the stacks that go on importing it.
+///
+/// A stack that retires an export keeps resources, and with them its earlier imports. So one retirement may call for another.
+pub fn decide(stacks: &[Candidate]) -> Vec<BTreeMap<String, Vec<String>>> {
+    let mut retired = vec![BTreeMap::new(); stacks.len()];
+    loop {
+        let gives_up = |consumer: &&Consumer| {
+            stacks.iter().zip(&retired).any(|(stack, retired)| {
+                stack.key == lock_of(&consumer.key)
+                    && retired.is_empty()
+                    && !stack.imports.contains(&consumer.export)
+            })
+        };
+        let of = |stack: &Candidate| {
+            let mut exports: BTreeMap<String, Vec<String>> = BTreeMap::new();
+            for consumer in stack.consumers.iter().filter(|it| !gives_up(it)).chain(&stack.importers) {
+                exports.entry(consumer.export.clone()).or_default().push(consumer.key.to_string());
+            }
+            exports
+        };
+        let next: Vec<_> = stacks.iter().map(of).collect();
+        if next == retired {
+            return retired;
+        }
+        retired = next;
+    }
+}
+
+/// Returns a record as a plan sees it that leaves these exports alone.
+pub fn without<'n>(mut record: Record, retired: impl IntoIterator<Item = &'n String>) -> Record {
+    export_state::withdraw(&mut record, retired.into_iter().map(String::as_str));
+    record
+}
+
+/// Takes the resources that retired exports name out of the steps of a clean-up, and returns their ids. All that would be deleted
+/// before or after them stays too: a subnet needs its VPC, and is of no use without its route table.
+pub fn keep(deletes: &mut Vec<Step>, named: &BTreeSet<String>) -> Vec<String> {
+    let removes = |step: &&Step| !named.is_empty() && step.operation != Operation::Note;
+    let mut neighbours: BTreeMap<&str, Vec<&str>> =
+        deletes.iter().filter(removes).map(|it| (&*it.id, Vec::new())).collect();
+    for step in deletes.iter().filter(removes) {
+        for need in &step.needs {
+            let Some(of_need) = neighbours.get_mut(need.as_str()) else { continue };
+            of_need.push(&step.id);
+            neighbours.entry(&step.id).or_default().push(need);
+        }
+    }
+    let first =
+        deletes.iter().filter(removes).filter(|step| named.contains(&step.logical_id)).map(|step| &*step.id);
+    let kept = reachable(first, |id| neighbours.get(id).cloned().unwrap_or_default());
+    let kept: Vec<String> = kept.into_iter().map(str::to_owned).collect();
+    deletes.retain(|step| !kept.contains(&step.id));
+    for step in deletes {
+        step.needs.retain(|need| !kept.contains(need));
+    }
+    kept
+}
+
+/// Takes what a plan has kept out of the steps of its clean-up. Updates may have removed the dependencies for which it was kept.
+pub fn keep_as_planned(deletes: &mut Vec<Step>, plan: &Plan) {
+    if plan.retired.is_empty() {
+        return;
+    }
+    let planned: BTreeSet<&String> = plan.steps().map(|step| &step.logical_id).collect();
+    let unplanned = deletes.iter().map(|step| &step.logical_id).filter(|id| !planned.contains(id));
+    let named = plan.retired.values().flatten().chain(unplanned).cloned().collect();
+    keep(deletes, &named);
+}
+
+impl UnplannedStack {
+    /// Takes what the exports to retire need out of a plan.
+    ///
+    /// # Errors
+    /// Returns `StackHasActiveImportsError` for an export that cannot stay as it is.
+    pub(crate) fn keep_retired(&self, tree: &StackTree<'_>, plan: &mut Plan) -> Result<()> {
+        let key = self.key();
+        if self.retire.is_empty() {
+            return Ok(());
+        }
+        let all = RemovedResources::all(&self.record);
+        // A resource that has left is protected in its new stack.
+        let has_left = |id: &str| self.record.departures().iter().any(|(left, _)| left.logical_id == id);
+        for (path, record) in self.records() {
+            let (record, known) = (before(record), record.origins());
+            for (name, importers) in &self.retire {
+                let Some(value) = record.export(name) else { continue };
+                let provenance = origins::find(known, name, &value)
+                    .or_else(|| origins::find(&plan.inferred, name, &value));
+                let named = provenance.into_iter().flat_map(|it| all.among(it)).map(|(id, _)| id);
+                // A removed nested stack has to stay too, because the export is stored in its record.
+                let nested = tree.stack(path).is_err().then_some(path);
+                let ids: BTreeSet<String> =
+                    named.filter(|id| !has_left(id)).chain(nested).map(str::to_owned).collect();
+                let importers = importers.join(", ");
+                let is_replaced = |step: &&Step| step.operation == Operation::Replace || step.may_replace;
+                let replaced =
+                    plan.applies.iter().filter(is_replaced).find(|step| ids.contains(&step.logical_id));
+                let has_output =
+                    tree.stack(path).is_ok_and(|stack| stack.template.outputs.contains_key(name));
+                let obstacle = replaced.map(|step| format!("the deploy may replace `{}`", step.logical_id));
+                if let Some(obstacle) = obstacle.or(has_output.then(|| "an output has that name".to_owned()))
+                {
+                    let message =
+                        format!("{key} cannot keep the export `{name}` for {importers}, because {obstacle}");
+                    return Err(Error::new(Code::StackHasActiveImportsError, message).hint(
+                        "give the new one another logical id, or wait until these stacks no longer import it",
+                    ));
+                }
+                plan.warnings
+                    .push(format!("the export `{name}` of {key} is retired, and stays for {importers}"));
+                plan.retired.insert(name.clone(), ids);
+            }
+        }
+        let kept = keep(&mut plan.deletes, &plan.retired.values().flatten().cloned().collect());
+        let to_forget = tree
+            .stacks()
+            .flat_map(|(path, stack)| forgotten(&stack.template).map(move |own| id(path, own.as_str())));
+        if let Some(id) = to_forget.into_iter().find(|id| kept.contains(id)) {
+            let message = format!("{key} cannot forget `{id}`, because a retired export keeps it");
+            return Err(Error::new(Code::StackHasActiveImportsError, message)
+                .hint("deploy the stacks that import it without that import first"));
+        }
+        plan.warnings.extend((!kept.is_empty()).then(|| {
+            format!(
+                "retired exports of {key} keep {}; the first deploy without importers removes them",
+                kept.join(", ")
+            )
+        }));
+        Ok(())
+    }
+
+    /// Returns where the exports seem to come from whose records do not say so.
+    pub(crate) fn inferred_origins(&self) -> Provenances {
+        let mut inferred = Provenances::new();
+        let records: Vec<_> = self.records().filter(|(_, record)| origins::lacks_any(record)).collect();
+        if records.is_empty() {
+            return inferred;
+        }
+        let all = RemovedResources::all(&self.record);
+        for (path, record) in records {
+            let record = before(record);
+            for (name, value) in record.importable() {
+                let ids = self.named_by(path, &record, &all, (&name, &value));
+                let resources = all.fingerprints(&ids).map(|it| (it.clone(), Vec::new())).collect();
+                inferred.insert(
+                    name,
+                    vec![Provenance { resources, ..Provenance::unknown(Some(digest(&value))) }],
+                );
+            }
+        }
+        inferred
+    }
+
+    /// Returns the ids of the resources that an export of the stack at `path` names, or may name.
+    fn named_by(
+        &self,
+        path: &str,
+        record: &Record,
+        all: &RemovedResources,
+        (name, value): (&str, &Value),
+    ) -> BTreeSet<String> {
+        let mut ids = self.record.retired().remove(name).unwrap_or_default();
+        ids.extend(all.found_in(value).map(str::to_owned));
+        let (outputs, Some(deployed)) = (record.outputs(), self.deployed.templates.get(path)) else {
+            return ids;
+        };
+        // A record says neither which output was exported, nor which conditions held.
+        for holds in [true, false] {
+            let conditions: IndexMap<_, _> =
+                deployed.conditions.keys().map(|name| (name.clone(), holds)).collect();
+            let twins = deployed
+                .output_references(&conditions)
+                .into_iter()
+                .filter(|(key, _)| outputs.get(*key) == Some(value));
+            ids.extend(twins.flat_map(|(_, named)| named).map(|logical_id| id(path, logical_id)));
+        }
+        ids
+    }
+
+    /// Refuses imports of retired exports that are not on record.
+    pub(crate) fn check_retired_imports(&self, imported: &Imported) -> Result<()> {
+        let is_known = |name: &str| {
+            self.records().filter_map(|(_, record)| Reads::of(record).ok()).any(|reads| {
+                reads.imports.iter().any(|it| it.export_name == name)
+                    || reads.cfn_imports.iter().any(|it| it.export_name == name)
+            })
+        };
+        let new =
+            imported.exports.iter().filter(|(name, _)| imported.retired.contains(*name) && !is_known(name));
+        let errors = new.map(|(name, found)| {
+            let message = format!(
+                "{} cannot begin to import `{name}`, because {} has retired it",
+                self.key(),
+                found.producer
+            );
+            Error::new(Code::ExportNotFound, message)
+                .hint("import what has taken its place")
+                .detail("export", name.as_str())
+        });
+        Error::all(errors.collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::plan;
+    use crate::references::testing::{key, record};
+
+    #[test]
+    fn e46_a_stack_that_retires_an_export_goes_on_importing() {
+        let stack = |name: &str, consumer: Option<(&str, &str)>| Candidate {
+            consumers: Vec::from_iter(
+                consumer.map(|(stack, export)| Consumer { key: key(stack), export: export.into() }),
+            ),
+            ..Candidate::new(&key(name), std::iter::empty())
+        };
+        let retired = |stacks: &[Candidate]| -> Vec<String> {
+            decide(stacks).into_iter().flat_map(BTreeMap::into_keys).collect()
+        };
+        let chain =
+            [stack("Net", Some(("Mid", "net"))), stack("Mid", Some(("Far", "mid"))), stack("Far", None)];
+        assert!(retired(&chain).is_empty());
+        assert_eq!(retired(&chain[..2]), ["net", "mid"]);
+    }
+
+    #[test]
+    fn e46_what_is_deleted_before_or_after_a_named_resource_stays_with_it() {
+        let row = |needs: &[&str]| json!({ "physicalId": "p", "resourceType": "AWS::SQS::Queue", "dependencies": needs });
+        let rows = json!({
+            "Vpc": row(&[]), "Subnet": row(&["Vpc"]), "Table": row(&[]), "Association": row(&["Subnet", "Table"]),
+            "Stays": row(&[]), "Policy": row(&["Stays"]), "Apart": row(&[]),
+        });
+        let record = record("Net", json!({ "resources": rows }));
+        let mut deletes = plan::deletes(&key("Net"), &record, |id| id == "Stays").unwrap();
+        let mut kept = keep(&mut deletes, &["Subnet".into(), "Stays".into()].into());
+        kept.sort();
+        assert_eq!(kept, ["Association", "Subnet", "Table", "Vpc"]);
+        assert_eq!(deletes.iter().map(|step| &*step.id).collect::<BTreeSet<_>>(), ["Apart", "Policy"].into());
+    }
+}

@@ -1,0 +1,82 @@
+//! Decides with which role a step changes the resources of a stack (rule U9).
+//!
+//! The role of a stack is that of its [revision](crate::revision). A deploy with another role only notes it as an attempt until it
+//! publishes, so that a later run can finish its calls.
+
+use crate::name::RoleArn;
+use crate::revision::Revision;
+use crate::run::steps::begin::note_deploy;
+use crate::safeguard::Safeguard;
+use crate::state::stack_records::StackRecords;
+use crate::state::tree::NESTED;
+use crate::state::{Attempt, Deploy, Record};
+
+/// Returns the role of a destroy. A stack without a revision has to be destroyed too, so the record has a copy of the role.
+pub fn of_destroy(record: &Record, revision: Option<Revision>) -> Option<RoleArn> {
+    revision
+        .filter(|_| Safeguard::KeepRoleUntilPublished.is_on())
+        .map_or_else(|| record.deploy()?.role, |revision| revision.role)
+}
+
+/// Returns the role with which a run finishes the work of an earlier one. `has_open_calls` says whether that one has calls without an
+/// outcome.
+pub fn of_recovery(record: &Record, has_open_calls: bool) -> Option<RoleArn> {
+    let deploy = record.deploy()?;
+    deploy.attempt.filter(|_| has_open_calls).map_or(deploy.role, |attempt| attempt.role)
+}
+
+/// Notes the role of a run before its first call. Returns whether the records have to be saved. `stack_id` is for a stack that has no
+/// id on record.
+pub fn note(records: &mut StackRecords, role: Option<&RoleArn>, stack_id: &str) -> bool {
+    let before = records.record.deploy().unwrap_or_default();
+    if before.attempt.as_ref().map_or(&before.role, |attempt| &attempt.role).as_ref() == role {
+        return false;
+    }
+    let is_stored = records.stored("").is_some();
+    note_deploy(&mut records.record, is_stored, stack_id);
+    let (record, role) = (&mut records.record, role.cloned());
+    let deploy = record.deploy().unwrap_or_default();
+    // The first deploy has no role to keep, and a destroy needs its role for what it may leave behind.
+    let is_new = !deploy.deployed
+        && deploy.revision.is_none()
+        && record.rows().all(|(_, row)| row.resource_type() == NESTED);
+    if is_new || deploy.role == role || !Safeguard::KeepRoleUntilPublished.is_on() {
+        record.set_deploy(&Deploy { role, attempt: None, ..deploy });
+    } else {
+        record.set_deploy(&Deploy { attempt: Some(Attempt { role }), ..deploy });
+    }
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::name::RecordKey;
+    use crate::run::steps::abort::{UnfinishedState, close_unfinished};
+    use crate::state::Row;
+
+    fn role(name: &str) -> Option<RoleArn> {
+        format!("arn:aws:iam::123456789012:role/{name}").parse().ok()
+    }
+
+    #[test]
+    fn u9_the_role_of_a_deploy_that_has_not_published_serves_only_its_own_calls() {
+        let mut records = StackRecords::new(&RecordKey::parse("Web", "eu-west-1").unwrap(), BTreeMap::new());
+        assert!(!note(&mut records, None, "id"));
+        assert!(note(&mut records, role("team").as_ref(), "id"));
+        records.record.put_row("Q", Row::new("AWS::SQS::Queue", "https://q"));
+        let before = records.record.clone();
+        for other in [None, role("wrong")] {
+            assert!(note(&mut records, other.as_ref(), "id") && !note(&mut records, other.as_ref(), "id"));
+            assert_eq!(of_recovery(&records.record, true), other);
+            assert_eq!(of_recovery(&records.record, false), role("team"));
+            assert_eq!(of_destroy(&records.record, None), role("team"));
+        }
+        let mut destroyed = records.clone();
+        assert!(note(&mut destroyed, role("team").as_ref(), "id"));
+        close_unfinished(&mut records, Some(UnfinishedState::RolledBack), None, &[]);
+        assert_eq!((&records.record, &destroyed.record), (&before, &before));
+    }
+}

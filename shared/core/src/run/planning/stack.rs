@@ -1,0 +1,191 @@
+//! A stack of a run, with the values that the evaluation of its templates needs.
+
+use std::borrow::Cow;
+
+use indexmap::IndexMap;
+use serde_json::{Map, Value};
+
+use crate::error::Result;
+use crate::name::{Account, RecordKey};
+use crate::plan::Plan;
+use crate::revision::Revision;
+use crate::run::documents::config::StackConfig;
+use crate::state::tree::key_of;
+use crate::state::{ProxySettings, Record};
+use crate::template::{
+    self, BoundParameters, Lookups, NestedStack, ParameterSources, PseudoParameters, RootStack, StackTree,
+    Template, nest, parse_document,
+};
+
+/// The templates of a stack as the run uses them, and its settings in the assembly and the input.
+pub struct StackInputs {
+    pub key: RecordKey,
+    pub config: StackConfig,
+    pub template: Template,
+    nested: IndexMap<String, NestedStack>,
+    /// The templates by their paths, byte for byte.
+    documents: IndexMap<String, Vec<u8>>,
+}
+
+impl StackInputs {
+    /// Parses the templates of a stack. `documents` has them by their paths, parents before their children.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Template::parse`].
+    pub fn new(config: StackConfig, documents: IndexMap<String, Vec<u8>>) -> Result<Self> {
+        let key = RecordKey::new(config.stack.clone(), config.region.clone());
+        let mut templates = documents
+            .iter()
+            .map(|(path, body)| Ok((path.clone(), Template::parse(body, key_of(&key, path).stack.as_str())?)))
+            .collect::<Result<IndexMap<_, _>>>()?;
+        let template = templates.shift_remove("").unwrap_or_default();
+        Ok(Self { key, config, template, nested: nest(templates), documents })
+    }
+
+    /// Returns the templates by their paths, byte for byte. Parents come before their children.
+    pub fn documents(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        self.documents.iter().map(|(path, template)| (path.as_str(), template.as_slice()))
+    }
+
+    /// Whether a parameter may get its value from the record.
+    pub fn needs_record(&self) -> bool {
+        let given = &self.config.parameters;
+        self.template.parameters.iter().any(|(name, parameter)| {
+            !parameter.no_echo
+                && !parameter.is_fetched()
+                && !given.run.contains_key(name)
+                && !given.manifest.contains_key(name)
+        })
+    }
+
+    /// Gives the parameters their values. This collects the sources, and [`template::bind`] chooses between them
+    /// (rule T15).
+    ///
+    /// # Errors
+    /// Returns the errors of [`template::bind`].
+    pub fn bind(&self, record: &Record) -> Result<BoundParameters> {
+        let given = |values: &IndexMap<String, String>| {
+            values.iter().map(|(name, value)| (name.clone(), Value::String(value.clone()))).collect()
+        };
+        let mut previous = Map::new();
+        if !self.config.parameters.ignores_previous {
+            previous.extend(self.config.parameters.inherited.clone());
+            previous.extend(record.deploy().unwrap_or_default().parameters);
+        }
+        template::bind(
+            &self.template,
+            &ParameterSources {
+                run: given(&self.config.parameters.run),
+                manifest: given(&self.config.parameters.manifest),
+                previous: previous.into_iter().collect(),
+                ..ParameterSources::default()
+            },
+        )
+    }
+
+    fn pseudo(&self, account: &Account, stack_id: &str) -> PseudoParameters {
+        let partition = self.key.region.partition();
+        PseudoParameters {
+            account: account.to_string(),
+            region: self.key.region.to_string(),
+            partition: partition.name.to_owned(),
+            url_suffix: partition.url_suffix.to_owned(),
+            stack_name: self.key.stack.to_string(),
+            stack_id: stack_id.to_owned(),
+            notification_arns: self.config.notification_arns.clone(),
+        }
+    }
+}
+
+/// A stack whose parameters have values, so that its templates can be evaluated.
+pub struct BoundStack {
+    pub inputs: StackInputs,
+    pub parameters: BoundParameters,
+    pub lookups: Lookups,
+    pub pseudo: PseudoParameters,
+    conditions: IndexMap<String, bool>,
+}
+
+impl BoundStack {
+    /// Expands the loops of the template, and evaluates its conditions. `stack_id` is the `AWS::StackId`.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Template::expand`] and [`template::conditions`].
+    pub fn new(
+        mut inputs: StackInputs,
+        parameters: BoundParameters,
+        lookups: Lookups,
+        (account, stack_id): (&Account, &str),
+    ) -> Result<Self> {
+        let pseudo = inputs.pseudo(account, stack_id);
+        if let Cow::Owned(expanded) = inputs.template.expand(&parameters, &pseudo)? {
+            inputs.template = expanded;
+        }
+        let conditions = template::conditions(&inputs.template, &parameters, &pseudo)?;
+        Ok(Self { inputs, parameters, lookups, pseudo, conditions })
+    }
+
+    /// Returns the stack with its nested stacks. `stack_id` returns the `AWS::StackId` of the nested stack at
+    /// a path.
+    ///
+    /// # Errors
+    /// Returns the errors of [`StackTree::open`].
+    pub fn tree(&self, stack_id: impl Fn(&str) -> String) -> Result<StackTree<'_>> {
+        let root = RootStack {
+            key: &self.inputs.key,
+            template: &self.inputs.template,
+            nested: &self.inputs.nested,
+            pseudo: &self.pseudo,
+            parameters: &self.parameters,
+            conditions: &self.conditions,
+            tags: &self.inputs.config.tags,
+            assets: &self.inputs.config.templates.assets,
+            lookups: &self.lookups,
+        };
+        StackTree::unread(root, stack_id)
+    }
+
+    /// Returns all that the stack is deployed from. `proxy` is what its proxy stack is for.
+    ///
+    /// # Errors
+    /// Returns `InvalidTemplate` for a template that is no JSON object.
+    pub fn revision(&self, proxy: ProxySettings) -> Result<Revision> {
+        let template = |(path, body): (&str, &[u8])| Ok((path.to_owned(), parse_document(body)?.into()));
+        let config = &self.inputs.config;
+        Ok(Revision {
+            templates: self.inputs.documents().map(template).collect::<Result<_>>()?,
+            parameters: self.parameters.stored(),
+            assets: config.templates.assets.clone(),
+            tags: config.tags.clone(),
+            termination_protection: config.termination_protection,
+            notification_arns: config.notification_arns.clone(),
+            role: config.role.clone(),
+            proxy,
+        })
+    }
+}
+
+/// A stack with the plan that later steps carry out.
+pub struct PlannedStack {
+    pub plan: Plan,
+    pub stack: BoundStack,
+}
+
+impl PlannedStack {
+    /// Gives the stack the values with which its plan was made. `of` is its account and its `AWS::StackId`.
+    ///
+    /// # Errors
+    /// Returns the errors of [`BoundStack::new`].
+    pub fn new(plan: Plan, inputs: StackInputs, of: (&Account, &str)) -> Result<Self> {
+        let stack = BoundStack::new(inputs, plan.parameters.clone(), plan.lookups.clone().into(), of)?;
+        Ok(Self { plan, stack })
+    }
+
+    /// Returns the stack with its nested stacks, which have the ids from the plan.
+    ///
+    /// # Errors
+    /// Returns the errors of [`StackTree::open`].
+    pub fn tree(&self) -> Result<StackTree<'_>> {
+        self.stack.tree(|path| self.plan.nested.get(path).cloned().unwrap_or_default())
+    }
+}

@@ -1,0 +1,151 @@
+//! `prepare` finds the stacks that a deploy would leave exactly as they are. They skip all later steps.
+//!
+//! That takes two things: the plan of the stack holds whatever the other stacks of the run do ([`Certainty`]), and its commit
+//! would write nothing ([`idle_commit`]).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::error::Result;
+use crate::name::RecordKey;
+use crate::references::export_state::lock_of;
+use crate::run::document;
+use crate::run::documents::config::StackOfLevel;
+use crate::run::queue::order::id;
+use crate::run::steps::commit::{commit, warnings};
+use crate::run::steps::finish::{Outcome, StackReport, StackSummary};
+use crate::run::steps::publish::Evaluation;
+use crate::run::steps::resolve::{Planned, UnplannedStack};
+use crate::state::CURRENT_VERSION;
+use crate::state::stack_records::StackRecords;
+use crate::state::tree::{extract, key_of, settling_resources};
+
+/// The document `unchanged.json`: the rows and reports of the stacks that skip their steps.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct UnchangedStacks {
+    pub execution: String,
+    pub stacks: Vec<(StackSummary, StackReport)>,
+}
+
+document!(UnchangedStacks, "unchanged.json", execution);
+
+impl UnchangedStacks {
+    pub fn of(&self, key: &RecordKey) -> Option<&(StackSummary, StackReport)> {
+        self.stacks.iter().find(|(row, _)| row.stack == key.stack && row.region == key.region)
+    }
+
+    /// Takes the unchanged stacks out of the order of the run. Returns, for each changed stack that needs an unchanged one,
+    /// the changed stacks that it has to wait for: those that it needs directly or through unchanged ones.
+    pub fn bypass(&self, levels: &[Vec<StackOfLevel>]) -> BTreeMap<RecordKey, BTreeSet<String>> {
+        let (mut through, mut found) = (BTreeMap::<String, BTreeSet<String>>::new(), BTreeMap::new());
+        for stack in levels.iter().flatten() {
+            let key = RecordKey::new(stack.stack.clone(), stack.region.clone());
+            let instead = |need: &String| through.get(need).cloned().unwrap_or_else(|| [need.clone()].into());
+            let needs: BTreeSet<String> = stack.needs.iter().flat_map(instead).collect();
+            if self.of(&key).is_some() {
+                through.insert(id(&key), needs);
+            } else if stack.needs.iter().any(|need| through.contains_key(need)) {
+                found.insert(key, needs);
+            }
+        }
+        found
+    }
+}
+
+/// What is certain of the stacks of a deploy before any is deployed. They are added in the order of the run.
+pub struct Certainty {
+    stacks: Vec<RecordKey>,
+    /// The outputs and exports that will have the values of the plan, by their records.
+    values: BTreeMap<RecordKey, BTreeSet<String>>,
+    has_changes: bool,
+}
+
+impl Certainty {
+    pub fn new(stacks: &[RecordKey]) -> Self {
+        Self { stacks: stacks.to_vec(), values: BTreeMap::new(), has_changes: false }
+    }
+
+    /// Adds the next stack. `is_idle` says whether its commit would write nothing. Returns whether it is unchanged.
+    pub fn add(&mut self, stack: &UnplannedStack, planned: &Planned, is_idle: bool) -> bool {
+        let holds = self.holds(stack, planned);
+        let is_certain = holds && !waits(planned);
+        for (path, part) in planned.parts.iter().filter(|_| holds) {
+            self.values.insert(key_of(stack.key(), path), part.certain.clone());
+        }
+        self.has_changes |= !(is_certain && is_idle);
+        is_certain && is_idle
+    }
+
+    /// Takes a [follower](super::followers) out of the run if it is certain to hold no old value. Returns whether it has done so.
+    pub fn leave_alone(&mut self, stack: &UnplannedStack, planned: &Planned) -> bool {
+        let is_current = stack.follows()
+            && !waits(planned)
+            && self.keeps_imports(planned)
+            && stack.holds_current_values(planned);
+        if is_current {
+            self.stacks.retain(|key| key != stack.key());
+        }
+        is_current
+    }
+
+    /// Whether what a plan knows is still true when the stacks before it are deployed.
+    fn holds(&self, stack: &UnplannedStack, planned: &Planned) -> bool {
+        let lookups = &stack.stack.lookups;
+        // Any stack may write a parameter of SSM.
+        let may_read_news = lookups.lacks_parameters() || self.has_changes && lookups.reads_resources();
+        !may_read_news && self.keeps_imports(planned)
+    }
+
+    /// Whether the values that a plan reads from other stacks are still the same then.
+    fn keeps_imports(&self, planned: &Planned) -> bool {
+        let imports = &planned.plan.imports;
+        let exports = imports.exports.iter().map(|(name, found)| (&found.producer, name));
+        let outputs = imports.outputs.iter().map(|(read, found)| (&found.producer, &read.output));
+        let stays = |(producer, name): (&RecordKey, &String)| {
+            !self.stacks.contains(&lock_of(producer))
+                || self.values.get(producer).is_some_and(|names| names.contains(name))
+        };
+        exports.chain(outputs).all(stays)
+    }
+}
+
+/// Whether a plan lacks values that other stacks have yet to publish.
+fn waits(planned: &Planned) -> bool {
+    let imports = &planned.plan.imports;
+    !imports.later_exports.is_empty() || !imports.later_outputs.is_empty()
+}
+
+/// Returns the row and the report of a stack if its plan has nothing to do, and its commit would write neither a record nor
+/// a revision.
+///
+/// # Errors
+/// Returns the errors of [`Evaluation::of`].
+pub fn idle_commit(stack: &UnplannedStack, planned: &Planned) -> Result<Option<(StackSummary, StackReport)>> {
+    let plan = &planned.plan;
+    let is_current = stack.records().all(|(_, record)| record.version() == CURRENT_VERSION);
+    let is_settled = settling_resources(&stack.record).is_empty();
+    let has_work =
+        plan.has_steps() || plan.publishes || plan.proxy.is_some() || stack.stack.inputs.config.is_former;
+    if has_work || plan.kept.is_empty() || !(is_current && is_settled && stack.is_idle(planned)) {
+        return Ok(None);
+    }
+    let evaluation =
+        Evaluation::of((plan, &stack.stack), &stack.tree()?, &stack.record, &stack.stack.pseudo.stack_id)?;
+    let stored =
+        stack.records().map(|(path, own)| (path.to_owned(), extract(&stack.record, path, own.clone())));
+    let mut records = StackRecords::new(stack.key(), stored.collect());
+    if commit(&mut records, plan, &evaluation, true) || !records.writes(false).is_empty() {
+        return Ok(None);
+    }
+    let counts = Some(plan.counts_after(&records.record, &[]));
+    let report = StackReport {
+        warnings: warnings((plan, &stack.stack), &evaluation, &records.record, &[]),
+        outputs: Some(records.record.outputs_of_template()),
+        ..StackReport::default()
+    };
+    Ok(Some((StackSummary { counts, ..StackSummary::new(stack.key(), Outcome::Unchanged) }, report)))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,381 @@
+//! Runs that want the same stack wait in line. They get it in the order in which they were started (rule
+//! L18).
+//!
+//! A run that has to wait stores a [`WaitingRun`] in the state bucket. Its state machine pauses, invokes
+//! `begin` again, and [`decide`] says each time what comes next. A waiting run holds no lock. The line only
+//! keeps the order: that two runs never work on one stack is up to the locks alone.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::error::{Code, Error};
+use crate::format::Format;
+use crate::input::options::Patience;
+use crate::name::RecordKey;
+use crate::run::RunOperation;
+use crate::state::lock::Liveness;
+use crate::text::format_time;
+
+/// The shortest and the longest pause between two looks, in seconds.
+const PAUSES: (i64, i64) = (2, 60);
+
+/// How long a run counts after its time is over, in milliseconds. It looks once more at the end of its time,
+/// and then it is gone, unless its document could not be removed.
+const GRACE: i64 = 5 * 60 * 1000;
+
+/// The place of a run in line. Places sort in the order in which the runs were started.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Place {
+    /// When the execution was started, by the clock of Step Functions, in milliseconds since 1970.
+    pub started: i64,
+    /// The ARN of the execution.
+    pub execution: String,
+}
+
+impl Place {
+    /// Returns the folder of the documents of all waiting runs.
+    pub fn folder(prefix: &str) -> String {
+        format!("cdkd-line/{prefix}/")
+    }
+
+    /// Returns the key of the run's document. Keys sort in the order of the places.
+    pub fn key(&self, prefix: &str) -> String {
+        format!("{}{:015}/{}.json", Self::folder(prefix), self.started, self.execution)
+    }
+
+    /// Reads the key of a document. Returns `None` for keys below another prefix that begins with this one.
+    pub fn of_key(key: &str, prefix: &str) -> Option<Self> {
+        let (started, document) = key.strip_prefix(&Self::folder(prefix))?.split_once('/')?;
+        let execution = document.strip_suffix(".json").filter(|execution| !execution.contains('/'))?;
+        Some(Self { started: started.parse().ok()?, execution: execution.to_owned() })
+    }
+}
+
+/// The document of a run that waits.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct WaitingRun {
+    #[serde(flatten)]
+    pub place: Place,
+    pub operation: RunOperation,
+    pub stacks: Vec<RecordKey>,
+    /// When the run asked for its stacks for the first time, in milliseconds since 1970.
+    pub since: i64,
+    /// When its time is over.
+    pub until: i64,
+    pub supersede: bool,
+    /// The ARN of the execution that replaces this run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub superseded_by: Option<String>,
+}
+
+/// What a run does next to get its stacks.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Turn {
+    /// Nobody stands before the run, so it tries to take its locks.
+    TakeLocks,
+    /// Ask Step Functions whether this execution still runs, and decide again.
+    Ask(Place),
+    /// Pause, and look again.
+    Wait { seconds: u32 },
+    /// The run ends with `StackLocked` or `Superseded`.
+    End(Error),
+}
+
+impl Format for WaitingRun {
+    const VERSION: u64 = 1;
+}
+
+impl WaitingRun {
+    /// Creates the document of a run that asks for its stacks at the time `now`.
+    pub fn new(
+        place: Place,
+        operation: RunOperation,
+        stacks: Vec<RecordKey>,
+        patience: Patience,
+        now: i64,
+    ) -> Self {
+        let until = now + i64::from(patience.lock_wait_seconds) * 1000;
+        let supersede = patience.supersede;
+        Self { place, operation, stacks, since: now, until, supersede, superseded_by: None }
+    }
+
+    /// Returns a stack that both runs want.
+    fn common_stack(&self, other: &Self) -> Option<&RecordKey> {
+        self.stacks.iter().find(|stack| other.stacks.contains(stack))
+    }
+
+    /// Whether this run replaces another one that waits. A run that destroys is never replaced, because a
+    /// deploy does not do its work.
+    pub fn replaces(&self, other: &Self) -> bool {
+        self.supersede
+            && other.place < self.place
+            && other.operation == RunOperation::Deploy
+            && other.superseded_by.is_none()
+            && other.stacks.iter().all(|stack| self.stacks.contains(stack))
+    }
+
+    /// Whether this run has to wait for another one, if that one still runs.
+    fn is_behind(&self, other: &Self, now: i64) -> bool {
+        other.place < self.place
+            && self.common_stack(other).is_some()
+            && other.superseded_by.is_none()
+            && !self.replaces(other)
+            && now < other.until + GRACE
+    }
+
+    /// Returns the time until the next look, in seconds. It grows with the time waited so far, so that a day
+    /// of waiting fits into the history of an execution (rule F2). Only the first in line can get its stacks,
+    /// so it looks more often.
+    fn pause(&self, is_first: bool, now: i64) -> u32 {
+        let waited = (now - self.since) / 1000;
+        let pause = (waited / if is_first { 60 } else { 30 }).clamp(PAUSES.0, PAUSES.1);
+        // The run looks once more when its time is over.
+        let left = (self.until - now + 999) / 1000;
+        u32::try_from(pause.min(left)).unwrap_or(1)
+    }
+
+    /// Creates the error for a run that does not wait any longer. `reason` says who has its stacks, or stands
+    /// before it.
+    fn out_of_time(&self, reason: &Error) -> Error {
+        let waited = (self.until - self.since) / 1000;
+        let (message, more) = match waited {
+            0 => (reason.message().to_owned(), "to wait in line, add `--wait-in-line SECONDS`"),
+            _ => (
+                format!("{}. This run has waited for {waited} seconds", reason.message()),
+                "to wait longer, raise `--wait-in-line`",
+            ),
+        };
+        let hint = reason.hint_text().map_or_else(|| more.to_owned(), |hint| format!("{hint}; {more}"));
+        reason.clone().with_message(message).hint(hint)
+    }
+
+    /// Creates the error for a run that has to wait for `first`, which is in line before it.
+    fn comes_after(&self, first: &Self) -> Error {
+        let Place { execution, .. } = &first.place;
+        let error = Error::new(
+            Code::StackLocked,
+            format!(
+                "`{execution}` ({}) has waited for the same stacks since {}, and gets them before this run",
+                first.operation,
+                format_time(first.since),
+            ),
+        )
+        .hint("wait for that execution or stop it")
+        .detail("holder", execution.as_str())
+        .detail("operation", first.operation.name())
+        .detail("since", first.since);
+        match self.common_stack(first) {
+            Some(key) => error.detail("stack", key.stack.as_str()).detail("region", key.region.as_str()),
+            None => error,
+        }
+    }
+
+    fn superseded(by: &str) -> Error {
+        Error::new(Code::Superseded, format!("`{by}` has replaced this run, which was waiting in line"))
+            .hint("nothing was changed; the newer run deploys all stacks of this one")
+            .detail("supersededBy", by)
+    }
+}
+
+/// Decides what a run does next to get its stacks.
+///
+/// `others` are the runs that wait. `asked` has those that Step Functions was asked about. `locked` is the
+/// error with which the run has just failed to take its locks, if it has tried.
+pub fn decide(
+    own: &WaitingRun,
+    others: &[WaitingRun],
+    asked: &BTreeMap<Place, Liveness>,
+    locked: Option<&Error>,
+    now: i64,
+) -> Turn {
+    if let Some(by) = &own.superseded_by {
+        return Turn::End(WaitingRun::superseded(by));
+    }
+    let has_ended = |other: &WaitingRun| asked.get(&other.place) == Some(&Liveness::Ended);
+    let before = others.iter().filter(|other| own.is_behind(other, now) && !has_ended(other));
+    let first = before.min_by_key(|other| &other.place);
+    let reason = match (locked, first) {
+        (Some(locked), _) => locked.clone(),
+        (None, None) => return Turn::TakeLocks,
+        (None, Some(first)) if !asked.contains_key(&first.place) => return Turn::Ask(first.place.clone()),
+        (None, Some(first)) => own.comes_after(first),
+    };
+    if now >= own.until {
+        return Turn::End(own.out_of_time(&reason));
+    }
+    Turn::Wait { seconds: own.pause(first.is_none(), now) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::input::options::LONGEST_WAIT;
+
+    const SECOND: i64 = 1000;
+    const NOW: i64 = 1_796_070_352_000;
+
+    /// Returns a run that was started so many seconds before `NOW`, has waited since, and may wait for ten
+    /// minutes. Its name is its first stack and the time: `Web at 30`.
+    fn waiting(stacks: &str, at: i64) -> WaitingRun {
+        let keys: Vec<RecordKey> =
+            stacks.split(' ').map(|stack| RecordKey::parse(stack, "us-east-1").unwrap()).collect();
+        let started = NOW - at * SECOND;
+        let place = Place { started, execution: format!("{} at {at}", keys[0].stack) };
+        let patience = Patience { lock_wait_seconds: 600, supersede: false };
+        WaitingRun::new(place, RunOperation::Deploy, keys, patience, started)
+    }
+
+    /// Returns a run that comes now.
+    fn newcomer(stacks: &str, lock_wait_seconds: u32, supersede: bool) -> WaitingRun {
+        let place = Place { started: NOW, execution: "me".into() };
+        let own = waiting(stacks, 0);
+        WaitingRun::new(place, own.operation, own.stacks, Patience { lock_wait_seconds, supersede }, NOW)
+    }
+
+    /// Says in a few words what a run does next. Everybody in line still runs, except those in `ended`.
+    fn turn(own: &WaitingRun, others: &[WaitingRun], ended: &[&str], locked: Option<&Error>) -> String {
+        let mut asked = BTreeMap::new();
+        loop {
+            match decide(own, others, &asked, locked, NOW) {
+                Turn::TakeLocks => return "take locks".into(),
+                Turn::Wait { seconds } => return format!("wait {seconds}"),
+                Turn::End(error) => return format!("{}: {}", error.code().name(), error.message()),
+                Turn::Ask(place) => {
+                    let is_over = ended.contains(&place.execution.as_str());
+                    let liveness = if is_over { Liveness::Ended } else { Liveness::Running };
+                    assert_eq!(asked.insert(place, liveness), None, "nobody is asked about twice");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn l18_whose_turn_it_is() {
+        let after = |execution: &str, since: &str| {
+            format!(
+                "StackLocked: `{execution}` (deploy) has waited for the same stacks since 2026-11-30 {since} UTC, and \
+                 gets them before this run"
+            )
+        };
+        let web = || waiting("Web", 30);
+        let table = [
+            // Nobody waits, or only for other stacks, or came later.
+            (newcomer("Web", 0, false), vec![], "take locks".to_owned()),
+            (newcomer("Web", 0, false), vec![waiting("Db Api", 30)], "take locks".to_owned()),
+            (waiting("Web", 60), vec![web()], "take locks".to_owned()),
+            // Others were there first, even if only one stack is the same.
+            (newcomer("Web", 60, false), vec![web()], "wait 2".to_owned()),
+            (newcomer("Db Web", 60, false), vec![waiting("Web Api", 30)], "wait 2".to_owned()),
+            (newcomer("Web", 1, false), vec![web()], "wait 1".to_owned()),
+            (newcomer("Web", 0, false), vec![web(), waiting("Web", 31)], after("Web at 31", "20:25:21")),
+            // It ended without leaving the line.
+            (newcomer("Web", 0, false), vec![waiting("Web", 40)], "take locks".to_owned()),
+            (newcomer("Web", 0, false), vec![web(), waiting("Web", 40)], after("Web at 30", "20:25:22")),
+            // Its time has been over for long, and it may be at work on other stacks.
+            (newcomer("Web", 0, false), vec![waiting("Web", 901)], "take locks".to_owned()),
+            // A newer run replaces it if that has all of its stacks.
+            (newcomer("Web Db", 0, true), vec![web()], "take locks".to_owned()),
+            (newcomer("Db", 0, true), vec![waiting("Db Web", 30)], after("Db at 30", "20:25:22")),
+            (newcomer("Web", 0, false), vec![replaced(web())], "take locks".to_owned()),
+            (
+                replaced(web()),
+                vec![],
+                "Superseded: `newer` has replaced this run, which was waiting in line".to_owned(),
+            ),
+            // A destroy is not replaced.
+            (
+                newcomer("Web", 60, true),
+                vec![WaitingRun { operation: RunOperation::Destroy, ..web() }],
+                "wait 2".to_owned(),
+            ),
+        ];
+        for (own, others, expected) in table {
+            assert_eq!(turn(&own, &others, &["Web at 40"], None), expected, "{own:?} {others:?}");
+        }
+    }
+
+    fn replaced(run: WaitingRun) -> WaitingRun {
+        WaitingRun { superseded_by: Some("newer".into()), ..run }
+    }
+
+    #[test]
+    fn l18_a_run_whose_stacks_are_locked_waits_as_long_as_it_was_told_to() {
+        let locked = Error::new(Code::StackLocked, "Web is locked").hint("stop it");
+        let mut own = waiting("Web", 300);
+        assert_eq!(turn(&own, &[], &[], Some(&locked)), "wait 5");
+        assert_eq!(turn(&own, &[waiting("Web", 301)], &[], None), "wait 10");
+        own.until = NOW + 1;
+        assert_eq!(turn(&own, &[], &[], Some(&locked)), "wait 1");
+        own.until = NOW;
+        let message = "StackLocked: Web is locked. This run has waited for 300 seconds";
+        assert_eq!(turn(&own, &[], &[], Some(&locked)), message);
+        // It looks once more when its time is over.
+        assert_eq!(turn(&own, &[], &[], None), "take locks");
+        let own = newcomer("Web", 0, false);
+        assert_eq!(turn(&own, &[], &[], Some(&locked)), "StackLocked: Web is locked");
+        let Turn::End(error) = decide(&own, &[], &BTreeMap::new(), Some(&locked), NOW) else { panic!() };
+        assert_eq!(error.hint_text(), Some("stop it; to wait in line, add `--wait-in-line SECONDS`"));
+    }
+
+    #[test]
+    fn l18_only_deploys_that_came_before_are_replaced() {
+        let own = newcomer("Web Db", 60, true);
+        let web = waiting("Web", 30);
+        let table = [
+            (web.clone(), true),
+            (waiting("Db Web", 30), true),
+            (waiting("Web Api", 30), false),
+            (waiting("Web", -30), false),
+            (replaced(web.clone()), false),
+            (WaitingRun { operation: RunOperation::Destroy, ..web.clone() }, false),
+        ];
+        for (other, expected) in table {
+            assert_eq!(own.replaces(&other), expected, "{other:?}");
+        }
+        assert!(!newcomer("Web Db", 60, false).replaces(&web));
+    }
+
+    /// Each look costs nine events in the history of the execution: two for the pause, five for the function,
+    /// and two for the choice after it. `docs/decisions/waiting-runs-stand-in-line.md` names these numbers.
+    #[test]
+    fn f2_a_day_of_waiting_fits_into_a_history() {
+        let events = |hours: i64, is_first: bool| {
+            let own = newcomer("Web", LONGEST_WAIT, false);
+            let (mut now, mut looks) = (NOW, 0);
+            while now < NOW + hours * 3600 * SECOND {
+                now += i64::from(own.pause(is_first, now)) * SECOND;
+                looks += 1;
+            }
+            looks * 9
+        };
+        assert_eq!((events(8, true), events(8, false)), (6_309, 5_319));
+        assert_eq!((events(24, true), events(24, false)), (14_949, 13_959));
+    }
+
+    #[test]
+    fn places_sort_by_the_start_of_their_executions() {
+        let place = |started: i64, execution: &str| Place { started, execution: execution.into() };
+        let arn = "arn:aws:states:eu-west-1:123456789012:execution:cdkd-deploy:nightly-7";
+        let key = place(NOW, arn).key("team/a");
+        assert_eq!(key, format!("cdkd-line/team/a/001796070352000/{arn}.json"));
+        assert_eq!(Place::of_key(&key, "team/a"), Some(place(NOW, arn)));
+        for (key, prefix) in [(key.as_str(), "team"), (key.as_str(), "cdkd"), ("cdkd-line/cdkd/1/e", "cdkd")]
+        {
+            assert_eq!(Place::of_key(key, prefix), None, "{key} {prefix}");
+        }
+        let mut places = [place(10, "a"), place(9, "b"), place(9, "a")];
+        places.sort();
+        assert_eq!(places, [place(9, "a"), place(9, "b"), place(10, "a")]);
+        assert!(places.is_sorted_by_key(|place| place.key("cdkd")));
+    }
+
+    #[test]
+    fn a_waiting_run_is_read_back() {
+        for run in [waiting("Web Db", 1), replaced(waiting("Web", 1))] {
+            let body = serde_json::to_vec(&run).unwrap();
+            assert_eq!(serde_json::from_slice::<WaitingRun>(&body).unwrap(), run);
+        }
+    }
+}

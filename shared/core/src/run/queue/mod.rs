@@ -1,0 +1,5 @@
+//! The order in which runs get a stack, and in which the stacks of one run start.
+
+pub mod line;
+pub mod order;
+pub mod turn;

@@ -1,0 +1,82 @@
+//! The document `constructs.json`: the names by which people know the resources of a run.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::assembly::Selection;
+use crate::assembly::constructs::Construct;
+use crate::error::{Cause, Error};
+use crate::name::RecordKey;
+use crate::run::document;
+use crate::run::queue::order;
+use crate::run::steps::finish::RunResult;
+use crate::state::tree::id;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Constructs {
+    pub execution: String,
+    /// The constructs by the ids of their stacks, and then by those of their resources.
+    pub stacks: BTreeMap<String, BTreeMap<String, Construct>>,
+}
+
+document!(Constructs, "constructs.json", execution);
+
+impl Constructs {
+    pub fn new(execution: &str, selection: &Selection) -> Self {
+        let known = selection.stacks.iter().filter(|stack| !stack.constructs.is_empty());
+        let stacks = known.map(|stack| (order::id(&stack.key()), stack.constructs.clone()));
+        Self { execution: execution.to_owned(), stacks: stacks.collect() }
+    }
+
+    /// Returns the construct path of a resource, or else its logical id. `stack` is `name/region`.
+    pub fn name<'a>(&'a self, stack: &str, logical_id: &'a str) -> &'a str {
+        self.stacks.get(stack).and_then(|all| all.get(logical_id)).map_or(logical_id, |it| &it.path)
+    }
+
+    /// Returns the construct paths of a stack's resources by their ids.
+    pub fn paths(&self, key: &RecordKey) -> impl Iterator<Item = (String, String)> {
+        self.stacks.get(&order::id(key)).into_iter().flatten().map(|(id, it)| (id.clone(), it.path.clone()))
+    }
+
+    /// Adds to an error about a resource which construct that is, and where the app creates it.
+    pub fn locate(&self, error: Error) -> Error {
+        if error.each().len() > 1 {
+            return Error::all(error.each().iter().map(|one| self.locate(one.clone())).collect())
+                .err()
+                .unwrap_or(error);
+        }
+        let Some(Construct { path, source }) = self.of_error(&Cause::from(&error)) else { return error };
+        let at = source.as_ref().map(|source| format!(", at {source}")).unwrap_or_default();
+        let message = format!("{} [{path}{at}]", error.message());
+        let error = error.with_message(message).detail("construct", path.as_str());
+        source.iter().fold(error, |error, source| error.detail("source", source.as_str()))
+    }
+
+    fn of_error(&self, Cause { details, .. }: &Cause) -> Option<&Construct> {
+        let text = |name: &str| details.get(name)?.as_str();
+        let (stack, logical_id) =
+            (text("stack")?, text("logicalId").filter(|_| text("construct").is_none())?);
+        let (root, nested) = stack.split_once('~').unwrap_or((stack, ""));
+        let is_meant = |key: &str| {
+            key.split_once('/')
+                .is_some_and(|(name, region)| name == root && text("region").is_none_or(|it| it == region))
+        };
+        let (_, all) = self.stacks.iter().find(|(key, _)| is_meant(key))?;
+        all.get(&id(nested, logical_id)).or_else(|| all.get(logical_id))
+    }
+
+    /// Returns a result whose steps have construct paths instead of logical ids. It is only for pages that people read.
+    pub fn with_paths(&self, result: &RunResult) -> RunResult {
+        let mut result = result.clone();
+        for stack in &mut result.stacks {
+            let key = order::id(&stack.row.key());
+            for step in stack.steps.iter_mut().flatten().chain(&mut stack.failed) {
+                for name in std::iter::once(&mut step.logical_id).chain(&mut step.waited_for) {
+                    *name = self.name(&key, name).to_owned();
+                }
+            }
+        }
+        result
+    }
+}

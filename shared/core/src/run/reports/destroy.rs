@@ -1,0 +1,155 @@
+//! The dry run of a destroy says what a real one would delete and retain, and why it would be refused (rule F9).
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::error::{Cause, Code, Error, Result};
+use crate::name::{RecordKey, Region, StackName};
+use crate::plan::{self, Operation, Plan};
+use crate::run::documents::config::DestroyTask;
+use crate::run::steps::finish::first_items;
+use crate::run::steps::prepare::protection;
+use crate::state::{Record, Row};
+use crate::text::wrap;
+
+/// What a destroy would do.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DestroyOutlook {
+    pub deletes: Vec<Resource>,
+    pub retains: Vec<Resource>,
+    /// The errors in the order in which a destroy would meet them. It would fail with the first, and delete nothing.
+    pub refusals: Vec<Cause>,
+}
+
+/// A resource that would leave the record of its stack.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Resource {
+    pub stack: StackName,
+    pub region: Region,
+    pub logical_id: String,
+    #[serde(rename = "type")]
+    pub type_name: String,
+}
+
+/// Returns the stacks from which resources have come in moves that are not finished.
+pub fn former_stacks(key: &RecordKey, record: &Record) -> BTreeSet<RecordKey> {
+    let names = record.arrivals().filter_map(|id| record.view(id)?.former_stack());
+    names.map(|name| RecordKey::new(name, key.region.clone())).collect()
+}
+
+/// Returns the destination stacks of the unfinished moves out of a stack.
+pub fn destinations(key: &RecordKey, record: &Record) -> BTreeSet<RecordKey> {
+    record.departures().into_iter().map(|(_, to)| RecordKey::new(to.stack, key.region.clone())).collect()
+}
+
+/// Refuses to destroy a stack with a resource that its former stack has not let go of, and may still use. `is_destroyed_too` says
+/// whether that stack goes in the same run. It lets go only of what the new stack has been deployed with.
+pub fn unfinished_move(
+    (key, record): (&RecordKey, &Record),
+    (former, there): (&RecordKey, &Record),
+    is_destroyed_too: bool,
+) -> Option<Error> {
+    let is_held = |id: &&str| {
+        record.row(id).is_some_and(|row| {
+            there.has_departure_of(&row)
+                && !(is_destroyed_too && row.arrival().is_some_and(|it| it.published))
+        })
+    };
+    record.arrivals().find(is_held).map(|id| {
+        Error::new(
+            Code::CannotMove,
+            format!("{key} cannot be destroyed, because the move of `{id}` from {former} is not finished"),
+        )
+        .hint(
+            "finish the move, or undo it: first deploy an app that has the resource in one of the two stacks",
+        )
+    })
+}
+
+/// Refuses to destroy the source stack of a move until the destination has been deployed. Until then, the moved resource may depend
+/// on resources of the source.
+pub fn unfinished_departure(
+    (key, record): (&RecordKey, &Record),
+    (new, there): (&RecordKey, &Record),
+) -> Option<Error> {
+    let is_waiting =
+        |row: &Row| record.has_departure_of(row) && row.arrival().is_some_and(|it| !it.published);
+    there.rows().find(|(_, row)| is_waiting(row)).map(|(id, _)| {
+        Error::new(
+            Code::CannotMove,
+            format!("{key} cannot be destroyed, because the move of `{id}` to {new} is not finished"),
+        )
+        .hint(
+            "finish the move, or undo it: first deploy an app that has the resource in one of the two stacks",
+        )
+    })
+}
+
+impl DestroyOutlook {
+    /// Begins with the refusals that `begin` has found.
+    pub fn new(task: &DestroyTask) -> Self {
+        Self { deletes: Vec::new(), retains: Vec::new(), refusals: task.refusals.clone() }
+    }
+
+    /// Adds a stack, and returns its plan. `open` are the resources for which another run has calls without an outcome.
+    ///
+    /// # Errors
+    /// Returns the errors of [`plan::destroy`].
+    pub fn plan(
+        &mut self,
+        task: &DestroyTask,
+        key: &RecordKey,
+        record: &Record,
+        open: &[String],
+    ) -> Result<Plan> {
+        let mut plan = plan::destroy(key, record, &task.retained())?;
+        if !task.retain_all {
+            self.refusals.extend(protection(key, record).as_ref().map(Cause::from));
+        }
+        for step in plan.steps() {
+            let list = match step.operation {
+                Operation::Delete => &mut self.deletes,
+                Operation::Retain => &mut self.retains,
+                _ => continue,
+            };
+            let RecordKey { stack, region } = key.clone();
+            list.push(Resource {
+                stack,
+                region,
+                logical_id: step.logical_id.clone(),
+                type_name: step.type_name.clone(),
+            });
+        }
+        plan.warnings.extend(open.iter().map(|id| {
+            format!("a call for `{id}` of {key} has no outcome yet; a destroy also covers what it creates")
+        }));
+        Ok(plan)
+    }
+
+    /// Returns a warning for each refusal.
+    pub fn warnings(&self) -> Vec<String> {
+        self.refusals.iter().map(|it| format!("a destroy would be refused: {}", it.message)).collect()
+    }
+
+    /// Returns the lines below the plans: the warnings about the whole run, and the refusals.
+    pub fn text(&self, warnings: &[String]) -> String {
+        let mut text = String::new();
+        for warning in warnings.iter().chain(&self.warnings()) {
+            wrap(&mut text, 2, &format!("! {warning}"));
+        }
+        text
+    }
+
+    /// Returns as much as the answer of an execution may have (rule F8).
+    #[must_use]
+    pub fn abridged(&self) -> Self {
+        let refusals = first_items(&self.refusals).into_iter().map(Cause::abridged);
+        Self {
+            deletes: first_items(&self.deletes),
+            retains: first_items(&self.retains),
+            refusals: refusals.collect(),
+        }
+    }
+}

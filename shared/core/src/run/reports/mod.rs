@@ -1,0 +1,9 @@
+//! What people and their tools are shown of a run.
+
+pub mod constructs;
+mod counts;
+pub mod destroy;
+pub mod notice;
+pub mod progress;
+pub mod result;
+pub mod timeline;

@@ -1,0 +1,242 @@
+//! What topics are told when a run has ended. Chat tools, people who get emails, and programs all get the same facts.
+//!
+//! Chat tools read the form of Amazon Q Developer (its Administrator Guide, "Custom notifications").
+
+use serde_json::{Value, json};
+
+use crate::error::{Cause, Code};
+use crate::run::{Run, RunOperation};
+
+/// The most characters that a title may have, and the most that a description should have to be shown whole.
+const TITLE: usize = 100;
+const DESCRIPTION: usize = 3000;
+/// The number of stacks that a title names.
+const NAMED: usize = 3;
+
+/// An execution that has ended, as Step Functions describes it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Deserialize)]
+pub struct EndedExecution {
+    /// `SUCCEEDED`, `FAILED`, `TIMED_OUT` or `ABORTED`
+    pub status: String,
+    pub input: Option<String>,
+    pub output: Option<String>,
+    pub error: Option<String>,
+    pub cause: Option<String>,
+}
+
+impl EndedExecution {
+    /// Whether somebody has to look at the run: it has failed, was not only a plan, and no newer run has replaced it.
+    pub fn needs_attention(&self) -> bool {
+        let input: Value =
+            self.input.as_deref().and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        let is_superseded = self.error.as_deref() == Some(Code::Superseded.name());
+        let has_failed = ["FAILED", "TIMED_OUT"].contains(&self.status.as_str());
+        has_failed && !is_superseded && !asks_for_dry_run(&input)
+    }
+}
+
+/// A message about a run.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Notice {
+    /// At most 100 printable ASCII characters, as SNS requires of a subject.
+    pub title: String,
+    pub text: String,
+    /// The document for chat tools, which programs can read, too.
+    pub chat: Value,
+}
+
+impl Notice {
+    /// Describes how a run has ended. Returns `None` for a run that could change nothing: a dry run, or a search for
+    /// secrets or changes, which has alarms of its own.
+    pub fn of(run: &Run, ended: &EndedExecution) -> Option<Self> {
+        let parse = |text: &Option<String>| -> Value {
+            text.as_deref().and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+        };
+        let (input, output) = (parse(&ended.input), parse(&ended.output));
+        if run.operation.only_examines() || asks_for_dry_run(&input) {
+            return None;
+        }
+        let cause: Option<Cause> = serde_json::from_value(parse(&ended.cause)).ok();
+        let details = cause.as_ref().map(|cause| json!(cause.details)).unwrap_or_default();
+        let rows = if output["stacks"].is_array() { &output["stacks"] } else { &details["stacks"] };
+        let rows = rows.as_array().map(Vec::as_slice).unwrap_or_default();
+        let word = |row: &Value, field: &str| row[field].as_str().unwrap_or_default().to_owned();
+
+        // A run that failed early has told nothing of its stacks, but the input names them.
+        let mut names: Vec<String> = rows.iter().map(|row| word(row, "stack")).collect();
+        if names.is_empty() {
+            let asked = input["stacks"].as_array().into_iter().flatten();
+            names = asked.filter_map(Value::as_str).map(str::to_owned).collect();
+        }
+        let has_failed = ended.status != "SUCCEEDED";
+        let verb = match (run.operation, has_failed) {
+            (RunOperation::Destroy, false) => "Destroyed",
+            (RunOperation::Destroy, true) => "Could not destroy",
+            (_, false) if output["outcome"] == "unchanged" => "Nothing to change in",
+            (_, false) => "Deployed",
+            (_, true) => "Could not deploy",
+        };
+        let title = cut(&format!("{verb} {}", named(&names)), TITLE);
+
+        let mut lines: Vec<String> = rows
+            .iter()
+            .map(|row| format!("{} ({}): {}", word(row, "stack"), word(row, "region"), word(row, "outcome")))
+            .collect();
+        let code = ended.error.clone().or_else(|| has_failed.then(|| ended.status.clone()));
+        if let Some(code) = &code {
+            let message = cause.as_ref().map(|cause| cause.message.clone()).or_else(|| ended.cause.clone());
+            lines
+                .push(format!("{code}: {}", message.unwrap_or_else(|| "the execution was ended".to_owned())));
+        }
+        let hint = cause.as_ref().and_then(|cause| cause.hint.clone());
+        let by = input["startedBy"].as_str().map(|by| format!("started by {by}"));
+        let text: Vec<String> = lines.iter().cloned().chain(hint.clone()).chain(by.clone()).collect();
+        let mut chat = json!({
+            "version": "1.0",
+            "source": "custom",
+            "id": run.name,
+            "content": {
+                "textType": "client-markdown",
+                "title": title,
+                "description": cut(&lines.iter().cloned().chain(by).collect::<Vec<_>>().join("\n"), DESCRIPTION),
+            },
+            "metadata": {
+                "threadId": run.name,
+                "summary": title,
+                "eventType": format!("cdkd-{}", if has_failed { "failed" } else { "succeeded" }),
+                "relatedResources": [run.execution],
+                "additionalContext": {
+                    "outcome": output["outcome"].as_str().or(code.as_deref()).unwrap_or_default(),
+                    "execution": run.execution,
+                },
+            },
+        });
+        if let Some(hint) = hint {
+            chat["content"]["nextSteps"] = json!([cut(&hint, DESCRIPTION)]);
+        }
+        let is_printable = |letter: &char| (' '..='~').contains(letter);
+        Some(Self { title: title.chars().filter(is_printable).collect(), text: text.join("\n"), chat })
+    }
+}
+
+/// Whether the input of a deploy or a destroy asks for a dry run. With the field in the wrong one of the two places, the
+/// run is refused, and changes nothing either.
+fn asks_for_dry_run(input: &Value) -> bool {
+    input["options"]["dryRun"] == true || input["dryRun"] == true
+}
+
+fn named(names: &[String]) -> String {
+    match names {
+        [] => "an app".to_owned(),
+        names if names.len() <= NAMED => names.join(", "),
+        names => {
+            let (first, more) = names.split_at(NAMED);
+            format!("{} and {} more", first.join(", "), more.len())
+        }
+    }
+}
+
+/// Returns the beginning of a text. If something is missing, it ends with `...`.
+fn cut(text: &str, most: usize) -> String {
+    if text.chars().count() <= most {
+        return text.to_owned();
+    }
+    text.chars().take(most - 3).chain("...".chars()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn run(machine: &str) -> Run {
+        Run::of_execution(&format!("arn:aws:states:eu-west-1:123456789012:execution:cdkd-{machine}:e"))
+            .unwrap()
+    }
+
+    fn ended(status: &str, input: Value, output: Value) -> EndedExecution {
+        let text = |value: Value| (!value.is_null()).then(|| value.to_string());
+        EndedExecution {
+            status: status.to_owned(),
+            input: text(input),
+            output: text(output),
+            ..EndedExecution::default()
+        }
+    }
+
+    #[test]
+    fn somebody_has_to_look_at_failures_of_runs_that_should_change_something() {
+        let failed = |input: Value, code: &str| EndedExecution {
+            error: Some(code.to_owned()),
+            ..ended("FAILED", input, Value::Null)
+        };
+        let plan = || json!({ "options": { "dryRun": true } });
+        for (ended, expected) in [
+            (failed(json!({}), "ProvisioningFailed"), true),
+            (failed(json!({}), "Superseded"), false),
+            (failed(plan(), "InvalidTemplate"), false),
+            (ended("SUCCEEDED", plan(), json!({})), false),
+            (ended("TIMED_OUT", json!({}), Value::Null), true),
+            (ended("ABORTED", json!({}), Value::Null), false),
+        ] {
+            assert_eq!(ended.needs_attention(), expected, "{ended:?}");
+        }
+    }
+
+    #[test]
+    fn a_title_says_what_became_of_which_stacks() {
+        let row = |stack: &str| json!({ "stack": stack, "region": "eu-west-1", "outcome": "deployed" });
+        let output = |outcome: &str, rows: &[&str]| json!({ "outcome": outcome, "stacks": rows.iter().map(|stack| row(stack)).collect::<Vec<_>>() });
+        let plan = json!({ "options": { "dryRun": true } });
+        let table = [
+            ("deploy", ended("SUCCEEDED", json!({}), output("deployed", &["Web"])), Some("Deployed Web")),
+            (
+                "deploy",
+                ended("SUCCEEDED", json!({}), output("unchanged", &["Web"])),
+                Some("Nothing to change in Web"),
+            ),
+            (
+                "destroy",
+                ended("SUCCEEDED", json!({}), output("destroyed", &["A", "B", "C", "D", "E"])),
+                Some("Destroyed A, B, C and 2 more"),
+            ),
+            (
+                "deploy",
+                ended("ABORTED", json!({ "stacks": ["Web"] }), Value::Null),
+                Some("Could not deploy Web"),
+            ),
+            ("deploy", ended("TIMED_OUT", json!({}), Value::Null), Some("Could not deploy an app")),
+            ("deploy", ended("SUCCEEDED", plan, output("planned", &["Web"])), None),
+            ("scrub", ended("SUCCEEDED", json!({}), json!({})), None),
+        ];
+        for (machine, ended, expected) in table {
+            let notice = Notice::of(&run(machine), &ended);
+            assert_eq!(notice.as_ref().map(|notice| notice.title.as_str()), expected);
+        }
+    }
+
+    #[test]
+    fn a_failure_says_why_and_what_to_do() {
+        let details =
+            json!({ "stacks": [{ "stack": "Wäb", "region": "eu-west-1", "outcome": "rolledBack" }] });
+        let cause = json!({ "code": "ProvisioningFailed", "message": "could not create `Q`", "hint": "rename it", "details": details });
+        let failed = EndedExecution {
+            error: Some("ProvisioningFailed".to_owned()),
+            cause: Some(cause.to_string()),
+            ..ended("FAILED", json!({ "startedBy": "ada" }), Value::Null)
+        };
+        let notice = Notice::of(&run("deploy"), &failed).unwrap();
+        assert_eq!(notice.title, "Could not deploy Wb", "a subject has ASCII alone");
+        assert_eq!(
+            notice.text,
+            "Wäb (eu-west-1): rolledBack\nProvisioningFailed: could not create `Q`\nrename it\nstarted by ada"
+        );
+        assert_eq!(notice.chat["content"]["title"], "Could not deploy Wäb");
+        assert_eq!(notice.chat["content"]["nextSteps"], json!(["rename it"]));
+        assert_eq!(notice.chat["metadata"]["additionalContext"]["outcome"], "ProvisioningFailed");
+
+        let long = EndedExecution { cause: Some("x".repeat(50_000)), ..failed };
+        let notice = Notice::of(&run("deploy"), &long).unwrap();
+        let description = notice.chat["content"]["description"].as_str().unwrap();
+        assert!(description.len() <= DESCRIPTION && description.ends_with("..."));
+    }
+}

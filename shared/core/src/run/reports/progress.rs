@@ -1,0 +1,141 @@
+//! `progress.json` tells people what `provision` does in a stack at the moment: which resources it works on
+//! since when, and what the others wait for.
+//!
+//! No step reads it, and the digest of it is not passed on. So it cannot be mistaken for a document that
+//! decides anything.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::run::document;
+use crate::run::steps::apply::{DoneStep, PlannedStep, Work, logical_id};
+use crate::schedule::Schedule;
+use crate::text::format_time;
+
+/// The number of finished steps that the document lists.
+const LISTED: usize = 50;
+
+/// What one invocation of `provision` does at the moment.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Progress {
+    pub execution: String,
+    /// How many steps are done, also by earlier invocations.
+    pub done: usize,
+    /// How many steps are not done.
+    pub left: usize,
+    pub running: Vec<RunningStep>,
+    pub waiting: Vec<WaitingStep>,
+    /// The steps that have ended last, the newest one last.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ended: Vec<DoneStep>,
+    /// The steps that have failed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failed: Vec<DoneStep>,
+}
+
+document!(Progress, "progress.json", execution);
+
+/// A resource that is worked on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RunningStep {
+    pub logical_id: String,
+    #[serde(rename = "type", default, skip_serializing_if = "Option::is_none")]
+    pub type_name: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<Work>,
+    /// A time for people, such as `2026-11-30 20:25:52 UTC`.
+    pub since: String,
+    /// The same time in milliseconds since 1970.
+    pub started: i64,
+}
+
+/// A resource whose turn has not come.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct WaitingStep {
+    pub logical_id: String,
+    #[serde(rename = "type", default, skip_serializing_if = "Option::is_none")]
+    pub type_name: Option<String>,
+    /// The logical ids of the resources that come first. If there are none, the limit of steps at once is
+    /// reached.
+    pub waits_for: Vec<String>,
+}
+
+impl Progress {
+    /// Describes the steps of a schedule. `planned` says what they are to do, and `running` when those that
+    /// run have started, both by the ids of the steps. `ended` are the steps that have succeeded and those that have
+    /// failed.
+    pub fn of(
+        execution: &str,
+        schedule: &Schedule,
+        planned: &BTreeMap<String, PlannedStep>,
+        running: &BTreeMap<String, i64>,
+        (ended, failed): (&[DoneStep], &[DoneStep]),
+    ) -> Self {
+        let type_name = |id: &str| planned.get(id).map(|step| step.type_name.clone());
+        let running: Vec<RunningStep> = running
+            .iter()
+            .map(|(id, since)| RunningStep {
+                logical_id: logical_id(id).to_owned(),
+                type_name: type_name(id),
+                operation: planned.get(id).map(|step| step.operation),
+                since: format_time(*since),
+                started: *since,
+            })
+            .collect();
+        let waiting: Vec<WaitingStep> = schedule
+            .waiting()
+            .map(|(id, needs)| WaitingStep {
+                logical_id: logical_id(id).to_owned(),
+                type_name: type_name(id),
+                waits_for: needs.into_iter().map(|need| logical_id(need).to_owned()).collect(),
+            })
+            .collect();
+        let left = running.len() + waiting.len();
+        let newest = |steps: &[DoneStep]| steps.iter().rev().take(LISTED).rev().cloned().collect();
+        Self {
+            execution: execution.to_owned(),
+            done: schedule.done(),
+            left,
+            running,
+            waiting,
+            ended: newest(ended),
+            failed: newest(failed),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn who_works_since_when_and_who_waits_for_what() {
+        let steps = [("Role", "", 3), ("Db#1", "", 2), ("Queue", "", 1), ("Api", "Role Db#1", 1)];
+        let mut schedule = Schedule::new(steps.map(|(id, needs, weight)| {
+            (id.to_owned(), needs.split_whitespace().map(str::to_owned).collect::<Vec<_>>(), weight)
+        }));
+        assert_eq!(schedule.start().as_deref(), Some("Role"));
+        assert_eq!(schedule.start().as_deref(), Some("Db#1"));
+        schedule.finish("Role", true);
+        let planned = PlannedStep {
+            physical_id: None,
+            type_name: "AWS::RDS::DBInstance".into(),
+            operation: Work::Delete,
+        };
+        let planned = BTreeMap::from([("Db#1".to_owned(), planned)]);
+        let running = BTreeMap::from([("Db#1".to_owned(), 1_709_251_199_999)]);
+        let expected = json!({
+            "execution": "arn:e", "done": 1, "left": 3,
+            "running": [{
+                "logicalId": "Db", "type": "AWS::RDS::DBInstance", "operation": "delete",
+                "since": "2024-02-29 23:59:59 UTC", "started": 1_709_251_199_999_i64,
+            }],
+            "waiting": [{"logicalId": "Queue", "waitsFor": []}, {"logicalId": "Api", "waitsFor": ["Db"]}],
+        });
+        assert_eq!(json!(Progress::of("arn:e", &schedule, &planned, &running, (&[], &[]))), expected);
+    }
+}

@@ -1,0 +1,80 @@
+//! What a client reads of `result.json` and of the output of an execution. The installation may be of another release than the
+//! client, so every field is optional, and one that cannot be read does not hide the others.
+
+use serde::Deserialize;
+use serde_json::Value;
+use serde_with::VecSkipError;
+
+use crate::error::Cause;
+use crate::run::steps::finish::{Outcome, StackResult};
+use crate::state::field::or_default;
+
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct ResultView {
+    #[serde_with(skip_apply)]
+    #[serde(default, with = "serde_with::As::<VecSkipError<serde_with::Same>>")]
+    pub stacks: Vec<StackResult>,
+    pub notices: Vec<String>,
+    pub warnings: Vec<String>,
+    /// Only in a dry run: the documents of [`crate::plan::show`].
+    #[serde_with(skip_apply)]
+    #[serde(default)]
+    pub shown: Vec<Value>,
+    #[serde(rename = "answer")]
+    pub output: OutputView,
+    /// Only if the run was asked to publish assets and nothing else.
+    pub counts: AssetCounts,
+    pub destroy: DestroyView,
+}
+
+/// The output of an execution of any state machine. The texts are keys in the runs bucket, except for the id of the plan.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct OutputView {
+    pub outcome: Option<Outcome>,
+    pub result: Option<String>,
+    pub plan: Option<String>,
+    pub plan_id: Option<String>,
+    pub refusals: Vec<Cause>,
+    /// The report of a search for drift or secrets as JSON.
+    pub report: Option<String>,
+    /// The same report as text.
+    pub text: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct AssetCounts {
+    pub published: u64,
+    pub skipped: u64,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct DestroyView {
+    pub refusals: Vec<Cause>,
+}
+
+/// What a client needs of the document of a plan besides showing it.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct PlanView {
+    pub stack: String,
+    pub region: String,
+    pub resources: Vec<ResourceView>,
+    pub offered_moves: Vec<Value>,
+    pub warnings: Vec<String>,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct ResourceView {
+    pub id: String,
+    #[serde(rename = "type")]
+    pub type_name: String,
+    pub operation: crate::plan::Operation,
+}
+
+/// Reads a view of a document. One that has another form gives an empty view.
+pub fn view<T: for<'de> Deserialize<'de> + Default>(document: &Value) -> T {
+    crate::state::field::convert(document).unwrap_or_default()
+}

@@ -1,0 +1,344 @@
+//! Writes the page. It fetches nothing and needs no script.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+
+use super::{Bar, Timeline, reason};
+use crate::html::{counted, escaped, fill};
+use crate::run::steps::apply::Work;
+use crate::run::steps::finish::{RunResult, StackResult};
+use crate::text::format_time;
+
+const PAGE: &str = include_str!("page.html");
+
+/// The height of a row in pixels, as the page sets it.
+const ROW: usize = 24;
+
+/// A step is said to have waited for its turn if it started this much later than it could, in milliseconds.
+const WAITED: i64 = 200;
+
+pub(super) fn html(result: &RunResult, timeline: &Timeline<'_>) -> String {
+    let scale = Scale { start: timeline.start(), length: (timeline.end() - timeline.start()).max(1) };
+    let grid = scale.grid();
+    let stacks = result.stacks.iter().enumerate();
+    fill(
+        PAGE,
+        &[
+            ("{summary}", summary(result, timeline, &scale)),
+            ("{legend}", legend(timeline)),
+            ("{grid}", percent(scale.share(grid))),
+            ("{axis}", axis(&scale, grid)),
+            ("{stacks}", stacks.map(|(at, stack)| rows(at, stack, timeline, &scale)).collect()),
+            ("{idle}", idle(result)),
+        ],
+    )
+}
+
+/// Converts times to places on the page.
+struct Scale {
+    start: i64,
+    length: i64,
+}
+
+impl Scale {
+    /// Returns a duration as a share of the whole, in percent.
+    #[expect(clippy::cast_precision_loss, reason = "no run takes 2^53 milliseconds")]
+    fn share(&self, milliseconds: i64) -> f64 {
+        milliseconds as f64 * 100.0 / self.length as f64
+    }
+
+    fn place(&self, time: i64) -> f64 {
+        self.share(time - self.start)
+    }
+
+    /// Returns the time between two lines of the axis, so that there are at most eight.
+    fn grid(&self) -> i64 {
+        const SECOND: i64 = 1000;
+        const MINUTE: i64 = 60 * SECOND;
+        const HOUR: i64 = 60 * MINUTE;
+        let round = [
+            10,
+            20,
+            50,
+            100,
+            200,
+            500,
+            SECOND,
+            2 * SECOND,
+            5 * SECOND,
+            10 * SECOND,
+            15 * SECOND,
+            30 * SECOND,
+            MINUTE,
+            2 * MINUTE,
+            5 * MINUTE,
+            10 * MINUTE,
+            15 * MINUTE,
+            30 * MINUTE,
+            HOUR,
+            2 * HOUR,
+            6 * HOUR,
+            12 * HOUR,
+        ];
+        let fits = |step: &i64| self.length / step < 8;
+        round.into_iter().find(fits).unwrap_or(24 * HOUR * (self.length / (8 * 24 * HOUR) + 1))
+    }
+}
+
+fn percent(share: f64) -> String {
+    format!("{share:.2}")
+}
+
+/// Writes a duration for people.
+fn duration(milliseconds: i64) -> String {
+    let (tenths, seconds) = ((milliseconds + 50) / 100, (milliseconds + 500) / 1000);
+    match seconds {
+        _ if milliseconds < 1000 => format!("{milliseconds} ms"),
+        _ if tenths < 100 => format!("{}.{} s", tenths / 10, tenths % 10),
+        ..60 => format!("{seconds} s"),
+        60..3600 => format!("{} min {} s", seconds / 60, seconds % 60),
+        _ => format!("{} h {} min", seconds / 3600, seconds % 3600 / 60),
+    }
+}
+
+/// Writes a time on the axis, as short as possible.
+fn clock(milliseconds: i64, grid: i64) -> String {
+    let seconds = milliseconds / 1000;
+    match seconds {
+        _ if grid < 1000 => duration(milliseconds),
+        ..60 if grid < 15_000 => format!("{seconds} s"),
+        ..3600 => format!("{}:{:02}", seconds / 60, seconds % 60),
+        _ => format!("{}:{:02}:{:02}", seconds / 3600, seconds % 3600 / 60, seconds % 60),
+    }
+}
+
+fn axis(scale: &Scale, grid: i64) -> String {
+    let times = (0..=scale.length / grid).map(|number| number * grid);
+    let line = |time: i64| {
+        format!("<span style=\"left:{}%\">{}</span>", percent(scale.share(time)), clock(time, grid))
+    };
+    times.map(line).collect()
+}
+
+fn summary(result: &RunResult, timeline: &Timeline<'_>, scale: &Scale) -> String {
+    let stacks: BTreeSet<usize> = timeline.bars.iter().map(|bar| bar.stack).collect();
+    let path: Vec<&Bar<'_>> = timeline.critical_path.iter().filter_map(|at| timeline.bars.get(*at)).collect();
+    let mut out = format!(
+        "<p><b>{}</b> ({}) worked on {} in {} for <b>{}</b>. It began at {}.</p>\n",
+        escaped(&result.run.name),
+        result.outcome.in_words(),
+        resources(timeline.bars.iter()),
+        counted(stacks.len(), "stack"),
+        duration(scale.length),
+        format_time(scale.start),
+    );
+    if let Some(longest) = path.iter().max_by_key(|bar| bar.step.milliseconds) {
+        let _ = writeln!(
+            out,
+            "<p>The critical path decided how long it took. It has {}, of which <b>{}</b> took longest: {}.</p>",
+            resources(path.iter().copied()),
+            escaped(&longest.step.logical_id),
+            duration(longest.step.milliseconds),
+        );
+    }
+    out
+}
+
+/// Says how many resources these steps are about.
+fn resources<'b>(bars: impl Iterator<Item = &'b Bar<'b>>) -> String {
+    let names: BTreeSet<_> = bars.map(|bar| (bar.stack, &bar.step.logical_id)).collect();
+    counted(names.len(), "resource")
+}
+
+/// How a bar looks, in the order of the legend. The page has a class of this name for each.
+const LOOKS: [&str; 7] = ["create", "update", "replace", "delete", "restore", "other", "failed"];
+
+fn look(bar: &Bar<'_>) -> &'static str {
+    match bar.step.operation {
+        _ if bar.failed => "failed",
+        Work::Create => "create",
+        Work::Update => "update",
+        Work::Replace => "replace",
+        Work::Delete => "delete",
+        Work::Restore => "restore",
+        Work::Adopt | Work::Note | Work::Retain | Work::Settle => "other",
+    }
+}
+
+fn legend(timeline: &Timeline<'_>) -> String {
+    let used: BTreeSet<&str> = timeline.bars.iter().map(look).collect();
+    let key = |look: &str| format!("<span class=\"key\"><i class=\"{look}\"></i>{look}</span>\n");
+    LOOKS.into_iter().filter(|look| used.contains(look)).map(key).collect()
+}
+
+/// Returns the rows of a stack, in the order in which its steps started.
+fn rows(at: usize, stack: &StackResult, timeline: &Timeline<'_>, scale: &Scale) -> String {
+    let own = timeline.bars.iter().enumerate().filter(|(_, bar)| bar.stack == at);
+    let positions: Vec<usize> = own.map(|(position, _)| position).collect();
+    let bars = || positions.iter().filter_map(|position| timeline.bars.get(*position));
+    let (Some(start), Some(end)) = (bars().map(|bar| bar.step.started).min(), bars().map(Bar::end).max())
+    else {
+        return String::new();
+    };
+    let mut out = format!(
+        "<tbody>\n<tr class=\"stack\"><th colspan=\"2\" scope=\"rowgroup\"><label><input type=\"checkbox\" class=\"fold\" checked> {} \
+         <small>{} · {} · {}</small></label></th><td><div class=\"area\">{}</div></td></tr>\n",
+        escaped(stack.row.stack.as_str()),
+        escaped(stack.row.region.as_str()),
+        stack.row.outcome.in_words(),
+        resources(bars()),
+        span(scale, start, end),
+    );
+    for (row, position) in positions.iter().enumerate() {
+        let Some(bar) = timeline.bars.get(*position) else { continue };
+        let before = reason(&timeline.bars, &timeline.related, *position);
+        let is_critical = timeline.critical_path.binary_search(position).is_ok();
+        let row_before =
+            before.filter(|_| is_critical).and_then(|before| positions.binary_search(&before).ok());
+        let before = before.and_then(|before| timeline.bars.get(before));
+        let link = match (row_before, before) {
+            (Some(above), Some(before)) => link(scale, bar, before, row - above),
+            _ => String::new(),
+        };
+        let type_name = escaped(bar.step.type_name.as_deref().unwrap_or_default());
+        let name = escaped(&bar.step.logical_id);
+        let place = percent(scale.place(bar.step.started));
+        let _ = writeln!(
+            out,
+            "<tr class=\"step {}{}\" tabindex=\"0\"><th scope=\"row\">{name}</th><td>{type_name}</td><td><div class=\"area\">{link}{}\
+             <div class=\"tip\" style=\"left:min({place}%,100% - 280px)\"><strong>{name}</strong><br>{type_name}<br>{}</div></div></td></tr>",
+            look(bar),
+            if is_critical { " path" } else { "" },
+            span(scale, bar.step.started, bar.end()),
+            explanation(bar, before, scale, is_critical),
+        );
+    }
+    out.push_str("</tbody>\n");
+    out
+}
+
+/// Returns a bar and its duration.
+fn span(scale: &Scale, start: i64, end: i64) -> String {
+    format!(
+        "<b style=\"left:{}%;width:{}%\"></b><span style=\"left:{}%\">{}</span>",
+        percent(scale.place(start)),
+        percent(scale.share(end - start)),
+        percent(scale.place(end)),
+        duration(end - start),
+    )
+}
+
+/// Returns a line from the end of a step down to the start of the next one on the critical path.
+fn link(scale: &Scale, bar: &Bar<'_>, before: &Bar<'_>, rows: usize) -> String {
+    let from = before.end().min(bar.step.started);
+    format!(
+        "<i class=\"link\" style=\"left:{}%;width:{}%;height:{}px\"></i>",
+        percent(scale.place(from)),
+        percent(scale.share(bar.step.started - from)),
+        rows * ROW - 6,
+    )
+}
+
+/// Says what a step did, and why it did not start earlier.
+fn explanation(bar: &Bar<'_>, before: Option<&Bar<'_>>, scale: &Scale, is_critical: bool) -> String {
+    let what = match bar.step.operation {
+        Work::Create => "Create",
+        Work::Adopt => "Taken over from CloudFormation",
+        Work::Update => "Update",
+        Work::Replace => "Replace",
+        Work::Note => "Change of the record only",
+        Work::Delete => "Delete",
+        Work::Retain => "Kept in AWS, and taken off the record",
+        Work::Restore => "Restored by the rollback",
+        Work::Settle => "End of a call of an earlier run",
+    };
+    let began = duration(bar.step.started - scale.start);
+    let mut out = format!(
+        "{what}{}: {}, from {began} on.",
+        if bar.failed { " failed" } else { "" },
+        duration(bar.step.milliseconds)
+    );
+    if let Some(needed) = &bar.step.waited_for {
+        let _ = write!(out, "<br>It waited for {}", escaped(needed));
+        let before = before.filter(|before| before.step.logical_id == *needed);
+        let turn = before.map_or(0, |before| bar.step.started - before.end());
+        if turn >= WAITED {
+            let _ = write!(out, ", and then {} for its turn", duration(turn));
+        }
+        out.push('.');
+    } else if let Some(before) = before.filter(|_| is_critical) {
+        let _ = write!(out, "<br>It started after {} had ended.", escaped(&before.step.logical_id));
+    }
+    if is_critical {
+        out.push_str("<br>It is on the critical path.");
+    }
+    out
+}
+
+/// Lists the stacks in which nothing was done.
+fn idle(result: &RunResult) -> String {
+    let is_idle = |stack: &&StackResult| stack.steps.iter().flatten().chain(&stack.failed).next().is_none();
+    let name = |stack: &StackResult| {
+        format!("{} ({}, {})", stack.row.stack, stack.row.region, stack.row.outcome.in_words())
+    };
+    let names: Vec<String> = result.stacks.iter().filter(is_idle).map(name).collect();
+    if names.is_empty() {
+        return String::new();
+    }
+    format!("<p>Nothing was done in {}.</p>\n", escaped(&names.join(", ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::page;
+    use super::super::tests::failed_run;
+    use super::*;
+
+    #[test]
+    fn a_run_that_failed_and_was_rolled_back() {
+        let (result, levels) = failed_run();
+        let page = page(&result, &levels).unwrap();
+        let (head, body) = page.split_once("<body>").unwrap();
+        insta::assert_snapshot!(body);
+        for look in LOOKS {
+            assert!(head.contains(&format!(".{look} {{ --bar:")), "{look} has no colour");
+        }
+        assert!(head.contains(&format!("{{ height: {ROW}px;")), "links between rows go by their height");
+    }
+
+    #[test]
+    fn the_page_fetches_nothing_and_has_only_names_types_times_and_operations() {
+        let (mut result, levels) = failed_run();
+        result.run.name = "<b>{axis}".to_owned();
+        let page = page(&result, &levels).unwrap();
+        assert!(page.contains("&lt;b&gt;{axis}</b>"), "a name is no markup and no placeholder");
+        for other in ["http:", "https:", "src=", "href=", "@import", "url(", "<script", "secret"] {
+            assert!(!page.contains(other), "{other}");
+        }
+    }
+
+    #[test]
+    fn times_for_people() {
+        let durations = [0, 999, 1000, 9_949, 9_950, 59_499, 59_500, 3_599_000, 3_660_000];
+        let expected =
+            ["0 ms", "999 ms", "1.0 s", "9.9 s", "10 s", "59 s", "1 min 0 s", "59 min 59 s", "1 h 1 min"];
+        assert_eq!(durations.map(duration), expected);
+        // Columns: the length of a run, and the first and the last lines of its axis.
+        let table = [
+            (1, "0 ms", "0 ms"),
+            (700, "0 ms", "700 ms"),
+            (17_000, "0 s", "15 s"),
+            (90_000, "0:00", "1:30"),
+            (1_500_000, "0:00", "25:00"),
+            (8_000_000, "0:00", "2:00:00"),
+            (900_000_000, "0:00", "240:00:00"),
+        ];
+        for (length, first, last) in table {
+            let scale = Scale { start: 5, length };
+            let axis = axis(&scale, scale.grid());
+            let times: Vec<&str> = axis.split(['<', '>']).skip(2).step_by(4).collect();
+            assert!(times.len() <= 8, "{times:?}");
+            assert_eq!((times.first(), times.last()), (Some(&first), Some(&last)), "{length}");
+        }
+    }
+}

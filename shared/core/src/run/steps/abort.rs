@@ -1,0 +1,326 @@
+//! `abort` ends a run that failed, or its part in one stack, and `release` unlocks stacks that were not started.
+//! This module decides what their records say afterwards.
+
+use serde_json::Value;
+
+use super::begin::{Begun, retained};
+use super::finish::{Outcome, StackSummary};
+use crate::error::{Code, Error};
+use crate::name::RecordKey;
+use crate::provider::Open;
+use crate::references::export_state;
+use crate::references::imports::{Save, record_imports};
+use crate::state::stack_records::StackRecords;
+use crate::state::{Change, Deploy, Record, tree};
+
+/// The state in which an unfinished stack was left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnfinishedState {
+    /// The stack is as it was before the run.
+    RolledBack,
+    /// The stack is deployed. What was to be deleted stays on record for the next run.
+    DeletesPending,
+    /// The stack failed, and some of its changes may have been made.
+    Failed,
+}
+
+impl UnfinishedState {
+    /// Reads the state of the stack from the error that ended its deploy. A run that lost the lock cannot
+    /// know it.
+    pub fn of_error(error: &Error) -> Self {
+        let told = error.details().get("outcome").and_then(Value::as_str);
+        match told {
+            _ if error.code() == Code::LockLostError => Self::Failed,
+            Some("rolledBack") => Self::RolledBack,
+            Some("deletesPending") => Self::DeletesPending,
+            _ => Self::Failed,
+        }
+    }
+
+    /// Returns the word that errors have in `details.outcome`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::RolledBack => "rolledBack",
+            Self::DeletesPending => "deletesPending",
+            Self::Failed => "failed",
+        }
+    }
+
+    pub fn outcome(self) -> Outcome {
+        match self {
+            Self::RolledBack => Outcome::RolledBack,
+            Self::DeletesPending => Outcome::DeletesPending,
+            Self::Failed => Outcome::Failed,
+        }
+    }
+}
+
+/// Which changes are written to a stack's records before its lock is released.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Keep {
+    /// Only the changes in the journal, because the stack was not started.
+    Journal,
+    /// The changes in the journal. The export names that this run has claimed are given up.
+    Truth,
+    /// The same as `Truth`, and the state in which the attempt left the stack.
+    Attempt(UnfinishedState),
+}
+
+/// What is known about a stack when an error ends the whole run.
+#[derive(Clone, Debug)]
+pub struct StackProgress {
+    pub key: RecordKey,
+    /// The summary of the stack, if the run had finished it.
+    pub ended: Option<StackSummary>,
+    /// Whether the stack was planned, so that some of its resources may have been changed.
+    pub started: bool,
+}
+
+/// Returns the summary of each stack when an error ends the whole run, and which changes to keep. An unfinished
+/// stack has failed if it was started, if the error names it, or if it is the only one.
+pub fn abort_all(parts: &[StackProgress], error: &Error) -> Vec<(StackSummary, Keep)> {
+    // Unlike `details()`, this includes the stack in the location of the error.
+    let details = &error.cause()["details"];
+    let named = |key: &RecordKey| {
+        details["stack"] == key.stack.as_str()
+            && (details["region"].is_null() || details["region"] == key.region.as_str())
+    };
+    let row = |part: &StackProgress| match &part.ended {
+        Some(row) => (row.clone(), Keep::Truth),
+        None if named(&part.key) || parts.len() == 1 => {
+            let left = UnfinishedState::of_error(error);
+            (StackSummary::new(&part.key, left.outcome()), Keep::Attempt(left))
+        }
+        None if part.started => {
+            (StackSummary::new(&part.key, Outcome::Failed), Keep::Attempt(UnfinishedState::Failed))
+        }
+        None => (StackSummary::new(&part.key, Outcome::NotStarted), Keep::Truth),
+    };
+    parts.iter().map(row).collect()
+}
+
+/// Returns the changes that remove nested stacks from the record if a run has begun them but created nothing in
+/// them. `open` are the calls with an unknown outcome, which may have created something.
+pub fn remove_empty_nested(record: &Record, open: &[Open]) -> Vec<Change> {
+    let busy = |path: &str| open.iter().any(|open| tree::is_inside(&open.intent.logical_id, path));
+    tree::empty_unfinished(record, busy).into_iter().map(|logical_id| Change::Remove { logical_id }).collect()
+}
+
+/// What the caller of [`close_unfinished`] has to do next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClosedStack {
+    /// Whether exports were restored, so that the index has to be updated.
+    pub exports_again: bool,
+    /// Whether nothing is left of the stack, so that its records have to be deleted (rule E28).
+    pub gone: bool,
+}
+
+/// Updates the records of a stack that the run did not finish.
+///
+/// After a rollback, the exports that the run withdrew are restored, because nothing was deleted yet. After
+/// any other failure they stay withdrawn until a deploy publishes them again (rule E26). A rollback also removes the imports that
+/// the run has added. `begun` says what the records had before the run. Without it, nothing is restored.
+///
+/// An `open` call may have created a resource. The record then stays even if it is empty, because it has the imports and the role.
+pub fn close_unfinished(
+    records: &mut StackRecords,
+    left: Option<UnfinishedState>,
+    begun: Option<&Begun>,
+    open: &[Open],
+) -> ClosedStack {
+    let mut exports_again = false;
+    // A moved or retained resource and a pending delete survive the rollback, and may use one of the new imports.
+    let is_as_before = !records.record.has_unfinished_moves()
+        && records.record.pending_rows().next().is_none()
+        && begun.is_some_and(|begun| retained(&records.record).is_subset(&begun.retained));
+    for (path, record) in records.own_mut() {
+        export_state::unclaim(record);
+        if let (Some(UnfinishedState::RolledBack), Some(begun)) = (left, begun) {
+            exports_again |= !export_state::take_back_except(record, begun.withdrawn(path)).is_empty();
+            if let Some(found) = begun.reads.get(path).filter(|_| is_as_before) {
+                record_imports(record, found, Save::RolledBack);
+            }
+        }
+    }
+    let record = &mut records.record;
+    match (left, record.deploy()) {
+        (Some(UnfinishedState::DeletesPending), Some(deploy)) => {
+            record.set_deploy(&Deploy { deployed: true, ..deploy });
+        }
+        (Some(UnfinishedState::RolledBack), Some(deploy)) if deploy.attempt.is_some() => {
+            record.set_deploy(&Deploy { attempt: None, ..deploy });
+        }
+        _ => {}
+    }
+    ClosedStack { exports_again, gone: !record.was_deployed() && record.is_empty() && open.is_empty() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::publish::testing::records;
+    use super::*;
+    use crate::provider::Intent;
+    use crate::references::testing::{key, record};
+    use crate::services::Operation;
+    use crate::state::Row;
+    use serde_json::json;
+    use std::collections::BTreeMap;
+
+    fn failure(outcome: &str) -> Error {
+        Error::new(Code::ProvisioningFailed, "m").detail("outcome", outcome)
+    }
+
+    #[test]
+    fn how_an_error_leaves_its_stack() {
+        let table = [
+            (failure("rolledBack"), UnfinishedState::RolledBack),
+            (failure("deletesPending"), UnfinishedState::DeletesPending),
+            (failure("failed"), UnfinishedState::Failed),
+            (failure("deployed"), UnfinishedState::Failed),
+            (Error::new(Code::InternalError, "m"), UnfinishedState::Failed),
+            (Error::new(Code::LockLostError, "m").detail("outcome", "rolledBack"), UnfinishedState::Failed),
+        ];
+        for (error, left) in table {
+            assert_eq!(UnfinishedState::of_error(&error), left, "{error}");
+        }
+        for left in [UnfinishedState::RolledBack, UnfinishedState::DeletesPending, UnfinishedState::Failed] {
+            assert_eq!(
+                (json!(left.outcome()), UnfinishedState::of_error(&failure(left.name()))),
+                (json!(left.name()), left)
+            );
+        }
+    }
+
+    #[test]
+    fn which_stacks_an_error_of_the_whole_run_fails() {
+        let part = |stack: &str, ended: Option<Outcome>, started: bool| StackProgress {
+            key: key(stack),
+            ended: ended.map(|outcome| StackSummary::new(&key(stack), outcome)),
+            started,
+        };
+        let one = [part("A", None, false)];
+        let three = [part("A", None, false), part("B", None, false), part("C", None, false)];
+        let midway =
+            [part("A", Some(Outcome::Deployed), true), part("B", None, true), part("C", None, false)];
+        let plain = Error::new(Code::ServiceUnavailable, "m");
+        let of = |stack: &str| Error::new(Code::StackLocked, "m").detail("stack", stack);
+        let table = [
+            (&one[..], plain.clone(), "A:failed:Attempt(Failed)"),
+            (&one, failure("rolledBack"), "A:rolledBack:Attempt(RolledBack)"),
+            (&three, plain.clone(), "A:notStarted:Truth B:notStarted:Truth C:notStarted:Truth"),
+            (&three, of("B"), "A:notStarted:Truth B:failed:Attempt(Failed) C:notStarted:Truth"),
+            (
+                &three,
+                of("B").detail("region", "us-east-1"),
+                "A:notStarted:Truth B:failed:Attempt(Failed) C:notStarted:Truth",
+            ),
+            (
+                &three,
+                of("B").detail("region", "eu-west-1"),
+                "A:notStarted:Truth B:notStarted:Truth C:notStarted:Truth",
+            ),
+            (&three, of("X"), "A:notStarted:Truth B:notStarted:Truth C:notStarted:Truth"),
+            (
+                &three,
+                plain.clone().place(&crate::TemplateLocation::stack("C")),
+                "A:notStarted:Truth B:notStarted:Truth C:failed:Attempt(Failed)",
+            ),
+            (&midway, plain, "A:deployed:Truth B:failed:Attempt(Failed) C:notStarted:Truth"),
+            (&midway, of("A"), "A:deployed:Truth B:failed:Attempt(Failed) C:notStarted:Truth"),
+            (&[], of("A"), ""),
+        ];
+        for (parts, error, expected) in table {
+            let rows = abort_all(parts, &error).into_iter().map(|(row, keep)| {
+                format!("{}:{}:{keep:?}", row.stack, json!(row.outcome).as_str().unwrap())
+            });
+            assert_eq!(rows.collect::<Vec<_>>().join(" "), expected, "{error}");
+        }
+    }
+
+    /// Returns a record from which an earlier run has withdrawn `Earlier`, and this one `Ours`.
+    fn begun_and_worked_on(deployed: bool, filled: bool) -> (StackRecords, Begun) {
+        let mut found = record(
+            "P",
+            json!({
+                "outputs": {"Ours": 1}, "exportNames": ["Ours"], "withdrawing": {"Earlier": 0},
+                "deploy": {"stackId": "id", "deployed": deployed},
+            }),
+        );
+        if filled {
+            found.put_row("Q", Row::new("AWS::SQS::Queue", "q"));
+        }
+        let mut records = records(found);
+        let begun = Begun::new("e", &records, "id");
+        export_state::claim(&mut records.record, ["New"]);
+        export_state::withdraw(&mut records.record, ["Ours"]);
+        (records, begun)
+    }
+
+    #[test]
+    fn e26_e28_what_stays_on_record_of_a_stack_that_was_not_finished() {
+        use UnfinishedState::{DeletesPending, Failed, RolledBack};
+        // Columns: whether the stack was deployed before, whether it has resources, and how it was left. Then
+        // the expected exports, whether they were restored, whether the stack counts as deployed, and whether
+        // nothing is left.
+        let table = [
+            (true, true, None, "", false, true, false),
+            (true, true, Some(Failed), "", false, true, false),
+            (true, true, Some(RolledBack), "Ours", true, true, false),
+            (true, true, Some(DeletesPending), "", false, true, false),
+            (true, false, Some(RolledBack), "Ours", true, true, false),
+            (false, true, Some(Failed), "", false, false, false),
+            (false, true, Some(DeletesPending), "", false, true, false),
+            (false, false, Some(RolledBack), "Ours", true, false, true),
+            (false, false, None, "", false, false, true),
+        ];
+        for (deployed, filled, left, exports, exports_again, counts, gone) in table {
+            let what = format!("{deployed} {filled} {left:?}");
+            let (mut records, begun) = begun_and_worked_on(deployed, filled);
+            let found = close_unfinished(&mut records, left, Some(&begun), &[]);
+            assert_eq!(found, ClosedStack { exports_again, gone }, "{what}");
+            let record = &records.record;
+            assert_eq!((record.export_names().join(" ").as_str(), record.was_deployed()), (exports, counts));
+            assert!(record.claims().is_empty() && record.withdrawing().contains_key("Earlier"), "{what}");
+        }
+    }
+
+    #[test]
+    fn e26_nothing_is_exported_again_if_what_the_run_has_found_is_not_known() {
+        let (mut records, _) = begun_and_worked_on(true, true);
+        assert!(!close_unfinished(&mut records, Some(UnfinishedState::RolledBack), None, &[]).exports_again);
+        assert_eq!(records.record.withdrawing().len(), 2);
+    }
+
+    #[test]
+    fn a_nested_stack_in_which_nothing_came_to_be_is_left() {
+        let nested = BTreeMap::from([("N".to_owned(), "arn:n".to_owned())]);
+        let mut record = Record::new(&key("P"));
+        for (path, row) in tree::missing(&record, &nested) {
+            record.put_row(&path, row);
+        }
+        let open = |logical_id: &str| Open {
+            intent: Intent {
+                id: "1".into(),
+                at: 0,
+                logical_id: logical_id.into(),
+                part: String::new(),
+                operation: Operation::Create,
+                type_name: "AWS::SQS::Queue".into(),
+                identifier: None,
+                client_token: "t".into(),
+                body: Value::Null,
+                versions: BTreeMap::new(),
+                then: Vec::new(),
+                otherwise: Vec::new(),
+                provider: None,
+                unused_name: None,
+                denies_replacement: false,
+            },
+            request_token: None,
+            identifier: None,
+        };
+        assert_eq!(remove_empty_nested(&record, &[]), [Change::Remove { logical_id: "N".into() }]);
+        assert_eq!(remove_empty_nested(&record, &[open("N~Q")]), []);
+        assert_eq!(remove_empty_nested(&record, &[open("Q")]).len(), 1);
+    }
+}

@@ -1,0 +1,163 @@
+//! `begin` locks a stack and reads its records.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::digest::Digest;
+use crate::plan::Plan;
+use crate::references::imports::Reads;
+use crate::run::document;
+use crate::schema;
+use crate::state::stack_records::StackRecords;
+use crate::state::{CURRENT_VERSION, DeletionPolicy, Deploy, Record};
+
+/// The document `begun.json` of a stack, which describes its records as the run found them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Begun {
+    pub execution: String,
+    /// The `AWS::StackId` of the stack.
+    pub stack_id: String,
+    /// The version of the record, or null if the stack was not on record.
+    pub version: Option<u64>,
+    /// The exports that an earlier run had begun to withdraw, by the path of each stack that was on record.
+    /// The resources that they name may already be deleted, so a failure of this run does not restore these
+    /// exports (rule E26).
+    pub withdrawing: BTreeMap<String, Vec<String>>,
+    /// Whether an earlier run has left work that this one finishes first.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub recovers: bool,
+    /// The revision that the record has named.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<Digest>,
+    /// What each stack had read from others before the run, by its path. A rollback restores it.
+    #[serde(default)]
+    pub reads: BTreeMap<String, Reads>,
+    /// The ids of the resources with the policy `Retain`. Any other that a rollback finds with this policy is new.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub retained: BTreeSet<String>,
+}
+
+document!(Begun, "begun.json", execution);
+
+impl Begun {
+    /// Describes the records that a run found. `stack_id` is for a stack that has no id on record.
+    pub fn new(execution: &str, records: &StackRecords, stack_id: &str) -> Self {
+        let withdrawing = |record: &Record| record.withdrawing().keys().cloned().collect();
+        Self {
+            execution: execution.to_owned(),
+            stack_id: stack_id_of(&records.record, stack_id),
+            version: records.stored("").map(Record::version),
+            withdrawing: records.own().map(|(path, record)| (path.to_owned(), withdrawing(record))).collect(),
+            recovers: false,
+            retained: retained(&records.record),
+            revision: records.revision(),
+            reads: records
+                .own()
+                .filter_map(|(path, record)| Some((path.to_owned(), Reads::of(record).ok()?)))
+                .collect(),
+        }
+    }
+
+    /// Returns the exports of the stack at `path` that an earlier run had withdrawn.
+    pub fn withdrawn(&self, path: &str) -> &[String] {
+        self.withdrawing.get(path).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    /// Returns the paths of the nested stacks that were on record.
+    pub fn nested(&self) -> impl Iterator<Item = &str> {
+        self.withdrawing.keys().map(String::as_str).filter(|path| !path.is_empty())
+    }
+
+    /// Whether the run may call the handler of a custom resource in this stack. The plan says so, because the reports of steps
+    /// can be lost.
+    pub fn may_call_handlers(&self, plan: &Plan) -> bool {
+        let earlier = plan.steps().filter_map(|step| Some(step.before.as_ref()?.resource_type()));
+        self.recovers
+            || plan.steps().map(|step| step.type_name.as_str()).chain(earlier).any(schema::is_custom)
+    }
+
+    /// Returns a text such as `8→9` if this run raises the record to the current version.
+    pub fn migrated(&self) -> Option<String> {
+        let from = self.version.filter(|version| *version < CURRENT_VERSION)?;
+        Some(format!("{from}→{CURRENT_VERSION}"))
+    }
+}
+
+/// Returns the ids of the resources with the deletion policy `Retain`.
+pub(crate) fn retained(record: &Record) -> BTreeSet<String> {
+    let rows = record.rows().filter(|(_, row)| row.deletion_policy() == Some(DeletionPolicy::Retain));
+    rows.map(|(id, _)| id.to_owned()).collect()
+}
+
+/// Returns the `AWS::StackId` on record, or `made` if there is none.
+pub fn stack_id_of(record: &Record, made: &str) -> String {
+    record.deploy().map_or_else(|| made.to_owned(), |deploy| deploy.stack_id)
+}
+
+/// Notes the first deploy of a stack that has rows, but no stored record yet. Otherwise it would pass for a stack of another tool.
+pub fn note_first_deploy(records: &mut StackRecords, stack_id: &str) {
+    if records.stored("").is_none() && !records.record.is_empty() {
+        note_deploy(&mut records.record, false, stack_id);
+    }
+}
+
+/// Notes on the record that cdkd deploys the stack, unless the record says so already. `stored` says whether
+/// the record existed before this run. If it did and has resources, another tool has deployed the stack, and
+/// the record is kept even if this run fails (rule E28).
+pub fn note_deploy(record: &mut Record, stored: bool, stack_id: &str) {
+    if record.deploy().is_none() {
+        let deployed = stored && !record.is_empty();
+        record.set_deploy(&Deploy {
+            stack_id: stack_id.to_owned(),
+            deployed,
+            is_taken_over: deployed,
+            ..Deploy::default()
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::references::testing::{key, producer, record_of};
+    use crate::state::Row;
+    use crate::state::tree::NESTED;
+    use serde_json::json;
+
+    #[test]
+    fn what_a_run_finds_is_noted() {
+        let mut root = record_of(8, "P", json!({"withdrawing": {"X": 1}}));
+        root.put_row("N", Row::new(NESTED, "arn:n"));
+        let mut nested = producer("P~N", &["Y"]);
+        crate::references::export_state::withdraw_all(&mut nested);
+        let stored = [(String::new(), root), ("N".to_owned(), nested)].into();
+        let begun = Begun::new("e", &StackRecords::new(&key("P"), stored), "new");
+        assert_eq!((begun.stack_id.as_str(), begun.version), ("new", Some(8)));
+        assert_eq!((begun.withdrawn(""), begun.withdrawn("N")), (&["X".into()][..], &["Y".into()][..]));
+        assert_eq!((begun.withdrawn("M").len(), begun.nested().collect::<Vec<_>>()), (0, vec!["N"]));
+        assert_eq!(begun.migrated().as_deref(), Some("8→9"));
+        let new = Begun::new("e", &StackRecords::new(&key("P"), BTreeMap::new()), "new");
+        assert_eq!((new.version, new.migrated(), new.nested().count()), (None, None, 0));
+    }
+
+    #[test]
+    fn whose_stack_it_is() {
+        let queue = || Row::new("AWS::SQS::Queue", "q");
+        // Columns: whether the record existed before, whether it has a row, and whether it then counts as
+        // deployed.
+        for (stored, filled, deployed) in
+            [(false, false, false), (false, true, false), (true, false, false), (true, true, true)]
+        {
+            let mut record = Record::new(&key("P"));
+            if filled {
+                record.put_row("Q", queue());
+            }
+            note_deploy(&mut record, stored, "id");
+            note_deploy(&mut record, stored, "another");
+            let deploy = record.deploy().unwrap();
+            assert_eq!((deploy.stack_id.as_str(), deploy.deployed), ("id", deployed), "{stored} {filled}");
+        }
+    }
+}

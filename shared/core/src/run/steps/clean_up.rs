@@ -1,0 +1,129 @@
+//! `cleanUp` deletes what the template no longer has, when no other stack can be built on it any more.
+//!
+//! Before that, it withdraws the exports that were held for other stacks of the run, and scans for their
+//! consumers. The other stacks are deployed by now. So a consumer that is found was added meanwhile, or still
+//! holds what it imported before. Then the exports are restored and nothing is deleted.
+
+use serde::{Deserialize, Serialize};
+
+use super::abort::UnfinishedState;
+use crate::error::{Code, Error, Kind, Result};
+use crate::name::RecordKey;
+use crate::plan::{Plan, Step};
+use crate::protocol::handshake::{ExportLoss, StackIntent};
+use crate::references::export_state;
+use crate::references::exports::{Why, Withdrawal};
+use crate::references::removed::RemovedResources;
+use crate::run::document;
+use crate::state::Record;
+use crate::state::stack_records::StackRecords;
+
+/// The document `released.json` of a stack. It says that the held exports are withdrawn and nobody imports
+/// them. Deletes may have begun since, so a later slice must not restore these exports.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Released {
+    pub execution: String,
+}
+
+document!(Released, "released.json", execution);
+
+/// Returns the intent to take away held exports, for the handshake with other stacks. In this handshake, the
+/// stacks of the run count like all others.
+pub fn release(key: &RecordKey, held: &[String]) -> StackIntent {
+    withdrawal(key, held, &Why::NotExported, RemovedResources::default())
+}
+
+/// Returns the intent to take away the exports that name a resource, because its step turns out to replace it.
+pub fn release_replaced(key: &RecordKey, step: &Step, record: &Record) -> StackIntent {
+    let removed = RemovedResources::of_steps([step], record);
+    withdrawal(key, &step.exports, &Why::Names(step.logical_id.clone()), removed)
+}
+
+/// Returns the resources that other stacks may hold, and that the clean-up of a plan is about to delete. `record` says which updates
+/// have turned out to be replacements.
+pub fn exposed_deletes(plan: &Plan, record: &Record) -> RemovedResources {
+    let is_waiting = |step: &&Step| {
+        step.before.as_ref().is_some_and(|old| {
+            record.pending_rows().any(|(id, row)| id == step.logical_id && row.is_same_resource(old))
+        })
+    };
+    // A step may have taken the resource of a pending delete into use again.
+    let deletes = plan.deletes.iter().filter(|step| step.id == step.logical_id || is_waiting(step));
+    let steps = plan.applies.iter().filter(is_waiting).chain(deletes);
+    RemovedResources::of_steps(steps.filter(|step| step.is_exposed), record)
+}
+
+fn withdrawal(key: &RecordKey, names: &[String], why: &Why, removed: RemovedResources) -> StackIntent {
+    let lost: Vec<_> = names.iter().map(|name| Withdrawal { name: name.clone(), why: why.clone() }).collect();
+    StackIntent {
+        key: key.clone(),
+        sources: Vec::new(),
+        claims: Vec::new(),
+        removed: removed.named_by(&lost),
+        takes: ExportLoss::Some { lost, changed: Vec::new() },
+    }
+}
+
+/// Withdraws held exports on record, before the scan for their consumers.
+pub fn withdraw_held(records: &mut StackRecords, held: &[String]) {
+    for (_, record) in records.own_mut() {
+        export_state::withdraw(record, held.iter().map(String::as_str));
+    }
+}
+
+/// Restores the withdrawn exports, because the scan has found a consumer or failed.
+pub fn take_back_held(records: &mut StackRecords, held: &[String]) {
+    for (_, record) in records.own_mut() {
+        let others: Vec<String> =
+            record.withdrawing().keys().filter(|name| !held.contains(name)).cloned().collect();
+        export_state::take_back_except(record, &others);
+    }
+}
+
+/// Returns the state of a stack whose clean-up failed: it is deployed, and what was to be deleted stays on
+/// record for the next run.
+///
+/// # Errors
+/// Returns the error if the lock was lost, or if another try may succeed. Then the invocation fails with it.
+pub fn after_failure(error: &Error) -> Result<UnfinishedState> {
+    let left = UnfinishedState::DeletesPending;
+    match error.kind() {
+        _ if error.code() == Code::LockLostError => Err(error.clone()),
+        Kind::Retryable => Err(error.clone().detail("outcome", left.name())),
+        _ => Ok(left),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::references::testing::{key, producer};
+
+    #[test]
+    fn held_exports_go_and_come_back() {
+        let stored = [(String::new(), producer("P", &["Held", "Kept"]))].into();
+        let mut records = StackRecords::new(&key("P"), stored);
+        let before = records.record.clone();
+        let held = ["Held".to_owned()];
+        withdraw_held(&mut records, &held);
+        assert_eq!(records.record.export_names(), ["Kept"]);
+        take_back_held(&mut records, &held);
+        assert_eq!(records.record.importable().len(), before.importable().len());
+        let ExportLoss::Some { lost, .. } = release(&key("P"), &held).takes else { panic!("not all") };
+        assert_eq!(lost, [Withdrawal { name: "Held".into(), why: Why::NotExported }]);
+    }
+
+    #[test]
+    fn a_failed_clean_up_leaves_the_stack_deployed() {
+        let error = |code: Code| Error::new(code, "m");
+        let pending = error(Code::Throttled).detail("outcome", "deletesPending");
+        let table = [
+            (Code::LockLostError, Err(error(Code::LockLostError))),
+            (Code::Throttled, Err(pending)),
+            (Code::ProvisioningFailed, Ok(UnfinishedState::DeletesPending)),
+        ];
+        for (code, expected) in table {
+            assert_eq!(after_failure(&error(code)), expected, "{code:?}");
+        }
+    }
+}

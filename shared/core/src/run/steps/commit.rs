@@ -1,0 +1,211 @@
+//! `commit` updates the records of a stack after all of its changes are made.
+
+use super::apply::{DoneStep, Work};
+use super::finish::{Outcome, StackSummary};
+use super::publish::{Evaluation, record_deploy, record_outputs, record_reads};
+use crate::error::{Code, Error, Result};
+use crate::name::RecordKey;
+use crate::plan::{Operation, Plan};
+use crate::run::planning::stack::BoundStack;
+use crate::state::Record;
+use crate::state::stack_records::StackRecords;
+
+/// Updates the records of a stack that is deployed. `cleaned` says whether the clean-up has taken place, or
+/// there was none to do. If not, held exports stay for the next run. Returns whether resources or exports are
+/// left that the template no longer has.
+pub fn commit(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, cleaned: bool) -> bool {
+    let held: &[String] = if cleaned { &[] } else { &plan.held };
+    let exports_left = record_outputs(records, plan, evaluation, held);
+    record_reads(records, plan, evaluation, cleaned && !evaluation.left_over);
+    record_deploy(records, plan, evaluation, true);
+    records.record.finish_arrivals();
+    evaluation.left_over || exports_left
+}
+
+/// Returns the warnings about a stack that is deployed. `record` is its record before the commit.
+pub fn warnings(
+    (plan, stack): (&Plan, &BoundStack),
+    evaluation: &Evaluation,
+    record: &Record,
+    steps: &[DoneStep],
+) -> Vec<String> {
+    let mut warnings = plan.warnings.clone();
+    warnings.extend(plan.retained_unreported(record, steps));
+    warnings.extend(steps.iter().filter_map(|step| step.warning.clone()));
+    warnings.extend(evaluation.warnings().cloned());
+    warnings.extend(stack.parameters.unmatched.iter().map(|name| {
+        format!("parameter `{name}`: its AllowedPattern is not understood here and was not checked")
+    }));
+    warnings
+}
+
+/// The facts from which the row of a deployed stack is made.
+#[derive(Clone, Debug)]
+pub struct Committed<'a> {
+    pub plan: &'a Plan,
+    pub steps: &'a [DoneStep],
+    pub cleaned: bool,
+    /// Whether something is left to delete, as [`commit`] returns it.
+    pub left_over: bool,
+    /// Whether the commit has changed more in the records than their revision.
+    pub changed: bool,
+    /// See [`super::begin::Begun::migrated`].
+    pub migrated: Option<String>,
+}
+
+impl Committed<'_> {
+    /// `record` is that of the stack after the commit.
+    pub fn row(self, record: &Record) -> StackSummary {
+        let outcome = self.outcome();
+        let counts = Some(self.plan.counts_after(record, self.steps));
+        StackSummary { counts, migrated: self.migrated, ..StackSummary::new(&self.plan.key, outcome) }
+    }
+
+    fn outcome(&self) -> Outcome {
+        if !self.cleaned && (self.left_over || self.plan.awaits_exports()) {
+            return Outcome::DeletesPending;
+        }
+        // A check may turn out to change nothing. If it has changed something, `steps` says so.
+        let planned = self.plan.publishes || self.plan.steps().any(|step| step.operation != Operation::Check);
+        let worked = self.steps.iter().any(|step| step.operation != Work::Note);
+        // Raising a record to another version is not a deploy.
+        let recorded = self.changed && self.migrated.is_none();
+        if planned || worked || recorded { Outcome::Deployed } else { Outcome::Unchanged }
+    }
+}
+
+/// Checks that a destroy has left nothing on record.
+///
+/// # Errors
+/// Returns `ProvisioningFailed` with the number of resources that are left.
+pub fn check_destroyed(key: &RecordKey, record: &Record) -> Result<()> {
+    if record.is_empty() {
+        return Ok(());
+    }
+    Err(Error::new(
+        Code::ProvisioningFailed,
+        format!("{} resources of {key} are still on record", record.len()),
+    )
+    .hint("start the run again"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::super::publish::testing::{evaluation, imports, plan, records};
+    use super::*;
+    use crate::plan::{Phase, Step};
+    use crate::provider::ProviderKind;
+    use crate::references::export_state::withdraw;
+    use crate::references::testing::{key, record};
+    use crate::state::Row;
+
+    #[test]
+    fn what_stays_on_record_until_nothing_is_left_of_before() {
+        let before = json!({
+            "outputs": {"Held": "old", "X": "old"}, "exportNames": ["Held", "X"],
+            "imports": [{"exportName": "Old", "sourceStack": "O", "sourceRegion": "us-east-1"}],
+        });
+        // Columns: whether the clean-up has taken place, and whether resources are left over. Then the
+        // expected exports, imports, earlier values, and the returned value.
+        let table = [
+            (true, false, "X", "New", json!({"X": ["old"]}), false),
+            // The resources that are left may be built on earlier imports.
+            (true, true, "X", "Old New", json!({"X": ["old"]}), true),
+            (false, false, "Held X", "Old New", json!({"X": ["old"]}), true),
+            (false, true, "Held X", "Old New", json!({"X": ["old"]}), true),
+        ];
+        for (cleaned, left_over, exports, imported, superseded, left) in table {
+            let what = format!("{cleaned} {left_over}");
+            let mut records = records(record("P", before.clone()));
+            withdraw(&mut records.record, ["X"]);
+            let plan = plan(&["Held"], &["X"]);
+            let found = evaluation(&["X"], &["New"], left_over);
+            // The outputs were published before the commit.
+            super::super::publish::publish(&mut records, &plan, &found);
+            if cleaned {
+                withdraw(&mut records.record, ["Held"]);
+            }
+            assert_eq!(commit(&mut records, &plan, &found, cleaned), left, "{what}");
+            let mut names = records.record.export_names();
+            names.sort();
+            assert_eq!((names.join(" ").as_str(), imports(&records).as_str()), (exports, imported), "{what}");
+            assert_eq!(json!(records.record.superseded()), superseded, "{what}");
+            assert!(records.record.was_deployed() && records.record.withdrawing().is_empty(), "{what}");
+        }
+    }
+
+    fn step(operation: Operation) -> Step {
+        Step {
+            id: "Q".into(),
+            stack: "P".into(),
+            logical_id: "Q".into(),
+            phase: Phase::Apply,
+            operation,
+            type_name: "AWS::SQS::Queue".into(),
+            provisioner: ProviderKind::CloudControl,
+            identifier: None,
+            desired: Value::Null,
+            before: None,
+            why: Vec::new(),
+            needs: Vec::new(),
+            weight: 1,
+            policy: None,
+            repoints: false,
+            may_replace: false,
+            provider: None,
+            exports: Vec::new(),
+            is_exposed: false,
+        }
+    }
+
+    #[test]
+    fn the_outcome_of_a_stack() {
+        use Outcome::{DeletesPending, Deployed, Unchanged};
+        let nothing = plan(&[], &[]);
+        let publishes = Plan { publishes: true, ..nothing.clone() };
+        let of = |operation: Operation| Plan { applies: vec![step(operation)], ..nothing.clone() };
+        let (check, note) = (of(Operation::Check), of(Operation::Note));
+        let done = |operation: Work| DoneStep {
+            logical_id: "Q".into(),
+            operation,
+            type_name: None,
+            physical_id: None,
+            started: 1,
+            milliseconds: 1,
+            waited_for: None,
+            warning: None,
+        };
+        let (updated, noted) = ([done(Work::Update)], [done(Work::Note)]);
+        let raised = || Some("8→9".to_owned());
+        // Columns: plan, steps, cleaned up, left over, changed, migrated, and the expected outcome.
+        let table = [
+            (&nothing, &[][..], true, false, false, None, Unchanged),
+            (&publishes, &[], true, false, false, None, Deployed),
+            (&note, &[], true, false, false, None, Deployed),
+            (&check, &[], true, false, false, None, Unchanged),
+            (&check, &noted, true, false, false, None, Unchanged),
+            (&check, &updated, true, false, false, None, Deployed),
+            (&nothing, &[], true, false, true, None, Deployed),
+            (&nothing, &[], true, false, true, raised(), Unchanged),
+            (&nothing, &[], true, true, false, None, Unchanged),
+            (&check, &updated, false, true, true, None, DeletesPending),
+            (&check, &updated, false, false, true, raised(), Deployed),
+        ];
+        for (plan, steps, cleaned, left_over, changed, migrated, expected) in table {
+            let committed = Committed { plan, steps, cleaned, left_over, changed, migrated };
+            let what = format!("{committed:?}");
+            let row = committed.row(&Record::new(&plan.key));
+            assert_eq!((row.outcome, row.counts), (expected, Some(plan.counts())), "{what}");
+        }
+    }
+
+    #[test]
+    fn a_destroy_that_left_something_is_no_success() {
+        let mut record = record("P", json!({}));
+        assert_eq!(check_destroyed(&key("P"), &record), Ok(()));
+        record.put_row("Q", Row::new("AWS::SQS::Queue", "q"));
+        assert_eq!(check_destroyed(&key("P"), &record).unwrap_err().code(), Code::ProvisioningFailed);
+    }
+}

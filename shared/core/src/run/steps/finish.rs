@@ -1,0 +1,544 @@
+//! `finish` decides how a run ends: what its execution answers or fails with, and `result.json`, which has
+//! all the details.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use super::apply::DoneStep;
+use super::resolve::PlanDocument;
+use crate::error::{Cause, Error};
+use crate::name::{RecordKey, Region, StackName};
+use crate::plan::Counts;
+use crate::run::documents::config::RunConfig;
+use crate::run::reports::destroy::DestroyOutlook;
+use crate::run::reports::timeline;
+use crate::run::{Document, Run, RunOperation, document};
+
+/// The number of characters that the cause of a failed execution may have (Step Functions, `Fail` state).
+pub const CAUSE: usize = 32_768;
+
+/// The number of items of a list that an answer may have. `result.json` has all of them (rule F8).
+const TOLD: usize = 20;
+
+/// The outcome of a stack or of a whole run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Outcome {
+    Deployed,
+    /// Nothing had to be changed: the stack was already as its template says.
+    Unchanged,
+    Destroyed,
+    /// A dry run has planned the stack.
+    Planned,
+    /// The assets were published, and nothing else was asked for.
+    Published,
+    RolledBack,
+    /// The stack failed, and some of its changes may have been made.
+    Failed,
+    /// Another stack had failed before this one could start.
+    NotStarted,
+    /// The stack is deployed. What the template no longer has stays on record, and the next run deletes it.
+    DeletesPending,
+    /// An outcome of a later release. No run of this one has it.
+    #[serde(other)]
+    Unknown,
+}
+
+impl Outcome {
+    pub const fn in_words(self) -> &'static str {
+        match self {
+            Self::Deployed => "deployed",
+            Self::Unchanged => "unchanged",
+            Self::Destroyed => "destroyed",
+            Self::Planned => "planned",
+            Self::Published => "published",
+            Self::RolledBack => "rolled back",
+            Self::Failed => "failed",
+            Self::NotStarted => "not started",
+            Self::DeletesPending => "deployed, with deletes pending",
+            Self::Unknown => "unknown outcome",
+        }
+    }
+}
+
+/// The row of a stack in the answer: a summary of what happened to it. It has at most 500 bytes, because one
+/// payload holds the rows of all stacks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StackSummary {
+    pub stack: StackName,
+    pub region: Region,
+    pub outcome: Outcome,
+    /// Only in a dry run: whether a deploy would change anything.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changes: Option<bool>,
+    /// How many steps the plan had. Stacks that failed or were not started have no counts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub counts: Option<Counts>,
+    /// A text such as `8→9` if the record was raised to the current version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub migrated: Option<String>,
+}
+
+impl StackSummary {
+    pub fn new(key: &RecordKey, outcome: Outcome) -> Self {
+        let RecordKey { stack, region } = key.clone();
+        Self { stack, region, outcome, changes: None, counts: None, migrated: None }
+    }
+
+    pub fn key(&self) -> RecordKey {
+        RecordKey::new(self.stack.clone(), self.region.clone())
+    }
+}
+
+/// The document `ended.json` of a stack: how its part of the run ended.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Ended {
+    pub execution: String,
+    pub row: StackSummary,
+    pub report: StackReport,
+    /// Whether it is certain that no handler of a custom resource was called, so that none has left a response or a secret.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub without_handlers: bool,
+}
+
+document!(Ended, "ended.json", execution);
+
+/// The details that are too long for a row. `result.json` has them, and the answer of the execution does not.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct StackReport {
+    pub warnings: Vec<String>,
+    /// The outputs in stored form. Stacks that failed or were destroyed have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outputs: Option<Map<String, Value>>,
+    /// The resources on which AWS still works (rule P31).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub settling: Vec<String>,
+    pub steps: Vec<DoneStep>,
+    /// The steps that failed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failed: Vec<DoneStep>,
+    /// Only failed stacks have one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<Cause>,
+}
+
+/// The output of an execution that succeeded.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Answer {
+    pub outcome: Outcome,
+    pub stacks: Vec<StackSummary>,
+    pub notices: Vec<String>,
+    pub warnings: Vec<String>,
+    /// The key of `result.json` in the runs bucket.
+    pub result: String,
+    /// Only in a dry run: the key of `plan.txt`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
+    /// Only in the dry run of a deploy from an upload: the id under which exactly this plan can be deployed.
+    #[serde(default, rename = "planId", skip_serializing_if = "Option::is_none")]
+    pub plan_id: Option<String>,
+    /// Only in the dry run of a deploy: the errors that a real one would meet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refusals: Vec<Cause>,
+    /// Only in the dry run of a destroy: what a real one would do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub destroy: Option<DestroyOutlook>,
+}
+
+/// The document `result.json`: the complete result of a run.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RunResult {
+    pub run: Run,
+    /// The output of the execution. A failed run has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub answer: Option<Answer>,
+    pub outcome: Outcome,
+    pub stacks: Vec<StackResult>,
+    pub notices: Vec<String>,
+    pub warnings: Vec<String>,
+    /// The key of the page that shows where the time went ([`timeline`]). Only runs that did anything have one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<String>,
+    /// Only in a dry run: the plans as text ([`crate::plan::show`]).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shown: Option<Vec<Value>>,
+    /// Only in a dry run: the plans themselves.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plans: Option<Vec<PlanDocument>>,
+    /// Only in the dry run of a destroy: what a real one would do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub destroy: Option<DestroyOutlook>,
+    /// Only failed runs have one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<Cause>,
+}
+
+document!(RunResult, "result.json", run.execution);
+
+/// The row of a stack together with its report, as `result.json` has them.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct StackResult {
+    #[serde(flatten)]
+    pub row: StackSummary,
+    /// Only in a result that `cdkdctl` has merged from the runs in several accounts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outputs: Option<Map<String, Value>>,
+    /// See [`StackReport::settling`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub settling: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub steps: Option<Vec<DoneStep>>,
+    /// The steps that failed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failed: Vec<DoneStep>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<Cause>,
+}
+
+impl StackResult {
+    pub fn new(row: StackSummary, report: Option<StackReport>) -> Self {
+        let has_report = report.is_some();
+        let StackReport { outputs, settling, steps, failed, error, warnings: _ } = report.unwrap_or_default();
+        Self { row, account: None, outputs, settling, steps: has_report.then_some(steps), failed, error }
+    }
+}
+
+/// Returns the first items of a list, as many as an answer may have.
+pub fn first_items<T: Clone>(list: &[T]) -> Vec<T> {
+    list.iter().take(TOLD).cloned().collect()
+}
+
+/// How a run ended: the row of each stack, and its report if there is one.
+pub struct Ending<'a> {
+    pub run: &'a Run,
+    /// `None` if `run.json` was not written, or was changed since.
+    pub config: Option<&'a RunConfig>,
+    pub stacks: Vec<(StackSummary, Option<StackReport>)>,
+}
+
+impl Ending<'_> {
+    /// Returns the answer of the execution, and the `result.json` that contains it. Another try returns the
+    /// same.
+    pub fn succeeded(self) -> (Answer, RunResult) {
+        let (notices, warnings) = (self.notices(), self.warnings());
+        let answer = Answer {
+            outcome: outcome(self.run.operation, &self.rows(), false),
+            stacks: self.rows(),
+            notices: first_items(&notices),
+            warnings: first_items(&warnings),
+            result: self.run.document(RunResult::NAME),
+            plan: None,
+            plan_id: None,
+            refusals: Vec::new(),
+            destroy: None,
+        };
+        (answer.clone(), self.result(Some(answer), None))
+    }
+
+    /// Returns the `result.json` of a run that failed.
+    pub fn failed(self, error: Cause) -> RunResult {
+        self.result(None, Some(error))
+    }
+
+    fn result(self, answer: Option<Answer>, error: Option<Cause>) -> RunResult {
+        let mut reports = self.stacks.iter().filter_map(|(_, report)| report.as_ref());
+        let did_anything = reports.any(|report| !(report.steps.is_empty() && report.failed.is_empty()));
+        RunResult {
+            run: self.run.without_documents(),
+            answer,
+            outcome: outcome(self.run.operation, &self.rows(), error.is_some()),
+            notices: self.notices(),
+            warnings: self.warnings(),
+            stacks: self.stacks.into_iter().map(|(row, report)| StackResult::new(row, report)).collect(),
+            timeline: did_anything.then(|| self.run.document(timeline::NAME)),
+            shown: None,
+            plans: None,
+            destroy: None,
+            error,
+        }
+    }
+
+    fn rows(&self) -> Vec<StackSummary> {
+        self.stacks.iter().map(|(row, _)| row.clone()).collect()
+    }
+
+    fn notices(&self) -> Vec<String> {
+        self.config.map(|config| config.notices.clone()).unwrap_or_default()
+    }
+
+    /// Returns the warnings of the run and of all stacks, each of them once.
+    fn warnings(&self) -> Vec<String> {
+        let of_run = self.config.into_iter().flat_map(|config| &config.warnings);
+        let of_stacks = self.stacks.iter().filter_map(|(_, report)| report.as_ref());
+        let of_stacks = of_stacks.flat_map(|report| &report.warnings);
+        let mut seen = BTreeSet::new();
+        of_run.chain(of_stacks).filter(|warning| seen.insert(*warning)).cloned().collect()
+    }
+}
+
+/// Returns the outcome of a run: what it did if it succeeded, and the worst outcome of its stacks if it
+/// failed.
+pub fn outcome(operation: RunOperation, rows: &[StackSummary], failed: bool) -> Outcome {
+    let any = |outcome: Outcome| rows.iter().any(|row| row.outcome == outcome);
+    if failed {
+        let mut worst = [Outcome::Failed, Outcome::DeletesPending, Outcome::RolledBack].into_iter();
+        return worst.find(|outcome| any(*outcome)).unwrap_or(Outcome::Failed);
+    }
+    match operation {
+        RunOperation::Destroy => Outcome::Destroyed,
+        _ if [Outcome::Deployed, Outcome::DeletesPending, Outcome::Destroyed].into_iter().any(any) => {
+            Outcome::Deployed
+        }
+        RunOperation::Deploy | RunOperation::Scrub | RunOperation::Drift => Outcome::Unchanged,
+    }
+}
+
+/// Leaves out the last errors of a list until the rest fits.
+fn fewer_errors(
+    details: &Map<String, Value>,
+    fits: impl Fn(&Map<String, Value>) -> bool,
+) -> Map<String, Value> {
+    let mut details = details.clone();
+    while !fits(&details) {
+        let Some(Value::Array(errors)) = details.get_mut("errors") else { break };
+        if errors.is_empty() {
+            break;
+        }
+        errors.truncate(errors.len() / 2);
+    }
+    details
+}
+
+/// Returns the cause that an execution fails with: `{code, message, hint, details}` with the rows of its
+/// stacks in `details.stacks`, if there are any. It has at most `limit` characters.
+///
+/// If it is too long, the message is cut. Then the last of several errors are left out, or all details, and then the
+/// rows are reduced to names and outcomes. Finally rows are left out too, and `details.stackCount` says how many there are.
+/// `result.json` has all of it.
+pub fn cause(error: &Error, rows: &[StackSummary], limit: usize) -> String {
+    let whole = Cause::from(error);
+    let build_cause = |message: &str,
+                       hint: Option<&str>,
+                       details: &Map<String, Value>,
+                       rows: &[StackSummary],
+                       cut: bool| {
+        let mut details = details.clone();
+        if !rows.is_empty() {
+            details.insert("stacks".into(), json!(rows));
+        }
+        if cut {
+            details.insert("stackCount".into(), json!(rows.len()));
+        }
+        let hint = hint.map(str::to_owned);
+        json!(Cause { code: whole.code.clone(), message: message.to_owned(), hint, details })
+    };
+    let fits = |cause: &Value| length(&cause.to_string()) <= limit;
+    let (message, all) = (whole.message.as_str(), &whole.details);
+    let none = Map::new();
+    let short: Vec<StackSummary> =
+        rows.iter().map(|row| StackSummary::new(&row.key(), row.outcome)).collect();
+    let hint = whole.hint.as_deref().map(|hint| cut(hint, limit / 8));
+    let with_fewer = |details: &Map<String, Value>| {
+        build_cause(&cut(message, limit / 4), hint.as_deref(), details, rows, false)
+    };
+    let tries = [
+        build_cause(message, whole.hint.as_deref(), all, rows, false),
+        build_cause(&cut(message, limit / 2), whole.hint.as_deref(), all, rows, false),
+        with_fewer(&fewer_errors(all, |details| fits(&with_fewer(details)))),
+        build_cause(&cut(message, limit / 4), hint.as_deref(), &none, rows, false),
+        build_cause(&cut(message, limit / 4), hint.as_deref(), &none, &short, false),
+    ];
+    if let Some(cause) = tries.into_iter().find(fits) {
+        return cause.to_string();
+    }
+    // JSON escapes make the text longer than `cut` has counted, so less of it is kept until it fits.
+    let mut room = limit / 4;
+    loop {
+        let (message, hint) = (cut(message, room), hint.as_deref().map(|hint| cut(hint, room / 2)));
+        let with = |count: usize| {
+            let short = short.get(..count).unwrap_or(&short);
+            let mut cause = build_cause(&message, hint.as_deref(), &none, short, true);
+            cause["details"]["stackCount"] = json!(rows.len());
+            cause
+        };
+        if fits(&with(0)) || room == 0 {
+            let (mut least, mut most) = (0, short.len());
+            while least < most {
+                let middle = (least + most).div_ceil(2);
+                if fits(&with(middle)) {
+                    least = middle;
+                } else {
+                    most = middle - 1;
+                }
+            }
+            return with(least).to_string();
+        }
+        room /= 2;
+    }
+}
+
+/// Returns the number of characters as Step Functions counts them, in UTF-16.
+fn length(text: &str) -> usize {
+    text.chars().map(char::len_utf16).sum()
+}
+
+/// Returns the beginning of a text. If something is missing, it ends with `…`.
+fn cut(text: &str, most: usize) -> String {
+    if length(text) <= most {
+        return text.to_owned();
+    }
+    let mut left = most.saturating_sub(1);
+    let mut kept: String = text
+        .chars()
+        .take_while(|c| {
+            let fits = c.len_utf16() <= left;
+            left = left.saturating_sub(c.len_utf16());
+            fits
+        })
+        .collect();
+    kept.push('…');
+    kept
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::Code;
+
+    fn key(stack: &str) -> RecordKey {
+        RecordKey::parse(stack, "us-east-1").unwrap()
+    }
+
+    #[test]
+    fn f8_the_answer_has_the_rows_and_the_first_of_each_list_and_the_result_has_all() {
+        let run = Run::new("arn:e".into(), "e".into(), RunOperation::Deploy);
+        let warnings = |range: std::ops::Range<usize>| range.map(|at| format!("w{at}")).collect::<Vec<_>>();
+        let rows: Vec<StackSummary> =
+            (0..30).map(|at| StackSummary::new(&key(&format!("S{at}")), Outcome::Unchanged)).collect();
+        let stacks = || {
+            let mut stacks: Vec<_> = rows.iter().map(|row| (row.clone(), None)).collect();
+            let outputs = json!({"O": "v"}).as_object().cloned();
+            stacks[0].1 = Some(StackReport { warnings: warnings(0..15), outputs, ..StackReport::default() });
+            let error = Some(Cause::from(&Error::new(Code::ProvisioningFailed, "m")));
+            stacks[29].1 = Some(StackReport { warnings: warnings(10..30), error, ..StackReport::default() });
+            stacks
+        };
+        let (answer, result) = Ending { run: &run, config: None, stacks: stacks() }.succeeded();
+        assert_eq!((answer.outcome, answer.result.as_str()), (Outcome::Unchanged, "runs/e/result.json"));
+        assert_eq!((&answer.stacks, answer.warnings.len()), (&rows, 20));
+        assert_eq!((result.warnings.len(), result.answer.as_ref()), (30, Some(&answer)), "each once");
+        let first = json!({
+            "stack": "S0", "region": "us-east-1", "outcome": "unchanged", "outputs": {"O": "v"}, "steps": [],
+        });
+        assert_eq!(json!(result)["stacks"][0], first);
+        assert_eq!(json!(result)["stacks"][1], json!(rows[1]));
+        assert_eq!(json!(result)["stacks"][29]["error"]["code"], "ProvisioningFailed");
+
+        let cause = Cause::from(&Error::new(Code::InternalError, "m"));
+        let failed = json!(Ending { run: &run, config: None, stacks: stacks() }.failed(cause));
+        assert_eq!(
+            (&failed["outcome"], &failed["error"]["code"]),
+            (&json!("failed"), &json!("InternalError"))
+        );
+        assert_eq!(failed.get("answer"), None);
+        let fields: Vec<&String> = failed.as_object().unwrap().keys().collect();
+        assert_eq!(fields, ["run", "outcome", "stacks", "notices", "warnings", "error"]);
+    }
+
+    #[test]
+    fn the_outcome_of_a_run() {
+        use Outcome::{DeletesPending, Deployed, Destroyed, Failed, NotStarted, RolledBack, Unchanged};
+        let table = [
+            (RunOperation::Deploy, &[Unchanged, Deployed][..], false, Deployed),
+            (RunOperation::Deploy, &[Unchanged, DeletesPending], false, Deployed),
+            (RunOperation::Deploy, &[Unchanged, Unchanged], false, Unchanged),
+            (RunOperation::Destroy, &[Destroyed], false, Destroyed),
+            (RunOperation::Deploy, &[Deployed, RolledBack, NotStarted], true, RolledBack),
+            (RunOperation::Deploy, &[RolledBack, DeletesPending], true, DeletesPending),
+            (RunOperation::Deploy, &[RolledBack, Failed, DeletesPending], true, Failed),
+            (RunOperation::Destroy, &[NotStarted], true, Failed),
+            (RunOperation::Deploy, &[], true, Failed),
+        ];
+        for (operation, outcomes, failed, expected) in table {
+            let rows: Vec<StackSummary> =
+                outcomes.iter().map(|outcome| StackSummary::new(&key("A"), *outcome)).collect();
+            assert_eq!(outcome(operation, &rows, failed), expected, "{outcomes:?}");
+        }
+    }
+
+    #[test]
+    fn a_cause_keeps_the_first_errors() {
+        let errors = (0..40).map(|number| Error::new(Code::InvalidTemplate, format!("{number} is wrong")));
+        let error = Error::all(errors.collect()).unwrap_err();
+        for (limit, expected) in [(10_000, 40), (2000, 20), (1000, 10), (150, 0)] {
+            let cause: Cause = serde_json::from_str(&cause(&error, &[], limit)).unwrap();
+            assert_eq!(
+                cause.details.get("errors").map_or(0, |errors| errors.as_array().unwrap().len()),
+                expected
+            );
+            assert!(cause.message.starts_with("0 is wrong"), "{}", cause.message);
+        }
+    }
+
+    #[test]
+    fn a_cause_fits_and_says_what_it_left_out() {
+        let row = |more: usize| StackSummary {
+            migrated: Some("m".repeat(more)),
+            ..StackSummary::new(&key("A"), Outcome::Failed)
+        };
+        let error = |message: &str, detail: usize| {
+            let error = Error::new(Code::ProvisioningFailed, message).hint("h");
+            if detail == 0 { error } else { error.detail("more", "d".repeat(detail)) }
+        };
+        let long = "m".repeat(3000);
+        // Columns: message, length of a detail, and rows. Then the expected length of the message, the names
+        // of the details, and the number of rows.
+        let table = [
+            ("m", 0, vec![], 1, "", 0),
+            ("m", 10, vec![row(1)], 1, "more stacks", 1),
+            // It is enough to cut the message.
+            (&long, 10, vec![row(1)], 500, "more stacks", 1),
+            // Then the details are left out.
+            (&long, 900, vec![row(1)], 250, "stacks", 1),
+            ("m", 1100, vec![row(1)], 1, "stacks", 1),
+            // Then the rows are reduced to names and outcomes.
+            ("m", 0, vec![row(500); 3], 1, "stacks", 3),
+            // Then rows are left out.
+            ("m", 0, vec![row(500); 40], 1, "stacks stackCount", 16),
+            (&long, 900, vec![row(500); 40], 250, "stacks stackCount", 12),
+        ];
+        for (message, detail, rows, characters, fields, kept) in table {
+            let text = cause(&error(message, detail), &rows, 1000);
+            assert!(length(&text) <= 1000, "{text}");
+            let cause: Cause = serde_json::from_str(&text).unwrap();
+            let names: Vec<&str> = cause.details.keys().map(String::as_str).collect();
+            assert_eq!(names.join(" "), fields, "{text}");
+            assert_eq!(length(&cause.message), characters, "{text}");
+            let stacks = cause.details.get("stacks").and_then(Value::as_array);
+            assert_eq!(stacks.map_or(0, Vec::len), kept, "{text}");
+            if fields.contains("stackCount") {
+                assert_eq!(cause.details["stackCount"], rows.len());
+            }
+            assert_eq!((cause.code.as_str(), cause.hint.as_deref()), ("ProvisioningFailed", Some("h")));
+        }
+    }
+
+    #[test]
+    fn a_cause_fits_whatever_it_is_made_of() {
+        for sample in ["\u{1}", "\"", "ü", "😀", "\\"] {
+            let text = sample.repeat(40_000);
+            let error = Error::new(Code::InternalError, &text).hint(&text).detail("x", text.as_str());
+            let long = StackSummary { migrated: Some(text), ..StackSummary::new(&key("A"), Outcome::Failed) };
+            for rows in [&[long.clone(), long][..], &[]] {
+                let told = cause(&error, rows, CAUSE);
+                assert!(length(&told) <= CAUSE, "{sample}");
+                assert_eq!(serde_json::from_str::<Cause>(&told).unwrap().code, "InternalError");
+            }
+        }
+    }
+}

@@ -1,0 +1,13 @@
+//! The decisions of the steps of a run, in a file for each action of a function.
+
+pub mod abort;
+pub mod apply;
+pub mod begin;
+pub mod clean_up;
+pub mod commit;
+pub mod finish;
+pub mod prepare;
+pub mod publish;
+pub mod resolve;
+pub mod review;
+pub mod rewrite;

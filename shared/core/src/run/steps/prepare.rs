@@ -1,0 +1,173 @@
+//! `prepare` refuses what consumers outside of the run forbid, before any resource is touched.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::review::Bound;
+use crate::error::{Code, Error};
+use crate::name::{RecordKey, Region, StackName};
+use crate::references::export_state::ReleasedExports;
+use crate::references::exports::{Difference, Why};
+use crate::references::scan::{Consumer, Scan};
+use crate::run::planning::moves::Move;
+use crate::run::queue::order;
+use crate::run::{Document, document};
+use crate::state::Record;
+
+/// The document `prepared.json`: what the steps of a stack have to know about the other stacks of the run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Prepared {
+    pub execution: String,
+    /// The exports that stacks of the run give up, so that others of the run may use the names (rule E29).
+    pub released: Vec<ReleasedExport>,
+    /// The results for the stacks, by their ids. A stack without held exports and warnings may be missing.
+    pub stacks: BTreeMap<String, PreparedStack>,
+    /// The moves to make before the first stack is deployed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<Move>,
+}
+
+document!(Prepared, "prepared.json", execution);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReleasedExport {
+    pub stack: StackName,
+    pub region: Region,
+    pub export: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PreparedStack {
+    /// The exports that stay until the clean-up, because other stacks of the run import them on record.
+    pub held: Vec<String>,
+    /// The exports that need not stay for their importers, because another stack of the run has them already.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub taken_over: Vec<String>,
+    pub warnings: Vec<String>,
+    /// The ids of the resources to replace although they have not changed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recreate: Vec<String>,
+    /// The exports that are retired, each with the stacks that import it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub retire: BTreeMap<String, Vec<String>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bound: Option<Bound>,
+    /// Whether the stack skips all later steps. For the others, it counts as a stack outside of the run.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unchanged: bool,
+}
+
+impl Prepared {
+    pub fn new(execution: &str, released: &ReleasedExports, stacks: BTreeMap<String, PreparedStack>) -> Self {
+        let released = released.iter().map(|(key, export)| ReleasedExport {
+            stack: key.stack.clone(),
+            region: key.region.clone(),
+            export: export.clone(),
+        });
+        Self { execution: execution.to_owned(), released: released.collect(), stacks, moves: Vec::new() }
+    }
+
+    pub fn released(&self) -> ReleasedExports {
+        let released = self.released.iter();
+        released.map(|it| (RecordKey::new(it.stack.clone(), it.region.clone()), it.export.clone())).collect()
+    }
+
+    pub fn of(&self, key: &RecordKey) -> PreparedStack {
+        self.stacks.get(&order::id(key)).cloned().unwrap_or_default()
+    }
+}
+
+/// The exports of CloudFormation in a region. `prepare` looks them up once for the whole run, if a stack
+/// imports a name that no record exports.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForeignExports {
+    pub execution: String,
+    /// The values as CloudFormation returns them, by the names of the exports.
+    pub exports: BTreeMap<String, String>,
+}
+
+document!(ForeignExports, "cloudformation", execution);
+
+impl ForeignExports {
+    pub fn name(region: &Region) -> String {
+        format!("{}/{region}/exports.json", Self::NAME)
+    }
+}
+
+/// Returns the exports of a stack that have to stay until the clean-up. The template no longer has them, but
+/// other stacks of the run import them until they are deployed themselves. `found` are the consumers of what
+/// the stack takes away, and `inside` says whether this run deploys a consumer.
+pub fn held(difference: &Difference, found: &Scan, inside: impl Fn(&Consumer) -> bool) -> Vec<String> {
+    let within = found.exports_within(inside);
+    let gone = difference.withdrawn.iter().filter(|gone| gone.why == Why::NotExported);
+    gone.filter(|gone| within.contains(&gone.name)).map(|gone| gone.name.clone()).collect()
+}
+
+/// Returns an error if the stack may not be destroyed, because it has termination protection (rule P13).
+pub fn protection(key: &RecordKey, record: &Record) -> Option<Error> {
+    record.deploy().is_some_and(|deploy| deploy.termination_protection).then(|| {
+        Error::new(Code::TerminationProtected, format!("{key} is protected against termination"))
+            .hint("deploy it with `terminationProtection: false`, then destroy it")
+            .detail("stack", key.stack.as_str())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::references::exports::Withdrawal;
+    use crate::references::extract::RecordReferences;
+    use crate::references::scan;
+    use crate::references::testing::{consumer, key, record};
+
+    #[test]
+    fn what_is_prepared_is_read_back() {
+        let held =
+            PreparedStack { held: vec!["X".into()], warnings: vec!["w".into()], ..PreparedStack::default() };
+        let released: ReleasedExports = [(key("P"), "X".to_owned())].into();
+        let stacks: BTreeMap<_, _> = [(order::id(&key("P")), held.clone())].into();
+        let prepared = Prepared::new("e", &released, stacks);
+        assert_eq!(
+            json!(prepared)["released"],
+            json!([{"stack": "P", "region": "us-east-1", "export": "X"}])
+        );
+        assert_eq!(serde_json::from_value::<Prepared>(json!(prepared)).unwrap(), prepared);
+        assert_eq!((prepared.released(), prepared.of(&key("P"))), (released, held));
+        assert_eq!(prepared.of(&key("Other")), PreparedStack::default());
+    }
+
+    #[test]
+    fn what_stacks_of_the_run_import_on_record_is_held() {
+        let records = [
+            (key("In"), consumer("In", &[("Gone", "P"), ("New", "P")])),
+            (key("Out"), consumer("Out", &[("Other", "P")])),
+        ];
+        let extracts = records.each_ref().map(|(key, record)| (key, RecordReferences::of(record)));
+        let found =
+            scan::consumers(&key("P"), None, extracts.iter().map(|(key, it)| (*key, Ok(it)))).unwrap();
+        let gone = |name: &str, why: Why| Withdrawal { name: name.into(), why };
+        let difference = Difference {
+            withdrawn: vec![
+                gone("Gone", Why::NotExported),
+                gone("Other", Why::NotExported),
+                // This export gets a new value, and is never missing.
+                gone("New", Why::Names("Queue".into())),
+            ],
+            ..Difference::default()
+        };
+        assert_eq!(held(&difference, &found, |consumer| consumer.key == key("In")), ["Gone"]);
+        assert_eq!(held(&difference, &found, |_| false), [""; 0]);
+    }
+
+    #[test]
+    fn p13_a_protected_stack_is_not_destroyed() {
+        let of = |protected: bool| {
+            record("P", json!({"deploy": {"stackId": "id", "terminationProtection": protected}}))
+        };
+        assert_eq!(protection(&key("P"), &of(false)), None);
+        assert_eq!(protection(&key("P"), &of(true)).unwrap().code(), Code::TerminationProtected);
+    }
+}

@@ -1,0 +1,359 @@
+//! `publish` makes the outputs of a stack visible after its apply, before anything is deleted.
+//!
+//! The records of a stack say what others can import (outputs and exports), what the stack is built on
+//! (imports), and what it was deployed from (its [revision](crate::revision)). `publish` and [`super::commit`] write all
+//! three at once.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Map, Value};
+
+use super::begin::stack_id_of;
+use crate::digest::Digest;
+use crate::error::Result;
+use crate::name::RecordKey;
+use crate::plan::provenance::{Tracer, fingerprint};
+use crate::plan::{Exposure, Plan, Recorded, Step, fingerprints, is_wanted_in};
+use crate::references::exports::{self, Published};
+use crate::references::imports::{Reads, Save, record_imports};
+use crate::references::{export_state, origins};
+use crate::revision::EncodedRevision;
+use crate::run::planning::stack::BoundStack;
+use crate::safeguard::Safeguard;
+use crate::schedule::reachable;
+use crate::state::stack_records::StackRecords;
+use crate::state::tree::{ancestors, parts};
+use crate::state::{Deploy, Provenances, Record, Row};
+use crate::template::{StackTree, ValueSources};
+
+/// The results of evaluating the templates of a stack with its resources on record.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Evaluation {
+    /// The results for each stack that the template has, by its path.
+    pub stacks: BTreeMap<String, StackEvaluation>,
+    /// Whether there are resources on record that the template no longer has, or pending deletes.
+    pub left_over: bool,
+    /// The ids of these resources, of the nested stacks around them, and of all that they were built on.
+    leftovers: BTreeSet<String>,
+    /// The fingerprints of the resources that the deploy has taken over, and that other stacks may hold from before.
+    adopted: BTreeSet<String>,
+    /// What becomes [`Deploy::left_over`].
+    unwanted: Vec<String>,
+    /// What the stack is deployed from. It has to be stored before the records are.
+    pub revision: Option<EncodedRevision>,
+}
+
+/// The results for one stack of the tree.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct StackEvaluation {
+    pub published: Published,
+    /// What the stack reads from others, as its record will list it.
+    pub reads: Reads,
+    /// What the record keeps about this deploy until the next one. Whether it succeeded is not known here.
+    pub deploy: Deploy,
+}
+
+impl Evaluation {
+    /// Combines the results. `wanted` says whether the template has the resource with an id.
+    pub fn new(
+        stacks: BTreeMap<String, StackEvaluation>,
+        record: &Record,
+        wanted: impl Fn(&str) -> bool,
+    ) -> Self {
+        let left = record.rows().filter(|(id, _)| !wanted(id)).chain(record.pending_rows());
+        let first = left.flat_map(|(id, row)| row.dependency_ids().chain([id])).map(str::to_owned);
+        let sources = |id: &String| {
+            let needs = record.view(id).into_iter().flat_map(Row::dependency_ids);
+            needs.chain(ancestors(id)).map(str::to_owned).collect()
+        };
+        let leftovers: BTreeSet<String> = reachable(first, sources).into_iter().collect();
+        let pending = record.pending_rows().map(|(id, _)| Deploy::pending_id(id));
+        let unwanted = record.ids().filter(|id| !wanted(id)).map(str::to_owned).chain(pending).collect();
+        Self {
+            stacks,
+            left_over: !leftovers.is_empty(),
+            leftovers,
+            adopted: BTreeSet::new(),
+            unwanted,
+            revision: None,
+        }
+    }
+
+    /// Evaluates outputs, parameters and tags. `record` has the rows of the whole tree, and `stack_id` is for
+    /// a stack that has no id on record.
+    ///
+    /// # Errors
+    /// Returns the errors of [`StackTree::outputs`] and [`exports::publish`].
+    pub fn of(
+        (plan, bound): (&Plan, &BoundStack),
+        tree: &StackTree<'_>,
+        record: &Record,
+        stack_id: &str,
+    ) -> Result<Self> {
+        let known = ValueSources { resources: &Recorded(record), imports: &plan.imports };
+        let mut stacks = BTreeMap::new();
+        for (path, stack) in tree.stacks() {
+            let root = path.is_empty();
+            let deploy = Deploy {
+                stack_id: if root { stack_id_of(record, stack_id) } else { stack.pseudo.stack_id.clone() },
+                parameters: tree.parameters(path, known)?.stored(),
+                tags: tree.tags(path, known)?,
+                termination_protection: root && bound.inputs.config.termination_protection,
+                role: bound.inputs.config.role.clone().filter(|_| root),
+                is_dissolving: root && bound.inputs.config.is_former,
+                ..Deploy::default()
+            };
+            let reads = tree.reads(path, ValueSources::nothing())?;
+            let outputs = tree.outputs(path, known)?;
+            let origins =
+                Tracer { tree, record, imports: &plan.imports }.origins(path, &exports::listing(&outputs));
+            let evaluated = StackEvaluation {
+                published: Published { origins, ..exports::publish(&outputs)? },
+                reads: plan.imports.of(&reads, &stack.pseudo.account),
+                deploy,
+            };
+            stacks.insert(path.to_owned(), evaluated);
+        }
+        let adopted =
+            bound.inputs.config.existing.keys().filter_map(|id| record.view(id)).map(fingerprint).collect();
+        let revision = bound.revision(plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default())?;
+        Ok(Self {
+            adopted,
+            revision: Some(revision.encode()),
+            ..Self::new(stacks, record, |id| is_wanted_in(tree, id))
+        })
+    }
+
+    /// Returns the revision, unless it is stored already. `earlier` is the one that the record has named before this run.
+    pub fn revision_to_write(
+        &self,
+        plan: &Plan,
+        records: &StackRecords,
+        earlier: Option<&Digest>,
+    ) -> Option<&EncodedRevision> {
+        self.revision.as_ref().filter(|revision| {
+            let is_lost = earlier == Some(&revision.digest) && plan.kept.is_empty();
+            is_lost || records.revision().as_ref() != Some(&revision.digest)
+        })
+    }
+
+    /// Returns the warnings about the outputs.
+    pub fn warnings(&self) -> impl Iterator<Item = &String> {
+        self.stacks.values().flat_map(|stack| &stack.published.warnings)
+    }
+}
+
+/// Updates the records after the apply. The new outputs become visible, and held exports stay.
+pub fn publish(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation) {
+    record_outputs(records, plan, evaluation, &plan.held);
+    record_reads(records, plan, evaluation, false);
+    record_deploy(records, plan, evaluation, false);
+}
+
+/// Returns the exports of the stack and its nested stacks, as the records in S3 have them, by path. Stacks
+/// without exports are left out. When the result changes, the index has to be updated.
+pub fn importable(records: &StackRecords) -> BTreeMap<String, Map<String, Value>> {
+    let all = records.all_stored().iter().map(|(path, record)| (path.clone(), record.importable()));
+    all.filter(|(_, exports)| !exports.is_empty()).collect()
+}
+
+/// Writes the outputs to the records, each under its name and, if it is exported, also under its export name.
+/// `held` are exports that stay until the clean-up. Returns whether the records still have exports that the
+/// template no longer has.
+pub(crate) fn record_outputs(
+    records: &mut StackRecords,
+    plan: &Plan,
+    evaluation: &Evaluation,
+    held: &[String],
+) -> bool {
+    records.record.publish_arrivals();
+    records.sync();
+    // A nested stack that the template no longer has may still be there, but publishes nothing any more.
+    let nothing = Published::default();
+    let keys: BTreeMap<String, RecordKey> =
+        records.own().map(|(path, _)| (path.to_owned(), records.key_of(path))).collect();
+    let mut exposed =
+        Exposure::of(records.own().map(|(_, record)| record)).into_fingerprints(&records.record);
+    let mut left = false;
+    for (path, record) in records.own_mut() {
+        let published = evaluation.stacks.get(path).map_or(&nothing, |stack| &stack.published);
+        export_state::remember_old_values(record, published, &plan.untraced);
+        export_state::publish(record, published, held.iter().chain(plan.retired.keys()).map(String::as_str));
+        origins::update(record, &published.origins, &plan.inferred);
+        let retired =
+            plan.retired.iter().filter(|(name, _)| path.is_empty() || record.export(name).is_some());
+        let retired = retired.map(|(name, ids)| (name.clone(), ids.clone())).collect();
+        record.set_retired(&retired);
+        if let Some(key) = keys.get(path) {
+            record.migrate(key);
+        }
+        left |= record.importable().keys().any(|name| !published.export_names.contains(name));
+    }
+    exposed.extend(Exposure::of(records.own().map(|(_, record)| record)).into_fingerprints(&records.record));
+    exposed.extend(evaluation.adopted.iter().cloned());
+    if !exposed.is_empty() && plan.steps().any(Step::removes) {
+        exposed = &exposed & &fingerprints(&records.record).collect();
+    }
+    records.record.set_exposed(exposed);
+    left
+}
+
+/// Writes to the records what the stacks import. `complete` says that nothing is left that could be built on
+/// earlier imports. Then only what the templates read now stays. Earlier values of exports that nobody needs are forgotten.
+pub(crate) fn record_reads(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, complete: bool) {
+    let nothing = Reads::default();
+    for (path, record) in records.own_mut() {
+        let reads = evaluation.stacks.get(path).map_or(&nothing, |stack| &stack.reads);
+        let rows: BTreeSet<String> = record.rows().map(|(id, _)| id.to_owned()).collect();
+        let own = evaluation.leftovers.iter().map(|id| parts(id)).filter(|(at, _)| *at == path);
+        // A nested stack may pass a value on to leftovers elsewhere in the tree, which the empty id stands for.
+        let leftovers =
+            own.map(|(_, id)| id).chain(evaluation.left_over.then_some("")).map(str::to_owned).collect();
+        let save =
+            if complete { Save::Success { wanted: &rows } } else { Save::Applied { leftovers: &leftovers } };
+        record_imports(record, reads, save);
+        export_state::forget_superseded(record, &plan.untraced);
+        origins::update(record, &Provenances::new(), &Provenances::new());
+    }
+}
+
+/// Switches the records to the new revision, and copies its settings into them. `deployed` says whether the deploy has succeeded.
+pub(crate) fn record_deploy(
+    records: &mut StackRecords,
+    plan: &Plan,
+    evaluation: &Evaluation,
+    deployed: bool,
+) {
+    let earlier = records.revision();
+    for (path, record) in records.own_mut() {
+        let Some(stack) = evaluation.stacks.get(path) else { continue };
+        let before = record.deploy().unwrap_or_default();
+        record.set_deploy(&Deploy {
+            deployed: deployed || before.deployed,
+            // Until the deploy has succeeded, the stack may still be built on the values of the last one.
+            built_on: if deployed { plan.imports.built_on(record) } else { before.built_on },
+            has_accepted_changes: !deployed && before.has_accepted_changes,
+            former_names: if deployed { Map::new() } else { before.former_names },
+            left_over: if path.is_empty() { evaluation.unwanted.clone() } else { Vec::new() },
+            ..stack.deploy.clone()
+        });
+    }
+    let earlier = earlier.filter(|_| !deployed && !Safeguard::SwitchRevisionWithOutputs.is_on());
+    if let Some(digest) = earlier.or_else(|| Some(evaluation.revision.as_ref()?.digest.clone())) {
+        records.switch_to(digest);
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod testing {
+    use serde_json::json;
+
+    use super::*;
+    use crate::references::testing::key;
+    use crate::state::Import;
+
+    pub fn import(name: &str) -> Import {
+        Import { export_name: name.into(), source_stack: "O".into(), source_region: "us-east-1".into() }
+    }
+
+    /// Returns the evaluation of a template that exports `exports` with the value `new`, and imports
+    /// `imports`.
+    pub fn evaluation(exports: &[&str], imports: &[&str], left_over: bool) -> Evaluation {
+        let stack = StackEvaluation {
+            published: Published {
+                outputs: exports.iter().map(|name| ((*name).to_owned(), json!("new"))).collect(),
+                export_names: exports.iter().map(|name| (*name).to_owned()).collect(),
+                ..Published::default()
+            },
+            reads: Reads { imports: imports.iter().map(|name| import(name)).collect(), ..Reads::default() },
+            deploy: Deploy { stack_id: "id".into(), ..Deploy::default() },
+        };
+        Evaluation { stacks: [(String::new(), stack)].into(), left_over, ..Evaluation::default() }
+    }
+
+    pub fn plan(held: &[&str], replaced: &[&str]) -> Plan {
+        let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
+        let untraced = replaced.iter().map(|name| crate::references::holders::UntracedValue {
+            export: (*name).to_owned(),
+            value: None,
+        });
+        Plan { held: owned(held), untraced: untraced.collect(), ..Plan::new(&key("P")) }
+    }
+
+    pub fn records(record: Record) -> StackRecords {
+        StackRecords::new(&key("P"), [(String::new(), record)].into())
+    }
+
+    pub fn imports(records: &StackRecords) -> String {
+        let imports: Vec<Import> = records.record.reads().unwrap();
+        imports.into_iter().map(|it| it.export_name).collect::<Vec<_>>().join(" ")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::testing::{evaluation, imports, plan, records};
+    use super::*;
+    use crate::references::testing::{key, producer, record};
+    use crate::state::Row;
+
+    #[test]
+    fn e24_old_and_new_exports_are_there_until_the_clean_up() {
+        // Columns: the exports on record, in the template, held, and replaced. Then the expected exports, and
+        // the earlier values that are remembered.
+        let table = [
+            (&["X"][..], &["X"][..], &[][..], &[][..], json!({"X": "new"}), json!({})),
+            (&["Old"], &["X"], &[], &[], json!({"X": "new"}), json!({})),
+            (&["Old"], &["X"], &["Old"], &[], json!({"X": "new", "Old": "value-of-Old"}), json!({})),
+            (&["X"], &["X"], &[], &["X"], json!({"X": "new"}), json!({"X": ["value-of-X"]})),
+        ];
+        for (before, now, held, replaced, importable, superseded) in table {
+            let mut records = records(producer("P", before));
+            // The intent has withdrawn the replaced exports before.
+            export_state::withdraw(&mut records.record, replaced.iter().copied());
+            publish(&mut records, &plan(held, replaced), &evaluation(now, &[], false));
+            let told = (json!(records.record.importable()), json!(records.record.superseded()));
+            assert_eq!(told, (importable, superseded), "{before:?} {now:?} {held:?} {replaced:?}");
+        }
+    }
+
+    #[test]
+    fn e5_imports_are_united_and_the_deploy_has_not_succeeded_yet() {
+        let before = json!({
+            "imports": [{"exportName": "Old", "sourceStack": "O", "sourceRegion": "us-east-1"}],
+            "deploy": {"stackId": "id", "deployed": false, "builtOn": {"Old": "d"}},
+        });
+        let mut records = records(record("P", before));
+        publish(&mut records, &plan(&[], &[]), &evaluation(&[], &["New"], false));
+        assert_eq!(imports(&records), "Old New");
+        let deploy = records.record.deploy().unwrap();
+        assert!(!deploy.deployed && deploy.built_on.is_empty(), "no resource is left that has the old value");
+    }
+
+    #[test]
+    fn a_nested_stack_that_the_template_lacks_publishes_nothing() {
+        let mut root = record("P", json!({}));
+        root.put_row("N", Row::new(crate::state::tree::NESTED, "arn:n"));
+        let stored = [(String::new(), root), ("N".to_owned(), producer("P~N", &["Y"]))].into();
+        let mut records = StackRecords::new(&key("P"), stored);
+        assert_eq!(importable(&records).keys().collect::<Vec<_>>(), ["N"]);
+        publish(&mut records, &plan(&[], &[]), &evaluation(&["X"], &[], true));
+        let exports: Vec<_> = records.own().map(|(path, record)| (path, record.export_names())).collect();
+        assert_eq!(exports, [("", vec!["X".to_owned()]), ("N", vec![])]);
+    }
+
+    #[test]
+    fn what_the_template_lacks_is_left_over() {
+        let queue = || Row::new("AWS::SQS::Queue", "q");
+        let of = |record: &Record| Evaluation::new(BTreeMap::new(), record, |id| id == "Kept").left_over;
+        let mut record = record("P", json!({}));
+        record.put_row("Kept", queue());
+        assert!(!of(&record));
+        let mut waiting = record.clone();
+        waiting.add_pending_delete(&crate::state::PendingDelete { logical_id: "Kept".into(), row: queue() });
+        record.put_row("Gone", queue());
+        assert!(of(&waiting) && of(&record));
+    }
+}

@@ -1,0 +1,781 @@
+//! `resolve` plans what a run does to a stack and its nested stacks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use indexmap::{IndexMap, IndexSet};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::prepare::PreparedStack;
+use crate::assembly::constructs::{path_in, shortened};
+use crate::assembly::description::AdoptedStack;
+use crate::error::Result;
+use crate::input::options::OnExportChange;
+use crate::name::{Account, RecordKey, Region, StackName};
+use crate::plan::{self, Counts, Exposure, Plan, Step, show};
+use crate::provider::Routing;
+use crate::references::export_state::{self, ReleasedExports};
+use crate::references::exports::{self, Difference, OutputRows, References, Why};
+use crate::references::holders::UntracedValue;
+use crate::references::imported::Imported;
+use crate::references::imports;
+use crate::references::proxy::ProxyPlan;
+use crate::references::removed::RemovedResources;
+use crate::revision::Revision;
+use crate::run::planning::retirement::without;
+use crate::run::planning::stack::{BoundStack, StackInputs};
+use crate::run::{StackRef, document};
+use crate::safeguard::Safeguard;
+use crate::state::tree::{NESTED, id, is_inside, key_of};
+use crate::state::{Provenances, ProxySettings, Record, RetiredExports};
+use crate::template::{
+    self, Answers, BoundParameters, Doubt, Imports, OutputRead, Reads, Resources, StackTree, Template,
+    ValueSources,
+};
+use crate::value::{Node, Piece, Reason, Text};
+
+/// The document `plan.json` of a stack. It is in stored form, so it holds no secret. The first plan of a run
+/// is never replaced.
+///
+/// It repeats the fields of [`Plan`], because serde cannot read fractional numbers into a flattened field
+/// while `serde_json` keeps their digits (`arbitrary_precision`).
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PlanDocument {
+    pub execution: String,
+    pub stack: StackName,
+    pub region: Region,
+    pub parameters: BoundParameters,
+    /// The `AWS::StackId` of each nested stack, by its path.
+    pub nested: IndexMap<String, String>,
+    pub applies: Vec<Step>,
+    pub deletes: Vec<Step>,
+    pub unchanged: usize,
+    pub imports: Imported,
+    pub lookups: Answers,
+    pub publishes: bool,
+    pub kept: Vec<String>,
+    pub held: Vec<String>,
+    pub replaced: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub untraced: Vec<UntracedValue>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub inferred: Provenances,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moved: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<ProxyPlan>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub retired: RetiredExports,
+    pub counts: Counts,
+    pub warnings: Vec<String>,
+    /// The outputs and exports that a deploy will publish, by their names (rule E3). They are null for a
+    /// destroy.
+    pub outputs: Option<IndexMap<String, PlannedOutput>>,
+}
+
+document!(PlanDocument, "plan.json", execution);
+
+/// The value that a deploy will publish under a key of the outputs.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PlannedOutput {
+    /// The value, with marks in the place of what is not known yet.
+    pub value: Value,
+    /// The name of the output that has this value.
+    pub output: String,
+    /// Whether the key is an export.
+    pub export: bool,
+}
+
+impl PlanDocument {
+    /// Creates the document of a plan. Only a deploy has `outputs`.
+    pub fn new(execution: &str, plan: Plan, outputs: Option<IndexMap<String, PlannedOutput>>) -> Self {
+        let counts = plan.counts();
+        let RecordKey { stack, region } = plan.key;
+        Self {
+            execution: execution.to_owned(),
+            stack,
+            region,
+            parameters: plan.parameters,
+            nested: plan.nested,
+            applies: plan.applies,
+            deletes: plan.deletes,
+            unchanged: plan.unchanged,
+            imports: plan.imports,
+            lookups: plan.lookups,
+            publishes: plan.publishes,
+            kept: plan.kept,
+            held: plan.held,
+            replaced: plan.replaced,
+            untraced: plan.untraced,
+            inferred: plan.inferred,
+            moved: plan.moved,
+            proxy: plan.proxy,
+            retired: plan.retired,
+            counts,
+            warnings: plan.warnings,
+            outputs,
+        }
+    }
+
+    pub fn into_plan(self) -> Plan {
+        Plan {
+            key: RecordKey::new(self.stack, self.region),
+            parameters: self.parameters,
+            nested: self.nested,
+            applies: self.applies,
+            deletes: self.deletes,
+            unchanged: self.unchanged,
+            doubts: BTreeMap::new(),
+            imports: self.imports,
+            lookups: self.lookups,
+            publishes: self.publishes,
+            kept: self.kept,
+            held: self.held,
+            replaced: self.replaced,
+            untraced: self.untraced,
+            inferred: self.inferred,
+            moved: self.moved,
+            proxy: self.proxy,
+            retired: self.retired,
+            warnings: self.warnings,
+        }
+    }
+}
+
+/// The answer of `resolve` for one stack. The next steps depend on it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Resolved {
+    pub outcome: Changes,
+    /// The number of steps before outputs and exports are published.
+    pub applies: usize,
+    pub deletes: usize,
+    /// Whether other stacks of the run still use what this one takes away. Then its deletes wait until those
+    /// are deployed.
+    pub held: bool,
+    /// Whether the clean-up may delete a resource that other stacks may hold, so that `strong-ref-scan` has to come before it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub scan: bool,
+    /// Whether the stack has a proxy stack, which must not wait for these deletes to get the new exports.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub proxy: bool,
+    pub stack: StackRef,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Changes {
+    Changes,
+    Unchanged,
+}
+
+impl Resolved {
+    pub fn new(plan: &Plan, stack: StackRef) -> Self {
+        let changes = plan.has_steps() || plan.publishes;
+        Self {
+            outcome: if changes { Changes::Changes } else { Changes::Unchanged },
+            // `provision` may have to read attributes that only outputs use, and looks after the proxy stack.
+            applies: plan.applies.len().max(usize::from(plan.publishes || plan.proxy.is_some())),
+            deletes: plan.deletes.len(),
+            held: !(plan.held.is_empty() && plan.replaced.is_empty())
+                || plan.awaits_exports()
+                || plan.deletes.iter().any(|step| step.lets_go() || step.has_moved_here()),
+            scan: plan.steps().any(|step| step.is_exposed),
+            proxy: plan.proxy.is_some() && Safeguard::PublishProxyStackEarly.is_on(),
+            stack: StackRef { revision: None, ..stack },
+        }
+    }
+}
+
+/// The records of a stack as the next steps will find them.
+#[derive(Clone, Debug, Default)]
+pub struct FoundRecords {
+    /// The record of the stack with the rows of nested stacks, or `None` if it is not on record.
+    pub root: Option<Record>,
+    /// The records of nested stacks, by their paths.
+    pub nested: BTreeMap<String, Record>,
+}
+
+/// What a plan needs of the revision that is deployed. It is empty if no revision belongs to the record.
+#[derive(Clone, Debug, Default)]
+pub struct DeployedTemplates {
+    /// The templates by their paths, without those that this release cannot parse.
+    pub templates: BTreeMap<String, Template>,
+    pub proxy: Option<ProxySettings>,
+    /// The paths of the templates that are the same in this run. There are none unless the revision is stored.
+    pub same: Vec<String>,
+}
+
+impl DeployedTemplates {
+    /// `is_stored` says whether the revision is a document of its own, and not what an earlier release has kept.
+    pub fn new(inputs: &StackInputs, revision: &Revision, is_stored: bool) -> Self {
+        let key = &inputs.key;
+        let same = inputs.documents().filter(|(path, body)| is_stored && revision.has_template(path, body));
+        let same = same.map(|(path, _)| path.to_owned()).collect();
+        // A template that cannot be parsed any more is ignored. The record still has ids and attributes.
+        let parse = |(path, template): (&String, &Value)| {
+            let parsed = Template::parse(template.to_string().as_bytes(), key_of(key, path).stack.as_str());
+            Some((path.clone(), parsed.ok()?))
+        };
+        let templates = revision.templates.iter().filter_map(parse).collect();
+        Self { templates, proxy: Some(revision.proxy), same }
+    }
+}
+
+/// A stack with all that its plan is made from, except what it reads from other stacks.
+pub struct UnplannedStack {
+    pub stack: BoundStack,
+    /// The record as the run found it, with the rows of nested stacks. It is a new one if the stack is not on
+    /// record.
+    pub record: Record,
+    nested: BTreeMap<String, Record>,
+    on_record: bool,
+    pub(crate) deployed: DeployedTemplates,
+    pub routing: Routing,
+    /// The text from which the ids of new nested stacks are made.
+    seed: String,
+    /// What each template reads from other stacks, by its path. [`UnplannedStack::check`] returns it.
+    pub own_reads: IndexMap<String, Reads>,
+    /// Whether the run may change the value of an export that stacks outside of it import.
+    pub on_export_change: OnExportChange,
+    /// What CloudFormation has created, if the run takes the stack over.
+    pub adopted: Option<AdoptedStack>,
+    /// The physical ids of existing resources that become part of the stack.
+    pub existing: IndexMap<String, String>,
+    /// The ids of the resources to replace although they have not changed.
+    pub recreate: Vec<String>,
+    /// The exports to retire, or to keep retired, each with the stacks that import it.
+    pub retire: BTreeMap<String, Vec<String>>,
+}
+
+impl UnplannedStack {
+    /// Combines all that was read about a stack. `seed` is the ARN of the execution.
+    pub fn new(
+        stack: BoundStack,
+        found: FoundRecords,
+        deployed: DeployedTemplates,
+        (account, seed): (&Account, &str),
+    ) -> Self {
+        let on_record = found.root.is_some();
+        let routing = Routing {
+            account: account.clone(),
+            region: stack.inputs.key.region.clone(),
+            service_calls: true,
+        };
+        let record = found.root.unwrap_or_else(|| Record::new(&stack.inputs.key));
+        Self {
+            stack,
+            record,
+            nested: found.nested,
+            on_record,
+            deployed,
+            routing,
+            seed: seed.to_owned(),
+            own_reads: IndexMap::new(),
+            on_export_change: OnExportChange::default(),
+            adopted: None,
+            existing: IndexMap::new(),
+            recreate: Vec::new(),
+            retire: BTreeMap::new(),
+        }
+    }
+
+    pub fn key(&self) -> &RecordKey {
+        &self.stack.inputs.key
+    }
+
+    /// Returns the stack with its nested stacks.
+    pub(crate) fn tree(&self) -> Result<StackTree<'_>> {
+        self.stack.tree(|path| {
+            if let Some(row) = self.record.row(path).filter(|row| row.resource_type() == NESTED) {
+                return row.physical_id().to_owned();
+            }
+            if let Some(nested) = self.adopted.as_ref().and_then(|adopted| adopted.resources.get(path)) {
+                return nested.clone();
+            }
+            plan::new_stack_id(
+                &key_of(self.key(), path),
+                &self.routing.account,
+                &self.stack.pseudo.stack_id,
+                &self.seed,
+            )
+        })
+    }
+
+    /// Checks the templates, and returns what each of them reads from other stacks.
+    ///
+    /// # Errors
+    /// Returns the errors of [`StackTree::check`].
+    pub fn check(&self) -> Result<IndexMap<String, Reads>> {
+        let tree = self.tree()?;
+        tree.check(ValueSources::nothing())?;
+        let read = |(path, _): (&str, &template::OpenedStack<'_>)| {
+            Ok((path.to_owned(), tree.reads(path, ValueSources::nothing())?))
+        };
+        tree.stacks().map(read).collect()
+    }
+
+    /// Returns what the stack and its nested stacks read from others.
+    pub fn reads(&self) -> Reads {
+        let mut all = Reads::default();
+        for reads in self.own_reads.values() {
+            all.extend(reads.clone());
+        }
+        all
+    }
+
+    /// Returns the paths of the nested stacks that the run will create. A nested stack does not count if a dead run has
+    /// emptied it and left its record behind.
+    pub fn new_nested(&self) -> impl Iterator<Item = &str> {
+        self.own_reads
+            .keys()
+            .map(String::as_str)
+            .filter(|path| !path.is_empty() && self.record.row(path).is_none())
+            .filter(|path| {
+                !self.nested.contains_key(*path) || self.record.ids().any(|id| is_inside(id, path))
+            })
+    }
+
+    /// Returns the records by their paths. That of the root has the rows of nested stacks.
+    pub(crate) fn records(&self) -> impl Iterator<Item = (&str, &Record)> {
+        std::iter::once(("", &self.record))
+            .chain(self.nested.iter().map(|(path, record)| (path.as_str(), record)))
+    }
+
+    /// Returns the construct paths of the resources by their ids, as the templates of the last deploy have them.
+    pub fn deployed_paths(&self) -> BTreeMap<String, String> {
+        let of_template = |(path, template): (&String, &Template)| {
+            let resources = template.resources.iter();
+            let paths = resources.filter_map(|(own, it)| Some((id(path, own), path_in(&it.metadata)?)));
+            paths.map(|(id, path)| (id, shortened(path).to_owned())).collect::<Vec<_>>()
+        };
+        self.deployed.templates.iter().flat_map(of_template).collect()
+    }
+
+    /// Returns the record at a path, if there is one.
+    fn own(&self, path: &str) -> Option<&Record> {
+        if path.is_empty() { self.on_record.then_some(&self.record) } else { self.nested.get(path) }
+    }
+
+    fn before(&self, path: &str) -> Option<Record> {
+        self.own(path).map(|own| without(before(own), self.retire.keys()))
+    }
+
+    /// Returns the names that each stack of the tree will export, and its record before the run. Nested
+    /// stacks that the template no longer has are included. No name may depend on something that is not
+    /// deployed yet (rule E30).
+    ///
+    /// # Errors
+    /// Returns the errors of [`StackTree::outputs`].
+    pub fn names(&self) -> Result<Vec<ExportNames>> {
+        let tree = self.tree()?;
+        let known = ValueSources { resources: &Unknown, imports: &Unknown };
+        let mut names = Vec::new();
+        for (path, _) in tree.stacks() {
+            let listing = exports::listing(&tree.outputs(path, known)?);
+            let names_of = listing.export_names().map(str::to_owned).collect();
+            names.push(ExportNames {
+                key: key_of(self.key(), path),
+                before: self.before(path),
+                names: names_of,
+            });
+        }
+        for path in self.nested.keys().filter(|path| tree.stack(path).is_err()) {
+            names.push(ExportNames {
+                key: key_of(self.key(), path),
+                before: self.before(path),
+                names: Vec::new(),
+            });
+        }
+        Ok(names)
+    }
+
+    /// Plans the stack with the values that it reads from others.
+    ///
+    /// # Errors
+    /// Returns the errors of [`plan::build`] and those of the outputs. So an output that cannot be
+    /// published is refused before anything is touched.
+    pub fn plan(&self, imported: &Imported) -> Result<Planned> {
+        let tree = self.tree()?;
+        let mut plan = plan::build(&tree, &self.record, imported, &self.recreate)?;
+        if let Some(adopted) = &self.adopted {
+            plan::adopt(&mut plan, &self.routing.account, &adopted.resources)?;
+            plan::check_adoption(&tree, &self.record, imported, &plan, &adopted.resources)?;
+        }
+        plan::adopt_existing(&mut plan, &self.routing.account, &self.record, &self.existing)?;
+        plan.name_providers(&self.routing);
+        plan.imports = imported.clone();
+        plan.kept.clone_from(&self.deployed.same);
+        self.check_retired_imports(imported)?;
+        plan.inferred = self.inferred_origins();
+        self.keep_retired(&tree, &mut plan)?;
+        Exposure::of(self.records().map(|(_, record)| record))
+            .mark(plan.applies.iter_mut().chain(&mut plan.deletes));
+        // Only a scan can tell that nobody needs an earlier value any more.
+        let remembered = self.records().flat_map(|(_, record)| record.superseded());
+        plan.untraced = remembered.map(|(export, _)| UntracedValue { export, value: None }).collect();
+        let doomed = RemovedResources::of(plan.steps(), &self.record);
+        let new = |path: &str| Record::new(&key_of(self.key(), path));
+        let mut parts = IndexMap::new();
+        {
+            let foreseen = plan::PlannedResources::new(&self.record, &plan);
+            let known = ValueSources { resources: &foreseen, imports: &foreseen.with_imports(imported) };
+            for (path, stack) in tree.stacks() {
+                let mut listing = exports::listing(&tree.outputs(path, known)?);
+                let certain =
+                    find_doubts(&mut listing, |doubt| foreseen.doubting(doubt, || tree.outputs(path, known)));
+                let of = |template: &Template| {
+                    listing.references(&template.output_references(&stack.conditions)).within(path)
+                };
+                let references = of(&stack.template);
+                let references = match self.deployed.templates.get(path) {
+                    Some(deployed) => references.and(of(deployed)),
+                    None => references,
+                };
+                let reads = self.own_reads.get(path);
+                let reads =
+                    reads.map(|reads| imported.of(reads, self.routing.account.as_str())).unwrap_or_default();
+                let before = self.before(path).unwrap_or_else(|| new(path));
+                for step in &mut plan.applies {
+                    let mut exports = RemovedResources::exports_at_risk(step, &before, &references);
+                    // Those that the template no longer has are withdrawn in any case.
+                    exports.retain(|name| listing.export_names().any(|kept| kept == name));
+                    step.exports.extend(exports);
+                }
+                let mut changes = StackChanges::new(&before, listing, &references, &doomed, reads);
+                changes.set_certain(certain, &plan);
+                parts.insert(path.to_owned(), changes);
+            }
+        }
+        plan.publishes = !plan.moved.is_empty()
+            || plan.retired != self.record.retired()
+            || parts.iter().any(|(path, part)| match self.own(path) {
+                Some(own) => part.listing.differs(&without(own.clone(), self.retire.keys())),
+                None => part.listing.differs(&new(path)),
+            });
+        for path in self.nested.keys().filter(|path| tree.stack(path).is_err()) {
+            let Some(before) = self.before(path) else { continue };
+            let gone = StackChanges::new(
+                &before,
+                OutputRows::default(),
+                &References::default(),
+                &doomed,
+                imports::Reads::default(),
+            );
+            parts.insert(path.clone(), gone);
+        }
+        note_moving_exports(&mut parts);
+        if self.on_export_change == OnExportChange::Refuse {
+            parts.values_mut().for_each(|part| part.difference.refuse_changes());
+        }
+        let mut planned = Planned::new(plan, parts, &self.record);
+        self.plan_proxy(&tree.stack("")?.template, &mut planned)?;
+        Ok(planned)
+    }
+
+    /// Whether the stack needs no handshake with others. Then its imports are already on record, none of its
+    /// exports changes, and no step can use an imported value.
+    pub fn is_idle(&self, planned: &Planned) -> bool {
+        let known = |path: &str, part: &StackChanges| {
+            let recorded = self.own(path).and_then(|own| imports::Reads::of(own).ok()).unwrap_or_default();
+            part.reads.imports.is_subset(&recorded.imports)
+                && part.reads.output_reads.is_subset(&recorded.output_reads)
+                && part.reads.cfn_imports.is_subset(&recorded.cfn_imports)
+        };
+        let quiet = |part: &StackChanges| {
+            let difference = &part.difference;
+            difference.claims.is_empty() && difference.lost().is_empty() && difference.changed.is_empty()
+        };
+        planned.parts.iter().all(|(path, part)| known(path, part) && quiet(part))
+            && (!planned.plan.has_steps() || planned.plan.imports.is_empty())
+            && planned.removed.is_empty()
+    }
+
+    /// Returns the assets, outputs and exports that are shown with a plan. `consumers` are those of its
+    /// exports, by the name of the export.
+    pub fn around(&self, planned: &Planned, consumers: &BTreeMap<String, Vec<String>>) -> show::Around {
+        let mut around = show::Around {
+            assets: self.stack.inputs.config.templates.asset_count,
+            follows: self.follows(),
+            ..show::Around::default()
+        };
+        for (path, part) in &planned.parts {
+            let before = self.before(path).unwrap_or_else(|| Record::new(&key_of(self.key(), path)));
+            let (outputs, exports) = (before.outputs(), before.importable());
+            let now = |name: &str| part.listing.preview(name);
+            // An output is shown under its own name. The name under which it is exported is shown among the
+            // exports.
+            let own = |name: &str| part.listing.rows.get(name).is_none_or(|line| line.output == name);
+            let names: IndexSet<&String> = part.listing.rows.keys().chain(outputs.keys()).collect();
+            around.outputs.extend(
+                names.into_iter().filter(|name| own(name) && !exports.contains_key(*name)).map(|name| {
+                    show::Published {
+                        name: id(path, name),
+                        before: outputs.get(name).cloned(),
+                        after: now(name),
+                    }
+                }),
+            );
+            let exported = part.listing.export_names().map(str::to_owned);
+            let names: IndexSet<String> = exported.chain(exports.keys().cloned()).collect();
+            around.exports.extend(names.into_iter().map(|name| {
+                let is_export = part.listing.rows.get(&name).is_some_and(|line| line.export);
+                let gone = part.difference.withdrawn.iter().find(|gone| gone.name == name);
+                show::Exported {
+                    names: gone.and_then(|gone| match &gone.why {
+                        Why::Names(id) => Some(id.clone()),
+                        _ => None,
+                    }),
+                    consumers: consumers.get(&name).cloned().unwrap_or_default(),
+                    published: show::Published {
+                        before: exports.get(&name).cloned(),
+                        after: now(&name).filter(|_| is_export),
+                        name,
+                    },
+                }
+            }));
+        }
+        around
+    }
+}
+
+/// Finds the exports that one stack of a tree gives up and another one takes. They are not held until the clean-up.
+fn note_moving_exports(parts: &mut IndexMap<String, StackChanges>) {
+    let exported: BTreeSet<String> =
+        parts.values().flat_map(|part| part.listing.export_names()).map(str::to_owned).collect();
+    for gone in parts.values_mut().flat_map(|part| &mut part.difference.withdrawn) {
+        if gone.why == Why::NotExported && exported.contains(&gone.name) {
+            gone.why = Why::Moves;
+        }
+    }
+}
+
+/// Notes in a listing which values may change, and returns the keys of those that are known with every doubt. If the outputs cannot
+/// be evaluated with a doubt, it covers all of them.
+fn find_doubts(
+    listing: &mut OutputRows,
+    evaluate: impl Fn(Doubt) -> Result<IndexMap<String, template::OutputValue>>,
+) -> BTreeSet<String> {
+    let known = listing.rows.iter().filter(|(_, row)| row.value.stored().is_ok());
+    let mut certain: BTreeSet<String> = known.map(|(key, _)| key.clone()).collect();
+    for doubt in [Doubt::Remote, Doubt::Possible, Doubt::Likely] {
+        let doubting = evaluate(doubt).map(|outputs| exports::listing(&outputs)).unwrap_or_default();
+        let unknown: Vec<String> = listing.unknown_in(&doubting).cloned().collect();
+        if unknown.is_empty() {
+            break;
+        }
+        certain.retain(|key| !unknown.contains(key));
+        if doubt != Doubt::Remote {
+            listing.may_change.extend(unknown.into_iter().map(|key| (key, doubt)));
+        }
+    }
+    certain
+}
+
+/// Returns the record without the withdrawals of a run that died. These exports still count as exported, and
+/// the new plan decides about them.
+pub fn before(record: &Record) -> Record {
+    let mut before = record.clone();
+    export_state::take_back(&mut before);
+    before
+}
+
+/// The names that one stack of a tree will export.
+pub struct ExportNames {
+    pub key: RecordKey,
+    /// The record before the run, if the stack was on record.
+    pub before: Option<Record>,
+    pub names: Vec<String>,
+}
+
+/// A plan, with its effects on the imports and exports of the stack and its nested stacks.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Planned {
+    pub plan: Plan,
+    /// The effects by the path of the stack. Nested stacks that the template no longer has are included.
+    pub parts: IndexMap<String, StackChanges>,
+    /// The resources that the plan deletes, and that other stacks may hold.
+    pub removed: RemovedResources,
+}
+
+/// The effects of a plan on the imports and exports of one stack of the tree.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct StackChanges {
+    pub listing: OutputRows,
+    pub difference: Difference,
+    /// What the stack reads from others, as its record will list it.
+    pub reads: imports::Reads,
+    /// The outputs and exports whose values no step can change or take away.
+    pub certain: BTreeSet<String>,
+}
+
+impl StackChanges {
+    /// Compares the exports on record with the `listing` of those that the stack will publish. `before` is
+    /// the record as the function [`before`] returns it, `references` are the resources to which the listing
+    /// refers, and `doomed` are those that the plan replaces or deletes.
+    pub fn new(
+        before: &Record,
+        listing: OutputRows,
+        references: &References,
+        doomed: &RemovedResources,
+        reads: imports::Reads,
+    ) -> Self {
+        let difference = exports::difference(before, &listing, references, doomed);
+        Self { listing, difference, reads, certain: BTreeSet::new() }
+    }
+
+    /// `undoubted` are the outputs and exports that are known with every doubt.
+    fn set_certain(&mut self, undoubted: BTreeSet<String>, plan: &Plan) {
+        self.certain = undoubted;
+        let lost = self.difference.lost();
+        let at_risk = plan.applies.iter().flat_map(|step| &step.exports);
+        // An export that comes from another stack may have the same value, and name other resources.
+        let others = self.difference.changed.iter().chain(&self.difference.added);
+        for name in lost.iter().map(|lost| &lost.name).chain(others).chain(at_risk) {
+            self.certain.remove(name);
+        }
+    }
+}
+
+impl Planned {
+    pub fn new(plan: Plan, parts: IndexMap<String, StackChanges>, record: &Record) -> Self {
+        let withdrawn: Vec<_> = parts.values().flat_map(|part| part.difference.withdrawn.clone()).collect();
+        let removed = RemovedResources::exposed(plan.steps(), record)
+            .named_by(&withdrawn)
+            .inferred(&withdrawn, &plan.inferred);
+        Self { plan, parts, removed }
+    }
+
+    /// Returns the changes to the exports of the whole tree.
+    pub fn difference(&self) -> Difference {
+        let mut all = Difference::default();
+        for part in self.parts.values() {
+            all.extend(&part.difference);
+        }
+        all
+    }
+
+    /// Returns the exports that stacks of the tree give up, so that others of it may use the names
+    /// (rule E29).
+    pub fn released(&self) -> ReleasedExports {
+        let of = |(path, part): (&String, &StackChanges)| {
+            let key = key_of(&self.plan.key, path);
+            let gone = part
+                .difference
+                .withdrawn
+                .iter()
+                .filter(|gone| matches!(gone.why, Why::NotExported | Why::Moves));
+            gone.map(|gone| (key.clone(), gone.name.clone())).collect::<Vec<_>>()
+        };
+        self.parts.iter().flat_map(of).collect()
+    }
+
+    /// Whether the stack has an export on record, and goes on exporting it.
+    pub fn keeps_export(&self, name: &str) -> bool {
+        self.parts.values().any(|part| {
+            part.listing.export_names().any(|it| it == name)
+                && part.difference.added.iter().all(|it| it != name)
+        })
+    }
+
+    /// Keeps exports on record until the clean-up if other stacks of the run still import them.
+    pub fn hold(&mut self, prepared: PreparedStack) {
+        let held: BTreeSet<&String> = prepared.held.iter().collect();
+        for part in self.parts.values_mut() {
+            part.difference.withdrawn.retain(|withdrawal| !held.contains(&withdrawal.name));
+            for gone in
+                part.difference.withdrawn.iter_mut().filter(|it| prepared.taken_over.contains(&it.name))
+            {
+                gone.why = Why::Moves;
+            }
+        }
+        self.plan.held = prepared.held;
+        self.plan.warnings.extend(prepared.warnings);
+    }
+
+    /// Returns the plan as a document, with the outputs that the deploy will publish.
+    pub fn document(&self, execution: &str) -> PlanDocument {
+        let rows = self
+            .parts
+            .iter()
+            .flat_map(|(path, part)| part.listing.rows.iter().map(move |(key, line)| (id(path, key), line)));
+        let outputs = rows.map(|(key, line)| {
+            let (value, output) = (line.value.preview(), line.output.clone());
+            (key, PlannedOutput { value, output, export: line.export })
+        });
+        PlanDocument::new(execution, self.plan.clone(), Some(outputs.collect()))
+    }
+}
+
+/// The values before anything is looked up: no resource and no other stack is known.
+struct Unknown;
+
+fn unknown() -> Reason {
+    Reason::Other("known after the deploy".to_owned())
+}
+
+fn text() -> Node {
+    let mut text = Text::default();
+    text.push(Piece::Unknown(unknown()));
+    Node::Text(text)
+}
+
+impl Resources for Unknown {
+    fn reference(&self, _: &str) -> Node {
+        text()
+    }
+
+    fn attribute(&self, _: &str, _: &str) -> Result<Node> {
+        Ok(Node::Unknown(unknown()))
+    }
+}
+
+impl Imports for Unknown {
+    fn import(&self, _: &str) -> Result<Node> {
+        Ok(text())
+    }
+
+    fn output(&self, _: &OutputRead) -> Result<Node> {
+        Ok(text())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::references::exports::Withdrawal;
+    use crate::references::testing::key;
+
+    fn answer(plan: &Plan) -> (Changes, bool) {
+        let resolved = Resolved::new(plan, StackRef::from(&plan.key));
+        (resolved.outcome, resolved.held)
+    }
+
+    #[test]
+    fn what_the_next_steps_go_by() {
+        let plan = || Plan::new(&key("P"));
+        let names = || vec!["X".to_owned()];
+        assert_eq!(answer(&plan()), (Changes::Unchanged, false));
+        assert_eq!(answer(&Plan { publishes: true, ..plan() }), (Changes::Changes, false));
+        // Deletes wait if stacks of the run still import a removed export, or hold the old value of a changed
+        // one.
+        assert_eq!(answer(&Plan { held: names(), ..plan() }), (Changes::Unchanged, true));
+        assert_eq!(answer(&Plan { replaced: names(), ..plan() }), (Changes::Unchanged, true));
+    }
+
+    #[test]
+    fn what_is_held_is_not_withdrawn() {
+        let gone = |name: &str| Withdrawal { name: name.into(), why: Why::NotExported };
+        let difference = Difference { withdrawn: vec![gone("Held"), gone("Gone")], ..Difference::default() };
+        let changes = StackChanges { difference, ..StackChanges::default() };
+        let mut planned =
+            Planned::new(Plan::new(&key("P")), [(String::new(), changes)].into(), &Record::new(&key("P")));
+        assert_eq!(planned.released().len(), 2);
+        planned.hold(PreparedStack {
+            held: vec!["Held".into()],
+            warnings: vec!["w".into()],
+            ..PreparedStack::default()
+        });
+        assert_eq!(planned.difference().withdrawn_names(), ["Gone"]);
+        assert_eq!((planned.plan.held.len(), planned.plan.warnings.len()), (1, 1));
+    }
+}

@@ -1,0 +1,394 @@
+//! `rewrite-template` decides where the assets of a run go, and redirects the references to them in the
+//! templates.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use crate::assembly::glob::glob_matches;
+use crate::assets::collect::{Destination, collect};
+use crate::assets::images::collect_images;
+use crate::assets::mode::gc_notice;
+use crate::assets::rewrite::Constants;
+use crate::assets::table::{
+    AssetRedirections, DeployTarget, Keys, Storage, StorageKind, bootstrap_environment, keys,
+};
+use crate::error::{Code, Error, Result, TemplateLocation};
+use crate::name::{Account, RecordKey, Region};
+use crate::run::documents::assembly::AssemblyDocument;
+use crate::run::documents::assets::Assets;
+use crate::run::planning::stack::BoundStack;
+use crate::state::tree::key_of;
+use crate::template::{StackTree, ValueSources};
+use crate::value::Node;
+
+/// The asset storage of each region of a run. It is decided once, by the markers that `cdkd-bootstrap` writes
+/// (rule A23).
+pub struct AssetStorages<'a> {
+    assembly: &'a AssemblyDocument,
+    account: &'a Account,
+    /// The storage that the marker of each region names. `None` means that the region has no marker, so its assets
+    /// go where the assembly says.
+    storages: BTreeMap<Region, Option<Storage>>,
+    own_storage: OwnStorage<'a>,
+    /// The keys of all assets of the run, as they are in each region with storage of its own.
+    keys: BTreeMap<Region, Keys>,
+}
+
+/// The buckets and repositories of the user's own to which the installation publishes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct OwnStorage<'a> {
+    /// Their names, or globs for them.
+    pub allowed: &'a [String],
+    /// The buckets that never get assets, whatever is allowed, because cdkd keeps its state there (rule U2).
+    pub reserved: &'a [String],
+}
+
+impl OwnStorage<'_> {
+    fn allows(&self, storage: &str) -> bool {
+        !self.reserved.iter().any(|reserved| reserved == storage)
+            && self.allowed.iter().any(|allowed| glob_matches(allowed, storage))
+    }
+}
+
+/// Lists the stacks that have assets in the storage of `cdk bootstrap`. The markers of their regions decide where these assets go.
+/// There are none if the app stays with that storage.
+pub fn stacks_to_redirect(assembly: &AssemblyDocument, account: &Account) -> Vec<RecordKey> {
+    let mut stacks = assembly.config.stacks();
+    stacks.retain(|key| {
+        let target = DeployTarget { account, region: &key.region };
+        !assembly.use_cdk_bootstrap_assets
+            && assembly.assets_of(key).is_ok_and(|it| AssetRedirections::is_needed(&it.manifests, target))
+    });
+    stacks
+}
+
+impl<'a> AssetStorages<'a> {
+    /// Creates the table of storages. `storages` has what the markers for [`stacks_to_redirect`] say, and
+    /// `None` for a region without a marker.
+    pub fn new(
+        assembly: &'a AssemblyDocument,
+        account: &'a Account,
+        storages: BTreeMap<Region, Option<Storage>>,
+        own_storage: OwnStorage<'a>,
+    ) -> Self {
+        let manifests = || assembly.assets.values().flat_map(|assets| &assets.manifests);
+        let own = storages.iter().filter(|(_, storage)| storage.is_some());
+        let keys = own
+            .map(|(region, _)| (region.clone(), keys(manifests(), DeployTarget { account, region })))
+            .collect();
+        Self { assembly, account, storages, own_storage, keys }
+    }
+
+    /// Returns the redirections of a stack, and the assets that have to be published for it.
+    ///
+    /// # Errors
+    /// Returns the errors of [`collect`], [`collect_images`] and [`AssemblyDocument::assets_of`], and
+    /// `AssetStorageNotAllowed` if the installation does not publish to a destination.
+    pub fn assets_of(&self, key: &RecordKey) -> Result<(AssetRedirections, Assets)> {
+        let declared = self.assembly.assets_of(key)?;
+        let storage = self.storages.get(&key.region).and_then(Option::as_ref);
+        let keys = self.keys.get(&key.region).cloned().unwrap_or_default();
+        let target = DeployTarget { account: self.account, region: &key.region };
+        let redirections = AssetRedirections::new(&declared.manifests, &keys, target, storage);
+        let address =
+            |bucket: &str, key: &str, region: Option<&str>| redirections.address(bucket, key, region);
+        let files = collect(key.stack.as_str(), &declared.manifests, &declared.templates, address)?;
+        let images = collect_images(key, &declared.manifests, &redirections)?;
+        let buckets = files.iter().map(|file| (StorageKind::Bucket, file.destination()));
+        let repositories = images.iter().map(|image| (StorageKind::Repository, image.destination()));
+        self.check_destinations(buckets.chain(repositories))
+            .map_err(|error| error.place(&TemplateLocation::stack(key.stack.as_str())))?;
+        Ok((redirections, Assets { files, images }))
+    }
+
+    /// Checks that the installation publishes to all these buckets and repositories (rule U5). An assembly must not be able to
+    /// write wherever the role of `publish-assets` can.
+    fn check_destinations<'d>(
+        &self,
+        destinations: impl Iterator<Item = (StorageKind, Destination<'d>)>,
+    ) -> Result<()> {
+        let mut refused = BTreeMap::new();
+        for (kind, to) in destinations {
+            let mut own = self.storages.values().flatten().map(|storage| match kind {
+                StorageKind::Bucket => &storage.bucket,
+                StorageKind::Repository => &storage.repository,
+            });
+            let is_allowed = own.any(|own| own == to.storage)
+                || bootstrap_environment(kind, to.storage).is_some()
+                || self.own_storage.allows(to.storage);
+            if !is_allowed {
+                refused.entry((to.kind, to.storage)).or_insert(to.asset);
+            }
+        }
+        let errors = refused.into_iter().map(|((kind, storage), asset)| {
+            Error::new(
+                Code::AssetStorageNotAllowed,
+                format!("asset `{asset}` belongs into {kind} `{storage}`, to which this installation does not publish"),
+            )
+            .hint(if self.own_storage.reserved.iter().any(|reserved| reserved == storage) {
+                "name another bucket: cdkd keeps its state in this one".to_owned()
+            } else {
+                format!("add `{storage}` to the parameter `AssetStorage` of cdkd's template")
+            })
+            .detail(kind, storage)
+        });
+        Error::all(errors.collect())
+    }
+
+    /// Returns a notice for each region whose assets `cdk gc` may delete (rule A22). `publishing` are the
+    /// stacks that publish assets.
+    pub fn notices<'k>(&self, publishing: impl IntoIterator<Item = &'k RecordKey>) -> Vec<String> {
+        let regions: BTreeSet<&Region> = publishing.into_iter().map(|key| &key.region).collect();
+        let without_marker = |region: &&Region| matches!(self.storages.get(*region), Some(None));
+        regions.into_iter().filter(without_marker).map(gc_notice).collect()
+    }
+}
+
+/// The templates of a stack after their references to assets were redirected.
+#[derive(Clone, Debug, Default)]
+pub struct RewrittenTemplates {
+    /// The templates by their paths: that of the stack has the empty path, and those of nested stacks follow.
+    pub documents: Vec<(String, Vec<u8>)>,
+    /// The redirections, which know the references that were left unchanged.
+    pub redirections: AssetRedirections,
+    /// Warnings about references that look like those to assets but stay as they are.
+    pub warnings: Vec<String>,
+}
+
+/// Redirects the references in the templates of a stack.
+///
+/// # Errors
+/// Returns the errors of [`StackTree::unread`], and `InvalidAssembly` for a resource that ought to use an asset, by its metadata,
+/// but refers to something else in the same storage.
+pub fn rewrite(stack: &BoundStack, redirections: &AssetRedirections) -> Result<RewrittenTemplates> {
+    // The nested stacks get the stack id of their root. Only a template that splits its own id can notice
+    // that.
+    let tree = stack.tree(|_| stack.pseudo.stack_id.clone())?;
+    let mut rewritten =
+        RewrittenTemplates { redirections: redirections.clone(), ..RewrittenTemplates::default() };
+    let mut missing = Vec::new();
+    for (path, template) in stack.inputs.documents() {
+        let name = key_of(&stack.inputs.key, path).stack;
+        let mut template: Value = serde_json::from_slice(template).map_err(|_| {
+            Error::new(Code::InvalidTemplate, format!("the template of stack `{name}` is not JSON"))
+        })?;
+        let done = rewritten.redirections.rewrite(&mut template, &constants(stack, &tree, path)?);
+        missing.extend(done.missing.into_iter().map(|(id, reference)| {
+            let text =
+                format!("the code or content of `{id}` is `{reference}`, which is no asset of the assembly");
+            let hint = "synthesize the app again, and upload all of `cdk.out`";
+            Error::new(Code::InvalidAssembly, text)
+                .hint(hint)
+                .place(&TemplateLocation::stack(name.as_str()).at(id))
+        }));
+        for (id, reference) in done.left {
+            rewritten.warnings.push(format!(
+                "`{id}` of stack `{name}` refers to `{reference}`, which is no asset of the assembly: it stays as it is"
+            ));
+        }
+        rewritten.documents.push((path.to_owned(), serde_json::to_vec_pretty(&template).unwrap_or_default()));
+    }
+    Error::all(missing)?;
+    Ok(rewritten)
+}
+
+/// Returns the values that are constant for the deploy in the template at a path. Secrets are not among them,
+/// nor is what only the deploy will know, such as the id of the stack.
+fn constants(stack: &BoundStack, tree: &StackTree<'_>, path: &str) -> Result<Constants> {
+    let pseudo = &stack.pseudo;
+    let name = key_of(&stack.inputs.key, path).stack.as_str().replace('~', "-");
+    let mut values: BTreeMap<String, String> = [
+        ("AWS::AccountId", &pseudo.account),
+        ("AWS::Region", &pseudo.region),
+        ("AWS::Partition", &pseudo.partition),
+        ("AWS::URLSuffix", &pseudo.url_suffix),
+        ("AWS::StackName", &name),
+    ]
+    .map(|(name, value)| (name.to_owned(), value.clone()))
+    .into();
+    // The condition of a nested stack may leave it out of the tree. Then its parameters have no values.
+    if tree.stack(path).is_ok() {
+        let bound = tree.parameters(path, ValueSources::nothing())?;
+        let plain = |(name, value): (&String, &Node)| {
+            let text = value.as_plain().filter(|_| !bound.no_echo.contains(name))?;
+            Some((name.clone(), text.to_owned()))
+        };
+        values.extend(bound.values.iter().filter_map(plain));
+    }
+    Ok(Constants { values })
+}
+
+#[cfg(test)]
+mod tests {
+    use indexmap::IndexMap;
+    use serde_json::json;
+
+    use super::*;
+    use crate::assets::testing::{FROM, TO, manifest, storage};
+    use crate::run::documents::assembly::DeclaredAssets;
+    use crate::run::documents::config::StackConfig;
+    use crate::run::planning::stack::StackInputs;
+    use crate::state::Record;
+    use crate::state::stack_id::placeholder_stack_id;
+    use crate::template::Lookups;
+
+    fn account() -> Account {
+        "123456789012".parse().unwrap()
+    }
+
+    /// Returns a run with the stack `Web`, which has an asset and a template, in two regions, and `Bare`,
+    /// which has none.
+    fn assembly() -> AssemblyDocument {
+        let stack = |name: &str, region: &str| json!({"stack": name, "region": region, "needs": []});
+        let config = json!({
+            "run": {"execution": "e", "name": "e", "operation": "deploy"},
+            "task": {"destroy": {"retain": []}},
+            "levels": [[stack("Web", "eu-west-1"), stack("Web", "us-east-1"), stack("Bare", "sa-east-1")]],
+            "notices": [], "warnings": [],
+        });
+        let file = |path: &str, key: &str| {
+            let to = json!({"bucketName": "cdk-hnb659fds-assets-${AWS::AccountId}-${AWS::Region}", "objectKey": key});
+            json!({"source": {"path": path}, "destinations": {"d": to}})
+        };
+        let assets = DeclaredAssets {
+            manifests: vec![manifest(&json!({"a": file("code", "k.zip"), "t": file("t.json", "t.json")}))],
+            templates: ["t.json".to_owned()].into(),
+        };
+        AssemblyDocument {
+            config: serde_json::from_value(config).unwrap(),
+            publish_only: false,
+            use_cdk_bootstrap_assets: false,
+            upload: serde_json::from_value(json!({"address": "s3://b/app.zip", "version": {"zip": "1"}}))
+                .unwrap(),
+            assets: [
+                ("Web/eu-west-1", assets.clone()),
+                ("Web/us-east-1", assets),
+                ("Bare/sa-east-1", DeclaredAssets::default()),
+            ]
+            .map(|(id, assets)| (id.to_owned(), assets))
+            .into(),
+        }
+    }
+
+    #[test]
+    fn a22_a23_each_region_has_the_storage_that_its_marker_names() {
+        let (mut assembly, account) = (assembly(), account());
+        let regions: BTreeSet<_> =
+            stacks_to_redirect(&assembly, &account).into_iter().map(|key| key.region).collect();
+        assert_eq!(regions.iter().map(Region::as_str).collect::<Vec<_>>(), ["eu-west-1", "us-east-1"]);
+        let markers = regions.into_iter().zip([Some(storage()), None]).collect();
+        let storages = AssetStorages::new(&assembly, &account, markers, OwnStorage::default());
+        let stacks = assembly.config.stacks();
+        let found = stacks.iter().map(|key| {
+            let (redirections, assets) = storages.assets_of(key).unwrap();
+            let places: Vec<String> =
+                assets.files.iter().map(|file| format!("{}/{}", file.bucket, file.key)).collect();
+            (!redirections.is_empty(), places)
+        });
+        let expected = [
+            (true, vec![format!("{TO}/k.zip")]),
+            (false, vec!["cdk-hnb659fds-assets-123456789012-us-east-1/k.zip".to_owned()]),
+            (false, vec![]),
+        ];
+        assert_eq!(found.collect::<Vec<_>>(), expected);
+        let notices = storages.notices(&stacks);
+        assert!(notices.len() == 1 && notices[0].contains("us-east-1"), "{notices:?}");
+
+        // An app that stays with the storage of `cdk bootstrap` needs no marker. It gets no notice, because
+        // its users know the danger.
+        assembly.use_cdk_bootstrap_assets = true;
+        assert!(stacks_to_redirect(&assembly, &account).is_empty());
+        let storages = AssetStorages::new(&assembly, &account, BTreeMap::new(), OwnStorage::default());
+        assert_eq!(storages.notices(&stacks), [""; 0]);
+    }
+
+    #[test]
+    fn u5_assets_go_only_where_the_installation_publishes() {
+        let (mut assembly, account) = (assembly(), account());
+        let key: RecordKey = assembly.config.stacks()[0].clone();
+        let mut refusal = |bucket: &str, allowed: &[String]| {
+            let to = json!({"bucketName": bucket, "objectKey": "k.zip"});
+            let files = json!({"a": {"source": {"path": "code"}, "destinations": {"d": to}}});
+            assembly.assets.get_mut("Web/eu-west-1").unwrap().manifests = vec![manifest(&files)];
+            let markers = BTreeMap::from([(key.region.clone(), Some(storage()))]);
+            let own_storage = OwnStorage { allowed, reserved: &["cdkd-state".to_owned()] };
+            let error = AssetStorages::new(&assembly, &account, markers, own_storage).assets_of(&key).err();
+            error.map(|error| (error.code(), error.details()["bucket"].clone()))
+        };
+        let not_allowed = |bucket: &str| Some((Code::AssetStorageNotAllowed, json!(bucket)));
+        assert_eq!(refusal("payroll", &[]), not_allowed("payroll"));
+        assert_eq!(refusal("cdk-own-assets-payroll", &[]), not_allowed("cdk-own-assets-payroll"));
+        assert_eq!(refusal("payroll", &["artifacts-*".into()]), not_allowed("payroll"));
+        assert_eq!(refusal("artifacts-${AWS::Region}", &["artifacts-*".into()]), None);
+        assert_eq!(refusal("cdkd-state", &["*".into()]), not_allowed("cdkd-state"));
+        assert_eq!(refusal(TO, &[]), None);
+        // Publishing explains that the storage belongs to another account.
+        assert_eq!(refusal("cdk-hnb659fds-assets-999999999999-eu-west-1", &[]), None);
+    }
+
+    #[test]
+    fn a1_a32_references_follow_the_assets_in_all_templates_of_a_stack() {
+        let bucket = |parameter: &str| json!({"Fn::Sub": format!("cdk-${{{parameter}}}-assets-${{AWS::AccountId}}-eu-west-1/k.zip")});
+        let resource = |value| json!({"Type": "AWS::SSM::Parameter", "Properties": {"Value": value}});
+        let nested = |condition: &str, qualifier: Value| {
+            json!({"Type": "AWS::CloudFormation::Stack", "Condition": condition,
+                   "Properties": {"TemplateURL": "u", "Parameters": {"Given": qualifier}}})
+        };
+        let root = json!({
+            "Parameters": {"Qualifier": {"Type": "String"}, "Hidden": {"Type": "String", "NoEcho": true}},
+            "Conditions": {"Yes": {"Fn::Equals": ["a", "a"]}, "No": {"Fn::Equals": ["a", "b"]}},
+            "Resources": {
+                "Known": resource(bucket("Qualifier")),
+                "Secret": resource(bucket("Hidden")),
+                "Other": resource(json!(format!("s3://{FROM}/other.zip"))),
+                "Child": nested("Yes", json!({"Ref": "Qualifier"})),
+                "Absent": nested("No", json!("hnb659fds")),
+            },
+        });
+        let child = json!({"Parameters": {"Given": {"Type": "String"}}, "Resources": {"P": resource(bucket("Given"))}});
+        let documents: IndexMap<String, Vec<u8>> = [("", &root), ("Child", &child), ("Absent", &child)]
+            .map(|(path, template)| (path.to_owned(), template.to_string().into_bytes()))
+            .into();
+
+        let secret = "{{resolve:secretsmanager:qualifier}}";
+        let config: StackConfig = serde_json::from_value(json!({
+            "stack": "Web", "region": "eu-west-1", "tags": {}, "terminationProtection": false, "notificationArns": [],
+            "parameters": {"run": {"Hidden": secret}, "manifest": {}}, "templates": {"digests": {}, "assetCount": 1},
+        }))
+        .unwrap();
+        let inputs = StackInputs::new(config, documents).unwrap();
+        // The record has the value of `Qualifier`.
+        assert!(inputs.needs_record());
+        let key = inputs.key.clone();
+        let record = json!({"version": 9, "stackName": "Web", "region": "eu-west-1", "resources": {}, "outputs": {},
+            "lastModified": 0, "deploy": {"stackId": "s", "parameters": {"Qualifier": "hnb659fds"}}});
+        let record = Record::parse(record.to_string().as_bytes(), &key).unwrap();
+        let parameters = inputs.bind(&record).unwrap();
+        let (account, assembly) = (account(), assembly());
+        let stack_id = placeholder_stack_id(&account, &key);
+        let stack = BoundStack::new(inputs, parameters, Lookups::default(), (&account, &stack_id)).unwrap();
+
+        let markers = [(key.region.clone(), Some(storage()))].into();
+        let (redirections, _) =
+            AssetStorages::new(&assembly, &account, markers, OwnStorage::default()).assets_of(&key).unwrap();
+        let rewritten = rewrite(&stack, &redirections).unwrap();
+        let values = |at: usize| {
+            let template: Value = serde_json::from_slice(&rewritten.documents[at].1).unwrap();
+            let resources = template["Resources"].as_object().unwrap().values();
+            resources.map(|resource| resource["Properties"]["Value"].clone()).collect::<Vec<_>>()
+        };
+        let other = format!("s3://{FROM}/other.zip");
+        assert_eq!(
+            values(0),
+            [json!(format!("{TO}/k.zip")), bucket("Hidden"), json!(other), Value::Null, Value::Null]
+        );
+        assert_eq!(values(1), [json!(format!("{TO}/k.zip"))]);
+        // A nested stack with a false condition has no parameters, and is not deployed.
+        assert_eq!(values(2), [bucket("Given")]);
+        assert!(rewritten.warnings.len() == 1 && rewritten.warnings[0].contains("`Other` of stack `Web`"));
+        // The audit ignores the reference that was left on purpose, and finds all others.
+        assert_eq!(rewritten.redirections.audit(&json!(other)), []);
+        assert_eq!(rewritten.redirections.audit(&json!(format!("s3://{FROM}/k.zip"))).len(), 1);
+    }
+}

@@ -1,0 +1,203 @@
+//! Converts the records that the cdkd command line tool has written in a newer version, so that cdkd can manage the stack.
+//!
+//! Source: the versions 10 to 16 in `src/types/state.ts` of <https://github.com/go-to-k/cdkd>.
+
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+
+use crate::error::{Code, Error, Result};
+use crate::name::{Account, RecordKey};
+use crate::state::stack_id::new_stack_id;
+use crate::state::{CURRENT_VERSION, Deploy, Record};
+
+const MASKED: &str = "the record does not have the values that it has masked; give them as references to secrets, and deploy once with the tool";
+const UNFINISHED: &str = "deploy the stack once more with the tool, so that it finishes its work";
+
+/// The fields of a resource that cdkd cannot act on, each with what to do about it.
+const OF_ROWS: [(&str, &str); 6] = [
+    ("noEchoLeaves", MASKED),
+    ("noEchoAttributeNames", MASKED),
+    ("maskedPropertyFingerprints", MASKED),
+    ("unsettledProperties", UNFINISHED),
+    ("unsettledItems", UNFINISHED),
+    (
+        "observedBaselineRefused",
+        "the properties on record may not be those in AWS; update the resource once with the tool",
+    ),
+];
+/// The same for the fields of a stack.
+const OF_STACKS: [(&str, &str); 2] = [("supersededResources", UNFINISHED), ("pendingMovesOut", UNFINISHED)];
+
+/// The fields that only the tool keeps true, and those of cdkd that the tool does not.
+const STALE_IN_ROWS: [&str; 3] = ["referenceProvenance", "nameGeneration", "nameGenerationHigh"];
+const STALE_IN_STACKS: [&str; 8] = [
+    "holds",
+    "checksum",
+    "conditionVerdicts",
+    "outputReferenceProvenance",
+    "retiredNameGenerations",
+    "stackIdFromInstance",
+    "stackInstanceId",
+    "terminationProtection",
+];
+
+/// The last version in which every output can be imported.
+const WITHOUT_EXPORT_NAMES: u64 = 8;
+
+/// Whether a record has to be converted before a run can change it.
+pub fn is_needed(record: &Record) -> bool {
+    record.version() > CURRENT_VERSION
+}
+
+/// Returns the record in a version that cdkd deploys. The stack keeps its `AWS::StackId` and its termination protection.
+///
+/// # Errors
+/// Returns `CannotAdopt`, which names each field that prevents it.
+pub fn convert(account: &Account, key: &RecordKey, record: &Record) -> Result<Record> {
+    let mut document = record.content();
+    Error::all(obstacles(key, &document))?;
+    let deploy = Deploy {
+        stack_id: stack_id(account, key, &document)?,
+        deployed: true,
+        is_taken_over: true,
+        termination_protection: document["terminationProtection"] == true,
+        ..Deploy::default()
+    };
+    document["version"] = json!(if record.says_exports() { CURRENT_VERSION } else { WITHOUT_EXPORT_NAMES });
+    remove(&mut document, &STALE_IN_STACKS);
+    for row in document["resources"].as_object_mut().into_iter().flat_map(|rows| rows.values_mut()) {
+        remove(row, &STALE_IN_ROWS);
+    }
+    let mut converted = Record::parse(document.to_string().as_bytes(), key)?;
+    if key.stack.parent().is_none() {
+        converted.set_deploy(&deploy);
+    }
+    Ok(converted)
+}
+
+fn remove(object: &mut Value, names: &[&str]) {
+    if let Some(fields) = object.as_object_mut() {
+        fields.retain(|name, _| !names.contains(&name.as_str()));
+    }
+}
+
+fn fields(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    object.as_object().into_iter().flatten()
+}
+
+fn obstacle(place: &str, field: &str, hint: &str) -> Error {
+    Error::new(Code::CannotAdopt, format!("{place} cannot be taken over, because it has the field `{field}`"))
+        .hint(hint)
+        .detail("field", field)
+}
+
+fn obstacles(key: &RecordKey, document: &Value) -> Vec<Error> {
+    let mut found = Vec::new();
+    let mut look = |place: &str, object: &Value, table: &[(&str, &str)]| {
+        let is_set =
+            |field: &str| ![json!(null), json!(false), json!([]), json!({})].contains(&object[field]);
+        let set = table.iter().filter(|(field, _)| is_set(field));
+        found.extend(set.map(|(field, hint)| obstacle(place, field, hint)));
+    };
+    look(&key.to_string(), document, &OF_STACKS);
+    for (logical_id, row) in fields(&document["resources"]) {
+        look(&format!("`{logical_id}` of {key}"), row, &OF_ROWS);
+    }
+    // Consumers would look for such a secret in the region of this stack.
+    let is_from_elsewhere = |(reference, origin): (&String, &Value)| {
+        !reference.contains(":arn:") && origin["region"].as_str().is_some_and(|it| it != key.region.as_str())
+    };
+    for (output, references) in fields(&document["outputReferenceProvenance"]) {
+        if fields(references).any(is_from_elsewhere) {
+            let hint = "it passes on a secret of another region; name that secret by its ARN, and deploy once with the tool";
+            found.push(obstacle(
+                &format!("the output `{output}` of {key}"),
+                "outputReferenceProvenance",
+                hint,
+            ));
+        }
+    }
+    found
+}
+
+/// Returns the `AWS::StackId` that the tool has given to templates. Apps make names of resources from it.
+fn stack_id(account: &Account, key: &RecordKey, document: &Value) -> Result<String> {
+    match (&document["stackIdFromInstance"], document["stackInstanceId"].as_str()) {
+        (Value::Null, _) => {
+            let (partition, RecordKey { stack, region }) = (key.region.partition().name, key);
+            Ok(format!("arn:{partition}:cloudformation:{region}:{account}:stack/{stack}/cdkd"))
+        }
+        (Value::Bool(true), Some(instance)) => {
+            let hash = Sha256::digest(format!("AWS::StackId\0{instance}"));
+            Ok(new_stack_id(account, key, hash.first_chunk().copied().unwrap_or_default()))
+        }
+        _ => {
+            let hint =
+                "it has to be true, and needs a `stackInstanceId`; restore an earlier version of the record";
+            Err(obstacle(&key.to_string(), "stackIdFromInstance", hint))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::references::testing::key;
+
+    fn converted(of_stack: &Value, of_row: &Value) -> Result<Record> {
+        let mut document = json!({
+            "version": 16, "stackName": "Net", "region": "us-east-1", "outputs": { "X": "x", "Plain": "p" },
+            "resources": { "Q": { "physicalId": "q", "resourceType": "AWS::SQS::Queue", "constructPath": "Net/Q" } },
+        });
+        fields(of_stack).for_each(|(name, value)| document[name] = value.clone());
+        fields(of_row).for_each(|(name, value)| document["resources"]["Q"][name] = value.clone());
+        let record = Record::parse_other(document.to_string().as_bytes(), &key("Net")).unwrap();
+        assert!(is_needed(&record));
+        convert(&"123456789012".parse().unwrap(), &key("Net"), &record)
+    }
+
+    #[test]
+    fn a_stack_keeps_its_id_its_protection_and_its_exports() {
+        let of_stack = json!({
+            "exportNames": ["X"], "stackInstanceId": "0123456789abcdef", "stackIdFromInstance": true,
+            "terminationProtection": true, "supersededResources": [],
+        });
+        let record = converted(&of_stack, &json!({ "nameGeneration": 2, "unsettledItems": {} })).unwrap();
+        assert_eq!((record.version(), record.importable().len()), (9, 1));
+        let deploy = record.deploy().unwrap();
+        assert!(deploy.deployed && deploy.termination_protection);
+        assert_eq!(
+            deploy.stack_id,
+            "arn:aws:cloudformation:us-east-1:123456789012:stack/Net/10169b11-009a-4697-95bc-541edfc91081"
+        );
+        let text = record.content().to_string();
+        assert!(!text.contains("stackInstanceId") && !text.contains("nameGeneration"), "{text}");
+        assert!(text.contains("Net/Q"), "unknown fields stay: {text}");
+    }
+
+    #[test]
+    fn without_the_names_of_exports_every_output_can_still_be_imported() {
+        let record = converted(&json!({ "stackInstanceId": "01" }), &json!({})).unwrap();
+        assert_eq!((record.version(), record.importable().len()), (8, 2));
+        assert!(record.deploy().unwrap().stack_id.ends_with(":stack/Net/cdkd"));
+    }
+
+    #[test]
+    fn the_field_that_prevents_it_is_named() {
+        let origin = |region: &str| json!({ "X": { "{{resolve:ssm:/p}}": { "region": region } } });
+        let of_stacks = [
+            ("supersededResources", json!([{}])),
+            ("pendingMovesOut", json!([{}])),
+            ("stackIdFromInstance", json!(true)),
+            ("outputReferenceProvenance", origin("eu-west-1")),
+        ];
+        let of_stacks =
+            of_stacks.map(|(field, value)| (field, converted(&json!({ field: value }), &json!({}))));
+        let of_rows = OF_ROWS.map(|(field, _)| (field, converted(&json!({}), &json!({ field: ["Name"] }))));
+        for (field, result) in of_stacks.into_iter().chain(of_rows) {
+            let error = result.unwrap_err();
+            assert_eq!((error.code(), &error.details()["field"]), (Code::CannotAdopt, &json!(field)));
+        }
+        converted(&json!({ "outputReferenceProvenance": origin("us-east-1") }), &json!({})).unwrap();
+    }
+}
