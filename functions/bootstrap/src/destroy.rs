@@ -97,7 +97,7 @@ fn kept(made: MadeStorage, storage: &Storage) -> String {
     let kept: Vec<String> = bucket.into_iter().chain(repository).collect();
     match kept.as_slice() {
         [] => String::new(),
-        kept => format!(" What cdkd did not make stays, with all that it holds: {}.", kept.join(", ")),
+        kept => format!(" What cdkd did not create is kept, with all its contents: {}.", kept.join(", ")),
     }
 }
 
@@ -127,7 +127,7 @@ async fn refuse_if_used(
     if !locks.is_empty() {
         let shown = locks.iter().take(SHOWN).cloned().collect::<Vec<_>>();
         return refuse(
-            format!("a run is at work, or died and left its lock: {}", shown.join(", ")),
+            format!("a run is in progress, or crashed and left its lock: {}", shown.join(", ")),
             shown,
             "wait for it, or start it again so that it ends",
         );

@@ -27,7 +27,7 @@ pub(crate) async fn info(invocation: &Invocation) -> Result<Value> {
             Code::BucketUnavailable,
             format!("the state bucket `{}` does not exist", settings.state_bucket),
         )
-        .hint("start this function with `{}`: it makes the bucket, and asset storage for the region")
+        .hint("start this function with `{}`: it creates the bucket, and asset storage for the region")
         .detail("bucket", settings.state_bucket.as_str()));
     };
     let records = invocation.estate.list().await?.records;

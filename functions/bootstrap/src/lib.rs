@@ -113,7 +113,7 @@ async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> 
     if payload.assets == Some(false) {
         let mode = if marker.is_some() { "stays on" } else { "is off" };
         answer["message"] = json!(format!(
-            "Asset mode {mode} for {region}: the state bucket alone was looked after, as `assets: false` asks."
+            "Asset mode {mode} for {region}: only the state bucket was set up, because of `assets: false`."
         ));
         return Ok(answer);
     }
@@ -163,14 +163,14 @@ async fn preview_create(
 ) -> Result<Value> {
     let mut would = Vec::new();
     if !has_state {
-        would.push(format!("make the state bucket {}", invocation.settings.state_bucket));
+        would.push(format!("create the state bucket {}", invocation.settings.state_bucket));
     }
     if payload.assets != Some(false) {
         if !invocation.assets.bucket(&storage.bucket, region).exists().await? {
-            would.push(format!("make the asset bucket {}", storage.bucket));
+            would.push(format!("create the asset bucket {}", storage.bucket));
         }
         if !Repository::new(&invocation.assets, &storage.repository, region).exists().await? {
-            would.push(format!("make the repository {}", storage.repository));
+            would.push(format!("create the repository {}", storage.repository));
         }
         if payload.blob_mounting {
             would.push(format!("enable blob mounting for the registry of {region}"));
@@ -180,7 +180,7 @@ async fn preview_create(
         }
     }
     let message = match would.as_slice() {
-        [] => "Nothing would be made: all is there.".to_owned(),
+        [] => "Nothing would be created: everything already exists.".to_owned(),
         all => format!("Nothing was done. A run would {}.", all.join(", ")),
     };
     Ok(json!({ "message": message, "dryRun": true, "would": would }))

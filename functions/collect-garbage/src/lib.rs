@@ -202,7 +202,9 @@ async fn report(
             "Nothing was done. A run would delete {due} assets now, and {marked} a day after they were marked."
         )
     } else if done {
-        format!("Deleted {deleted} assets. {marked} are marked, and go a day later if they are still unused.")
+        format!(
+            "Deleted {deleted} assets. {marked} are marked, and are deleted a day later if they are still unused."
+        )
     } else {
         format!(
             "Deleted {deleted} assets, and {due} are left: invoke the function again with the same payload."

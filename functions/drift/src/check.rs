@@ -203,7 +203,7 @@ impl Checker<'_> {
         match found {
             Ok(None) => Seen::Deleted,
             Ok(Some(_)) if services::is_only_way(&resource.type_name) => {
-                Seen::NotCompared("AWS only tells that it exists".to_owned())
+                Seen::NotCompared("AWS only reports that it exists".to_owned())
             }
             Ok(Some(mut model)) => {
                 without_other_resources(resource, &mut model, all);

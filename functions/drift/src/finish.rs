@@ -21,7 +21,7 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
     if let Err(error) = find_consumers(invocation, &mut report.stacks).await {
         report
             .warnings
-            .push(format!("who imports from the changed stacks is not known: {}", error.message()));
+            .push(format!("the importers of the changed stacks are not known: {}", error.message()));
     }
     let drifted = report.drifted();
     if drifted > 0 {

@@ -84,7 +84,7 @@ impl Secrets {
     /// Returns a message of AWS without the secrets that it repeats.
     pub fn said(&self, text: &str) -> String {
         if self.blind.get() {
-            return "(what AWS says is not shown: it may repeat a secret that cannot be read any more)"
+            return "(the message from AWS is not shown: it may repeat a secret that cannot be read any more)"
                 .to_owned();
         }
         self.reader.redact(|redactor| redactor.text(text))

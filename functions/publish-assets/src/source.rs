@@ -64,7 +64,7 @@ impl Source {
     /// Opens the assembly. Fails with `RunDocumentChanged` if it is not the upload with which the run began.
     pub async fn open(invocation: &Invocation, upload: &Upload, assets: &Assets) -> Result<Self> {
         let location = Location::parse(&upload.address).ok_or_else(|| {
-            Error::new(Code::InvalidState, format!("`{}` is no address of an assembly", upload.address))
+            Error::new(Code::InvalidState, format!("`{}` is not the address of an assembly", upload.address))
         })?;
         let tree = match &location {
             Location::Zip { bucket, key } => zips(invocation, (upload, assets), bucket, key).await?,

@@ -33,7 +33,7 @@ pub(crate) async fn add(invocation: &Invocation, selection: &mut Selection) -> R
             seen.insert(key.clone());
             let kept = match kept {
                 Err(error) if is_lacking(&error) || error.code() == Code::UnsupportedStateVersion => {
-                    selection.notices.push(format!("{key} cannot follow: {}", error.message()));
+                    selection.notices.push(format!("{key} cannot be redeployed: {}", error.message()));
                     continue;
                 }
                 kept => kept?,
@@ -41,7 +41,7 @@ pub(crate) async fn add(invocation: &Invocation, selection: &mut Selection) -> R
             if let Some(id) = kept.deleted {
                 selection
                     .notices
-                    .push(format!("{key} cannot follow: a run that has failed has deleted `{id}`"));
+                    .push(format!("{key} cannot be redeployed: a failed run has deleted `{id}`"));
                 continue;
             }
             followers.extend(as_selected(invocation, &key, kept.stack)?);

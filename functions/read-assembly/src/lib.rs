@@ -88,8 +88,11 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     };
     if adoption.stacks.is_empty() && !adoption.cloudformation_stacks.is_empty() {
         // An earlier run has put all stacks on record.
-        let on_record =
-            Answer::without_stacks(run, vec!["the stacks are on record already".to_owned()], input.warnings);
+        let on_record = Answer::without_stacks(
+            run,
+            vec!["the stacks are already in the state".to_owned()],
+            input.warnings,
+        );
         return answer(&Answer { cloudformation_stacks: adoption.cloudformation_stacks, ..on_record });
     }
     if input.source == AssemblySource::CloudFormation {

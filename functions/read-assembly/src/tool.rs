@@ -29,7 +29,7 @@ pub(crate) async fn to_convert(
         let is_on_record = invocation.state.records().read(key).await?.is_some();
         if !is_on_record || invocation.cloudformation.has_resources(region, key.stack.as_str()).await? {
             let message =
-                format!("{key} is no stack of the cdkd command line tool, unlike others of this run");
+                format!("{key} is not a stack of the cdkd command line tool, unlike others of this run");
             return Err(Error::new(Code::CannotAdopt, message).hint("adopt it in a run of its own"));
         }
     }

@@ -145,7 +145,7 @@ async fn not_retained(invocation: &Invocation, key: &RecordKey, new: &[&str]) ->
     let errors = taken.map(|record| {
         Error::new(
             Code::InvalidTemplate,
-            format!("the record of {record} is there, of a nested stack of that name that was retained"),
+            format!("the record of {record} already exists, from a retained nested stack of that name"),
         )
         .hint("give the nested stack another logical id; what was retained stays as it is")
         .detail("stack", key.stack.as_str())

@@ -362,7 +362,7 @@ async fn find_all(
     for (name, error) in missing {
         // If none of the stacks is left, the names may be wrong, even if such stacks once existed.
         if !keys.is_empty() && was_destroyed(invocation, name, input.region.as_ref()).await? {
-            gone.push(format!("stack `{name}` is not on record any more: it was destroyed before"));
+            gone.push(format!("stack `{name}` is no longer in the state: it was already destroyed"));
         } else {
             errors.push(error);
         }
@@ -394,7 +394,7 @@ async fn find(
 ) -> Result<RecordKey> {
     if let Some(parent) = name.parent() {
         return Err(Error::new(Code::InvalidInput, format!("`{name}` is a nested stack of `{parent}`"))
-            .hint(format!("destroy `{}`; its nested stacks go with it", name.root())));
+            .hint(format!("destroy `{}`; its nested stacks are destroyed with it", name.root())));
     }
     let mut regions: Vec<Region> = estate
         .records
@@ -422,7 +422,7 @@ async fn find(
                 Code::AmbiguousStack,
                 format!("stack `{name}` is deployed in {}", names.join(" and ")),
             )
-            .hint("say which with `region`")
+            .hint("specify one with `region`")
             .detail("regions", names))
         }
     }
@@ -558,7 +558,7 @@ async fn check_retain(
     let errors = retain.iter().filter(|id| !known.contains(id.as_str())).map(|id| {
         let error = Error::new(
             Code::InvalidInput,
-            format!("`retain` names `{id}`, which no stack of the run has on record"),
+            format!("`retain` names `{id}`, which no stack of the run has in its state"),
         );
         match nearest(id.as_str(), known.iter().map(String::as_str)) {
             Some(near) => error.hint(format!("did you mean `{near}`?")),

@@ -33,13 +33,13 @@ pub(crate) async fn notify(payload: Payload, invocation: &Invocation) -> Result<
     let Some(run) = run else {
         return Err(Error::new(
             Code::InvalidInput,
-            format!("`{execution}` is no execution of cdkd in this account"),
+            format!("`{execution}` is not an execution of cdkd in this account"),
         ));
     };
     let Some(ended) = wait_for_end(invocation, execution).await? else {
         return Err(Error::new(
             Code::ServiceUnavailable,
-            format!("`{execution}` still runs, says Step Functions"),
+            format!("`{execution}` is still running, according to Step Functions"),
         ));
     };
     if ended.needs_attention() {

@@ -150,8 +150,9 @@ async fn sweep_run(invocation: &Invocation, run: &Run, status: &str, held: &[Rec
         let held: Vec<StackRef> = held.iter().map(StackRef::from).collect();
         all_of(each(&held, |stack| close_unfinished(invocation, run, stack, Keep::Journal)).await)?;
     } else if !held.is_empty() && status != "SUCCEEDED" && !has_result(invocation, run).await? {
-        let error = Error::new(Code::InternalError, format!("the execution ended {status} before its time"))
-            .hint("what was done is on record: start the run again");
+        let error =
+            Error::new(Code::InternalError, format!("the execution ended {status} before it finished"))
+                .hint("completed changes are saved in the state: start the run again");
         // cdkd did not end the execution, so its status serves as the code.
         let cause = Cause { code: status.to_owned(), ..Cause::from(&error) };
         let stacks: Vec<StackRef> = stacks.iter().map(StackRef::from).collect();

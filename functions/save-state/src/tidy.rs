@@ -23,7 +23,7 @@ pub(crate) async fn tidy(invocation: &Invocation, run: &Run, keys: &[RecordKey])
         match outcome {
             Err(error) if error.kind() == Kind::Retryable => return Err(error),
             Err(error) => {
-                tracing::warn!(error = error.message(), "what handlers answered could not be deleted");
+                tracing::warn!(error = error.message(), "the responses of handlers could not be deleted");
             }
             Ok(()) => {}
         }

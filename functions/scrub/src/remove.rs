@@ -41,7 +41,7 @@ pub(crate) async fn remove(
         {
             examined.postponed = true;
             let warning = format!(
-                "`{}` belongs to a run that is at work, and was left for the next search",
+                "`{}` belongs to a run that is in progress, and was left for the next search",
                 object.key
             );
             examined.warnings.push(warning);
@@ -162,7 +162,7 @@ async fn overwrite(
         Written::Yes(_) => Ok(read.version),
         Written::Lost | Written::Gone => {
             Err(Error::new(Code::StateConflict, format!("`{place}` changed while its secrets were removed"))
-                .hint("another writer does not keep to the lock; the next run examines it again"))
+                .hint("another writer does not respect the lock; the next run examines it again"))
         }
     }
 }

@@ -105,7 +105,7 @@ async fn graph(format: Option<&str>, invocation: &Invocation) -> Result<Value> {
         None => Format::default(),
         Some(name) => Format::parse(name).ok_or_else(|| {
             let known = Format::ALL.map(|format| format!("`{}`", format.name())).join(", ");
-            Error::new(Code::InvalidInput, format!("`{name}` is no format of the graph"))
+            Error::new(Code::InvalidInput, format!("`{name}` is not a graph format"))
                 .hint(format!("there are {known}"))
         })?,
     };

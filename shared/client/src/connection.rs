@@ -33,7 +33,7 @@ pub(crate) fn trusting(file: &str) -> Result<TlsContext, String> {
         roots.add(certificate.map_err(|error| unusable(&error))?).map_err(|error| unusable(&error))?;
     }
     if roots.is_empty() {
-        return Err(unusable(&"it has no certificate in the format PEM"));
+        return Err(unusable(&"it has no certificate in PEM format"));
     }
     let store = TrustStore::empty().with_pem_certificate(bundle);
     TlsContext::builder().with_trust_store(store).build().map_err(|error| unusable(&error))

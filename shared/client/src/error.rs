@@ -59,7 +59,7 @@ impl Error {
         if is_denied {
             made.hint("your credentials need this permission")
         } else if message.contains("invalid peer certificate") {
-            made.hint("if a proxy of your company signs the certificates, set `AWS_CA_BUNDLE` to the file of its authority")
+            made.hint("if a proxy of your company signs the certificates, set `AWS_CA_BUNDLE` to the file with its CA certificate")
         } else {
             made
         }
@@ -79,7 +79,7 @@ const EXPIRED: &[&str] = &[
 fn no_credentials(doing: &str, why: &str) -> Error {
     let error = cdkd_core::Error::new(Code::NoCredentials, format!("could not {doing}: {why}")).hint(
         "sign in, for example with `aws login` or `aws sso login`, or set the credentials in the environment; \
-         `eval \"$(aws configure export-credentials --format env)\"` takes those of the AWS command line tool",
+         `eval \"$(aws configure export-credentials --format env)\"` uses those of the AWS CLI",
     );
     error.into()
 }

@@ -177,7 +177,7 @@ impl Client {
         wanted.parameters.extend(self.parameters_of(package));
         let found = match self.installation().await? {
             Some(found) if found.is_in_progress() => {
-                tell("waiting for CloudFormation, which is at work on the stack `cdkd`");
+                tell("waiting for CloudFormation, which is still working on the stack `cdkd`");
                 let found = self.wait_for_stack(&found.stack_id, &BTreeSet::new(), tell).await?;
                 found.filter(|found| found.status != "DELETE_COMPLETE")
             }
@@ -191,7 +191,7 @@ impl Client {
                 None
             }
             Some(found) if found.status == "UPDATE_ROLLBACK_FAILED" => {
-                tell("CloudFormation goes on with the rollback of the last upgrade");
+                tell("CloudFormation is continuing the rollback of the last upgrade");
                 let earlier = self.event_ids(&found.stack_id).await?;
                 let goes_on = self.cloudformation().continue_update_rollback().stack_name(&found.stack_id);
                 let goes_on = goes_on.send().await;

@@ -70,7 +70,7 @@ impl Client {
     /// Fails as [`Client::connect`].
     pub async fn of(config: &SdkConfig) -> Result<Self> {
         let region = config.region().map(ToString::to_string).ok_or_else(|| {
-            cdkd_core::Error::new(Code::NoCredentials, "the environment names no region")
+            cdkd_core::Error::new(Code::NoCredentials, "no region is configured")
                 .hint("set `AWS_REGION` to the region of cdkd")
         })?;
         let caller = aws_sdk_sts::Client::new(config).get_caller_identity().send().await;

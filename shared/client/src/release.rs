@@ -63,7 +63,7 @@ impl Client {
         if self.has_journal(root).await?
             && (stack.settled().await?.is_none() || stack.deployed().await?.is_none())
         {
-            return Err(refused(format!("a run is at work on {root}, or has stopped before its end"))
+            return Err(refused(format!("a run is in progress on {root}, or stopped before it finished"))
                 .hint("wait for the run; if it has stopped, deploy the app with cdkd first"));
         }
         let revision = self.revision_of(root, &records).await?;
@@ -176,7 +176,7 @@ impl Client {
             .await?;
         let deleted =
             stack.api.delete_change_set().stack_name(&stack.name).change_set_name(change_set).send();
-        deleted.await.map_err(|error| Error::of_sdk(&error, &format!("look at {stack}")))?;
+        deleted.await.map_err(|error| Error::of_sdk(&error, &format!("describe {stack}")))?;
         refuse_replacements(&stack, &changes)
     }
 
@@ -290,7 +290,7 @@ impl ReleasedStack<'_> {
                 Ok(answer) => answer.stacks.unwrap_or_default().into_iter().next(),
                 Err(error) => match Failure::of(&error) {
                     failure if failure.message.contains("does not exist") => None,
-                    failure => return Err(Error::of_failure(failure, &format!("look at the stack {self}"))),
+                    failure => return Err(Error::of_failure(failure, &format!("describe the stack {self}"))),
                 },
             };
             let Some(stack) = found.filter(|stack| status(stack) != "DELETE_COMPLETE") else {

@@ -78,7 +78,7 @@ pub struct Outcome {
     pub error: Option<Error>,
 }
 
-const AFTER_STOP: &str = "nothing is rolled back: what it has changed stays in AWS and on record, and its stacks are \
+const AFTER_STOP: &str = "nothing is rolled back: what it has changed stays in AWS and in the state, and its stacks are \
     unlocked in a moment. Run the same command again to finish, or deploy the earlier app to go back";
 
 impl Outcome {
@@ -256,7 +256,7 @@ impl Client {
             return Ok(None);
         }
         let name = execution.rsplit(':').next().unwrap_or_default();
-        let goes_on = format!("the run may go on, and `cdkdctl logs {name}` follows it again");
+        let goes_on = format!("the run may still be in progress, and `cdkdctl logs {name}` follows it again");
         let hint = error.hint.as_ref().map_or_else(|| goes_on.clone(), |hint| format!("{hint}; {goes_on}"));
         Err(error.hint(hint))
     }
@@ -277,7 +277,7 @@ impl Client {
     pub async fn describe(&self, execution: &str) -> Result<Outcome> {
         let seen = self.states.describe_execution().execution_arn(execution).send().await;
         let seen =
-            seen.map_err(|error| Error::of_sdk(&error, &format!("look at the execution `{execution}`")))?;
+            seen.map_err(|error| Error::of_sdk(&error, &format!("describe the execution `{execution}`")))?;
         let status = seen.status.as_str().to_owned();
         let parse = |text: Option<String>| {
             text.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or(Value::Null)
@@ -287,7 +287,7 @@ impl Client {
             let code = seen.error.unwrap_or_else(|| status.clone());
             match seen.cause.filter(|cause| !cause.is_empty()) {
                 None if status != "FAILED" => {
-                    Error::new(&code, "the run was stopped before its end").hint(AFTER_STOP)
+                    Error::new(&code, "the run was stopped before it finished").hint(AFTER_STOP)
                 }
                 cause => of_cause(code, cause.unwrap_or_default()),
             }

@@ -29,7 +29,7 @@ impl Failure {
                 Self { status: Some(context.raw().status().as_u16()), ..Self::unreadable() }
             }
             SdkError::TimeoutError(_) => {
-                Self { status: None, code: "Timeout".into(), message: "no answer in time".into() }
+                Self { status: None, code: "Timeout".into(), message: "no response in time".into() }
             }
             SdkError::DispatchFailure(failure) => {
                 let message = failure.as_connector_error().map_or_else(
@@ -52,7 +52,7 @@ impl Failure {
         Self {
             status: Some(200),
             code: String::new(),
-            message: "the answer does not have the documented form".to_owned(),
+            message: "the response does not have the documented form".to_owned(),
         }
     }
 
@@ -64,8 +64,10 @@ impl Failure {
         if !leaves_effect_unknown {
             return self;
         }
-        let message =
-            format!("a try was not answered, and the next was refused with {}: {}", self.code, self.message);
+        let message = format!(
+            "an attempt got no response, and the next was refused with {}: {}",
+            self.code, self.message
+        );
         Self { status: None, code: "Connection".into(), message }
     }
 

@@ -261,7 +261,7 @@ fn cdkd_is_installed_examined_and_removed() {
     api.query(Query::Iam, "DeleteRole", &[("RoleName", "cdkd-exec")]).unwrap();
 
     run(api, &["install", package, "--yes"]).shows("is installed");
-    run(api, &["doctor"]).shows("ok  no alarm is on");
+    run(api, &["doctor"]).shows("ok  no alarm is in ALARM state");
     run(api, &["upgrade", package, "--yes", "--parameter", "LogRetentionDays=7"]).shows("is installed");
     let group = api.log_group("/aws/lambda/cdkd-provision").unwrap().unwrap();
     assert_eq!(group["retentionInDays"], 7);

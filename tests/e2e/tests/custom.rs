@@ -155,7 +155,7 @@ fn custom_resources_that_fail() {
     says(&world.try_deploy(of("refuses")).refused("ProvisioningFailed"), &["no such zone", "its log"]);
     assert_eq!(handler.take(), ["Create", "Delete half-made"]);
     // If the answer has no physical id, the delete has one that cdkd has generated.
-    for (mode, why) in [("silent", "did not answer in time"), ("babbles", "no `PhysicalResourceId`")] {
+    for (mode, why) in [("silent", "did not respond in time"), ("babbles", "no `PhysicalResourceId`")] {
         says(&world.try_deploy(of(mode)).refused("ProvisioningFailed"), &[why]);
         let asked = handler.take();
         assert!(

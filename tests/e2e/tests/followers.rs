@@ -102,7 +102,7 @@ fn e44_the_old_resource_stays_for_a_consumer_that_fails_or_cannot_follow() {
         .refused("ProvisioningFailed");
     says(
         &follow(&world, queue("Slow", "slow-three")).refused("StackHasActiveImportsError"),
-        &["cannot follow", "`Left`"],
+        &["cannot be redeployed", "`Left`"],
     );
     let again = world.run("cdkd-deploy", &json!({ "redeploy": true, "stacks": ["SlowUser"] }));
     says(&again.refused("RevisionMismatch"), &["`Left`"]);

@@ -88,7 +88,7 @@ PlanProducer (us-east-1): 1 to create, 1 to update, 1 to delete
   exports
     - plans-keep: \"kept\"
         imported by PlanConsumer (us-east-1)
-  ! a deploy would be refused: PlanProducer (us-east-1) cannot take away what",
+  ! a deploy would be refused: PlanProducer (us-east-1) cannot remove what",
         "{said}"
     );
     assert!(said.lines().all(|line| line.chars().count() <= 80), "{said}");

@@ -202,7 +202,7 @@ fn an_export_stays_as_long_as_it_is_imported() {
     says(
         &cause,
         &[
-            "Kept (us-east-1) cannot take away",
+            "Kept (us-east-1) cannot remove",
             "KeptUser (us-east-1) imports `kept-x`",
             "`kept-x` is no longer exported",
             "destroy the consumers first",

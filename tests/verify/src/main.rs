@@ -235,7 +235,7 @@ fn announce(client: &Client, prefix: &str, scenarios: &[&Scenario], has_literals
 
 fn confirmed() -> Result<bool> {
     if !std::io::stdin().is_terminal() {
-        return Err(Error::new("NotConfirmed", "there is no terminal to ask on").hint("add `--yes`"));
+        return Err(Error::new("NotConfirmed", "there is no terminal to prompt on").hint("add `--yes`"));
     }
     print!("\nGo on? [y/N] ");
     std::io::stdout().flush().map_err(|error| local(&error))?;

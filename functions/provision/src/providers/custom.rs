@@ -82,7 +82,11 @@ impl Provider for CustomProvider<'_> {
             if let Err(error) =
                 custom::Handlers::new(&self.context.session.invocation).forget_answer(&key).await
             {
-                tracing::warn!(key, error = error.message(), "the answer of a handler could not be deleted");
+                tracing::warn!(
+                    key,
+                    error = error.message(),
+                    "the response of a handler could not be deleted"
+                );
             }
         })
     }

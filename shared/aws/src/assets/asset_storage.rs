@@ -53,7 +53,7 @@ impl AssetStorage {
             return Ok(());
         }
         Err(Error::new(Code::StateConflict, format!("another run has written the marker of {region}"))
-            .hint("run `cdkdctl bootstrap` again without names: it finds what is there"))
+            .hint("run `cdkdctl bootstrap` again without names: it finds the existing storage"))
     }
 
     /// Finds out which parts cdkd has created (rule U2). Storage with a default name was created by cdkd, or by the
@@ -90,7 +90,7 @@ impl AssetStorage {
         }
         Err(Error::new(
             Code::AssetStorageMissing,
-            format!("assets of {region} go to {}, which is gone", gone.join(" and ")),
+            format!("assets of {region} are published to {}, which no longer exists", gone.join(" and ")),
         )
         .hint(format!(
             "run `cdkdctl bootstrap {region}`: it creates the storage again under its names, and the next deploy publishes \

@@ -83,7 +83,7 @@ impl<'a> Repository<'a> {
             }
             Err(error) => match Failure::of(&error) {
                 failure if failure.code == "RepositoryNotFoundException" => Ok(false),
-                failure => Err(self.failed(failure, "ask for the tags of")),
+                failure => Err(self.failed(failure, "read the tags of")),
             },
         }
     }

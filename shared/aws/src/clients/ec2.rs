@@ -34,7 +34,7 @@ pub(crate) async fn describe(
     let config = clients::patient(config, region);
     let unreadable = |why: &dyn std::fmt::Display| {
         let what =
-            format!("the answer of EC2 to {action} in {region} does not have the documented form: {why}");
+            format!("the response of EC2 to {action} in {region} does not have the documented form: {why}");
         Error::new(Code::ServiceUnavailable, what)
     };
     let (mut found, mut token) = (Vec::new(), String::new());

@@ -63,7 +63,7 @@ impl Executions {
         match response.and_then(|body| serde_json::from_value(body).map_err(|_| Failure::unreadable())) {
             Ok(execution) => Ok(Some(execution)),
             Err(failure) if failure.unknown() || failure.throttled() => {
-                Err(failure.into_error(&format!("ask whether `{arn}` still runs")))
+                Err(failure.into_error(&format!("check whether `{arn}` is still running")))
             }
             Err(_) => Ok(None),
         }

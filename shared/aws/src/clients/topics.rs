@@ -10,7 +10,7 @@ use crate::{Invocation, clients};
 /// Publishes a notice. Receivers of emails get plain text, and all others the document for chat tools.
 pub async fn publish(invocation: &Invocation, topic: &str, notice: &Notice) -> Result<()> {
     let region = region_of(topic).ok_or_else(|| {
-        Error::new(Code::InvalidInput, format!("`{topic}` is no ARN of a topic")).hint(
+        Error::new(Code::InvalidInput, format!("`{topic}` is not the ARN of a topic")).hint(
             "correct `notificationArns` of the stack, or the parameter `NoticeTopic` of the installation",
         )
     })?;
@@ -26,5 +26,5 @@ pub async fn publish(invocation: &Invocation, topic: &str, notice: &Notice) -> R
         .finish();
     let sent =
         cdkd_http::form(&clients::patient(&invocation.aws.config, &region), &region, "sns", form).await;
-    sent.map(drop).map_err(|failure| failure.into_error(&format!("tell the topic `{topic}`")))
+    sent.map(drop).map_err(|failure| failure.into_error(&format!("notify the topic `{topic}`")))
 }

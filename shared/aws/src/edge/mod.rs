@@ -64,7 +64,7 @@ impl CaughtError {
             return Error::from_cause(&inner);
         }
         Error::new(Code::InternalError, format!("a step of the run failed with {}", self.error))
-            .hint("what was done is on record: start the run again. The log of the function says more")
+            .hint("completed changes are saved in the state: start the run again. The log of the function says more")
             .detail("error", self.error.as_str())
     }
 }
@@ -74,7 +74,7 @@ impl CaughtError {
 /// Never fails in practice, because every answer can be written as JSON.
 pub fn answer(answer: &impl Serialize) -> Result<Value> {
     serde_json::to_value(answer)
-        .map_err(|error| Error::new(Code::InternalError, format!("an answer is not JSON: {error}")))
+        .map_err(|error| Error::new(Code::InternalError, format!("a response is not JSON: {error}")))
 }
 
 /// Runs a function until Lambda ends the process.

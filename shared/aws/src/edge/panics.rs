@@ -29,9 +29,8 @@ pub(super) fn install_hook() {
     panic::set_hook(Box::new(move |panic| {
         print(panic);
         let what = panic.payload_as_str().unwrap_or("a panic");
-        let error =
-            Error::new(Code::InternalError, format!("cdkd stopped in the middle of its work: {what}"))
-                .hint("start the run again; what was done is on record. Please report this");
+        let error = Error::new(Code::InternalError, format!("cdkd stopped unexpectedly: {what}"))
+            .hint("start the run again; completed changes are saved in the state. Please report this");
         // If the report fails, Lambda fails the invocation with `Runtime.ExitError` instead.
         let _ = report(&error);
         // An abort could write a core dump, with the secrets that are in memory.
@@ -110,7 +109,7 @@ mod tests {
         let body: Value = serde_json::from_slice(&body).unwrap();
         assert_eq!(body["errorType"], "InternalError");
         let cause: Value = body["errorMessage"].as_str().unwrap().parse().unwrap();
-        assert_eq!(cause["message"], "cdkd stopped in the middle of its work: größer");
+        assert_eq!(cause["message"], "cdkd stopped unexpectedly: größer");
         assert_eq!(function.wait().unwrap().code(), Some(PANICKED));
     }
 }

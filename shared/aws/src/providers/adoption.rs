@@ -281,7 +281,7 @@ impl CloudFormation {
             let change_set = self.change_set(client, run, &child, &of_child).await?;
             let deleted = client.delete_change_set().change_set_name(change_set).stack_name(nested);
             let deleted = deleted.send().await;
-            deleted.map(drop).map_err(|error| of_sdk(&error, &format!("look at `{nested}`")))
+            deleted.map(drop).map_err(|error| of_sdk(&error, &format!("describe `{nested}`")))
         });
         try_concurrently(IN_FLIGHT, checks).await?;
         let change_set = self.change_set(client, run, stack, template).await?;
@@ -356,8 +356,9 @@ impl CloudFormation {
         }
         if status == "DELETE_FAILED" {
             let message = format!("CloudFormation could not delete the stack `{stack_id}`");
-            return Err(Error::new(Code::CannotAdopt, message)
-                .hint("cdkd has its resources on record; delete the stack there, and retain what is left"));
+            return Err(Error::new(Code::CannotAdopt, message).hint(
+                "cdkd has its resources in its state; delete the stack there, and retain what is left",
+            ));
         }
         let template = template(&client, stack_id).await?;
         if is_proxy(&template) {
@@ -369,7 +370,9 @@ impl CloudFormation {
         if stack.enable_termination_protection().unwrap_or_default() {
             let off = client.update_termination_protection().stack_name(stack_id);
             let off = off.enable_termination_protection(false).send().await;
-            off.map_err(|error| of_sdk(&error, &format!("end the protection of `{stack_id}`")))?;
+            off.map_err(|error| {
+                of_sdk(&error, &format!("disable the termination protection of `{stack_id}`"))
+            })?;
         }
         // CloudFormation accepts the request also if others import from the stack, and then leaves the stack as it is
         // (<https://github.com/aws/aws-cdk/issues/604>).
@@ -395,7 +398,7 @@ impl CloudFormation {
             if !updated.insert(stack_id.to_owned()) {
                 let message =
                     format!("CloudFormation could not make a proxy stack of {key}, which is {status}");
-                let hint = "cdkd has its resources on record; the events of the stack say why; start the adoption again";
+                let hint = "cdkd has its resources in its state; the events of the stack say why; start the adoption again";
                 return Err(Error::new(Code::CannotAdopt, message).hint(hint));
             }
             // The template has the exact values, also those outside ASCII.
@@ -458,7 +461,7 @@ fn unusable(status: &str) -> Option<&'static str> {
 fn managed_again(stack: &Stack) -> Error {
     let name = stack.stack_name().unwrap_or_default();
     let message =
-        format!("CloudFormation manages the resources of `{name}` again, and cdkd has them on record");
+        format!("CloudFormation manages the resources of `{name}` again, and cdkd has them in its state");
     Error::new(Code::CannotAdopt, message).hint(format!(
         "let cdkd forget them with `cdkdctl destroy {name} --retain-all`, and take the stack over again"
     ))

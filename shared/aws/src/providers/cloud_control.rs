@@ -111,7 +111,7 @@ impl CloudControl {
     pub async fn status(&self, request_token: &str) -> Answer<Progress> {
         match self.once.get_resource_request_status().request_token(request_token).send().await {
             Ok(answer) => Ok(progress(answer.progress_event)),
-            Err(error) => Err(refused(&Failure::of(&error), "ask for the progress of a request")),
+            Err(error) => Err(refused(&Failure::of(&error), "check the status of a request")),
         }
     }
 

@@ -98,17 +98,17 @@ struct Said {
 /// Parses the answer of a handler. The error says in words what is wrong with it.
 fn said(body: &[u8], operation: Operation) -> std::result::Result<Said, String> {
     if body.len() > LIMIT {
-        return Err(format!("the answer has more than {LIMIT} bytes, which is the limit"));
+        return Err(format!("the response has more than {LIMIT} bytes, which is the limit"));
     }
     let mut document = json::read(body).map_err(|fault| match fault {
-        Fault::TooDeep => json::too_deep("the answer"),
-        Fault::NotJson { .. } => "the answer is no JSON document".to_owned(),
+        Fault::TooDeep => json::too_deep("the response"),
+        Fault::NotJson { .. } => "the response is not a JSON document".to_owned(),
     })?;
     let text = |field: &str| document[field].as_str().map(str::to_owned).filter(|text| !text.is_empty());
     let fault = match document["Status"].as_str() {
         Some("SUCCESS") => None,
         Some("FAILED") => Some(text("Reason").unwrap_or_else(|| "it failed without a reason".to_owned())),
-        _ => return Err("the answer has no `Status` of SUCCESS or FAILED".to_owned()),
+        _ => return Err("the response has no `Status` of SUCCESS or FAILED".to_owned()),
     };
     let physical_id = text("PhysicalResourceId");
     let no_echo = document["NoEcho"] == true || document["NoEcho"] == "true";
@@ -117,14 +117,16 @@ fn said(body: &[u8], operation: Operation) -> std::result::Result<Said, String> 
         Value::Object(data) => data,
         mut other => {
             wipe(&mut other);
-            return Err("the `Data` of the answer is no object".to_owned());
+            return Err("the `Data` of the response is not an object".to_owned());
         }
     };
     if fault.is_none() && operation == Operation::Create && physical_id.is_none() {
-        return Err("the answer has no `PhysicalResourceId`".to_owned());
+        return Err("the response has no `PhysicalResourceId`".to_owned());
     }
     if physical_id.as_ref().is_some_and(|id| id.chars().count() > LONGEST_ID) {
-        return Err(format!("the `PhysicalResourceId` of the answer has more than {LONGEST_ID} characters"));
+        return Err(format!(
+            "the `PhysicalResourceId` of the response has more than {LONGEST_ID} characters"
+        ));
     }
     Ok(Said { fault, physical_id, no_echo, data })
 }
@@ -199,7 +201,10 @@ impl<'i> Handlers<'i> {
     /// Checks whether a handler has answered.
     pub async fn handler_answer(&self, request_token: &str, run: &Run) -> Result<Answer<Progress>> {
         let ticket = Ticket::parse(request_token).ok_or_else(|| {
-            Error::new(Code::InvalidState, format!("`{request_token}` names no answer of a handler"))
+            Error::new(
+                Code::InvalidState,
+                format!("`{request_token}` does not identify a response of a handler"),
+            )
         })?;
         self.read_handler_response(&ticket, run).await
     }
@@ -220,7 +225,7 @@ impl<'i> Handlers<'i> {
         let Some(body) = self.0.aws.store.range(&self.0.settings.runs_bucket, &ticket.key, 0, most).await?
         else {
             return Ok(if settings::now() > ticket.deadline {
-                let message = "the handler did not answer in time (`ServiceTimeout`)".to_owned();
+                let message = "the handler did not respond in time (`ServiceTimeout`)".to_owned();
                 progress(failed("HandlerSilent", message), nameless(), None)
             } else {
                 progress(Status::InProgress, None, None)
@@ -313,7 +318,7 @@ impl<'i> Handlers<'i> {
         wipe(&mut input);
         answer
             .map(drop)
-            .map_err(|failure| failure.into_error("keep what a custom resource said in confidence"))
+            .map_err(|failure| failure.into_error("store the `NoEcho` response of a custom resource"))
     }
 
     /// Deletes the `NoEcho` data of an execution. Returns the number of deleted parameters.
@@ -323,7 +328,7 @@ impl<'i> Handlers<'i> {
         for some in names.chunks(AT_ONCE) {
             let answer = client.call::<Value>("DeleteParameters", &json!({ "Names": some })).await;
             answer
-                .map_err(|failure| failure.into_error("delete what custom resources said in confidence"))?;
+                .map_err(|failure| failure.into_error("delete the `NoEcho` responses of custom resources"))?;
         }
         Ok(names.len())
     }
@@ -352,8 +357,8 @@ impl<'i> Handlers<'i> {
     async fn kept(&self, path: &str) -> Result<Vec<String>> {
         let input = json!({ "Path": path, "Recursive": true, "WithDecryption": false });
         let found = self.ssm().list("GetParametersByPath", input).await;
-        let found = found
-            .map_err(|failure| failure.into_error("look for what custom resources said in confidence"))?;
+        let found =
+            found.map_err(|failure| failure.into_error("list the `NoEcho` responses of custom resources"))?;
         Ok(found.into_iter().map(|parameter| parameter.name).collect())
     }
 }
@@ -366,7 +371,7 @@ async fn answer_url(client: &aws_sdk_s3::Client, bucket: &str, key: &str) -> Res
     let signed = client.put_object().bucket(bucket).key(key).presigned(expires).await;
     signed
         .map(|request| request.uri().to_owned())
-        .map_err(|error| Failure::of(&error).into_error("sign the address for a handler's answer"))
+        .map_err(|error| Failure::of(&error).into_error("presign the response URL for a handler"))
 }
 
 /// Returns the id of a request in the form that CloudFormation uses. Some handlers make names of it that may not be longer.
@@ -487,16 +492,16 @@ mod tests {
             ),
             (json!({"Status": "FAILED", "Reason": "no", "PhysicalResourceId": "p"}), fault("no", Some("p"))),
             (json!({"Status": "FAILED"}), fault("it failed without a reason", None)),
-            (json!({"Status": "SUCCESS"}), bad("the answer has no `PhysicalResourceId`")),
-            (json!({"Status": "success"}), bad("the answer has no `Status` of SUCCESS or FAILED")),
-            (json!([]), bad("the answer has no `Status` of SUCCESS or FAILED")),
+            (json!({"Status": "SUCCESS"}), bad("the response has no `PhysicalResourceId`")),
+            (json!({"Status": "success"}), bad("the response has no `Status` of SUCCESS or FAILED")),
+            (json!([]), bad("the response has no `Status` of SUCCESS or FAILED")),
             (
                 json!({"Status": "SUCCESS", "PhysicalResourceId": "p", "Data": "x"}),
-                bad("the `Data` of the answer is no object"),
+                bad("the `Data` of the response is not an object"),
             ),
             (
                 json!({"Status": "SUCCESS", "PhysicalResourceId": long}),
-                bad("the `PhysicalResourceId` of the answer has more than 1024 characters"),
+                bad("the `PhysicalResourceId` of the response has more than 1024 characters"),
             ),
         ];
         for (answer, expected) in table {
@@ -504,7 +509,7 @@ mod tests {
         }
         let bare = json!({"Status": "SUCCESS"}).to_string();
         assert_eq!(said(bare.as_bytes(), Operation::Delete), fine(None, false, json!({})));
-        assert_eq!(said(b"no", Operation::Delete), bad("the answer is no JSON document"));
+        assert_eq!(said(b"no", Operation::Delete), bad("the response is not a JSON document"));
     }
 
     #[test]
@@ -517,11 +522,11 @@ mod tests {
         of(json!({ "A": lists(62) })).unwrap();
         assert_eq!(
             of(json!({ "A": lists(125) })),
-            Err("the answer is nested deeper than 64 levels, which is the limit".to_owned())
+            Err("the response is nested deeper than 64 levels, which is the limit".to_owned())
         );
         assert_eq!(
             of(json!({ "A": "x".repeat(4096) })),
-            Err("the answer has more than 4096 bytes, which is the limit".to_owned())
+            Err("the response has more than 4096 bytes, which is the limit".to_owned())
         );
     }
 

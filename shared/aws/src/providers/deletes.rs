@@ -56,7 +56,8 @@ impl ServiceApis {
         // The snapshot of a volume cannot be found without its id.
         let request = look(type_name, identifier, "").filter(|_| end(type_name, identifier).is_none());
         let Some(request) = request else { return Ok(None) };
-        let found = self.answer(&request, region, &format!("look at a resource of type {type_name}")).await?;
+        let found =
+            self.answer(&request, region, &format!("describe a resource of type {type_name}")).await?;
         let is_begun = state(type_name, &found) == State::UnderWay;
         Ok(is_begun.then(|| under_way(type_name, "", identifier)))
     }

@@ -386,7 +386,7 @@ impl SingleResourceStacks<'_> {
         while progress.status == Status::InProgress {
             if self.invocation.left(self.margin).is_zero() {
                 // The next invocation sends the same request again.
-                let message = "the change has not ended yet".to_owned();
+                let message = "the change is still in progress".to_owned();
                 let failure = Failure { status: Some(503), code: "InProgress".into(), message };
                 return Err(refused(&failure, "undo what somebody has changed"));
             }
@@ -469,7 +469,7 @@ impl SingleResourceStacks<'_> {
         match self.ask("DescribeStacks", json!({ "StackName": stack })).await {
             Ok(mut answer) => Ok(answer["Stacks"][0].take()),
             Err(failure) if failure.message.contains("does not exist") => Ok(Value::Null),
-            Err(failure) => Err(refused(&failure, &format!("look at the stack `{stack}`"))),
+            Err(failure) => Err(refused(&failure, &format!("describe the stack `{stack}`"))),
         }
     }
 

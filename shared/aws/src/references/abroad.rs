@@ -92,7 +92,7 @@ impl Invocation {
                 format!("the role {role} cannot be assumed: {}: {}", failure.code, failure.message),
             )
             .hint(
-                "let its trust policy admit the role of the function `cdkd-resolve`, and name it in the parameter \
+                "let its trust policy allow the role of the function `cdkd-resolve`, and name it in the parameter \
                  `ReaderRoles` of the installation; `infra/reader-role.yaml` makes such a role",
             )
             .detail("role", role.as_str())
@@ -103,7 +103,7 @@ impl Invocation {
         let credentials = credentials.ok_or_else(|| {
             Error::new(
                 Code::ServiceUnavailable,
-                format!("the answer to assuming {role} does not have the documented form"),
+                format!("the response to assuming {role} does not have the documented form"),
             )
         })?;
         // The last minute is kept for the reads.
@@ -122,7 +122,7 @@ pub(crate) fn refused(error: Error, read: &OutputRead, role: &RoleArn) -> Error 
             )
             .hint(format!(
                 "the role needs `s3:GetBucketLocation` on the bucket `cdkd-state-{account}` and `s3:GetObject` on \
-                 its objects `cdkd/*`, and `s3:ListBucket` if a stack that is not there is to be told apart; \
+                 its objects `cdkd/*`, and `s3:ListBucket` to recognize a stack that does not exist; \
                  `infra/reader-role.yaml` grants them. With `cloudformation:DescribeStacks` alone, CloudFormation has to \
                  have the stack or its proxy stack"
             ))
@@ -144,7 +144,7 @@ pub(crate) fn no_secret(read: &OutputRead, role: &RoleArn, record: &Record) -> R
         Code::IntrinsicResolutionRefusalError,
         format!("the {read} is a secret of account {}, which is not read from here", role.account()),
     )
-    .hint("let the producer publish the secret's ARN, and refer to that; a policy of the secret has to admit this account")
+    .hint("let the producer publish the secret's ARN, and refer to that; a policy of the secret must allow this account")
     .detail("role", role.as_str())
     .detail("output", read.output.as_str()))
 }

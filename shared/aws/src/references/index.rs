@@ -136,6 +136,6 @@ impl IndexStore {
             .await;
         changed
             .err()
-            .map(|error| format!("the index of exports was not brought up to {root}: {}", error.message()))
+            .map(|error| format!("the index of exports was not updated for {root}: {}", error.message()))
     }
 }

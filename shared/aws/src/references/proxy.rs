@@ -59,14 +59,14 @@ impl ProxyStack<'_> {
             let description = match self.ask("DescribeStacks", json!({})).await {
                 Ok(mut answer) => answer["Stacks"][0].take(),
                 Err(failure) if is_missing(&failure) => return Ok(None),
-                Err(failure) => return Err(self.failed(failure, "look at")),
+                Err(failure) => return Err(self.failed(failure, "describe")),
             };
             match description["StackStatus"].as_str().unwrap_or_default() {
                 "DELETE_COMPLETE" => return Ok(None),
                 "REVIEW_IN_PROGRESS" => return Err(not_a_proxy(key)),
                 status if !status.ends_with("_IN_PROGRESS") => break description,
                 _ if invocation.left(self.margin) < PAUSE => {
-                    let message = format!("CloudFormation is still at work on the proxy stack of {key}");
+                    let message = format!("CloudFormation is still working on the proxy stack of {key}");
                     return Err(Error::new(Code::ServiceUnavailable, message));
                 }
                 _ => system::sleep(PAUSE).await,

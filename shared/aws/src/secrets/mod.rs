@@ -207,8 +207,8 @@ impl SecretReader {
             )
             .hint(
                 "deploy producer and consumer in one execution with a change that makes the handler run, such as a new \
-                 property of the custom resource; or let the handler keep the value in Secrets Manager and answer the \
-                 secret's ARN; or do not mark the answer `NoEcho`",
+                 property of the custom resource; or let the handler keep the value in Secrets Manager and return the \
+                 secret's ARN; or do not mark the response `NoEcho`",
             )
             .detail("attribute", attribute.as_str())
         };
@@ -245,9 +245,9 @@ impl SecretReader {
         let plain = plain.ok_or_else(|| {
             Error::new(
                 Code::SecretNotFound,
-                format!("`{identifier}` ({type_name}) does not tell its `{attribute}`"),
+                format!("`{identifier}` ({type_name}) does not return its `{attribute}`"),
             )
-            .hint("AWS may give it only once, when the resource is made; replace the resource")
+            .hint("AWS may return it only once, when the resource is created; replace the resource")
             .detail("attribute", attribute.as_str())
         })?;
         Ok(Fetched { plain: Plaintext::new(plain), version: None })
@@ -358,7 +358,7 @@ pub(crate) fn part(secret: &str, key: &str, token: &str) -> Result<String> {
         let message = if document.is_object() {
             format!("the secret of `{token}` has no key `{key}`")
         } else {
-            format!("the secret of `{token}` is no JSON object, so it has no key `{key}`")
+            format!("the secret of `{token}` is not a JSON object, so it has no key `{key}`")
         };
         Error::new(Code::SecretNotFound, message).detail("reference", token)
     });
@@ -374,8 +374,8 @@ async fn parameter(aws: &Aws, region: &Region, name: &str, decrypt: bool, token:
 pub(crate) fn not_read(failure: Failure, token: &str, region: &Region) -> Error {
     match failure.code.as_str() {
         "ResourceNotFoundException" | "ParameterNotFound" | "ParameterVersionNotFound" => {
-            Error::new(Code::SecretNotFound, format!("`{token}` names nothing that is there in {region}"))
-                .hint("make it before the deploy, or correct the name; a reference is looked for in the region of its stack unless an ARN says another")
+            Error::new(Code::SecretNotFound, format!("`{token}` refers to nothing that exists in {region}"))
+                .hint("create it before the deploy, or correct the name; a reference is resolved in the region of its stack unless an ARN specifies another")
                 .detail("reference", token)
                 .detail("region", region.as_str())
         }
@@ -394,7 +394,7 @@ pub(crate) fn not_read(failure: Failure, token: &str, region: &Region) -> Error 
 fn unreadable(token: &str) -> Error {
     Error::new(
         Code::ServiceUnavailable,
-        format!("the answer for `{token}` does not have the documented form"),
+        format!("the response for `{token}` does not have the documented form"),
     )
     .detail("reference", token)
 }
@@ -413,7 +413,7 @@ fn foreign(secret: &Secret) -> Error {
         Code::IntrinsicResolutionRefusalError,
         format!("`{}` is a secret of account {account}, which is not read from here", secret.token),
     )
-    .hint("publish the secret's ARN there, and let a policy of it admit this account")
+    .hint("publish the secret's ARN there, and allow this account in its resource policy")
     .detail("reference", secret.token.as_str())
     .detail("account", account)
 }

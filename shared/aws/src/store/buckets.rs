@@ -162,7 +162,7 @@ impl<'a> Bucket<'a> {
             )
             .send()
             .await
-            .map_err(|error| self.failed(Failure::of(&error), "switch on versions of"))?;
+            .map_err(|error| self.failed(Failure::of(&error), "enable versioning for"))?;
         Ok(())
     }
 
@@ -239,7 +239,7 @@ impl<'a> Bucket<'a> {
             Ok(tagging) => Ok(tagging.tag_set.iter().any(|tag| (tag.key(), tag.value()) == MADE_BY)),
             Err(error) => match Failure::of(&error) {
                 failure if failure.status == Some(404) => Ok(false),
-                failure => Err(self.failed(failure, "ask for the tags of")),
+                failure => Err(self.failed(failure, "read the tags of")),
             },
         }
     }
@@ -354,7 +354,7 @@ impl<'a> Bucket<'a> {
             .expected_bucket_owner(account)
             .send()
             .await
-            .map_err(|error| self.failed(Failure::of(&error), "ask for the versioning of"))?;
+            .map_err(|error| self.failed(Failure::of(&error), "read the versioning of"))?;
         found.versioning = versioning.status.map(|status| status.as_str().to_owned());
         match self.s3.get_bucket_encryption().bucket(bucket).expected_bucket_owner(account).send().await {
             Ok(answer) => {
@@ -369,7 +369,7 @@ impl<'a> Bucket<'a> {
             Err(error) => absent(
                 Failure::of(&error),
                 &["ServerSideEncryptionConfigurationNotFoundError"],
-                "ask for the encryption of",
+                "read the encryption of",
             )?,
         }
         match self.s3.get_public_access_block().bucket(bucket).expected_bucket_owner(account).send().await {
@@ -388,7 +388,7 @@ impl<'a> Bucket<'a> {
             Err(error) => absent(
                 Failure::of(&error),
                 &["NoSuchPublicAccessBlockConfiguration"],
-                "ask for the public access to",
+                "read the public access block of",
             )?,
         }
         match self.s3.get_bucket_policy().bucket(bucket).expected_bucket_owner(account).send().await {
@@ -397,7 +397,7 @@ impl<'a> Bucket<'a> {
                 let doing = format!("read the policy of the bucket `{bucket}`");
                 found.policy = policy.map_err(|_| Failure::unreadable().into_error(&doing))?;
             }
-            Err(error) => absent(Failure::of(&error), &["NoSuchBucketPolicy"], "ask for the policy of")?,
+            Err(error) => absent(Failure::of(&error), &["NoSuchBucketPolicy"], "read the policy of")?,
         }
         Ok(found)
     }
@@ -415,7 +415,7 @@ impl<'a> Bucket<'a> {
             .expected_bucket_owner(self.account)
             .send()
             .await
-            .map_err(|error| self.failed(Failure::of(&error), "ask for the region of"))?;
+            .map_err(|error| self.failed(Failure::of(&error), "read the region of"))?;
         let events = self
             .s3
             .get_bucket_notification_configuration()

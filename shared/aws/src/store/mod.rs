@@ -298,7 +298,7 @@ impl Store {
             Ok(object) => Ok(Some(object)),
             Err(failure) if failure.status == Some(404) => Ok(None),
             Err(failure) => {
-                Err(bucket_error(failure, &format!("look at `{key}` of bucket `{bucket}`"), bucket))
+                Err(bucket_error(failure, &format!("check `{key}` of bucket `{bucket}`"), bucket))
             }
         }
     }
@@ -398,7 +398,7 @@ impl Store {
             Code::StateConflict,
             format!("`{key}` is written faster than it can be brought up to date"),
         )
-        .hint("it is derived from other documents, and mends itself with the next write"))
+        .hint("it is derived from other documents, and is repaired by the next write"))
     }
 
     /// Deletes an object if it still has this `ETag`. Returns `false` if it has another one. If the object is

@@ -58,7 +58,7 @@ impl Store {
             Ok(answer) => Ok(Some(answer.e_tag.unwrap_or_default())),
             // The answer has no body, so a missing bucket looks like a missing object. The write will tell.
             Err(failure) if failure.status == Some(404) => Ok(None),
-            Err(failure) => Err(refusal(failure, "s3:GetObject", "look at", bucket, key)),
+            Err(failure) => Err(refusal(failure, "s3:GetObject", "check", bucket, key)),
         }
     }
 
@@ -260,7 +260,7 @@ impl Parts {
                 bucket = self.bucket,
                 key = self.key,
                 code = failure.code,
-                "parts of an object that was given up are still there"
+                "parts of an aborted upload still exist"
             );
         }
     }

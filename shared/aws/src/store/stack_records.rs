@@ -175,7 +175,7 @@ impl StackRecordStore {
 
 fn conflict(key: &RecordKey) -> Error {
     Error::new(Code::StateConflict, format!("the record of {key} changed while this run worked on it"))
-        .hint("another writer does not keep to the lock; start the run again")
+        .hint("another writer does not respect the lock; start the run again")
         .detail("stack", key.stack.as_str())
         .detail("region", key.region.as_str())
 }

@@ -47,6 +47,6 @@ fn of_profile(error: Error, name: &str) -> Error {
     }
     Error::new(&error.code, format!("the profile `{name}` cannot be used: {}", error.message)).hint(
         "`--profile`, `cdk.json` or `~/.cdk.json` names it. Give it credentials and a region, or sign in with \
-         `aws login` or `aws sso login`; `--profile ''` takes the credentials of the environment instead",
+         `aws login` or `aws sso login`; `--profile ''` uses the credentials from the environment instead",
     )
 }

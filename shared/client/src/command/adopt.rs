@@ -23,16 +23,16 @@ pub struct Adopt {
     /// The names of the stacks
     #[arg(required = true)]
     stacks: Vec<String>,
-    /// The region of the stacks; by default that of the installation
+    /// The region of the stacks; defaults to the region of the installation
     #[arg(long)]
     region: Option<String>,
-    /// A value for a parameter that CloudFormation hides
+    /// A value for a `NoEcho` parameter, which CloudFormation masks
     #[arg(long = "parameter", visible_alias = "parameters", short, value_name = "STACK:NAME=VALUE", value_parser = parameter)]
     parameters: Vec<(String, String)>,
     /// Shows only what would be taken over
     #[arg(long)]
     dry_run: bool,
-    /// Does not ask before it starts
+    /// Skips the confirmation prompt
     #[arg(long, short)]
     yes: bool,
 }
@@ -94,10 +94,10 @@ pub async fn plan_and_run(
 pub struct Import {
     #[command(flatten)]
     pub what: What,
-    /// The ids of the resources, as `cdk import --record-resource-mapping` writes them. Without it, a terminal asks for them
+    /// The ids of the resources, as `cdk import --record-resource-mapping` writes them. Without it, you are prompted for them
     #[arg(long, short = 'm', value_name = "FILE")]
     resource_mapping: Option<PathBuf>,
-    /// Does not ask before it starts
+    /// Skips the confirmation prompt
     #[arg(long, short, visible_alias = "force", visible_short_alias = 'f')]
     yes: bool,
 }
@@ -113,7 +113,7 @@ impl Import {
             let stack = only_stack(&request)?;
             let mapping = read_json(file)?;
             let listed = listed_ids(&mapping).ok_or_else(|| {
-                unusable(file, r#"it has to have the form {"LogicalId": {"BucketName": "files"}}"#)
+                unusable(file, r#"it must have the form {"LogicalId": {"BucketName": "files"}}"#)
             })?;
             ids.extend(
                 listed.into_iter().map(|(logical_id, id)| (format!("{stack}:{logical_id}"), json!(id))),
@@ -169,7 +169,7 @@ async fn ask_for_ids(request: &mut Request, terminal: &Terminal) -> Result<Map<S
         for resource in plan.resources.iter().filter(|it| it.operation == Operation::Create) {
             let name = format!("{}:{}", plan.stack, resource.id);
             let id = terminal
-                .ask(&format!("The id of {name} ({}), or nothing to create it: ", resource.type_name))?;
+                .ask(&format!("The id of {name} ({}), or leave empty to create it: ", resource.type_name))?;
             ids.extend((!id.is_empty()).then(|| (name, json!(id))));
         }
     }

@@ -23,7 +23,7 @@ use crate::terminal::Terminal;
 /// The flags with which the CDK command line tool finds and runs an app.
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
 pub struct AppOptions {
-    /// The command that runs the app, or its cloud assembly; by default that of `cdk.json`
+    /// The command that runs the app, or its cloud assembly; defaults to `app` in `cdk.json`
     #[arg(long, short, value_name = "COMMAND | FOLDER")]
     pub app: Option<String>,
     /// A context value for the app
@@ -144,7 +144,7 @@ impl App {
         let own = source.join("node_modules/.bin").join(name);
         let own = own.canonicalize().ok().filter(|own| own.is_file());
         let program = own.or_else(|| on_path(name)).ok_or_else(|| {
-            Error::new(Code::SynthesisFailed, "the command line tool of CDK is not installed")
+            Error::new(Code::SynthesisFailed, "the CDK CLI is not installed")
                 .hint("run `npm install --save-dev aws-cdk` in the folder of the app")
         })?;
         let mut synth = Command::new(program);
@@ -229,7 +229,7 @@ fn run(synth: &mut Command) -> Result<()> {
     let failed = |message: String| Error::new(Code::SynthesisFailed, message);
     match synth.status() {
         Ok(status) if status.success() => Ok(()),
-        Ok(_) => Err(failed("`cdk synth` has failed".to_owned()).hint("it says why above").into()),
+        Ok(_) => Err(failed("`cdk synth` has failed".to_owned()).hint("see its output above").into()),
         Err(error) => Err(failed(format!("{}: {error}", synth.get_program().display())).into()),
     }
 }

@@ -57,7 +57,7 @@ impl Approver {
             let id = planned.plan_id().unwrap_or("ID");
             return Err(error
                 .hint(format!(
-                    "there is no terminal to ask on: run `cdkdctl deploy --plan {id}`, or add `--yes`"
+                    "there is no terminal to prompt on: run `cdkdctl deploy --plan {id}`, or add `--yes`"
                 ))
                 .into());
         }

@@ -34,7 +34,7 @@ const WITH_VALUE: &str = "--progress --asset-build-concurrency --change-set-name
     --rollback-trigger-alarm-arns --monitoring-time-minutes --build-exclude -E --template";
 
 const NO_CHANGE_SETS: &str =
-    "there are no change sets: `cdkdctl plan` prints an id, and `cdkdctl deploy --plan ID` carries it out";
+    "there are no change sets: `cdkdctl plan` prints an id, and `cdkdctl deploy --plan ID` executes it";
 const IN_SYNTH: &str = "run `cdk synth` with it and then name its folder: `cdkdctl deploy cdk.out`";
 
 /// The flags that would change the result, the values with which they do not, the keys of `cdk.json` that go with them, and what to
@@ -80,13 +80,13 @@ const REFUSED: &[(&str, &str, &str, &str)] = &[
         "--express",
         "false",
         "hotswap",
-        "deploy without it: cdkd has one way to deploy, which keeps its records true",
+        "deploy without it: cdkd has one way to deploy, which keeps its state accurate",
     ),
     (
         "--rollback-trigger-alarm-arns --monitoring-time-minutes",
         "",
         "",
-        "cdkd watches no alarms: check them after the deploy, and deploy the earlier app if one is on",
+        "cdkd watches no alarms: check them after the deploy, and deploy the earlier app if one is in ALARM state",
     ),
     (
         "--build-exclude -E",
@@ -98,7 +98,7 @@ const REFUSED: &[(&str, &str, &str, &str)] = &[
         "--ignore-no-stacks",
         "false",
         "ignoreNoStacks",
-        "look whether `cdkdctl list` prints anything before you deploy",
+        "check whether `cdkdctl list` prints anything before you deploy",
     ),
     (
         "--show-dependencies -d",

@@ -18,16 +18,16 @@ use crate::watch::watch;
 use crate::{Output, show};
 
 const FORCE: &str = "`--force` changes nothing, because cdkd never skips a stack. `--recreate` replaces a resource, \
-    and `cdkdctl drift --revert` undoes changes by hand.";
+    and `cdkdctl drift --revert` undoes manual changes.";
 const HOTSWAP: &str = "`--hotswap` is not needed: each deploy sends new code of a function straight to Lambda, \
-    keeps the record true, and can be rolled back.";
+    keeps the state accurate, and can be rolled back.";
 
 #[derive(Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub struct Deploy {
     #[command(flatten)]
     pub what: What,
-    /// Deploys exactly the plan with this id, or nothing if it does not hold any more
+    /// Deploys exactly the plan with this id, or nothing if the plan is out of date
     #[arg(long, value_name = "ID", conflicts_with = "dry_run")]
     pub plan: Option<String>,
     /// The changes that need an approval: never, any-change, broadening or destructive
@@ -36,7 +36,7 @@ pub struct Deploy {
     /// Approves all changes
     #[arg(long, short)]
     yes: bool,
-    /// Is accepted for the scripts of CDK; cdkd never skips a stack
+    /// Accepted for compatibility with the CDK CLI; cdkd never skips a stack
     #[arg(long, short)]
     force: bool,
     /// Shows only what would change, as `plan` does
@@ -45,31 +45,31 @@ pub struct Deploy {
     /// Keeps what a failed deploy has created
     #[arg(long, short = 'R')]
     no_rollback: bool,
-    /// Rolls back, whatever `cdk.json` says
+    /// Rolls back on failure, overriding `cdk.json`
     #[arg(long, conflicts_with = "no_rollback")]
     rollback: bool,
-    /// Waits until AWS has spread everything, such as distributions of CloudFront
+    /// Waits until all resources have stabilized, such as CloudFront distributions
     #[arg(long)]
     settled: bool,
     /// How many stacks are deployed at the same time; at most 40, which is the default
     #[arg(long, visible_alias = "concurrency", value_name = "NUMBER")]
     stack_concurrency: Option<NonZero<u32>>,
-    /// Waits so many seconds for other runs that work on the stacks
+    /// Waits up to this many seconds for other runs on the same stacks to finish
     #[arg(long, value_name = "SECONDS")]
     wait_in_line: Option<u32>,
-    /// Replaces older deploys of the same stacks that still wait
+    /// Replaces older deploys of the same stacks that are still queued
     #[arg(long, requires = "wait_in_line")]
     supersede: bool,
-    /// Writes the outputs of the stacks to a file, as the CDK command line tool does
+    /// Writes the outputs of the stacks to a file, as the CDK CLI does
     #[arg(long, short = 'O', value_name = "FILE")]
     outputs_file: Option<PathBuf>,
     /// Deploys again whenever files of the app change, as `watch` does
     #[arg(long)]
     watch: bool,
-    /// Does not show the logs of functions while it watches
+    /// Does not show the logs of Lambda functions in watch mode
     #[arg(long)]
     pub no_logs: bool,
-    /// Is accepted, and not needed: each deploy updates code directly
+    /// Accepted, but not needed: each deploy updates code directly
     #[arg(long, alias = "hotswap-fallback")]
     hotswap: bool,
 }

@@ -30,7 +30,7 @@ pub struct Destroy {
     stacks: Vec<String>,
     #[command(flatten)]
     app: AppOptions,
-    /// Takes all stacks of the app outside of stages
+    /// Selects all stacks of the app that are not in a stage
     #[arg(long)]
     all: bool,
     /// Destroys only the named stacks, as cdkd always does
@@ -39,22 +39,22 @@ pub struct Destroy {
     /// How many stacks are destroyed at the same time; at most 40, which is the default
     #[arg(long, visible_alias = "concurrency", value_name = "NUMBER")]
     stack_concurrency: Option<NonZero<u32>>,
-    /// The region of the stacks, if their names are deployed in several
+    /// The region of the stacks, if they are deployed in more than one
     #[arg(long)]
     region: Option<String>,
-    /// Leaves this resource in AWS
+    /// Retains this resource instead of deleting it
     #[arg(long, value_name = "LOGICAL ID")]
     retain: Vec<String>,
-    /// Leaves all resources in AWS, so that cdkd only forgets the stacks
+    /// Retains all resources, and only removes the stacks from cdkd's state
     #[arg(long, conflicts_with = "retain")]
     retain_all: bool,
-    /// Waits so many seconds for other runs that work on the stacks
+    /// Waits up to this many seconds for other runs on the same stacks to finish
     #[arg(long, value_name = "SECONDS")]
     wait_in_line: Option<u32>,
-    /// Shows only what would go and what would stay, and fails if a destroy would be refused
+    /// Shows only what would be deleted and what would be retained, and fails if a destroy would be refused
     #[arg(long)]
     dry_run: bool,
-    /// Does not ask before it starts
+    /// Skips the confirmation prompt
     #[arg(long, short, visible_alias = "force", visible_short_alias = 'f')]
     yes: bool,
 }
@@ -132,7 +132,9 @@ impl Destroy {
                     Code::InvalidInput,
                     format!("`{stack}` is a nested stack of `{root}`"),
                 );
-                return Err(error.hint(format!("destroy `{root}`; its nested stacks go with it")).into());
+                return Err(error
+                    .hint(format!("destroy `{root}`; its nested stacks are destroyed with it"))
+                    .into());
             }
             let found = match client.find_stack(stack, self.region.as_deref()).await {
                 Ok(key) => client.record(&key).await.map(|_| key),
@@ -173,12 +175,15 @@ impl Destroy {
     /// Explains that the consumers have to go before or together with the stacks that were named.
     async fn refused(&self, client: &Client, consumers: &BTreeSet<RecordKey>) -> Error {
         let names: Vec<&str> = consumers.iter().map(|key| key.stack.as_str()).collect();
-        let message =
-            format!("{} cannot go while others import from it: {}", self.stacks.join(" "), names.join(" "));
+        let message = format!(
+            "{} cannot be destroyed while others import from it: {}",
+            self.stacks.join(" "),
+            names.join(" ")
+        );
         let hint = match Blockers::find(client, consumers).await {
             Ok(blockers) => self.way_out(client, &blockers).await,
             Err(error) => {
-                format!("destroy those first; who imports from them is not known: {}", error.message)
+                format!("destroy those first; their importers are not known: {}", error.message)
             }
         };
         cdkd_core::Error::new(Code::StackHasActiveImportsError, message).hint(hint).into()
@@ -311,6 +316,6 @@ async fn start_dry_run(client: &Client, input: &Value, terminal: &Terminal) -> R
         Err(error) if error.code == Code::AccessDenied.name() => error.message.clone(),
         other => return other,
     };
-    terminal.note(&format!("only records and imports are looked at: {why}"));
+    terminal.note(&format!("only records and imports are checked: {why}"));
     Ok(None)
 }

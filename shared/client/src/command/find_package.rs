@@ -63,7 +63,7 @@ impl Functions {
             Self::InRepository { url, revision, folder } => (url, revision, folder),
         };
         if !may_build(&format!(
-            "Fetch the revision {revision:.12} of cdkd, and build its functions? That takes some minutes."
+            "Fetch the revision {revision:.12} of cdkd, and build its functions? That takes a few minutes."
         ))? {
             return Ok(None);
         }

@@ -188,14 +188,14 @@ async fn earlier_runs(client: Client) -> Estimates {
 async fn leave(client: &Client, execution: &str, terminal: &Terminal) -> Result<()> {
     let name = show::short(execution.rsplit(':').next().unwrap_or_default());
     let goes_on = || {
-        Error::from(cdkd_core::Error::new(Code::StillRunning, "the run goes on").hint(format!(
+        Error::from(cdkd_core::Error::new(Code::StillRunning, "the run continues").hint(format!(
             "`cdkdctl logs {name}` shows it again; `aws stepfunctions stop-execution --execution-arn {execution}` stops it"
         )))
     };
     if !std::io::stdin().is_terminal() {
         return Err(goes_on());
     }
-    match terminal.ask("Stop the run (s), leave it alone (l), or go on watching (Enter)? ")?.as_str() {
+    match terminal.ask("Stop the run (s), leave it running (l), or keep watching (Enter)? ")?.as_str() {
         "s" => client.stop(execution).await,
         "l" => Err(goes_on()),
         _ => Ok(()),
@@ -346,7 +346,7 @@ impl RunView {
         let sum = |count: fn(&Progress) -> usize| self.progress.values().map(count).sum::<usize>();
         let (done, left) = (sum(|progress| progress.done), sum(|progress| progress.left));
         let last = if done + left == 0 {
-            format!("at work for {}", span(elapsed))
+            format!("running for {}", span(elapsed))
         } else {
             let rest = self.progress.values().map(|progress| self.estimates.left(progress, now)).max();
             let rest = rest.map_or(0, |rest| rest / 1000);

@@ -18,9 +18,9 @@ use crate::{Output, assignment, print};
 
 #[derive(Args)]
 pub struct Install {
-    /// The folder that `cargo xtask package` has written; by default that of this program
+    /// The folder that `cargo xtask package` has written; defaults to the package of this program
     package: Option<PathBuf>,
-    /// A parameter of the installation, as `infra/template.yaml` describes them
+    /// A parameter of the installation, as described in `infra/template.yaml`
     #[arg(long = "parameter", short, value_name = "NAME=VALUE", value_parser = assignment)]
     parameters: Vec<(String, String)>,
     /// An account that may plan and deploy here. These replace the accounts that were trusted before
@@ -29,16 +29,16 @@ pub struct Install {
     /// The role with which CloudFormation creates the resources of cdkd
     #[arg(long, value_name = "ARN")]
     role_arn: Option<String>,
-    /// A tag for the stack of cdkd and its resources
+    /// A tag for the `cdkd` stack and its resources
     #[arg(long = "tag", value_name = "KEY=VALUE", value_parser = assignment)]
     tags: Vec<(String, String)>,
-    /// Leaves assets in the storage of `cdk bootstrap`
+    /// Keeps assets in the bucket and repository created by `cdk bootstrap`
     #[arg(long)]
     no_assets: bool,
-    /// Upgrades also while runs are at work, which may fail then
+    /// Upgrades even while runs are in progress, which may make them fail
     #[arg(long)]
     now: bool,
-    /// Does not ask before it starts
+    /// Skips the confirmation prompt
     #[arg(long, short)]
     yes: bool,
 }
@@ -46,7 +46,7 @@ pub struct Install {
 fn account(text: &str) -> std::result::Result<String, String> {
     text.parse::<Account>()
         .map(|account| account.to_string())
-        .map_err(|_| "write the twelve digits of an account".to_owned())
+        .map_err(|_| "specify a 12-digit account ID".to_owned())
 }
 
 impl Install {
@@ -119,7 +119,7 @@ impl Install {
         let done = terminal.paint_result(Color::Green, "installed");
         terminal.print(&format!("cdkd {} is {done} in {}.", package.version(), client.region));
         if let Some(bucket) = bootstrap["assets"]["assetBucket"].as_str() {
-            terminal.print(&format!("The files of apps go to the bucket `{bucket}`."));
+            terminal.print(&format!("File assets are published to the bucket `{bucket}`."));
         }
         terminal.print("Deploy an app with `cdkdctl deploy`, in the folder with its `cdk.json`.");
         Ok(())
@@ -203,7 +203,7 @@ async fn refuse_during_runs(client: &Client) -> Result<()> {
     if names.is_empty() {
         return Ok(());
     }
-    let message = format!("runs are at work: {}", names.join(", "));
+    let message = format!("runs are in progress: {}", names.join(", "));
     Err(cdkd_core::Error::new(Code::RunsAtWork, message)
         .hint("wait until they have ended, or add `--now`")
         .into())
@@ -214,10 +214,10 @@ pub struct Uninstall {
     /// Deletes the state bucket and asset storage, too; refused while stacks are deployed
     #[arg(long)]
     everything: bool,
-    /// Does not ask before it starts
+    /// Skips the confirmation prompt
     #[arg(long, short)]
     yes: bool,
-    /// Removes cdkd also while runs are at work, which fail then
+    /// Removes cdkd even while runs are in progress, which makes them fail
     #[arg(long)]
     now: bool,
 }
@@ -256,7 +256,7 @@ impl Uninstall {
             if !stacks.is_empty() && !self.everything {
                 let names: Vec<String> = stacks.iter().map(|stack| stack.key.to_string()).collect();
                 terminal.note(&format!(
-                    "These stacks go on running, and their records stay, so that a later installation can take them over: {}",
+                    "These stacks keep running, and their records stay, so that a later installation can take them over: {}",
                     names.join(", ")
                 ));
             }
@@ -323,11 +323,11 @@ pub async fn doctor(output: &Output, terminal: &Terminal) -> Result<()> {
         }
         match client.alarms().await {
             Ok(alarms) if alarms.is_empty() => {
-                findings.push(Finding { is_healthy: true, message: "no alarm is on".to_owned() });
+                findings.push(Finding { is_healthy: true, message: "no alarm is in ALARM state".to_owned() });
             }
             Ok(alarms) => findings.extend(alarms.into_iter().map(|(name, description)| Finding {
                 is_healthy: false,
-                message: format!("the alarm `{name}` is on: {description}"),
+                message: format!("the alarm `{name}` is in ALARM state: {description}"),
             })),
             Err(error) => findings.push(Finding { is_healthy: false, message: error.to_string() }),
         }
@@ -349,7 +349,7 @@ pub async fn doctor(output: &Output, terminal: &Terminal) -> Result<()> {
     if troubles == 0 {
         return Ok(());
     }
-    let message = format!("{troubles} of {} checks have found something", findings.len());
+    let message = format!("{troubles} of {} checks found a problem", findings.len());
     Err(cdkd_core::Error::new(Code::Unhealthy, message).hint("each line with `!!` says what to do").into())
 }
 

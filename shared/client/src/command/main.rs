@@ -67,22 +67,22 @@ struct Output {
     /// Prints the result as JSON
     #[arg(long, global = true)]
     json: bool,
-    /// Prints the same as commands of AWS, and does nothing
+    /// Prints the equivalent AWS CLI commands, and changes nothing
     #[arg(long, global = true)]
     print: bool,
-    /// The profile of AWS; by default that of `cdk.json`
+    /// The AWS profile; defaults to `profile` in `cdk.json`
     #[arg(long, global = true, value_name = "NAME")]
     profile: Option<String>,
     /// A role to assume before anything else
     #[arg(long, global = true, value_name = "ARN")]
     role_arn: Option<String>,
-    /// Also prints where the upload and the documents of a run are
+    /// Also prints the S3 locations of the uploaded assembly and of the run's documents
     #[arg(long, short, global = true, overrides_with = "verbose")]
     verbose: bool,
-    /// Asks nothing, and prints plain progress to the standard output
+    /// Never prompts, and prints plain progress to standard output
     #[arg(long, global = true)]
     ci: bool,
-    /// Prints no colors
+    /// Disables colored output
     #[arg(long, global = true)]
     no_color: bool,
     /// The flags that are passed on to the CDK command line tool.
@@ -110,11 +110,11 @@ enum Command {
     Synth(select::OfApp),
     /// Publishes the assets of an app, and deploys nothing
     PublishAssets(request::Which),
-    /// Takes existing resources into a stack
+    /// Imports existing resources into a stack
     Import(adopt::Import),
     /// Takes over stacks from CloudFormation or the cdkd command line tool as they are
     Adopt(adopt::Adopt),
-    /// Gives stacks back to CloudFormation, or forgets resources
+    /// Returns stacks to CloudFormation, or stops managing resources
     Release(release::Release),
     /// Lists the deployed stacks
     Status,
@@ -130,13 +130,13 @@ enum Command {
     Logs(stacks::Logs),
     /// Explains an error
     Explain(stacks::Explain),
-    /// Removes the lock of a tool that has died
+    /// Removes a stale lock left by a tool that crashed
     Unlock(stacks::OfStack),
-    /// Finds what was changed in AWS by hand, or undoes it
+    /// Detects changes made outside of cdkd, or reverts them
     Drift(upkeep::Drift),
     /// Searches for stored secrets in plain text
     Scrub(upkeep::Scrub),
-    /// Deletes assets that nobody uses any more
+    /// Deletes assets that are no longer used
     Gc(upkeep::CollectGarbage),
     /// Installs cdkd in the account, or upgrades it
     #[command(alias = "upgrade")]
@@ -148,9 +148,9 @@ enum Command {
     State(storage::State),
     /// Removes cdkd from the account
     Uninstall(installation::Uninstall),
-    /// Looks for what is wrong with cdkd
+    /// Checks the installation for problems
     Doctor,
-    /// Writes the completions for a shell
+    /// Prints a shell completion script
     Completions { shell: Shell },
 }
 

@@ -22,15 +22,15 @@ const RESERVED: &str = "BASH BASH_ CDPATH DYLD_ EDITOR ENV EUID HOME HOSTNAME IF
 pub struct Outputs {
     /// The name of a stack, or a construct path or a pattern, which is looked up in the app
     stack: String,
-    /// The region of the stack, if its name is deployed in several
+    /// The region of the stack, if it is deployed in more than one
     #[arg(long)]
     region: Option<String>,
     #[command(flatten)]
     app: AppOptions,
-    /// Prints them as variables for a shell: `eval "$(cdkdctl outputs WebApp --env)"`
+    /// Prints the outputs as shell variables: `eval "$(cdkdctl outputs WebApp --env)"`
     #[arg(long)]
     env: bool,
-    /// What the names of these variables begin with
+    /// A prefix for the names of these variables
     #[arg(long, requires = "env", default_value = "", hide_default_value = true)]
     prefix: String,
 }
@@ -96,7 +96,7 @@ fn exports(outputs: &Map<String, Value>, prefix: &str) -> Result<Vec<String>> {
             || name.contains(|it: char| !it.is_ascii_alphanumeric() && it != '_')
         {
             return refused(
-                "which is no name of a variable",
+                "which is not a valid variable name",
                 "add a prefix of letters, such as `--prefix APP_`",
             );
         }

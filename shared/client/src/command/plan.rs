@@ -27,7 +27,7 @@ pub struct Plan {
     /// Shows only the permissions that a deploy widens
     #[arg(long)]
     pub security_only: bool,
-    /// Writes the plan as a page for browsers, too
+    /// Also writes the plan as an HTML page
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
     /// Writes the id of the plan to a file, for `cdkdctl deploy --plan`

@@ -19,22 +19,22 @@ use crate::{Output, show};
 
 #[derive(Args)]
 pub struct Release {
-    /// Stacks that import from each other have to be named together
+    /// The names of the stacks. Stacks that import from each other must be released together
     #[arg(required = true)]
     stacks: Vec<String>,
-    /// The region of the stacks; by default that of the installation
+    /// The region of the stacks; defaults to the region of the installation
     #[arg(long)]
     region: Option<String>,
-    /// Leaves only this resource in AWS, where it belongs to nobody, and gives nothing to CloudFormation
+    /// Stops managing only this resource, which stays in AWS, and returns nothing to CloudFormation
     #[arg(long = "resource", value_name = "LOGICAL ID")]
     resources: Vec<String>,
-    /// Gives the stacks back although stacks of cdkd import from them. These import from CloudFormation afterwards
+    /// Releases the stacks even if other cdkd stacks import from them. Those import from CloudFormation afterwards
     #[arg(long, conflicts_with = "resources")]
     alone: bool,
     /// Shows only what would change
     #[arg(long)]
     dry_run: bool,
-    /// Does not ask before it starts
+    /// Skips the confirmation prompt
     #[arg(long, short)]
     yes: bool,
 }
@@ -121,7 +121,7 @@ impl Release {
             if left.len() == waiting.len() {
                 let names: Vec<&str> = left.iter().map(|key| key.stack.as_str()).collect();
                 let message = format!(
-                    "CloudFormation has the resources of {}, but cannot finish these stacks, because they import from each other in a circle",
+                    "CloudFormation has the resources of {}, but cannot finish these stacks, because they import from each other in a cycle",
                     names.join(", ")
                 );
                 return Err(cdkd_core::Error::new(Code::CannotRelease, message)

@@ -31,16 +31,16 @@ const ONLY_PLANS: &str = "plans/";
 pub struct Which {
     #[command(flatten)]
     pub of: OfApp,
-    /// Takes all stacks outside of stages, as the CDK command line tool does
+    /// Selects all stacks that are not in a stage, as the CDK CLI does
     #[arg(long)]
     all: bool,
-    /// Leaves out the stacks on which those depend
+    /// Selects only the named stacks, without their dependencies
     #[arg(long, short)]
     exclusively: bool,
-    /// The region of the stacks that name none; by default that of the installation
+    /// The region for stacks that do not specify one; defaults to the region of the installation
     #[arg(long)]
     region: Option<String>,
-    /// Leaves assets in the storage of `cdk bootstrap`
+    /// Keeps assets in the bucket and repository created by `cdk bootstrap`
     #[arg(long)]
     use_cdk_bootstrap_assets: bool,
 }
@@ -54,31 +54,31 @@ pub struct What {
     /// A value for a parameter of one stack, or of all
     #[arg(long = "parameter", visible_alias = "parameters", short, value_name = "[STACK:]NAME=VALUE", value_parser = parameter)]
     parameters: Vec<(String, String)>,
-    /// Gives parameters without a value their defaults, and not the values of the last deploy
+    /// Uses the defaults for parameters without a value, instead of the values of the last deploy
     #[arg(long)]
     no_previous_parameters: bool,
     /// A tag for all stacks. These replace the tags of the stacks in the app
     #[arg(long, short, value_name = "KEY=VALUE", value_parser = assignment)]
     tags: Vec<(String, String)>,
-    /// A topic that is told when the run has ended
+    /// An SNS topic that is notified when the run ends
     #[arg(long, value_name = "ARN")]
     notification_arns: Vec<String>,
     /// Takes over an existing resource instead of creating it. The id is what `Ref` returns
     #[arg(long = "adopt", value_name = "STACK:LOGICAL_ID=ID", value_parser = of_stack)]
     existing: Vec<(String, String)>,
-    /// Keeps resources that get another logical id or stack: all equal ones, or those in a mapping file of `cdk refactor`
+    /// Keeps resources that get another logical id or stack: all identical ones, or those in a mapping file of `cdk refactor`
     #[arg(long, value_name = "auto | FILE")]
     moves: Vec<String>,
-    /// Replaces a resource although it has not changed
+    /// Replaces a resource even if it has not changed
     #[arg(long, value_name = "LOGICAL_ID")]
     recreate: Vec<String>,
     /// Refuses to delete or replace resources that hold data
     #[arg(long)]
     refuse_data_loss: bool,
-    /// Allows the loss of this resource's data, and refuses that of all others
+    /// Allows data loss for this resource, and refuses it for all others
     #[arg(long, value_name = "LOGICAL_ID")]
     allow_data_loss: Vec<String>,
-    /// Does not ask CloudFormation for exports and outputs that no stack of cdkd has
+    /// Does not fall back to CloudFormation for exports and outputs that no cdkd stack has
     #[arg(long)]
     no_cfn_fallback: bool,
     /// Also deploys the stacks that import a value which changes, even those of other apps
@@ -306,7 +306,7 @@ fn moves(given: &[String]) -> Result<Option<MoveResources>> {
     let mut all =
         MoveResources { auto: given.iter().any(|value| value == "auto"), ..MoveResources::default() };
     for file in given.iter().filter(|value| *value != "auto").map(Path::new) {
-        let form = r#"it has to have the form {"environments": [{"account", "region", "resources": {"Stack.OldId": "Stack.NewId"}}]}"#;
+        let form = r#"it must have the form {"environments": [{"account", "region", "resources": {"Stack.OldId": "Stack.NewId"}}]}"#;
         let listed: MoveResources =
             serde_json::from_value(read_json(file)?).map_err(|_| unusable(file, form))?;
         all.auto |= listed.auto;

@@ -19,8 +19,8 @@ use crate::terminal::Terminal;
 /// An app, and stacks of it.
 #[derive(Args, Debug, Default, PartialEq, Eq)]
 pub struct OfApp {
-    /// An app with a `cdk.json`, which is synthesized first, or a cloud assembly as a folder or a zip; then the stacks. Without an
-    /// app, it is that in the current folder. Without stacks, all are meant
+    /// An app with a `cdk.json`, which is synthesized first, or a cloud assembly as a folder or a zip; then the stacks. The app
+    /// defaults to the one in the current folder. Without stacks, all are selected
     #[arg(value_name = "APP | STACK")]
     names: Vec<String>,
     #[command(flatten)]

@@ -63,7 +63,7 @@ pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
         for export in graph.retired(&stack.key) {
             let importers: Vec<&str> = export.importers.iter().map(|it| it.stack.as_str()).collect();
             let waits = if importers.is_empty() {
-                "has no importer left, and goes with the next deploy".to_owned()
+                "has no importer left, and is removed by the next deploy".to_owned()
             } else {
                 format!("waits for {}", importers.join(", "))
             };
@@ -85,7 +85,7 @@ async fn graph_of(client: &Client, terminal: &Terminal) -> PictureView {
 #[derive(Args)]
 pub struct OfStack {
     stack: String,
-    /// The region of the stack, if its name is deployed in several
+    /// The region of the stack, if it is deployed in more than one
     #[arg(long)]
     region: Option<String>,
 }
@@ -145,7 +145,7 @@ impl OfStack {
 
 #[derive(Args)]
 pub struct Graph {
-    /// The form of the graph
+    /// The output format
     #[arg(long, default_value = "mermaid", value_parser = ["mermaid", "dot", "html", "json"])]
     format: String,
 }
@@ -171,7 +171,7 @@ const MOST_RUNS: i32 = 1000;
 
 #[derive(Args)]
 pub struct Runs {
-    /// How many runs
+    /// How many runs to list
     #[arg(long, short = 'n', default_value_t = 10, value_parser = clap::value_parser!(i32).range(1..=i64::from(MOST_RUNS)))]
     number: i32,
 }
@@ -232,7 +232,7 @@ async fn newest(client: &Client, number: i32) -> Result<Vec<Execution>> {
 
 #[derive(Args)]
 pub struct Logs {
-    /// The name of the run, its beginning or its ARN; without it, the newest one is shown
+    /// The name of the run, a prefix of it, or its ARN; defaults to the latest run
     run: Option<String>,
 }
 
@@ -282,7 +282,7 @@ impl Logs {
             }
             None => {
                 let newest = newest(client, 1).await?.into_iter().next();
-                newest.map(|newest| newest.arn).ok_or_else(|| no_run("there was no run yet"))
+                newest.map(|newest| newest.arn).ok_or_else(|| no_run("there are no runs yet"))
             }
         }
     }
@@ -306,7 +306,7 @@ impl Explain {
             let names = Code::ALL.iter().map(|code| code.name());
             return Err(match cdkd_core::error::nearest(name, names) {
                 Some(near) => error.hint(format!("did you mean `{near}`?")),
-                None => error.hint("if it is an error of AWS, the documentation of the service explains it"),
+                None => error.hint("if it is an AWS error, see the documentation of the service"),
             }
             .into());
         };

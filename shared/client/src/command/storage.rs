@@ -14,7 +14,7 @@ const FUNCTION: &str = "cdkd-bootstrap";
 
 #[derive(Args)]
 pub struct Bootstrap {
-    /// The region; by default that of the installation
+    /// The region; defaults to the region of the installation
     region: Option<String>,
     /// The name of the bucket for files
     #[arg(long, value_name = "NAME")]
@@ -22,13 +22,13 @@ pub struct Bootstrap {
     /// The name of the repository for container images
     #[arg(long, value_name = "NAME")]
     container_repo: Option<String>,
-    /// Applies the settings to storage that exists, too
+    /// Also applies the settings to existing storage
     #[arg(long, short)]
     force: bool,
     /// Deletes the storage of the region, unless a stack uses it
     #[arg(long, conflicts_with_all = ["asset_bucket", "container_repo", "force"])]
     destroy: bool,
-    /// Does not ask before it deletes
+    /// Skips the confirmation prompt of `--destroy`
     #[arg(long, short)]
     yes: bool,
 }

@@ -305,7 +305,7 @@ impl Terminal {
     /// Fails with `NotConfirmed` if there is no terminal.
     pub fn confirm(&self, question: &str) -> Result<bool> {
         if self.ci || !io::stdin().is_terminal() {
-            let error = cdkd_core::Error::new(Code::NotConfirmed, "there is no terminal to ask on");
+            let error = cdkd_core::Error::new(Code::NotConfirmed, "there is no terminal to prompt on");
             return Err(error.hint("add `--yes`").into());
         }
         let answer = self.ask(&format!("{question} [y/N] "))?.to_lowercase();

@@ -81,16 +81,16 @@ pub struct Drift {
     /// The region of the stacks
     #[arg(long)]
     region: Option<String>,
-    /// Undoes what has changed, and deploys nothing else
+    /// Reverts the drift, and deploys nothing else
     #[arg(long, conflicts_with_all = ["accept", "fail"])]
     revert: bool,
-    /// Notes the changes in the state records, so that the next deploy undoes them
+    /// Records the drift in the state, so that the next deploy reverts it
     #[arg(long)]
     accept: bool,
-    /// Fails if anything has changed
+    /// Fails if any resource has drifted
     #[arg(long)]
     fail: bool,
-    /// Does not ask before it undoes changes
+    /// Skips the confirmation prompt of `--revert`
     #[arg(long, short)]
     yes: bool,
 }
@@ -160,7 +160,7 @@ impl Drift {
                 fail: false,
                 started_by: show::person(&client.caller).to_owned(),
             };
-            terminal.status("putting the changes on record");
+            terminal.status("recording the changes in the state");
             search(client, Machine::Drift, &json!(accept), terminal).await?;
             let StartDrift { stacks, region, started_by, .. } = accept;
             let redeploy =
@@ -175,13 +175,13 @@ impl Drift {
 
 #[derive(Args)]
 pub struct CollectGarbage {
-    /// The region whose asset storage is cleaned; by default that of the installation
+    /// The region whose asset storage is cleaned; defaults to the region of the installation
     #[arg(long)]
     region: Option<String>,
-    /// Leaves assets that were published later, such as `30d` or `12h`
+    /// Deletes only assets older than this, such as `30d` or `12h`
     #[arg(long, value_name = "AGE", default_value = "30d")]
     older_than: String,
-    /// Marks and deletes nothing
+    /// Only reports; neither marks nor deletes assets
     #[arg(long)]
     dry_run: bool,
 }
@@ -197,7 +197,7 @@ impl CollectGarbage {
         }
         // An invocation that runs out of time is continued by the next one.
         let answer = loop {
-            terminal.status("looking for assets that nobody uses");
+            terminal.status("looking for unused assets");
             let answer = client.invoke("cdkd-collect-garbage", &payload).await?;
             if answer["done"] != false {
                 break answer;

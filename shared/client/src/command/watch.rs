@@ -106,7 +106,7 @@ impl Logs {
 
     fn tell(&mut self, error: cdkd_client::Error, terminal: &Terminal) {
         if self.failure.replace(error.code.clone()).as_ref() != Some(&error.code) {
-            terminal.show_error(&error.hint("logs may be missing; `--no-logs` does not ask for them"));
+            terminal.show_error(&error.hint("logs may be missing; `--no-logs` turns them off"));
         }
     }
 }

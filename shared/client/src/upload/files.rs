@@ -103,8 +103,9 @@ impl Counts {
         }
         let by_asset = self.by_asset.iter().map(|(asset, count)| (*count, asset.as_str()));
         let (most, largest) = by_asset.max().unwrap_or_default();
-        let message =
-            format!("the assembly has more than {MAX_ENTRIES} files, including those to which links lead");
+        let message = format!(
+            "the assembly has more than {MAX_ENTRIES} files, including the targets of symbolic links"
+        );
         Err(cdkd_core::Error::new(Code::AssemblyTooLarge, message)
             .hint(format!(
                 "`{largest}` has {most} of them or more: bundle it, or exclude what it does not need"

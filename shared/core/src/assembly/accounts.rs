@@ -165,7 +165,7 @@ fn in_order(runs: &[AccountRun]) -> Result<Vec<AccountRun>> {
             circle.iter().filter_map(|n| runs.get(*n)).map(|run| run.account.as_str()).collect();
         Error::new(
             Code::CircularDependency,
-            format!("the stacks of accounts depend on each other in a circle: {}", names.join(" → ")),
+            format!("the stacks of accounts depend on each other in a cycle: {}", names.join(" → ")),
         )
         .hint("deploy them with several commands, producers first, each with `--exclusively`")
     })?;
@@ -216,11 +216,8 @@ impl AccountPlan {
             let (Some(account), Some(id), Some(needs)) =
                 (account.filter(|it| !is_earlier(it)), id.filter(|id| is_plan_id(id)), needs)
             else {
-                return Err(Error::new(
-                    Code::InvalidInput,
-                    format!("`{part}` is no part of the id of a plan"),
-                )
-                .hint("give the whole id that `cdkdctl plan` has printed"));
+                return Err(Error::new(Code::InvalidInput, format!("`{part}` is not part of a plan id"))
+                    .hint("give the whole id that `cdkdctl plan` has printed"));
             };
             plans.push(Self { account, id: id.to_owned(), needs });
         }

@@ -103,7 +103,7 @@ impl Files<'_> {
         };
         parse(file).map_err(|why| {
             let message =
-                format!("the template includes `{path}`, which is no object in JSON or YAML: {why}");
+                format!("the template includes `{path}`, which is not a JSON or YAML object: {why}");
             Error::new(Code::InvalidTemplate, message)
         })
     }

@@ -178,7 +178,7 @@ impl StackSelector {
             let names: Vec<String> = circle.iter().map(|n| self.label(*n)).collect();
             Error::new(
                 Code::CircularDependency,
-                format!("stacks depend on each other in a circle: {}", names.join(" → ")),
+                format!("stacks depend on each other in a cycle: {}", names.join(" → ")),
             )
             .hint(
                 "remove one of these dependencies in the app: a declared one (`addDependency`), an import of \

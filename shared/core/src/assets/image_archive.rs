@@ -181,7 +181,7 @@ impl Scan {
         if block.iter().all(|byte| *byte == 0) {
             return Ok(Next::Nothing);
         }
-        let unreadable = |_| damaged("is no tar");
+        let unreadable = |_| damaged("is not a tar file");
         let header = Header::from_byte_slice(block);
         let sum: u32 = (0..)
             .zip(block)
@@ -191,7 +191,7 @@ impl Scan {
             })
             .sum();
         if header.cksum().map_err(unreadable)? != sum {
-            return Err(damaged("is no tar"));
+            return Err(damaged("is not a tar file"));
         }
         let kind = header.entry_type();
         let is_extension = kind.is_gnu_longname()
@@ -201,7 +201,7 @@ impl Scan {
         let stated = header.entry_size().map_err(unreadable)?;
         let size = if is_extension { stated } else { self.extended.size.unwrap_or(stated) };
         let start = at + BLOCK;
-        let content = start..start.checked_add(size).ok_or_else(|| damaged("is no tar"))?;
+        let content = start..start.checked_add(size).ok_or_else(|| damaged("is not a tar file"))?;
         if is_extension {
             if size > MAX_DOCUMENT {
                 return Err(damaged("has a file name of megabytes"));
@@ -236,13 +236,13 @@ impl Scan {
             self.extended.link = Some(text(content));
         } else if kind.is_pax_local_extensions() {
             for field in PaxExtensions::new(content) {
-                let field = field.map_err(|_| damaged("is no tar"))?;
+                let field = field.map_err(|_| damaged("is not a tar file"))?;
                 match field.key_bytes() {
                     b"path" => self.extended.name = Some(text(field.value_bytes())),
                     b"linkpath" => self.extended.link = Some(text(field.value_bytes())),
                     b"size" => {
                         let size = text(field.value_bytes()).parse();
-                        self.extended.size = Some(size.map_err(|_| damaged("is no tar"))?);
+                        self.extended.size = Some(size.map_err(|_| damaged("is not a tar file"))?);
                     }
                     _ => {}
                 }
@@ -265,8 +265,8 @@ impl Scan {
 
     fn document(&self, name: &str) -> Result<Option<(&[u8], Value)>> {
         let Some(bytes) = self.file(name).and_then(|file| file.document.as_deref()) else { return Ok(None) };
-        let document =
-            serde_json::from_slice(bytes).map_err(|_| damaged(&format!("has `{name}`, which is no JSON")))?;
+        let document = serde_json::from_slice(bytes)
+            .map_err(|_| damaged(&format!("has `{name}`, which is not JSON")))?;
         Ok(Some((bytes, document)))
     }
 
@@ -722,11 +722,11 @@ mod tests {
         let table: &[(&[u8], &str)] = &[
             (&whole, "`gone.tar`, which it does not have"),
             (&whole[..513], "ends in the middle of a file"),
-            (&[7; 1024], "is no tar"),
+            (&[7; 1024], "is not a tar file"),
             (b"", "has no image"),
             (&without_layers, "whose layers are missing"),
             (&archive(&[("a", Link("b")), ("b", Link("a")), ("manifest.json", Link("a"))]), "has no image"),
-            (&archive(&[("index.json", Content(b"{not"))]), "which is no JSON"),
+            (&archive(&[("index.json", Content(b"{not"))]), "which is not JSON"),
         ];
         for (archive, why) in table {
             let error = scan(archive).and_then(|scan| scan.image()).unwrap_err();

@@ -85,7 +85,7 @@ pub fn build_input(image: &Image, build: &ImageBuild, reference: &str, cache: &s
     for output in &build.outputs {
         if !["type=docker", "type=image", "type=registry"].contains(&output.as_str()) {
             refuse(
-                format!("the output `{output}` is no image in a registry"),
+                format!("the output `{output}` is not an image in a registry"),
                 "remove `outputs` from the asset",
             );
         }

@@ -189,7 +189,7 @@ fn name_in_archive(path: &str) -> String {
 fn too_many_files() -> Error {
     Error::new(
         Code::AssemblyTooLarge,
-        format!("an asset has more than {MAX_ENTRIES} files, including those to which links lead"),
+        format!("an asset has more than {MAX_ENTRIES} files, including the targets of symbolic links"),
     )
     .hint("exclude files from the asset that it does not need, such as links to whole packages")
 }

@@ -216,7 +216,7 @@ impl Report {
         }
         if out.contains(HIDDEN) {
             wrap(&mut out, 0, "");
-            wrap(&mut out, 0, &format!("{HIDDEN} stands for texts that may be secrets."));
+            wrap(&mut out, 0, &format!("{HIDDEN} stands for values that may be secrets."));
         }
         out
     }
@@ -230,7 +230,7 @@ impl CheckedStack {
         }
         if self.busy {
             wrap(out, 0, "");
-            wrap(out, 0, &format!("{} was not compared, because a run was at work on it", self.key));
+            wrap(out, 0, &format!("{} was not compared, because a run was in progress on it", self.key));
         }
         if self.accepted_earlier && !self.accepted {
             wrap(out, 0, "");
@@ -328,7 +328,7 @@ mod tests {
             "2 of 6 resources are not as deployed.\n\nNet (eu-west-1)\n  Gone (AWS::SQS::Queue) does not exist any more\n  \
              Queue (AWS::SQS::Queue)\n    DelaySeconds: 0 → 5\n    Tags[pw]: (not shown) is new\n    \
              AWS or other resources may have changed this, so it is not undone:\n      KmsMasterKeyId: alias/a is gone\n  \
-             These import from the stack: Web (eu-west-1)\n\n(not shown) stands for texts that may be secrets.\n"
+             These import from the stack: Web (eu-west-1)\n\n(not shown) stands for values that may be secrets.\n"
         );
         assert_eq!(report.document("e")["stacks"].as_array().unwrap().len(), 1);
         let same = Report { stacks: vec![stack("A")], warnings: vec![] };

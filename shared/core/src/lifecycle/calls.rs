@@ -239,7 +239,7 @@ impl Engine<'_> {
         };
         if !services::looks(type_name) {
             let mark = mark(&call.intent.client_token);
-            self.log.warn(logical_id, format!("an unanswered create of `{logical_id}` may have left a resource with the tag `cdkd:token={mark}`"));
+            self.log.warn(logical_id, format!("an unconfirmed create of `{logical_id}` may have left a resource with the tag `cdkd:token={mark}`"));
             return Ok(Err(refused));
         }
         let identifier = self.look(type_name, &call.states()?.desired).await?;

@@ -223,7 +223,7 @@ impl Engine<'_> {
             }
         }
         if remnant == Some(Remnant::Unproven) {
-            return Ok(Ownership::Foreign("nothing proves that this stack has created it".to_owned()));
+            return Ok(Ownership::Foreign("there is no proof that this stack created it".to_owned()));
         }
         if !is_unsure && (is_unique || has_marks) {
             return Ok(Ownership::Own);
@@ -235,7 +235,7 @@ impl Engine<'_> {
             && !row.dependency_ids().any(is_parent);
         let reach = if is_exposed || row.is_doubtful() { Reach::Estate } else { Reach::Run };
         let owner = self.other_owner(&holding.thing, reach).await?;
-        Ok(owner.map_or(Ownership::Own, |owner| Ownership::Foreign(format!("{owner} has it on record"))))
+        Ok(owner.map_or(Ownership::Own, |owner| Ownership::Foreign(format!("{owner} has it in its state"))))
     }
 
     async fn send_delete(&self, row: &Row, request: Request, takes_snapshot: bool) -> Result<End> {

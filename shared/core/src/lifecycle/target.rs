@@ -50,7 +50,10 @@ pub(super) fn with_placeholders(node: &Node) -> Result<(Value, SecretPlaceholder
 }
 
 pub(super) fn not_known(reason: &Reason) -> Error {
-    Error::new(Code::InternalError, format!("a property is still not known when its turn comes: {reason}"))
+    Error::new(
+        Code::InternalError,
+        format!("a property is still not known when the resource is deployed: {reason}"),
+    )
 }
 
 impl<'a> Target<'a> {

@@ -314,7 +314,7 @@ impl Engine<'_> {
             self.log.warn(
                 id,
                 format!(
-                    "`{id}` was deleted to make room for its replacement; only its properties can come back"
+                    "`{id}` was deleted to make room for its replacement; only its properties can be restored"
                 ),
             );
             Ok(self

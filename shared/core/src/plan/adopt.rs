@@ -38,7 +38,7 @@ pub fn adopt(plan: &mut Plan, account: &Account, there: &IndexMap<String, String
     for step in &plan.deletes {
         let error = Error::new(
             Code::CannotAdopt,
-            format!("`{}` is on record, but CloudFormation does not have it any more", step.logical_id),
+            format!("`{}` is in the state, but CloudFormation does not have it any more", step.logical_id),
         );
         errors.push(error.place(&place(&step.logical_id)));
     }
@@ -67,7 +67,7 @@ impl Resources for AdoptedResources<'_> {
         let is_it = |step: &&Step| step.logical_id == logical_id && !step.provisioner.can_read();
         if self.1.applies.iter().any(|step| is_it(&step)) {
             let message = format!(
-                "CloudFormation does not tell the attribute `{name}` of the custom resource `{logical_id}`"
+                "CloudFormation does not return the attribute `{name}` of the custom resource `{logical_id}`"
             );
             return Err(Error::new(Code::CannotAdopt, message).hint("leave the stack with CloudFormation"));
         }
@@ -115,7 +115,7 @@ fn take_over(step: &mut Step, place: (&Account, &Region), physical_id: &str, hin
         !step.provisioner.has_own_stack() || is_only_a_note(&step.type_name, physical_id, &step.desired);
     if !is_kept || !is_found(step, place, physical_id) {
         let message = format!(
-            "the identifier of `{}` ({}) cannot be found out from `{physical_id}`",
+            "the identifier of `{}` ({}) cannot be determined from `{physical_id}`",
             step.logical_id, step.type_name
         );
         return Err(Error::new(Code::CannotAdopt, message).hint(hint));
@@ -144,7 +144,7 @@ pub fn adopt_existing(
             let known = row.physical_id();
             // An earlier run may have taken it over.
             return (known != physical_id).then(|| {
-                let message = format!("`{logical_id}` is on record already, as `{known}`");
+                let message = format!("`{logical_id}` is already in the state, as `{known}`");
                 Error::new(Code::CannotAdopt, message).place(&place)
             });
         }

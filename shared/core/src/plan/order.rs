@@ -49,9 +49,9 @@ pub fn dependencies_first(needs: &IndexMap<String, Vec<String>>) -> Result<Vec<S
     let circle = circle(needs, &order);
     Err(Error::new(
         Code::CircularDependency,
-        format!("these depend on each other in a circle: {}", circle.join(" → ")),
+        format!("these depend on each other in a cycle: {}", circle.join(" → ")),
     )
-    .hint("take one of the references out of the circle"))
+    .hint("take one of the references out of the cycle"))
 }
 
 /// Finds a circle among the ids that could not be sorted. The first id comes again at the end.

@@ -723,9 +723,9 @@ fn an_existing_resource_is_adopted_instead_of_created() {
     assert_eq!(adopted("M", "abc123"), Ok(vec!["abc123".to_owned()]));
     assert_eq!(adopted("Old", "https://old"), Ok(Vec::new()), "an earlier run has adopted it");
     for (logical_id, part) in [
-        ("Old", "on record already, as `https://old`"),
+        ("Old", "already in the state, as `https://old`"),
         ("q", "did you mean `Q`?"),
-        ("Db", "cannot be found out"),
+        ("Db", "cannot be determined"),
         ("C", "Custom::Thing cannot be taken over"),
     ] {
         let error = adopted(logical_id, "x").unwrap_err();

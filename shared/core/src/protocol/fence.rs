@@ -278,7 +278,7 @@ impl Lease {
     pub fn lapsed(&self) -> Error {
         Error::new(
             Code::EarlierInvocationAlive,
-            format!("the function could not tell others in time that it still works on {}", self.key),
+            format!("the function could not report in time that it is still working on {}", self.key),
         )
         .hint("the state machine tries again; the state bucket or the function was slow")
     }
@@ -287,7 +287,11 @@ impl Lease {
     fn alive(&self, deadline: i64) -> Error {
         Error::new(
             Code::EarlierInvocationAlive,
-            format!("an earlier invocation may work on {} until {}", self.key, format_time(deadline)),
+            format!(
+                "an earlier invocation may still be working on {} until {}",
+                self.key,
+                format_time(deadline)
+            ),
         )
         .hint("the state machine tries again")
         .detail("until", deadline)
@@ -455,7 +459,9 @@ impl FenceOff {
                 Code::StateConflict,
                 format!("the journal of {} is written faster than it can be fenced off", self.key),
             );
-            return Next::failed(error.hint("its run is alive: stop its execution, and try again"));
+            return Next::failed(
+                error.hint("its run is still in progress: stop its execution, and try again"),
+            );
         }
         self.tries += 1;
         self.doing = FencingOff::Listing;

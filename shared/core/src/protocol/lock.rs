@@ -400,7 +400,8 @@ impl Machine for Unlock {
                     self.fence(now)
                 }
                 Some(lock) => Next::failed(
-                    lock.refusal(&self.key).hint("its execution still runs: stop it first (`StopExecution`)"),
+                    lock.refusal(&self.key)
+                        .hint("its execution is still running: stop it first (`StopExecution`)"),
                 ),
                 None => Next::failed(out_of_step()),
             },
@@ -412,7 +413,7 @@ impl Machine for Unlock {
                     Code::StateConflict,
                     format!("the lock of {} changed hands just now", self.key),
                 );
-                Next::failed(error.hint("look who holds it now, and try again"))
+                Next::failed(error.hint("check who holds it now, and try again"))
             }
             (Unlocking::Forgetting, Reply::Done) => Next::End(Ok(Some(self.broken()))),
             _ => Next::failed(out_of_step()),

@@ -200,8 +200,8 @@ pub(crate) fn all(replies: Vec<Reply>) -> Result<Vec<Reply>> {
 
 /// Returns the error for an answer that does not fit the effect. It is a defect of the caller.
 pub(crate) fn out_of_step() -> Error {
-    Error::new(Code::InternalError, "a step of the protocol got an answer to another question")
-        .hint("this is a fault of cdkd: nothing was called; start the run again")
+    Error::new(Code::InternalError, "a step of the protocol got a response to another request")
+        .hint("this is a bug in cdkd: nothing was called; start the run again")
 }
 
 impl<M: Machine> Next<M> {

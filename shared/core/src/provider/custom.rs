@@ -77,7 +77,7 @@ pub fn service_token(properties: &Value) -> Result<&str> {
     let what = if token.is_empty() {
         "a custom resource has no `ServiceToken`".to_owned()
     } else {
-        format!("`{token}` is no ARN of a function or topic")
+        format!("`{token}` is not the ARN of a function or topic")
     };
     Err(Error::new(Code::InvalidTemplate, what)
         .hint("name the function or topic that makes the resource: `ServiceToken` is its ARN"))

@@ -274,7 +274,7 @@ pub fn look(key: &RecordKey, name: &str, value: &Value, producer: Producer<'_>) 
             Some(now) if same(&now, value) => return Ok(()),
             Some(_) => "its value has changed since it was read".to_owned(),
             None if record.withdrawing().contains_key(name) => {
-                "a run is taking it away, or a destroy has failed half way".to_owned()
+                "a run is removing it, or a destroy has failed half way".to_owned()
             }
             None => "the stack does not export it any more".to_owned(),
         },
@@ -312,7 +312,7 @@ fn being_destroyed(key: &RecordKey, names: &[&str], what: &str) -> Error {
         Code::ProducerBeingDestroyedError,
         format!("{} of {key} cannot be imported: {what}", quoted(names.iter().copied())),
     )
-    .hint("nothing was built on it; start the run again once no run of that stack is under way")
+    .hint("nothing was deployed with it; start the run again once no run of that stack is in progress")
     .detail("producer", key.stack.as_str())
     .detail("producerRegion", key.region.as_str())
     .detail("exports", names)
@@ -525,7 +525,7 @@ mod tests {
             (Producer::Now(&there), None),
             (Producer::Now(&old), None),
             (Producer::Gone, Some("has been destroyed")),
-            (Producer::Now(&withdrawing), Some("is taking it away")),
+            (Producer::Now(&withdrawing), Some("is removing it")),
             (Producer::Now(&changed), Some("has changed")),
             (Producer::Now(&plain), Some("does not export it any more")),
         ];

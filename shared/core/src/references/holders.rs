@@ -331,7 +331,8 @@ impl Holders {
             return Ok(());
         }
         let list: Vec<String> = self.holders.iter().map(|holder| holder.in_words(producer)).collect();
-        let message = format!("{producer} cannot take away what others hold: {}", abridged(&list, 50, "; "));
+        let message =
+            format!("{producer} cannot remove what other stacks still use: {}", abridged(&list, 50, "; "));
         let scan = Scan {
             consumers: self.holders.iter().map(|it| it.consumer.clone()).collect(),
             ..Scan::default()

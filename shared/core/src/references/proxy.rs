@@ -274,8 +274,7 @@ pub fn refuse(producer: &RecordKey, importers: &Scan) -> Result<()> {
         return Ok(());
     }
     let list = abridged(&list, 50, "; ");
-    let message =
-        format!("{producer} cannot change or take away what stacks of CloudFormation import: {list}");
+    let message = format!("{producer} cannot change or remove what stacks of CloudFormation import: {list}");
     Err(scan::refusal(producer, importers, message).hint(
         "remove their `Fn::ImportValue` and deploy them, delete them, or take them over with `cdkdctl adopt`",
     ))

@@ -262,7 +262,11 @@ impl Resolver {
         let names = quoted(names.iter().map(String::as_str));
         Error::new(
             Code::ExportScanIncomplete,
-            format!("whether {key} exports {names} for {} cannot be told: {}", self.own, error.message()),
+            format!(
+                "whether {key} exports {names} for {} cannot be determined: {}",
+                self.own,
+                error.message()
+            ),
         )
         .hint("repair the record, from an earlier version of the object if need be, and start the run again")
         .detail("stack", key.stack.as_str())
@@ -343,7 +347,7 @@ pub fn output(
     if own == source {
         return Err(Error::new(
             Code::InvalidIntrinsic,
-            format!("`Fn::GetStackOutput` reads output `{name}` of {own}, the stack it stands in"),
+            format!("`Fn::GetStackOutput` reads output `{name}` of {own}, the stack that contains it"),
         )
         .hint("use `Ref` or `Fn::GetAtt` inside a stack"));
     }
@@ -362,7 +366,7 @@ pub fn output_of(source: &RecordKey, name: &str, record: &Record) -> Result<Foun
         return Ok(FoundValue::on_record(source, record, name, value, false));
     }
     if withdrawing.contains_key(name) {
-        let why = "a run is taking it away, or a destroy has failed half way";
+        let why = "a run is removing it, or a destroy has failed half way";
         return Err(lacks(source, name, why));
     }
     Err(no_such_output(source, name, outputs.keys().map(String::as_str)))
@@ -662,7 +666,7 @@ mod tests {
             (
                 "Gone",
                 &has,
-                "P (us-east-1) has no output `Gone`: a run is taking it away, or a destroy has failed half way",
+                "P (us-east-1) has no output `Gone`: a run is removing it, or a destroy has failed half way",
             ),
             ("X", &producer("P", &[]), "P (us-east-1) has no output `X`: it has none"),
         ];

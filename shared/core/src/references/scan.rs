@@ -173,7 +173,7 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
                 .filter(|gone| scan.consumers.iter().any(|consumer| consumer.export == gone.name))
                 .map(|gone| match &gone.why {
                     Why::NotExported => format!("`{}` is no longer exported", gone.name),
-                    Why::Moves => format!("`{}` goes to another nested stack, or to its parent", gone.name),
+                    Why::Moves => format!("`{}` moves to another nested stack, or to its parent", gone.name),
                     Why::Names(id) => {
                         format!("`{}` names `{id}`, which is replaced or deleted", gone.name)
                     }
@@ -185,7 +185,7 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
                 .collect();
             let why = abridged(&gone, NAMED, "; ");
             let why = if why.is_empty() { why } else { format!(" ({why})") };
-            let verb = if only_values_change(withdrawals, scan) { "change" } else { "take away" };
+            let verb = if only_values_change(withdrawals, scan) { "change" } else { "remove" };
             format!("{producer} cannot {verb} what others import: {list}{why}")
         }
     };
@@ -309,7 +309,7 @@ pub fn look_at_locks<'r>(
         return Err(incomplete(
             producer,
             key,
-            &format!("`{}`, another tool, is at work on {key}", lock.owner()),
+            &format!("`{}`, another tool, is working on {key}", lock.owner()),
         )
         .hint("start the run again once that tool is done"));
     }
@@ -319,7 +319,7 @@ pub fn look_at_locks<'r>(
 pub(super) fn incomplete(producer: &RecordKey, key: &RecordKey, why: &str) -> Error {
     Error::new(
         Code::StrongReferenceScanIncomplete,
-        format!("whether {key} imports from {producer} cannot be told: {why}"),
+        format!("whether {key} imports from {producer} cannot be determined: {why}"),
     )
     .hint("repair the record, from an earlier version of the object if need be, and start the run again")
     .detail("stack", key.stack.as_str())
@@ -441,10 +441,10 @@ mod tests {
             ),
             (
                 vec![withdrawal("X", Why::Changes), withdrawal("X", Why::Names("Q".into()))],
-                "P (us-east-1) cannot take away",
+                "P (us-east-1) cannot remove",
                 "no way to force",
             ),
-            (vec![], "P (us-east-1) cannot take away", "no way to force"),
+            (vec![], "P (us-east-1) cannot remove", "no way to force"),
         ];
         for (withdrawals, message, hint) in table {
             let error = refuse(&key("P"), &scan, Intent::Withdraw(&withdrawals)).unwrap_err();
@@ -561,7 +561,7 @@ mod tests {
             Withdrawal { name: "Z".into(), why: Why::NotExported },
         ];
         let error = refuse(&key("P"), &scan, Intent::Withdraw(&withdrawn)).unwrap_err();
-        insta::assert_snapshot!(error.message(), @"P (us-east-1) cannot take away what others import: Jobs (us-east-1) imports `X`; Web (us-east-1) imports `X`, `Y` (`X` is no longer exported; `Y` names `Queue`, which is replaced or deleted)");
+        insta::assert_snapshot!(error.message(), @"P (us-east-1) cannot remove what others import: Jobs (us-east-1) imports `X`; Web (us-east-1) imports `X`, `Y` (`X` is no longer exported; `Y` names `Queue`, which is replaced or deleted)");
         assert!(error.hint_text().unwrap().contains("in the same execution"));
 
         let none = scan.without(|_| true);

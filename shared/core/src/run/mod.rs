@@ -255,7 +255,7 @@ pub fn check(key: &str, body: &[u8], expected: Option<&Digest>) -> Result<()> {
         return Ok(());
     }
     Err(Error::new(Code::RunDocumentChanged, format!("the run's document `{key}` was changed since"))
-        .hint("start a new run, and look who may write the runs bucket: only cdkd's functions should")
+        .hint("start a new run, and check who can write to the runs bucket: only cdkd's functions should")
         .detail("document", key))
 }
 
@@ -277,7 +277,7 @@ fn parse<D: Document>(key: &str, body: &[u8]) -> Result<D> {
             Code::InvalidState,
             format!("the run's document `{key}` does not have the documented form: {error}"),
         )
-        .hint("start a new run; cdkd may have been upgraded while this one was at work")
+        .hint("start a new run; cdkd may have been upgraded while this one was in progress")
     })
 }
 

@@ -77,7 +77,7 @@ fn send(
             _ => {}
         }
     }
-    Err(refused(NOT_STABILIZED, "Lambda has not taken the update into use"))
+    Err(refused(NOT_STABILIZED, "Lambda has not applied the update"))
 }
 
 /// Returns the log group of a resource, if it is a function.

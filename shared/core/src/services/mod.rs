@@ -490,7 +490,7 @@ impl Calls<'_> {
 
 /// The refusal of a create whose resource exists already, and was not made by an earlier try of it.
 fn made_by_others() -> Stop {
-    let message = "a resource with this name exists, and this create did not make it".to_owned();
+    let message = "a resource with this name exists, and this request did not create it".to_owned();
     Stop::Refused(Refusal { code: ALREADY_EXISTS.to_owned(), message })
 }
 

@@ -101,7 +101,7 @@ impl Lock {
     /// Returns `InvalidState` for a lock that cannot be read, because someone may hold it.
     pub fn parse(body: &[u8], key: &RecordKey) -> Result<Self> {
         let repair =
-            "look at `lock.json` beside the record; `save-state` with `{\"action\": \"unlock\"}` removes it";
+            "check `lock.json` beside the record; `save-state` with `{\"action\": \"unlock\"}` removes it";
         let mut lock: Self =
             format::read(body).map_err(|why| why.into_error(&format!("the lock of {key}"), repair))?;
         lock.unknown.shift_remove("formatVersion");
@@ -167,7 +167,7 @@ impl Lock {
         let hint = if self.execution().is_some() {
             "wait for that execution or stop it; the lock of an execution that has ended is free at once"
         } else {
-            "wait for that tool. If it is surely dead, run `cdkdctl unlock` with the name of the stack"
+            "wait for that tool. If you are sure that it is no longer running, run `cdkdctl unlock` with the name of the stack"
         };
         Error::new(
             Code::StackLocked,

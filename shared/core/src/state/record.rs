@@ -242,7 +242,7 @@ impl Record {
         let version = match document.get("version") {
             None => return Err(invalid("has no `version`".into())),
             Some(version) => {
-                version.as_u64().ok_or_else(|| invalid("has a `version` that is no number".into()))?
+                version.as_u64().ok_or_else(|| invalid("has a `version` that is not a number".into()))?
             }
         };
         if version > newest {
@@ -261,7 +261,7 @@ impl Record {
             .detail("version", version));
         }
         if version == 0 {
-            return Err(invalid("has version 0, which never was".into()));
+            return Err(invalid("has version 0, which never existed".into()));
         }
         for (field, kind) in
             [("resources", "object"), ("outputs", "object"), ("withdrawing", "object"), ("deploy", "object")]
@@ -272,7 +272,7 @@ impl Record {
         }
         for field in ["imports", "outputReads", "cfnImports", "exportNames", "claims", "pendingDeletes"] {
             if document.get(field).is_some_and(|value| !value.is_array() && !value.is_null()) {
-                return Err(invalid(format!("has a `{field}` that is no list")));
+                return Err(invalid(format!("has a `{field}` that is not a list")));
             }
         }
         if let Some(resources) = document.get("resources").and_then(Value::as_object) {
@@ -630,12 +630,12 @@ mod tests {
             ("{", "is not JSON"),
             ("[]", "is not a JSON object"),
             ("{}", "has no `version`"),
-            (r#"{"version": "9"}"#, "a `version` that is no number"),
+            (r#"{"version": "9"}"#, "a `version` that is not a number"),
             (r#"{"version": 0}"#, "version 0"),
             (r#"{"version": 9, "resources": []}"#, "`resources` that is no object"),
             (r#"{"version": 9, "outputs": 1.5}"#, "`outputs` that is no object"),
             (r#"{"version": 9, "deploy": []}"#, "`deploy` that is no object"),
-            (r#"{"version": 9, "imports": {}}"#, "`imports` that is no list"),
+            (r#"{"version": 9, "imports": {}}"#, "`imports` that is not a list"),
             (r#"{"version": 9, "resources": {"A": {"physicalId": 1}}}"#, "`A` without physical id"),
         ];
         for (body, expected) in table {

@@ -71,7 +71,7 @@ impl<'a> ConditionEvaluator<'a> {
         };
         if let Some(start) = self.waiting.iter().position(|waiting| waiting == name) {
             let circle: Vec<&str> = self.waiting.iter().skip(start).copied().chain([name.as_str()]).collect();
-            let message = format!("conditions depend on each other in a circle: {}", circle.join(" → "));
+            let message = format!("conditions depend on each other in a cycle: {}", circle.join(" → "));
             return Err(Error::new(Code::CircularDependency, message)
                 .detail("circle", circle)
                 .place(&at.place()));
@@ -168,7 +168,7 @@ mod tests {
         }))
         .unwrap_err();
         assert_eq!(error.code(), Code::CircularDependency);
-        assert_eq!(error.message(), "conditions depend on each other in a circle: B → C → B");
+        assert_eq!(error.message(), "conditions depend on each other in a cycle: B → C → B");
         let error =
             decided(&json!({"IsProd": {"Condition": "A"}, "B": {"Condition": "IsPord"}})).unwrap_err();
         assert_eq!(error.code(), Code::UnresolvedReference);

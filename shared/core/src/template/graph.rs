@@ -80,7 +80,7 @@ impl<'t> Graph<'t> {
         let circle = find_circle(template, &self.edges)?;
         let place = TemplateLocation::stack(template.stack.as_str());
         let place = circle.first().map_or(place.clone(), |first| place.at(*first));
-        let message = format!("resources depend on each other in a circle: {}", circle.join(" → "));
+        let message = format!("resources depend on each other in a cycle: {}", circle.join(" → "));
         Some(Error::new(Code::CircularDependency, message).detail("circle", circle).place(&place))
     }
 }
@@ -223,7 +223,7 @@ mod tests {
             let template = template(json!({ "Resources": resources }));
             let error = dependencies(&template, &IndexMap::new()).unwrap_err();
             assert_eq!(error.code(), Code::CircularDependency);
-            assert_eq!(error.message(), format!("resources depend on each other in a circle: {expected}"));
+            assert_eq!(error.message(), format!("resources depend on each other in a cycle: {expected}"));
         }
     }
 

@@ -29,7 +29,7 @@ pub fn to_json(template: Vec<u8>) -> Result<Vec<u8>> {
             Event::SequenceStart { .. } | Event::MappingStart { .. }
                 if open.last().is_some_and(Collection::wants_key) =>
             {
-                return Err(refused("a key that is no text", span.start.line()));
+                return Err(refused("a key that is not a string", span.start.line()));
             }
             Event::SequenceStart { .. } | Event::MappingStart { .. } if open.len() == MAX_DEPTH => {
                 return Err(Error::new(Code::InvalidTemplate, too_deep("the template")));

@@ -68,7 +68,7 @@ pub fn of_row(logical_id: &str, row: &Row) -> Result<Vec<Resource>, &'static str
         return Err("only its handler knows a custom resource");
     }
     if row.is_unfinished() {
-        return Err("its create has not ended");
+        return Err("its creation has not finished");
     }
     let resource = |part: String, type_name: &str, identifier: String, deployed: Value| Resource {
         logical_id: logical_id.to_owned(),
@@ -87,7 +87,7 @@ pub fn of_row(logical_id: &str, row: &Row) -> Result<Vec<Resource>, &'static str
     }
     let is_read = schema::lookup(type_name).is_some_and(|schema| schema.handlers.contains(&Handler::Read));
     if !is_read && !services::is_only_way(type_name) {
-        return Err("AWS does not let others read resources of this type");
+        return Err("AWS does not support reading resources of this type");
     }
     let identifier = match row.stack() {
         // `Ref` returns the identifier of all types that may be in such a stack although Cloud Control supports them.
@@ -137,6 +137,6 @@ mod tests {
         assert_eq!(*queue.expected(None), json!({"DelaySeconds": 1}));
         assert_eq!(read(NESTED, json!({})), Err(""));
         assert!(read("Custom::Thing", json!({})).unwrap_err().contains("handler"));
-        assert!(read("AWS::IAM::AccessKey", json!({})).unwrap_err().contains("does not let"));
+        assert!(read("AWS::IAM::AccessKey", json!({})).unwrap_err().contains("does not support"));
     }
 }

@@ -244,7 +244,7 @@ fn moves_in_words(plan: &Value) -> Vec<String> {
     });
     let ambiguous = items(&plan["ambiguousMoves"]).iter().map(|it| {
         format!(
-            "! which of {} becomes which of {} is not guessed: say it with `--moves FILE`",
+            "! which of {} becomes which of {} is ambiguous: specify it with `--moves FILE`",
             places(&it["from"]),
             places(&it["to"])
         )

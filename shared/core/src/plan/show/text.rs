@@ -163,7 +163,7 @@ fn stack(out: &mut String, plan: &Value) {
         };
         value(out, 4, change, word(&row["name"]), row);
         if let Some(because) = row["because"].as_str() {
-            wrapped(out, 8, &format!("its value names {because}, which goes"));
+            wrapped(out, 8, &format!("its value refers to {because}, which is deleted or replaced"));
         }
         let consumers: Vec<&str> = items(&row["consumers"]).iter().map(word).collect();
         if !consumers.is_empty() {
@@ -172,13 +172,13 @@ fn stack(out: &mut String, plan: &Value) {
     });
     if let Some(assets) = plan["assets"].as_u64().filter(|assets| *assets > 0) {
         let noun = if assets == 1 { "asset" } else { "assets" };
-        line(out, 2, &format!("{assets} {noun}, published unless they are there"));
+        line(out, 2, &format!("{assets} {noun} to publish, unless already published"));
     }
     if let Some(stage) = plan["unnamedStage"].as_str().filter(|_| plan["changes"] == true) {
         wrapped(out, 2, &format!("! it is in the stage {stage}, which was not named"));
     }
     if plan["follows"] == true {
-        wrapped(out, 2, "! it follows what it imports, with the template of its last deploy");
+        wrapped(out, 2, "! it is redeployed with its last template to update its imports");
     }
     for warning in items(&plan["warnings"]) {
         wrapped(out, 2, &format!("! {}", word(warning)));
@@ -203,7 +203,7 @@ fn counts(plan: &Value) -> String {
     if unchanged > 0 {
         told.push(format!("{unchanged} unchanged"));
     }
-    if told.is_empty() { "only what it publishes changes".to_owned() } else { told.join(", ") }
+    if told.is_empty() { "only its outputs or exports change".to_owned() } else { told.join(", ") }
 }
 
 fn one(out: &mut String, resource: &Value, indent: usize) {
@@ -219,9 +219,9 @@ fn one(out: &mut String, resource: &Value, indent: usize) {
             let because: Vec<&str> = items(&resource["because"]).iter().map(word).collect();
             let _ = write!(head, "  new, because of {}", listed(&because));
         }
-        "retain" => head.push_str("  leaves the record and stays in AWS"),
+        "retain" => head.push_str("  removed from the state, kept in AWS"),
         "note" => head.push_str("  only the record changes"),
-        "check" => head.push_str("  may change with what it is built on"),
+        "check" => head.push_str("  may change if its dependencies do"),
         _ => {}
     }
     if resource["repoints"] == true {
@@ -425,8 +425,8 @@ Web (eu-west-1): 1 to create, 1 to update, 2 to replace, 1 to delete, 1 to leave
   in nested stack Child
     - Topic  AWS::SNS::Topic
   in the stack itself
-  ? Child  AWS::CloudFormation::Stack  may change with what it is built on
-  = Bucket  AWS::S3::Bucket  leaves the record and stays in AWS
+  ? Child  AWS::CloudFormation::Stack  may change if its dependencies do
+  = Bucket  AWS::S3::Bucket  removed from the state, kept in AWS
   · Role  AWS::IAM::Role  only the record changes
   outputs
     ~ Url: \"x\" → (known after `Queue`)
@@ -436,8 +436,8 @@ Web (eu-west-1): 1 to create, 1 to update, 2 to replace, 1 to delete, 1 to leave
     - Net-VpcId: \"vpc-1\"
         imported by Api (eu-west-1), Web2 (eu-west-1)
     - Net-Table: \"a\" → \"b\"
-        its value names Table, which goes
-  3 assets, published unless they are there
+        its value refers to Table, which is deleted or replaced
+  3 assets to publish, unless already published
   ! a deploy would be refused: Web (eu-west-1) exports what others import, and
     the rest of the sentence is long
 

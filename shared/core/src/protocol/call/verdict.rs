@@ -216,16 +216,18 @@ pub(crate) fn failed_call(
     message: &str,
 ) -> Error {
     let hint = match code {
-        "AlreadyExists" => "something of that name exists that this stack did not make: rename one of them",
+        "AlreadyExists" => {
+            "a resource with that name exists that this stack did not create: rename one of them"
+        }
         "AccessDenied" | "UnauthorizedTaggingOperation" | "AccessDeniedException" => {
             "give the role `cdkd-exec` the permission (parameter `ExecPolicies` of the installation)"
         }
         "InvalidRequest" | "ValidationException" => "correct the property that the message names",
         "HandlerFailed" | "HandlerSilent" | "HandlerNotAsked" => {
-            "that is what the handler of the custom resource said or did; its log tells more"
+            "this error comes from the handler of the custom resource; see its log for details"
         }
         "ServiceLimitExceeded" => "raise the quota, or delete what is not needed",
-        _ => "the message is of the service; correct the cause and start the run again",
+        _ => "the message comes from the AWS service; correct the cause and start the run again",
     };
     let (path, logical_id) = parts(id);
     // The error names a nested stack by its record (rule E8).
@@ -250,7 +252,7 @@ pub(super) fn unknown(intent: &Intent) -> Error {
     Error::new(
         Code::UnknownOutcome,
         format!(
-            "an earlier run meant to {} `{}` ({}), and nothing tells any more whether that happened",
+            "an earlier run meant to {} `{}` ({}), and it can no longer be determined whether that happened",
             intent.operation.name(),
             intent.logical_id,
             intent.type_name

@@ -234,7 +234,7 @@ pub fn of<'r>(
 fn unreadable(key: &RecordKey, error: &Error) -> Error {
     Error::new(
         Code::StrongReferenceScanIncomplete,
-        format!("what {key} refers to cannot be told: {}", error.message()),
+        format!("what {key} refers to cannot be determined: {}", error.message()),
     )
     .hint("repair the record, from an earlier version of the object if need be")
     .detail("stack", key.stack.as_str())

@@ -165,7 +165,7 @@ fn id_of(body: &[u8]) -> String {
 }
 
 pub(crate) fn outdated(why: &str) -> Error {
-    Error::new(Code::PlanOutdated, format!("the plan does not hold any more: {why}"))
+    Error::new(Code::PlanOutdated, format!("the plan is out of date: {why}"))
         .hint("make a new one with `cdkdctl plan`, read it, and deploy that")
 }
 

@@ -84,7 +84,7 @@ pub fn check_destroyed(key: &RecordKey, record: &Record) -> Result<()> {
     }
     Err(Error::new(
         Code::ProvisioningFailed,
-        format!("{} resources of {key} are still on record", record.len()),
+        format!("{} resources of {key} are still in the state", record.len()),
     )
     .hint("start the run again"))
 }

@@ -107,7 +107,7 @@ pub fn held(difference: &Difference, found: &Scan, inside: impl Fn(&Consumer) ->
 /// Returns an error if the stack may not be destroyed, because it has termination protection (rule P13).
 pub fn protection(key: &RecordKey, record: &Record) -> Option<Error> {
     record.deploy().is_some_and(|deploy| deploy.termination_protection).then(|| {
-        Error::new(Code::TerminationProtected, format!("{key} is protected against termination"))
+        Error::new(Code::TerminationProtected, format!("{key} has termination protection enabled"))
             .hint("deploy it with `terminationProtection: false`, then destroy it")
             .detail("stack", key.stack.as_str())
     })

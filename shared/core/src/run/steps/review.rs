@@ -232,7 +232,7 @@ impl Review {
                 || !provider::choose(Subject::Type(row.resource_type())).has_schema()
             {
                 let why =
-                    format!("a new {} may be the same thing in AWS as the old one", row.resource_type());
+                    format!("a new {} may be the same physical resource as the old one", row.resource_type());
                 return refused(&why, "remove it from the app, deploy, and add it again".to_owned());
             }
             if let Some(of_stack) = found.get_mut(*at) {

@@ -124,7 +124,7 @@ impl<'a> AssetStorages<'a> {
         let errors = refused.into_iter().map(|((kind, storage), asset)| {
             Error::new(
                 Code::AssetStorageNotAllowed,
-                format!("asset `{asset}` belongs into {kind} `{storage}`, to which this installation does not publish"),
+                format!("asset `{asset}` belongs in {kind} `{storage}`, to which this installation does not publish"),
             )
             .hint(if self.own_storage.reserved.iter().any(|reserved| reserved == storage) {
                 "name another bucket: cdkd keeps its state in this one".to_owned()
@@ -175,8 +175,9 @@ pub fn rewrite(stack: &BoundStack, redirections: &AssetRedirections) -> Result<R
         })?;
         let done = rewritten.redirections.rewrite(&mut template, &constants(stack, &tree, path)?);
         missing.extend(done.missing.into_iter().map(|(id, reference)| {
-            let text =
-                format!("the code or content of `{id}` is `{reference}`, which is no asset of the assembly");
+            let text = format!(
+                "the code or content of `{id}` is `{reference}`, which is not an asset of the assembly"
+            );
             let hint = "synthesize the app again, and upload all of `cdk.out`";
             Error::new(Code::InvalidAssembly, text)
                 .hint(hint)
@@ -184,7 +185,7 @@ pub fn rewrite(stack: &BoundStack, redirections: &AssetRedirections) -> Result<R
         }));
         for (id, reference) in done.left {
             rewritten.warnings.push(format!(
-                "`{id}` of stack `{name}` refers to `{reference}`, which is no asset of the assembly: it stays as it is"
+                "`{id}` of stack `{name}` refers to `{reference}`, which is not an asset of the assembly: it stays as it is"
             ));
         }
         rewritten.documents.push((path.to_owned(), serde_json::to_vec_pretty(&template).unwrap_or_default()));

@@ -59,8 +59,8 @@ impl Ambiguity {
             |places: &[Place]| places.iter().map(|it| format!("`{it}`")).collect::<Vec<_>>().join(", ");
         let is_lost = self.from.iter().any(|it| !allowed.contains(&it.to_string()));
         (is_lost && holds_data(&self.type_name)).then(|| {
-            Error::new(Code::CannotMove, format!("nothing tells which of {} becomes which of {}", list(&self.from), list(&self.to)))
-                .hint("say it in a mapping file with `--moves FILE`, or name each old one with `--allow-data-loss Stack.LogicalId`")
+            Error::new(Code::CannotMove, format!("cannot determine which of {} becomes which of {}", list(&self.from), list(&self.to)))
+                .hint("specify it in a mapping file with `--moves FILE`, or name each old one with `--allow-data-loss Stack.LogicalId`")
         })
     }
 }

@@ -371,7 +371,7 @@ impl Mover {
         let own = identity::things(id, row);
         let shares = |other: &str, row: &Row| other != id && !identity::things(other, row).is_disjoint(&own);
         if let Some((other, _)) = source.record.rows().find(|(other, row)| shares(other, row)) {
-            return Some(format!("`{other}` stands for the same thing in AWS"));
+            return Some(format!("`{other}` refers to the same physical resource"));
         }
         let former = row.former_stack().filter(|former| *former != target.key.stack)?;
         let is_unfinished = self.record_of(&former, &source.key.region)?.has_departure_of(row);

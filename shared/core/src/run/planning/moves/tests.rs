@@ -143,7 +143,7 @@ fn p33_ambiguity_is_never_guessed() {
     let refusal = mover.refusals(&["Api.A".to_owned()]).remove(0);
     assert_eq!(
         refusal.message(),
-        "nothing tells which of `Api.A`, `Api.B` becomes which of `Api.C`, `Api.D`"
+        "cannot determine which of `Api.A`, `Api.B` becomes which of `Api.C`, `Api.D`"
     );
     assert!(mover.refusals(&["Api.A".to_owned(), "Api.B".to_owned()]).is_empty());
 }

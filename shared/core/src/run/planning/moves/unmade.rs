@@ -33,7 +33,7 @@ impl Reason {
                 "these listed moves have nothing to move, because the old resource is not deployed"
             }
             Self::OutdatedSnapshot => {
-                "these listed moves are not made, because a version or deployment is made anew"
+                "these listed moves are not made, because a version or deployment is created again"
             }
             Self::OtherStacks => "these listed moves are for stacks outside of this run",
         }

@@ -248,7 +248,7 @@ fn explanation(bar: &Bar<'_>, before: Option<&Bar<'_>>, scale: &Scale, is_critic
         Work::Replace => "Replace",
         Work::Note => "Change of the record only",
         Work::Delete => "Delete",
-        Work::Retain => "Kept in AWS, and taken off the record",
+        Work::Retain => "Kept in AWS, and removed from the state",
         Work::Restore => "Restored by the rollback",
         Work::Settle => "End of a call of an earlier run",
     };
