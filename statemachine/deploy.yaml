@@ -56,7 +56,7 @@ steps:
 - Published assets: The run was asked to publish and nothing else
   end: {outcome: published, stacks: $publishedRows, counts: {published: $published, skipped: $skipped},
     notices: $input.notices, warnings: $input.warnings, result: null}
-- Check for changes: Gives the rows of all stacks if none has a change and no other run is at work on them
+- Check for changes: Returns the summaries of all stacks if none has a change and no other run has locked them
   call: resolve check
   Assign: {run: $answer.run, rows: "[$answer.unchanged]"}
 - Is everything unchanged?: Then no stack has to be locked

@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cdkd_aws::edge::answer;
+use cdkd_aws::edge::respond;
 use cdkd_aws::providers::adoption::StackProgress;
 use cdkd_aws::{Invocation, system};
 use cdkd_core::run::Run;
@@ -39,7 +39,7 @@ enum Action {
 }
 
 #[derive(Serialize)]
-struct Answer {
+struct Response {
     status: Status,
 }
 
@@ -89,12 +89,12 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         was_refused = is_refused;
         if !stacks.is_empty() {
             if invocation.left(MARGIN) < INTERVAL {
-                return answer(&Answer { status: Status::More });
+                return respond(&Response { status: Status::More });
             }
             system::sleep(INTERVAL).await;
         }
     }
-    answer(&Answer { status: Status::Done })
+    respond(&Response { status: Status::Done })
 }
 
 /// Deletes a stack and then its nested stacks, which it retains like its other resources.

@@ -102,7 +102,7 @@ fn kept(made: MadeStorage, storage: &Storage) -> String {
 }
 
 /// Refuses while something may still need the storage: a record that names it, a record that cannot be read,
-/// or a run at work. With `all`, the state bucket is to be deleted too. Every record and the asset storage of
+/// or a run running. With `all`, the state bucket is to be deleted too. Every record and the asset storage of
 /// every other region need it.
 async fn refuse_if_used(
     invocation: &Invocation,

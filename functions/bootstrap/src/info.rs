@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 /// How many records are read at the same time.
 const IN_FLIGHT: usize = 64;
-/// How many records that cannot be read an answer names.
+/// How many records that cannot be read a response names.
 const SHOWN: usize = 20;
 
 pub(crate) async fn info(invocation: &Invocation) -> Result<Value> {

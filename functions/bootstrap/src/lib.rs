@@ -2,7 +2,7 @@
 //! Nothing else creates asset storage or a marker (rule A21).
 //!
 //! The input is `{region?, action?: "create" | "info" | "destroy", assets?, assetBucket?, containerRepo?,
-//! blobMounting?, force?, dryRun?, includeStateBucket?}`. `docs/contracts.md` describes the answers.
+//! blobMounting?, force?, dryRun?, includeStateBucket?}`. `docs/contracts.md` describes the responses.
 //!
 //! A create can be repeated: it keeps what exists and adds what is missing. It writes the marker last, so the
 //! next run continues the work of one that died.
@@ -102,7 +102,7 @@ async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> 
     }
     let ensured = state.ensure(payload.force).await?;
     let settings = state.describe().await?.unwrap_or_default();
-    let mut answer = json!({
+    let mut response = json!({
         "message": "",
         "stateBucket": invocation.settings.state_bucket,
         "region": settings["region"],
@@ -112,14 +112,14 @@ async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> 
     });
     if payload.assets == Some(false) {
         let mode = if marker.is_some() { "stays on" } else { "is off" };
-        answer["message"] = json!(format!(
+        response["message"] = json!(format!(
             "Asset mode {mode} for {region}: only the state bucket was set up, because of `assets: false`."
         ));
-        return Ok(answer);
+        return Ok(response);
     }
-    answer["assets"] = make(payload, invocation, region, &storage, marker).await?;
-    answer["message"] = json!(asset_mode_is_on(region, &storage));
-    Ok(answer)
+    response["assets"] = make(payload, invocation, region, &storage, marker).await?;
+    response["message"] = json!(asset_mode_is_on(region, &storage));
+    Ok(response)
 }
 
 /// Creates the bucket and the repository, and then the marker that names them.

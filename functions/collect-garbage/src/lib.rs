@@ -45,12 +45,12 @@ struct Report<'a> {
     region: &'a Region,
     dry_run: bool,
     counts: &'a BTreeMap<Reason, Count>,
-    assets: Vec<Row<'a>>,
+    assets: Vec<ReportedAsset<'a>>,
 }
 
 /// An asset in the report.
 #[derive(Serialize)]
-struct Row<'a> {
+struct ReportedAsset<'a> {
     name: &'a str,
     bytes: u64,
     published: i64,
@@ -90,14 +90,14 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
     let reasons: Vec<Option<Reason>> = assets.iter().map(|asset| protection.reason(asset)).collect();
     let unused: Vec<&StoredAsset> =
         assets.iter().zip(&reasons).filter(|(_, reason)| reason.is_none()).map(|(asset, _)| asset).collect();
-    let mut fates = if payload.dry_run {
+    let mut verdicts = if payload.dry_run {
         invocation.garbage.read_marks(&region).await?.update(&names(&unused), now)
     } else {
         collect(&invocation, &region, storage, &unused, (now, margin)).await?
     }
     .into_iter();
     let reasons: Vec<Reason> =
-        reasons.into_iter().filter_map(|reason| reason.or_else(|| fates.next())).collect();
+        reasons.into_iter().filter_map(|reason| reason.or_else(|| verdicts.next())).collect();
     report(&payload, &invocation, &region, &assets, &reasons).await
 }
 
@@ -138,21 +138,21 @@ async fn collect(
     loop {
         let most = if invocation.left(margin).is_zero() { 0 } else { BATCH };
         let until = settings::now() + millis(DELETES_FOR + AFTERMATH);
-        let (mut fates, mut batch) = (Vec::new(), Vec::new());
+        let (mut verdicts, mut batch) = (Vec::new(), Vec::new());
         invocation
             .garbage
             .change_marks(region, |marks| {
-                fates = marks.update(&names, now);
-                let due = unused.iter().zip(&fates).filter(|(_, fate)| **fate == Reason::Due);
+                verdicts = marks.update(&names, now);
+                let due = unused.iter().zip(&verdicts).filter(|(_, verdict)| **verdict == Reason::Due);
                 batch = due.map(|(asset, _)| *asset).take(most).collect();
                 marks.delete(batch.iter().map(|asset| asset.name.as_str()), until);
             })
             .await?;
         if batch.is_empty() {
-            let fates = names.iter().zip(fates);
+            let verdicts = names.iter().zip(verdicts);
             // An image that is still there is marked again by the next invocation.
-            return Ok(fates
-                .map(|(name, fate)| if refused.contains(*name) { Reason::Marked } else { fate })
+            return Ok(verdicts
+                .map(|(name, verdict)| if refused.contains(*name) { Reason::Marked } else { verdict })
                 .collect());
         }
         let deletion = delete(invocation, region, storage, &batch);
@@ -210,7 +210,7 @@ async fn report(
             "Deleted {deleted} assets, and {due} are left: invoke the function again with the same payload."
         )
     };
-    let rows = assets.iter().zip(reasons).map(|(asset, reason)| Row {
+    let entries = assets.iter().zip(reasons).map(|(asset, reason)| ReportedAsset {
         name: &asset.name,
         bytes: asset.bytes,
         published: asset.published,
@@ -221,7 +221,7 @@ async fn report(
         .runs
         .write_json(
             &report,
-            &Report { region, dry_run: payload.dry_run, counts: &counts, assets: rows.collect() },
+            &Report { region, dry_run: payload.dry_run, counts: &counts, assets: entries.collect() },
         )
         .await?;
     Ok(

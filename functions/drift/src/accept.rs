@@ -9,15 +9,15 @@ use cdkd_core::drift::observations;
 use cdkd_core::plan::live::compare::changed_properties;
 use cdkd_core::provider::single_resource_stack::deleted_by_hand;
 use cdkd_core::run::Run;
-use cdkd_core::state::{Change, Deploy, Row};
+use cdkd_core::state::{Change, Deploy, ResourceState};
 use cdkd_core::{Code, Result, schema};
 
-use crate::check::{Checker, PATIENCE, Seen, observed_of, resources};
+use crate::check::{Checker, LOCK_TIMEOUT, Seen, observed_of, resources};
 
 /// Accepts what AWS has for all resources of a stack. The resources are read again under the lock, because a deploy may have
 /// changed them since.
 pub(crate) async fn accept(checker: &Checker<'_>, run: &Run) -> Result<()> {
-    let until = settings::now() + PATIENCE;
+    let until = settings::now() + LOCK_TIMEOUT;
     loop {
         let accepted = Session::alone(checker.invocation, run, checker.key, async |session| {
             accept_locked(checker, session).await
@@ -37,38 +37,40 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     let (mut observations, _) = checker.read_observations().await?;
     let seen = checker.see_all(&records.record, &resources, &observations).await;
     let mut found = Vec::new();
-    // The rows that change, or `None` for a resource that does not exist any more.
-    let mut rows: BTreeMap<&str, Option<Row>> = BTreeMap::new();
+    // The resource states that change, or `None` for a resource that does not exist any more.
+    let mut states: BTreeMap<&str, Option<ResourceState>> = BTreeMap::new();
     for (resource, seen) in resources.iter().zip(seen) {
         let id = resource.logical_id.as_str();
-        let row = || rows.get(id).cloned().unwrap_or_else(|| records.record.row(id));
+        let resource_state = || states.get(id).cloned().unwrap_or_else(|| records.record.resource(id));
         match seen {
             Seen::Deleted => {
-                let mut row = row();
-                if let Some(row) = row.as_mut().filter(|row| row.stack().is_some()) {
+                let mut state = resource_state();
+                if let Some(state) = state.as_mut().filter(|state| state.stack().is_some()) {
                     let schema = schema::lookup(&resource.type_name).unwrap_or_default();
-                    if let Some(left) = deleted_by_hand(&schema, row.properties().clone()) {
-                        row.set_properties(left);
-                        rows.insert(id, Some(row.clone()));
+                    if let Some(left) = deleted_by_hand(&schema, state.properties().clone()) {
+                        state.set_properties(left);
+                        states.insert(id, Some(state.clone()));
                     }
                     continue;
                 }
-                if let Some(row) = &mut row {
-                    row.remove_part(&resource.identifier, &resource.type_name);
+                if let Some(state) = &mut state {
+                    state.remove_part(&resource.identifier, &resource.type_name);
                     // All parts have this property.
-                    row.add_changed_by_hand(["PolicyDocument"]);
+                    state.add_changed_by_hand(["PolicyDocument"]);
                 }
                 // A resource that cdkd deploys in parts stays on record with those that exist.
-                rows.insert(
+                states.insert(
                     id,
-                    row.filter(|row| !resource.part.is_empty() && !row.cloud_control_resources().is_empty()),
+                    state.filter(|state| {
+                        !resource.part.is_empty() && !state.cloud_control_resources().is_empty()
+                    }),
                 );
             }
             Seen::Model(model, differences) => {
                 found.push((resource, model));
-                if let Some(mut row) = row().filter(|_| !differences.deployed.is_empty()) {
-                    row.add_changed_by_hand(changed_properties(&differences.deployed));
-                    rows.insert(id, Some(row));
+                if let Some(mut state) = resource_state().filter(|_| !differences.deployed.is_empty()) {
+                    state.add_changed_by_hand(changed_properties(&differences.deployed));
+                    states.insert(id, Some(state));
                 }
             }
             Seen::NotCompared(_) => {}
@@ -77,21 +79,24 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     // Later checks compare with what was accepted now.
     for (resource, model) in found {
         let mut resource = resource.clone();
-        if let Some(Some(row)) = rows.get(resource.logical_id.as_str()) {
-            resource.accepted = row.changed_by_hand().map(str::to_owned).collect();
+        if let Some(Some(state)) = states.get(resource.logical_id.as_str()) {
+            resource.accepted = state.changed_by_hand().map(str::to_owned).collect();
         }
         observations.set(&resource, observed_of(&resource, &model));
     }
-    let deleted = rows.iter().filter(|(_, row)| row.is_none()).filter_map(|(id, _)| {
-        let row = records.record.row(id)?;
-        Some(((*id).to_owned(), serde_json::json!({ row.resource_type(): row.generated_name()? })))
+    let deleted = states.iter().filter(|(_, state)| state.is_none()).filter_map(|(id, _)| {
+        let state = records.record.resource(id)?;
+        Some(((*id).to_owned(), serde_json::json!({ state.resource_type(): state.generated_name()? })))
     });
     let former_names: Vec<_> = deleted.collect();
-    let change = |(logical_id, row): (&str, Option<Row>)| {
+    let change = |(logical_id, state): (&str, Option<ResourceState>)| {
         let logical_id = logical_id.to_owned();
-        row.map_or(Change::Remove { logical_id: logical_id.clone() }, |row| Change::Put { logical_id, row })
+        state.map_or(Change::Remove { logical_id: logical_id.clone() }, |state| Change::Put {
+            logical_id,
+            state,
+        })
     };
-    let changes: Vec<Change> = rows.into_iter().map(change).collect();
+    let changes: Vec<Change> = states.into_iter().map(change).collect();
     if !changes.is_empty() {
         session.change(&mut records, changes).await?;
         if let Some(mut deploy) = records.record.deploy() {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cdkd_aws::edge::batches::{BatchAnswer, BatchRef};
+use cdkd_aws::edge::batches::{BatchRef, BatchResponse};
 use cdkd_aws::providers::call_rates::CallRates;
 use cdkd_aws::providers::live::LiveResources;
 use cdkd_aws::providers::schedules::Schedule;
@@ -15,8 +15,8 @@ use cdkd_core::drift::steps::{Batch, BatchResult};
 use cdkd_core::name::{Account, RecordKey, Region};
 use cdkd_core::plan::live::compare::{Differences, compare, observed};
 use cdkd_core::plan::live::owners::without_other_resources;
-use cdkd_core::plan::live::resource::{Resource, of_row};
-use cdkd_core::state::{Record, Row};
+use cdkd_core::plan::live::resource::{Resource, of_state};
+use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::{Code, Error, Result, provider, schedule, schema, services};
 use serde_json::Value;
 
@@ -27,11 +27,11 @@ const AT_ONCE: usize = 32;
 /// How often a resource is read while AWS throttles the requests.
 const TRIES: u32 = 8;
 /// How long to wait before a resource counts as deleted.
-const SECOND_LOOK: Duration = Duration::from_secs(2);
+const RECHECK_DELAY: Duration = Duration::from_secs(2);
 /// How long before its time limit an invocation begins no further stack.
 const MARGIN: Duration = Duration::from_secs(15);
 /// How long a stack is waited for that another run works on, in milliseconds, if its changes are to be accepted.
-pub(crate) const PATIENCE: i64 = 5_000;
+pub(crate) const LOCK_TIMEOUT: i64 = 5_000;
 
 fn too_large(key: &RecordKey) -> Error {
     let message =
@@ -40,7 +40,7 @@ fn too_large(key: &RecordKey) -> Error {
         .hint("raise the parameter `FunctionTimeLimit`, or check this stack alone")
 }
 
-pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<BatchAnswer> {
+pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<BatchResponse> {
     let documents = invocation.runs.documents(&batch.run);
     let part = batch.batch.to_string();
     let Batch { execution, accept: accepts, reads_per_second, stacks } =
@@ -59,7 +59,7 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
         }
         let stack_check = Checker { invocation, key, rates: &rates };
         let begun = system::now();
-        let until = settings::now() + if accepts { PATIENCE } else { 0 };
+        let until = settings::now() + if accepts { LOCK_TIMEOUT } else { 0 };
         let mut stack = loop {
             let look = system::timeout(invocation.left(reserve), stack_check.stack()).await;
             let look = look.unwrap_or_else(|_| Err(too_large(key)));
@@ -93,7 +93,7 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
     }
     let status = if checked.len() == stacks.len() { "done" } else { "more" };
     documents.write_part(&part, &BatchResult { execution, checked }).await?;
-    Ok(BatchAnswer { status, batch })
+    Ok(BatchResponse { status, batch })
 }
 
 /// Checks the resources of one stack and of its nested stacks.
@@ -158,7 +158,7 @@ impl Checker<'_> {
         if checked.changed.is_empty() && now == observations {
             return Ok(checked);
         }
-        // A run that is at work on the stack has it locked, and one that has ended since has changed the record.
+        // A run that is running on the stack has it locked, and one that has ended since has changed the record.
         let lock = records.read_lock(self.key).await?;
         let is_locked = lock.is_some_and(|lock| !lock.has_expired(settings::now()));
         if is_locked || records.tree(self.key, &[]).await?.merged().as_ref() != Some(&record) {
@@ -180,8 +180,8 @@ impl Checker<'_> {
         observations: &Observations,
     ) -> Vec<Seen> {
         let reads = resources.iter().map(|resource| async move {
-            let row = record.row(&resource.logical_id);
-            self.see(resource, row.as_ref(), (observations.of(resource), resources)).await
+            let state = record.resource(&resource.logical_id);
+            self.see(resource, state.as_ref(), (observations.of(resource), resources)).await
         });
         concurrently(AT_ONCE, reads).await
     }
@@ -190,14 +190,14 @@ impl Checker<'_> {
     async fn see(
         &self,
         resource: &Resource,
-        row: Option<&Row>,
+        state: Option<&ResourceState>,
         (earlier, all): (Option<&Value>, &[Resource]),
     ) -> Seen {
-        let schedule = row.and_then(Schedule::of_row);
+        let schedule = state.and_then(Schedule::of_state);
         let mut found = self.read(resource, schedule.as_ref()).await;
         if let Ok(None) = found {
             // Cloud Control may not find a new resource at once.
-            system::sleep(SECOND_LOOK).await;
+            system::sleep(RECHECK_DELAY).await;
             found = self.read(resource, schedule.as_ref()).await;
         }
         match found {
@@ -228,11 +228,11 @@ impl Checker<'_> {
         loop {
             self.rates.wait_for_turn(region.as_str(), invocation.left(Duration::ZERO)).await;
             let sent = settings::now();
-            let answer = live.read(&resource.type_name, &resource.identifier, schedule).await;
-            let throttled = answer.as_ref().is_err_and(|refused| refused.throttled);
+            let response = live.read(&resource.type_name, &resource.identifier, schedule).await;
+            let throttled = response.as_ref().is_err_and(|refused| refused.throttled);
             self.rates.note(region.as_str(), sent, throttled);
             if !throttled || tries == TRIES {
-                return answer.map_err(|refused| refused.error);
+                return response.map_err(|refused| refused.error);
             }
             system::sleep(settings::jitter(Duration::from_millis(schedule::backoff(tries)))).await;
             tries += 1;
@@ -250,11 +250,11 @@ impl Checker<'_> {
     }
 }
 
-/// Returns what has to be read for the rows of a record, and the resources that cannot be compared.
+/// Returns what has to be read for the resource states of a record, and the resources that cannot be compared.
 pub(crate) fn resources(record: &Record, place: (&Account, &Region)) -> (Vec<Resource>, Vec<NotCompared>) {
     let (mut resources, mut not_compared) = (Vec::new(), Vec::new());
-    for (logical_id, row) in record.rows() {
-        match of_row(logical_id, row) {
+    for (logical_id, state) in record.resources() {
+        match of_state(logical_id, state) {
             Ok(parts) => resources.extend(parts.into_iter().map(|mut part| {
                 part.identifier = provider::located(&part.identifier, place);
                 part
@@ -262,7 +262,7 @@ pub(crate) fn resources(record: &Record, place: (&Account, &Region)) -> (Vec<Res
             Err("") => {}
             Err(reason) => not_compared.push(NotCompared {
                 resource: logical_id.to_owned(),
-                r#type: row.resource_type().to_owned(),
+                r#type: state.resource_type().to_owned(),
                 reason: reason.to_owned(),
             }),
         }

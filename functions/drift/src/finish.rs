@@ -31,8 +31,8 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
     let [document, text] = ["report.json", "report.txt"].map(|name| run.document(&format!("drift/{name}")));
     invocation.runs.write_json(&document, &report.document(&run.execution)).await?;
     invocation.runs.write_text(&text, report.text()).await?;
-    Ok(match report.answer(plan.fail, &document, &text) {
-        Ok(answer) => json!({ "answer": answer }),
+    Ok(match report.respond(plan.fail, &document, &text) {
+        Ok(response) => json!({ "answer": response }),
         Err(error) => json!({ "error": error.code().name(), "cause": error.cause().to_string() }),
     })
 }

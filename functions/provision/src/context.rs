@@ -14,7 +14,7 @@ use cdkd_aws::store::stack::Session;
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::{Account, Region};
 use cdkd_core::protocol::call::is_refused_as_too_many;
-use cdkd_core::provider::{Address, Answer, Progress, ProviderKind, Status};
+use cdkd_core::provider::{Address, Progress, ProviderKind, ProviderResult, Status};
 use cdkd_core::services;
 use cdkd_core::state::Record;
 use serde_json::Value;
@@ -74,9 +74,10 @@ impl<'s> Context<'s> {
         self.call_rates.wait_for_turn(rate, self.session.invocation.left(self.margin)).await;
     }
 
-    /// Notes whether the answer to a request of the time `sent` asks for fewer calls. Cloud Control passes on what it was told itself.
-    pub fn note_rate(&self, rate: &str, sent: i64, answer: &Answer<Progress>) {
-        let is_throttled = match answer {
+    /// Notes whether the response to a request of the time `sent` asks for fewer calls. Cloud Control passes on what it
+    /// was told itself.
+    pub fn note_rate(&self, rate: &str, sent: i64, response: &ProviderResult<Progress>) {
+        let is_throttled = match response {
             Err(refused) => refused.throttled,
             Ok(Progress { status: Status::Failed { code, message }, .. }) => {
                 is_refused_as_too_many(code, message)
@@ -86,31 +87,31 @@ impl<'s> Context<'s> {
         self.call_rates.note(rate, sent, is_throttled);
     }
 
-    /// Makes a request that counts for a rate, and masks the secrets in its answer.
+    /// Makes a request that counts for a rate, and masks the secrets in its response.
     pub async fn request(
         &self,
         rate: &str,
-        request: impl Future<Output = Answer<Progress>>,
-    ) -> Answer<Progress> {
+        request: impl Future<Output = ProviderResult<Progress>>,
+    ) -> ProviderResult<Progress> {
         let sent = settings::now();
-        let answer = request.await;
-        self.note_rate(rate, sent, &answer);
-        self.secrets.gated(answer, |progress| self.secrets.progress(progress))
+        let response = request.await;
+        self.note_rate(rate, sent, &response);
+        self.secrets.gated(response, |progress| self.secrets.progress(progress))
     }
 
     /// Reads a resource itself, and masks its secrets.
-    pub async fn read(&self, address: Address<'_>) -> Answer<Option<Value>> {
+    pub async fn read(&self, address: Address<'_>) -> ProviderResult<Option<Value>> {
         let (type_name, schedule) = (address.type_name, schedule(address));
         if schedule.is_none() && !services::is_only_way(type_name) {
             self.wait_for_turn(READS).await;
         }
         let live = LiveResources { cloud: &self.cloud, services: Some(&self.services), place: self.place() };
-        let answer = live.read(type_name, address.identifier, schedule.as_ref()).await;
-        self.secrets.gated(answer, |model| model.map(|model| self.secrets.model(&model, type_name)))
+        let response = live.read(type_name, address.identifier, schedule.as_ref()).await;
+        self.secrets.gated(response, |model| model.map(|model| self.secrets.model(&model, type_name)))
     }
 }
 
 /// Returns a schedule that Cloud Control does not find, because it is in a group (rule P23).
 pub(crate) fn schedule(address: Address<'_>) -> Option<Schedule> {
-    Some(Schedule { name: address.identifier.to_owned(), ..Schedule::of_row(address.row?)? })
+    Some(Schedule { name: address.identifier.to_owned(), ..Schedule::of_state(address.state?)? })
 }

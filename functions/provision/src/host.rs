@@ -10,14 +10,14 @@ use cdkd_aws::{settings, system};
 use cdkd_core::lifecycle::{Host, Pending, Reach};
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Step;
-use cdkd_core::plan::identity::Thing;
+use cdkd_core::plan::identity::ResourceIdentity;
 use cdkd_core::protocol::call::Request;
 use cdkd_core::protocol::journal::Entry;
 use cdkd_core::provider::{Intent, Provider, ProviderKind};
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::run::RunOperation;
 use cdkd_core::services::Operation;
-use cdkd_core::state::{Record, Row};
+use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::template::Lookups;
 use cdkd_core::value::Node;
 use cdkd_core::{Error, Result};
@@ -113,11 +113,11 @@ impl Host for AwsHost<'_> {
             // Only the secrets that are sent have to be readable. An unchanged property may have one that is not kept (rule S18).
             let versions = secrets.reader.read_secrets(body.secrets()).await?;
             // AWS may also repeat secrets that the resource was given before.
-            let row = self.context.record.borrow().row(&request.logical_id);
-            if let Some(row) = row.filter(|_| {
+            let state = self.context.record.borrow().resource(&request.logical_id);
+            if let Some(state) = state.filter(|_| {
                 request.operation != Operation::Delete && !request.provider.takes_all_properties()
             }) {
-                self.recognize_secrets(&row).await;
+                self.recognize_secrets(&state).await;
             }
             secrets.read_secrets_of_handler(&request.type_name, &body).await?;
             Ok(versions)
@@ -128,8 +128,8 @@ impl Host for AwsHost<'_> {
         Box::pin(self.context.secrets.read_versions(intent))
     }
 
-    fn recognize_secrets<'a>(&'a self, row: &'a Row) -> Pending<'a, ()> {
-        Box::pin(async move { self.context.secrets.read_secrets(&row.lifted()).await })
+    fn recognize_secrets<'a>(&'a self, state: &'a ResourceState) -> Pending<'a, ()> {
+        Box::pin(async move { self.context.secrets.read_secrets(&state.lifted()).await })
     }
 
     fn readable(&self, properties: Node) -> Pending<'_, Result<Node>> {
@@ -145,11 +145,11 @@ impl Host for AwsHost<'_> {
         Box::pin(self.exports.withdraw_replaced(step, &self.neighbours))
     }
 
-    fn claim<'a>(&'a self, thing: &'a Thing, overwrites: bool) -> Pending<'a, Result<bool>> {
+    fn claim<'a>(&'a self, identity: &'a ResourceIdentity, overwrites: bool) -> Pending<'a, Result<bool>> {
         Box::pin(async move {
             // Between separate runs, AWS itself refuses the second create, unless it overwrites.
             let is_needless = self.neighbours.is_empty() && !overwrites;
-            Ok(is_needless || owners::claim(self.context.session, thing).await?)
+            Ok(is_needless || owners::claim(self.context.session, identity).await?)
         })
     }
 

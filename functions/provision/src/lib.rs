@@ -22,12 +22,12 @@ mod secrets;
 
 use std::time::Duration;
 
-use cdkd_aws::edge::{CaughtError, answer};
+use cdkd_aws::edge::{CaughtError, respond};
 use cdkd_aws::store::revisions::Fetched;
 use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::lifecycle::{DeployOptions, Engine, Host as _, Settings, StepLog, Worked};
-use cdkd_core::protocol::call::Slice;
+use cdkd_core::protocol::call::TimeBudget;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::planning::role;
 use cdkd_core::run::planning::stack::PlannedStack;
@@ -62,7 +62,7 @@ enum Action {
 }
 
 #[derive(Serialize)]
-struct Answer {
+struct Response {
     status: Status,
     /// How many resources are to be deleted. This is 0 until it is known.
     deletes: usize,
@@ -81,14 +81,14 @@ enum Status {
     Failed,
 }
 
-impl Answer {
+impl Response {
     fn of(worked: Worked, stack: StackRef) -> Self {
         match worked {
-            Worked::More { deletes } => Answer { status: Status::More, deletes, error: None, stack },
-            Worked::Done { deletes } => Answer { status: Status::Done, deletes, error: None, stack },
+            Worked::More { deletes } => Response { status: Status::More, deletes, error: None, stack },
+            Worked::Done { deletes } => Response { status: Status::Done, deletes, error: None, stack },
             Worked::Failed(error, left) => {
                 let error = error.detail("outcome", left.name());
-                Answer { status: Status::Failed, deletes: 0, error: Some(CaughtError::from(&error)), stack }
+                Response { status: Status::Failed, deletes: 0, error: Some(CaughtError::from(&error)), stack }
             }
         }
     }
@@ -137,7 +137,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     };
     let (worked, journal) = worked?;
     let (worked, stack) = worked?;
-    answer(&Answer::of(worked, stack.with_journal(journal)))
+    respond(&Response::of(worked, stack.with_journal(journal)))
 }
 
 /// Returns the invocation with the role of this step. That role is on record before the first call, for whoever finishes the calls.
@@ -187,7 +187,7 @@ async fn write_done(session: &Session, stack: &StackRef, log: &StepLog) -> Resul
     }
     let done = Done { execution: session.run.execution.clone(), steps, failed };
     let (documents, name) = (session.invocation.runs.documents(&session.run), Done::name(Done::count(stack)));
-    // An earlier try of this slice did a part of the work, but its answer was lost.
+    // An earlier try of this slice did a part of the work, but its response was lost.
     let both = |mut earlier: Done, now: Done| {
         earlier.steps.extend(now.steps);
         earlier.failed.extend(now.failed);
@@ -201,7 +201,7 @@ fn settings_of(context: &Context<'_>, config: &RunConfig, action: Action) -> Set
     let millis = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
     let role = invocation.settings.exec_role.as_deref().unwrap_or_default();
     Settings {
-        slice: Slice {
+        budget: TimeBudget {
             key: key.clone(),
             nonce: nonce.clone(),
             ends: invocation.deadline.saturating_sub(millis(context.margin)),

@@ -3,17 +3,17 @@
 use cdkd_aws::Invocation;
 use cdkd_aws::store::stack::Session;
 use cdkd_core::name::RecordKey;
-use cdkd_core::plan::identity::Thing;
+use cdkd_core::plan::identity::ResourceIdentity;
 use cdkd_core::protocol::claim::Claim;
 use cdkd_core::state::Record;
 use cdkd_core::state::lock::Lock;
 use cdkd_core::{Code, Error, Result, format};
 
 /// Reserves a thing for the stack. Returns `false` if another one is about to create it.
-pub(crate) async fn claim(session: &Session, thing: &Thing) -> Result<bool> {
+pub(crate) async fn claim(session: &Session, identity: &ResourceIdentity) -> Result<bool> {
     let Invocation { aws, settings, .. } = &session.invocation;
     let own = Claim { stack: session.key.clone(), execution: session.run.execution.clone() };
-    let key = own.key(thing);
+    let key = own.key(identity);
     let take = async |found: Option<&[u8]>| {
         if let Some(found) = found {
             let found: Claim = format::read(found)
@@ -36,5 +36,5 @@ pub(crate) async fn read_newer(invocation: &Invocation, key: &RecordKey, error: 
         return Err(error);
     }
     let object = aws.store.get(&settings.state_bucket, &key.state(&settings.prefix)).await?;
-    object.and_then(|object| Record::rows_of_newer(&object.body, key)).ok_or(error)
+    object.and_then(|object| Record::resources_of_newer(&object.body, key)).ok_or(error)
 }

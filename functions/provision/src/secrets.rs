@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use cdkd_aws::secrets::SecretReader;
 use cdkd_aws::secrets::plaintext::Plaintext;
-use cdkd_core::provider::{Answer, Intent, Progress, Status};
+use cdkd_core::provider::{Intent, Progress, ProviderResult, Status};
 use cdkd_core::resource_types::facts;
 use cdkd_core::secrets::placeholders;
 use cdkd_core::value::{MASK, Node};
@@ -90,8 +90,8 @@ impl Secrets {
         self.reader.redact(|redactor| redactor.text(text))
     }
 
-    pub fn gated<T>(&self, answer: Answer<T>, gate: impl FnOnce(T) -> T) -> Answer<T> {
-        answer.map(gate).map_err(|mut refused| {
+    pub fn gated<T>(&self, response: ProviderResult<T>, gate: impl FnOnce(T) -> T) -> ProviderResult<T> {
+        response.map(gate).map_err(|mut refused| {
             if refused.error.message().contains(&refused.message) {
                 let said = self.said(refused.error.message());
                 refused.error = refused.error.with_message(said);

@@ -85,7 +85,7 @@ impl<'a> Builds<'a> {
                 BuildStatus::Running => {}
             }
             system::sleep(PAUSE).await;
-            build = builder.look(&build).await?;
+            build = builder.poll(&build).await?;
         }
     }
 

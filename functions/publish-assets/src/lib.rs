@@ -24,7 +24,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cdkd_aws::clients::failure::Refusal;
-use cdkd_aws::edge::answer;
+use cdkd_aws::edge::respond;
 use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_aws::{Invocation, settings, system};
 use cdkd_core::assets::collect::{Destination, denied};
@@ -38,7 +38,7 @@ use images::Images;
 use index::PublishedIndex;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use source::Source;
+use source::OpenAssembly;
 
 /// How many lists of assets are read at once.
 const LISTS: usize = 16;
@@ -69,13 +69,13 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let needs: Vec<BTreeSet<Address>> =
         lists.iter().map(|list| addresses(&invocation, &list.assets)).collect();
     let Some((upload, assets)) = together(lists)? else {
-        return answer(&Answer { done: true, ..Answer::default() });
+        return respond(&Response { done: true, ..Response::default() });
     };
     let all = needs.iter().flatten();
     let storages = all.clone().map(|address| address.storage.clone()).collect();
     let regions = payload.stacks.iter().map(|stack| &stack.region).collect();
     let (source, index, again) = futures::try_join!(
-        Source::open(&invocation, &upload, &assets),
+        OpenAssembly::open(&invocation, &upload, &assets),
         PublishedIndex::read(&invocation, storages),
         keep(&invocation, regions, &assets),
     )?;
@@ -105,7 +105,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         if published == 0 && images.uploaded.get() == 0 && !images.builds.running.get() {
             return Err(publishing.too_slow());
         }
-        return answer(&Answer { published, skipped, left, ..Answer::default() });
+        return respond(&Response { published, skipped, left, ..Response::default() });
     }
     let stacks = payload.stacks.iter().zip(&needs).filter_map(|(stack, needs)| {
         let error = publishing.error_of(needs).err()?;
@@ -113,12 +113,12 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         Some(async move { documents.write_of(stack, &unpublished).await })
     });
     let stacks = try_concurrently(UNLIMITED, stacks).await?;
-    answer(&Answer { done: true, published, skipped, left, stacks })
+    respond(&Response { done: true, published, skipped, left, stacks })
 }
 
 /// The numbers of objects and images that were published, skipped, and left to the next invocation.
 #[derive(Default, Serialize)]
-struct Answer {
+struct Response {
     done: bool,
     published: usize,
     skipped: usize,
@@ -160,7 +160,7 @@ async fn keep(invocation: &Invocation, regions: BTreeSet<&Region>, assets: &Asse
 /// The state of one invocation.
 pub(crate) struct Publishing<'a> {
     invocation: &'a Invocation,
-    source: &'a Source,
+    source: &'a OpenAssembly,
     index: PublishedIndex<'a>,
     /// The assets that `collect-garbage` is deleting.
     again: PublishAgain,
@@ -178,7 +178,7 @@ pub(crate) struct Publishing<'a> {
 impl<'a> Publishing<'a> {
     fn new(
         invocation: &'a Invocation,
-        source: &'a Source,
+        source: &'a OpenAssembly,
         index: PublishedIndex<'a>,
         again: PublishAgain,
     ) -> Self {

@@ -9,7 +9,7 @@ use cdkd_core::assets::tree::{FileTree, FileTreeEntry};
 use cdkd_core::{Code, Error, Result};
 
 use crate::sink::MAX_OBJECT;
-use crate::source::{Source, SourceFile};
+use crate::source::{OpenAssembly, SourceFile};
 use crate::{Address, Publishing};
 
 /// An object that is to be published.
@@ -51,7 +51,7 @@ pub(crate) fn address(file: &File) -> Address {
 
 /// Plans a file. If it is an archive, `files_of` lists the files of its folder.
 pub(crate) fn job<'a>(
-    source: &'a Source,
+    source: &'a OpenAssembly,
     file: &'a File,
     execution: &str,
     files_of: impl FnOnce(&'a FileTree<SourceFile>, &str) -> Result<Vec<(String, &'a SourceFile)>>,

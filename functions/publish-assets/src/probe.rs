@@ -12,7 +12,7 @@ use crate::Publishing;
 use crate::plan::{Job, address};
 
 /// How many requests about single objects are under way at once.
-const LOOKS: usize = 32;
+const LOOKUPS_AT_ONCE: usize = 32;
 /// From this number of objects in a bucket, a listing is cheaper than single requests.
 const WORTH_A_LISTING: usize = 8;
 /// How many objects justify one more page of the listing.
@@ -42,11 +42,11 @@ impl Publishing<'_> {
                 }
             }
         }
-        let looks = jobs.into_iter().map(|job| {
+        let lookups = jobs.into_iter().map(|job| {
             let listing = listings.get(&job.file.bucket);
             async move { (!self.is_published(&job, listing).await).then_some(job) }
         });
-        let missing = concurrently(LOOKS, looks).await;
+        let missing = concurrently(LOOKUPS_AT_ONCE, lookups).await;
         let failed = self.failed.borrow();
         missing.into_iter().flatten().filter(|job| !failed.contains_key(&address(job.file))).collect()
     }
@@ -61,7 +61,7 @@ impl Publishing<'_> {
         }
         let etag = match listing.filter(|listing| listing.covers(key)) {
             Some(listing) => listing.etags.get(key).cloned(),
-            None => match self.invocation.aws.store.look(bucket, key).await {
+            None => match self.invocation.aws.store.etag_of(bucket, key).await {
                 Ok(etag) => etag,
                 Err(refusal) => {
                     self.refuse(address(job.file), job.file.destination(), refusal);

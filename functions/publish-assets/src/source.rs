@@ -22,7 +22,7 @@ pub(crate) const AHEAD: usize = 32;
 const MAX_LINK: u64 = 4096;
 
 /// An opened assembly.
-pub(crate) struct Source {
+pub(crate) struct OpenAssembly {
     pub bucket: String,
     pub tree: FileTree<SourceFile>,
 }
@@ -60,7 +60,7 @@ impl SourceFile {
     }
 }
 
-impl Source {
+impl OpenAssembly {
     /// Opens the assembly. Fails with `RunDocumentChanged` if it is not the upload with which the run began.
     pub async fn open(invocation: &Invocation, upload: &Upload, assets: &Assets) -> Result<Self> {
         let location = Location::parse(&upload.address).ok_or_else(|| {

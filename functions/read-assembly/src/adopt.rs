@@ -118,8 +118,8 @@ async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<Found> {
         let message = format!("cdkd has deployed another stack {key} itself");
         return Err(Error::new(Code::CannotAdopt, message).hint("delete the one that you do not need"));
     }
-    let nested = record.rows().filter(|(_, row)| row.resource_type() == NESTED);
-    let nested = nested.map(|(_, row)| row.physical_id().to_owned());
+    let nested = record.resources().filter(|(_, state)| state.resource_type() == NESTED);
+    let nested = nested.map(|(_, state)| state.physical_id().to_owned());
     let ids = std::iter::once(stack_id).chain(nested).collect();
     Ok(Found::OnRecord(ids, Box::new(record)))
 }

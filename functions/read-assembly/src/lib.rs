@@ -15,7 +15,7 @@ mod tool;
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::Invocation;
-use cdkd_aws::edge::answer;
+use cdkd_aws::edge::respond;
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::assembly::input::{AssemblySource, DeployInput, Location};
 use cdkd_core::assembly::{Request, SelectedStack, Selection};
@@ -43,7 +43,7 @@ use serde_json::{Map, Value};
 
 use crate::adopt::Adoption;
 use crate::redeploy::Repeated;
-use crate::source::Source;
+use crate::source::StoredAssembly;
 
 /// How many requests are under way at once.
 const IN_FLIGHT: usize = 32;
@@ -73,9 +73,9 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
             let tool_stacks = tool::to_convert(&invocation, &input.stacks, &region).await?;
             if !tool_stacks.is_empty() {
                 let notices = tool_stacks.iter().map(tool::notice).collect();
-                return answer(&Answer {
+                return respond(&Response {
                     tool_stacks,
-                    ..Answer::without_stacks(run, notices, input.warnings)
+                    ..Response::without_stacks(run, notices, input.warnings)
                 });
             }
             adopt::read_stacks(&invocation, &run, &input, &region).await?
@@ -88,12 +88,12 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     };
     if adoption.stacks.is_empty() && !adoption.cloudformation_stacks.is_empty() {
         // An earlier run has put all stacks on record.
-        let on_record = Answer::without_stacks(
+        let on_record = Response::without_stacks(
             run,
             vec!["the stacks are already in the state".to_owned()],
             input.warnings,
         );
-        return answer(&Answer { cloudformation_stacks: adoption.cloudformation_stacks, ..on_record });
+        return respond(&Response { cloudformation_stacks: adoption.cloudformation_stacks, ..on_record });
     }
     if input.source == AssemblySource::CloudFormation {
         // The assembly lacks the stacks that an earlier run has put on record.
@@ -107,7 +107,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         parameters: input.parameters.clone(),
         publish_only: input.options.publish_only,
     };
-    let source = Source::open(&invocation, &location).await?;
+    let source = StoredAssembly::open(&invocation, &location).await?;
     let mut selection = source.select(request).await?;
     let constructs = Constructs::new(&run.execution, &selection);
     let published =
@@ -144,7 +144,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         config: config(&run, &input, (&selection, &adoption), review, stacks),
     };
     let run = Box::pin(write(&invocation, &run, (&document, &constructs), templates)).await?;
-    answer(&Answer {
+    respond(&Response {
         run,
         publish_only: document.publish_only,
         cloudformation_stacks: adoption.cloudformation_stacks,
@@ -157,7 +157,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Answer {
+struct Response {
     run: Run,
     levels: Vec<Vec<StackOfLevel>>,
     publish_only: bool,
@@ -171,8 +171,8 @@ struct Answer {
     warnings: Vec<String>,
 }
 
-impl Answer {
-    /// Creates the answer of a run that deploys no template.
+impl Response {
+    /// Creates the response of a run that deploys no template.
     const fn without_stacks(run: Run, notices: Vec<String>, warnings: Vec<String>) -> Self {
         Self {
             run,

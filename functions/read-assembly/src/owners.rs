@@ -24,7 +24,7 @@ struct Wanted {
     physical_id: String,
 }
 
-/// The records of the selected stacks with the rows of their nested stacks, as far as they have any.
+/// The records of the selected stacks with the resource states of their nested stacks, as far as they have any.
 pub(crate) type Records = Vec<(RecordKey, Option<Record>)>;
 
 pub(crate) async fn records(invocation: &Invocation, selection: &Selection) -> Result<Records> {
@@ -102,14 +102,14 @@ pub(crate) async fn check_owners(
     let mut reads = stream::iter(reads).buffer_unordered(IN_FLIGHT);
     while let Some((key, loaded)) = reads.try_next().await? {
         let Some(loaded) = loaded else { continue };
-        for (logical_id, row) in loaded.record.rows() {
+        for (logical_id, state) in loaded.record.resources() {
             let is_it = |one: &&Wanted| {
                 // An earlier run may have taken it over.
                 let is_own = key == one.key && logical_id == one.logical_id;
                 let reference = || Recorded(&loaded.record).reference(logical_id);
                 !is_own
                     && key.region == one.key.region
-                    && row.resource_type() == one.type_name
+                    && state.resource_type() == one.type_name
                     && reference().as_plain() == Some(&one.physical_id)
             };
             if let Some(one) = wanted.iter().find(is_it) {

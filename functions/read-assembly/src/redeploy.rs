@@ -126,7 +126,7 @@ pub(crate) async fn read_stack(
     })
 }
 
-/// Returns the record with the rows of nested stacks, and the revision that belongs to it.
+/// Returns the record with the resource states of nested stacks, and the revision that belongs to it.
 async fn read_revision(invocation: &Invocation, key: &RecordKey) -> Result<(Record, Revision)> {
     let (tree, revisions) =
         (invocation.state.records().tree(key, &[]).await?, invocation.state.revisions(key));

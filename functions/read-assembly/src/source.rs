@@ -17,14 +17,14 @@ use cdkd_core::{Code, Error, Result};
 use crate::IN_FLIGHT;
 
 /// An assembly in S3.
-pub(crate) struct Source<'a> {
+pub(crate) struct StoredAssembly<'a> {
     invocation: &'a Invocation,
     location: &'a Location,
     zip: Option<UploadedZip<'a>>,
     parts: Parts,
 }
 
-impl<'a> Source<'a> {
+impl<'a> StoredAssembly<'a> {
     pub async fn open(invocation: &'a Invocation, location: &'a Location) -> Result<Self> {
         let mut source = Self { invocation, location, zip: None, parts: Parts::default() };
         if let Location::Zip { bucket, key } = location {

@@ -83,12 +83,12 @@ async fn follow(event: &Value, invocation: &Invocation) -> Result<Value> {
         failed.extend(again.into_iter().filter_map(|key| named.get(key)).flatten().cloned());
         first = first.or(unread.into_values().next()).or(changed.err());
     }
-    let mut answer = SqsBatchResponse::default();
-    answer.set_failures(failed.into_iter().filter(|id| !id.is_empty()));
+    let mut response = SqsBatchResponse::default();
+    response.set_failures(failed.into_iter().filter(|id| !id.is_empty()));
     match first {
         // An event that came without the queue has no message to report, so the invocation fails.
-        Some(error) if answer.batch_item_failures.is_empty() => Err(error),
-        _ => Ok(json!(answer)),
+        Some(error) if response.batch_item_failures.is_empty() => Err(error),
+        _ => Ok(json!(response)),
     }
 }
 

@@ -8,21 +8,25 @@ use cdkd_core::Result;
 use cdkd_core::lifecycle::needs_recovery;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::documents::config::RunConfig;
-use cdkd_core::run::queue::line::Place;
+use cdkd_core::run::queue::line::Position;
 use cdkd_core::run::{Run, StackRef};
 
 use crate::each;
 use crate::plans::RunPlans;
-use crate::prepare::{PrepareAnswer, find_unchanged, judge};
+use crate::prepare::{PrepareResponse, find_unchanged, judge};
 use crate::read::NO_JOURNAL;
 
-/// Returns the rows of all stacks if all are unchanged, and otherwise no row. An error also gives no row, because the steps
-/// under the locks meet it again and report it.
-pub(crate) async fn check(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<PrepareAnswer> {
+/// Returns the summaries of all stacks if all are unchanged, and otherwise no summary. An error also gives no summary,
+/// because the steps under the locks meet it again and report it.
+pub(crate) async fn check(
+    invocation: &Invocation,
+    run: &Run,
+    stacks: &[StackRef],
+) -> Result<PrepareResponse> {
     Ok(Box::pin(try_check(invocation, run, stacks)).await.unwrap_or_else(|_| run.clone().into()))
 }
 
-async fn try_check(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<PrepareAnswer> {
+async fn try_check(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<PrepareResponse> {
     let (documents, keys) =
         (invocation.runs.documents(run), stacks.iter().map(StackRef::key).collect::<Vec<_>>());
     let (config, is_busy_before) =
@@ -48,13 +52,16 @@ async fn try_check(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> R
         return Ok(plans.view.keep_foreign_exports(run.clone()).await?.into());
     }
     let run = documents.write(&unchanged).await?;
-    Ok(PrepareAnswer { unchanged: unchanged.stacks.into_iter().map(|(row, _)| row).collect(), ..run.into() })
+    Ok(PrepareResponse {
+        unchanged: unchanged.stacks.into_iter().map(|(summary, _)| summary).collect(),
+        ..run.into()
+    })
 }
 
 /// Whether one of the stacks has a lock or a journal, or any run waits in line.
 async fn is_busy(invocation: &Invocation, keys: &[RecordKey]) -> Result<bool> {
     let (store, settings) = (&invocation.aws.store, &invocation.settings);
-    let [line, journals] = [Place::folder(&settings.prefix), RecordKey::journals(&settings.prefix)];
+    let [line, journals] = [Position::folder(&settings.prefix), RecordKey::journals(&settings.prefix)];
     // Each lock is looked for by itself, because a listing of all stacks grows with the account.
     let places: Vec<String> = keys.iter().map(|key| key.lock(&settings.prefix)).collect();
     let locks = each(&places, |place| store.is_listed(&settings.state_bucket, place));

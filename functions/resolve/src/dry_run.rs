@@ -10,7 +10,9 @@ use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::saved_plan::SavedPlan;
 use cdkd_core::run::queue::order::id;
 use cdkd_core::run::reports::destroy::DestroyOutlook;
-use cdkd_core::run::steps::finish::{Answer, Outcome, RunResult, StackResult, StackSummary, first_items};
+use cdkd_core::run::steps::finish::{
+    ExecutionOutput, Outcome, RunResult, StackResult, StackSummary, first_items,
+};
 use cdkd_core::run::steps::resolve::PlanDocument;
 use cdkd_core::run::{Document as _, Run, StackRef};
 use cdkd_core::state::Record;
@@ -26,7 +28,11 @@ const NAMED: usize = 20;
 const TEXT: &str = "plan.txt";
 
 /// Plans all stacks, each as if those before it were deployed.
-pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<Answer> {
+pub(crate) async fn deploy(
+    invocation: &Invocation,
+    run: &Run,
+    stacks: &[StackRef],
+) -> Result<ExecutionOutput> {
     let config = invocation.runs.documents(run).read::<RunConfig>().await?;
     let mut outlook = Box::pin(RunPlans::new(invocation, run, &config, stacks)).await?;
     let mut findings = Findings::default();
@@ -73,11 +79,11 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stacks: &[StackRe
         saved.stacks = outlook.bases.into_iter().map(|(key, basis)| (id(&key), basis)).collect();
         findings.plan_id = Some(save(invocation, &saved).await?);
     }
-    let answer = findings.write(invocation, run, &config, None).await?;
+    let response = findings.write(invocation, run, &config, None).await?;
     if config.deploy()?.options.fail {
-        no_changes(&answer.stacks, &run.document(TEXT), &answer.result)?;
+        no_changes(&response.stacks, &run.document(TEXT), &response.result)?;
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Keeps a plan, and returns its id.
@@ -93,7 +99,11 @@ fn refusal_in_words(Cause { message, hint, .. }: &Cause) -> String {
 }
 
 /// Plans the deletes of all stacks, also of resources that are only in the journal of a run that died.
-pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<Answer> {
+pub(crate) async fn destroy(
+    invocation: &Invocation,
+    run: &Run,
+    stacks: &[StackRef],
+) -> Result<ExecutionOutput> {
     let config = invocation.runs.documents(run).read::<RunConfig>().await?;
     let task = config.destroy()?;
     let found = each(stacks, |stack| async move {
@@ -121,7 +131,7 @@ pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stacks: &[StackR
 /// What a dry run has found out about its stacks, in their order.
 #[derive(Default)]
 struct Findings {
-    rows: Vec<StackSummary>,
+    summaries: Vec<StackSummary>,
     plans: Vec<PlanDocument>,
     shown: Vec<Value>,
     /// The warnings about the run as a whole.
@@ -132,7 +142,7 @@ struct Findings {
 
 impl Findings {
     fn add(&mut self, plan: &Plan, document: PlanDocument, shown: Value) {
-        self.rows.push(StackSummary {
+        self.summaries.push(StackSummary {
             changes: shown["changes"].as_bool(),
             counts: Some(plan.counts()),
             ..StackSummary::new(&plan.key, Outcome::Planned)
@@ -141,26 +151,26 @@ impl Findings {
         self.shown.push(shown);
     }
 
-    /// Writes the plans, their text and the result. Returns the answer of the execution.
+    /// Writes the plans, their text and the result. Returns the response of the execution.
     async fn write(
         self,
         invocation: &Invocation,
         run: &Run,
         config: &RunConfig,
         destroy: Option<DestroyOutlook>,
-    ) -> Result<Answer> {
-        let Self { rows, plans, shown, warnings, refusals, plan_id } = self;
+    ) -> Result<ExecutionOutput> {
+        let Self { summaries, plans, shown, warnings, refusals, plan_id } = self;
         let documents = invocation.runs.documents(run);
         let refused = destroy.as_ref().map(DestroyOutlook::warnings).unwrap_or_default();
         let mut warnings: Vec<String> =
             config.warnings.iter().chain(&refused).chain(&warnings).cloned().collect();
-        for (row, plan) in rows.iter().zip(&plans) {
-            documents.write_of(&StackRef::from(&row.key()), plan).await?;
+        for (summary, plan) in summaries.iter().zip(&plans) {
+            documents.write_of(&StackRef::from(&summary.key()), plan).await?;
             warnings.extend(plan.warnings.iter().cloned());
         }
-        let answer = Answer {
+        let response = ExecutionOutput {
             outcome: Outcome::Planned,
-            stacks: rows.clone(),
+            stacks: summaries.clone(),
             notices: first_items(&config.notices),
             warnings: first_items(&warnings),
             result: run.document(RunResult::NAME),
@@ -172,7 +182,7 @@ impl Findings {
         let text = if let Some(outlook) = &destroy {
             show::text(&shown) + &outlook.text(&config.warnings)
         } else {
-            let (notices, plan_id) = (&config.notices, answer.plan_id.as_deref());
+            let (notices, plan_id) = (&config.notices, response.plan_id.as_deref());
             show::report(
                 &shown,
                 show::Remarks { notices, warnings: &warnings, refusals: refusals.len(), plan_id },
@@ -181,9 +191,9 @@ impl Findings {
         invocation.runs.write_text(&run.document(TEXT), text).await?;
         let whole = RunResult {
             run: run.without_documents(),
-            answer: Some(answer.clone()),
+            response: Some(response.clone()),
             outcome: Outcome::Planned,
-            stacks: rows.into_iter().map(|row| StackResult::new(row, None)).collect(),
+            stacks: summaries.into_iter().map(|summary| StackResult::new(summary, None)).collect(),
             notices: config.notices.clone(),
             warnings,
             timeline: None,
@@ -193,14 +203,17 @@ impl Findings {
             error: None,
         };
         documents.write(&whole).await?;
-        Ok(answer)
+        Ok(response)
     }
 }
 
 /// Fails if a plan has changes. Pipelines use this to check that the deployed stacks are as the app says.
-fn no_changes(rows: &[StackSummary], plan: &str, result: &str) -> Result<()> {
-    let changed: Vec<String> =
-        rows.iter().filter(|row| row.changes == Some(true)).map(|row| row.key().to_string()).collect();
+fn no_changes(summaries: &[StackSummary], plan: &str, result: &str) -> Result<()> {
+    let changed: Vec<String> = summaries
+        .iter()
+        .filter(|summary| summary.changes == Some(true))
+        .map(|summary| summary.key().to_string())
+        .collect();
     if changed.is_empty() {
         return Ok(());
     }
@@ -209,7 +222,7 @@ fn no_changes(rows: &[StackSummary], plan: &str, result: &str) -> Result<()> {
         if changed.len() > NAMED { format!(" and {} more", changed.len() - NAMED) } else { String::new() };
     Err(Error::new(
         Code::PlanHasChanges,
-        format!("a deploy would change {} of {} stacks: {named}{more}", changed.len(), rows.len()),
+        format!("a deploy would change {} of {} stacks: {named}{more}", changed.len(), summaries.len()),
     )
     .hint(format!("read {plan} in the runs bucket"))
     .detail("plan", plan)

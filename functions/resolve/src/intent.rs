@@ -13,9 +13,9 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Retained;
 use cdkd_core::protocol::handshake::{Handshake, HandshakeResult, StackIntent};
 use cdkd_core::protocol::step::{Draft, Effect, Reply};
+use cdkd_core::references::dependents::How;
 use cdkd_core::references::export_state::ReleasedExports;
-use cdkd_core::references::holders::How;
-use cdkd_core::references::imports::Fate;
+use cdkd_core::references::imports::RecordAction;
 use cdkd_core::references::proxy;
 use cdkd_core::references::scan::{self, Consumer, Intent as Scanned, Scan};
 use cdkd_core::run::planning::intent::{
@@ -54,7 +54,7 @@ pub(crate) async fn check_consumers(
         scan::refuse(key, &found.without(&inside), Scanned::Withdraw(&lost))?;
     }
     if !planned.removed.is_empty() {
-        let mut found = view.holders(key, &planned.removed).await?;
+        let mut found = view.dependents(key, &planned.removed).await?;
         found.take(|it| inside(&it.consumer) && !(it.how == How::Exports && is_retired(&it.consumer)));
         found.refuse(key)?;
     }
@@ -141,11 +141,11 @@ impl<'a> Participant<'a> {
         let nested = remove_empty_nested(&records.record, &self.found);
         self.session.change(&mut records, nested).await?;
         let changed = match take_back(&mut records, &self.found, &begun) {
-            Fate::Delete => {
+            RecordAction::Delete => {
                 records.delete().await?;
                 true
             }
-            Fate::Save => records.save().await?,
+            RecordAction::Save => records.save().await?,
         };
         Ok(Reply::Saved { changed, withdrawing: false })
     }

@@ -25,14 +25,14 @@ mod retire;
 use std::collections::BTreeMap;
 
 use cdkd_aws::Invocation;
-use cdkd_aws::edge::answer;
+use cdkd_aws::edge::respond;
 use cdkd_aws::references::View;
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::references::export_state::ReleasedExports;
-use cdkd_core::references::forecast::Forecast;
+use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::documents::assets::UnpublishedAssets;
 use cdkd_core::run::documents::config::RunConfig;
-use cdkd_core::run::steps::finish::Answer;
+use cdkd_core::run::steps::finish::ExecutionOutput;
 use cdkd_core::run::steps::prepare::Prepared;
 use cdkd_core::run::steps::resolve::{PlanDocument, Resolved};
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
@@ -43,7 +43,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::plans::RunPlans;
-use crate::prepare::PrepareAnswer;
+use crate::prepare::PrepareResponse;
 
 /// How many stacks are worked on at once. Each reads and writes a few documents.
 const AT_ONCE: usize = 40;
@@ -65,9 +65,10 @@ enum Action {
 }
 
 #[derive(Serialize)]
-struct DryRunAnswer {
-    /// The answer of the execution.
-    answer: Answer,
+struct DryRunResponse {
+    /// The response of the execution.
+    #[serde(rename = "answer")]
+    response: ExecutionOutput,
 }
 
 /// See `docs/contracts.md` for payloads and answers.
@@ -79,27 +80,27 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     })?;
     match payload {
         Payload::Prepare { action: Action::Check, run, stacks } => {
-            answer(&check::check(&invocation, &run, &stacks).await?)
+            respond(&check::check(&invocation, &run, &stacks).await?)
         }
         Payload::Prepare { action: Action::Adopt, run, stacks } => {
             let config = invocation.runs.documents(&run).read::<RunConfig>().await?;
             // Nothing is locked yet, as in a dry run.
             let unlocked = Run { dry_run: true, ..run.clone() };
             Box::pin(RunPlans::new(&invocation, &unlocked, &config, &stacks)).await?;
-            answer(&PrepareAnswer::from(run))
+            respond(&PrepareResponse::from(run))
         }
         Payload::Prepare { action: Action::Prepare, run, stacks }
             if run.operation == RunOperation::Destroy =>
         {
-            answer(&PrepareAnswer::from(prepare::destroy(&invocation, &run, &stacks).await?))
+            respond(&PrepareResponse::from(prepare::destroy(&invocation, &run, &stacks).await?))
         }
         Payload::Prepare { action: Action::Prepare, run, stacks } => {
-            answer(&Box::pin(prepare::deploy(&invocation, &run, &stacks)).await?)
+            respond(&Box::pin(prepare::deploy(&invocation, &run, &stacks)).await?)
         }
         Payload::One { run, stack } if run.operation == RunOperation::Destroy => {
-            answer(&Box::pin(destroy(&invocation, &run, &stack)).await?)
+            respond(&Box::pin(destroy(&invocation, &run, &stack)).await?)
         }
-        Payload::One { run, stack } => answer(&Box::pin(deploy(&invocation, &run, &stack)).await?),
+        Payload::One { run, stack } => respond(&Box::pin(deploy(&invocation, &run, &stack)).await?),
         Payload::DryRun { run, stacks } => {
             let of_execution = if run.operation == RunOperation::Destroy {
                 Box::pin(dry_run::destroy(&invocation, &run, &stacks)).await?
@@ -109,7 +110,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
                     Err(error) => return Err(invocation.runs.documents(&run).locate(error).await),
                 }
             };
-            answer(&DryRunAnswer { answer: of_execution })
+            respond(&DryRunResponse { response: of_execution })
         }
     }
 }
@@ -148,7 +149,8 @@ async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<
     // The producers in this run have been deployed by now, so no forecast is needed.
     let view = View::of_run(invocation, run, config.deploy()?);
     let mut released = prepared.released();
-    let imported = view.import(unplanned.key(), &unplanned.reads(), &Forecast::default(), &released).await?;
+    let imported =
+        view.import(unplanned.key(), &unplanned.reads(), &PlannedStacks::default(), &released).await?;
     let mut planned = read::plan(invocation, &unplanned, &imported).await?;
     unplanned.check_repeat(&planned)?;
     if let Some(bound) = &of_stack.bound {
@@ -182,7 +184,7 @@ async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<
 }
 
 /// Writes the plan, unless an earlier try of this step has done so. A later plan would start from what the
-/// run has already changed, but a rollback needs the rows from before the run.
+/// run has already changed, but a rollback needs the resource states from before the run.
 async fn write(
     invocation: &Invocation,
     run: &Run,

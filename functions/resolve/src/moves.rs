@@ -6,7 +6,7 @@ use cdkd_core::input::moves::MoveResources;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Plan;
 use cdkd_core::references::export_state::ReleasedExports;
-use cdkd_core::references::forecast::Forecast;
+use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::resource_types::facts;
 use cdkd_core::run::Run;
 use cdkd_core::run::planning::moves::{Ambiguity, Move, Mover, Newcomer, UnmadeEntries};
@@ -18,7 +18,7 @@ use cdkd_core::state::Record;
 use cdkd_core::state::tree::key_of;
 use cdkd_core::{Error, Kind, Result};
 
-use crate::plans::forecast;
+use crate::plans::planned_stacks;
 use crate::read;
 
 #[derive(Default)]
@@ -118,8 +118,12 @@ async fn move_equal(
 
 /// Returns the exports that the search for moves treats as removed. There are none, because a removed export may be retired and so
 /// stay. The final plans refuse imports of those that do not stay.
-fn released(forecast: &Forecast) -> ReleasedExports {
-    if Safeguard::MovesReadRetiredExports.is_on() { ReleasedExports::new() } else { forecast.released() }
+fn released(planned_stacks: &PlannedStacks) -> ReleasedExports {
+    if Safeguard::MovesReadRetiredExports.is_on() {
+        ReleasedExports::new()
+    } else {
+        planned_stacks.released()
+    }
 }
 
 /// Returns what the stacks would create after the moves so far.
@@ -129,16 +133,16 @@ async fn newcomers(
     stacks: &[UnplannedStack],
     mover: &Mover,
 ) -> Result<Vec<Newcomer>> {
-    let mut forecast = forecast(stacks)?;
-    let (released, mut newcomers) = (released(&forecast), Vec::new());
+    let mut planned_stacks = planned_stacks(stacks)?;
+    let (released, mut newcomers) = (released(&planned_stacks), Vec::new());
     for stack in stacks {
-        let imported = view.import(stack.key(), &stack.reads(), &forecast, &released).await?;
+        let imported = view.import(stack.key(), &stack.reads(), &planned_stacks, &released).await?;
         let evaluate = || mover.evaluate(stack, &imported);
         let (new, listings) =
             invocation.lookups.evaluate(&stack.key().region, &stack.stack.lookups, evaluate).await?;
         newcomers.extend(new);
         for (key, listing) in &listings {
-            forecast.plan(key, listing);
+            planned_stacks.plan(key, listing);
         }
     }
     Ok(newcomers)
@@ -146,19 +150,19 @@ async fn newcomers(
 
 /// Returns the plans of the stacks that can be planned. The final plans report what is wrong with the others.
 async fn plans(invocation: &Invocation, view: &View<'_>, stacks: &[UnplannedStack]) -> Result<Vec<Plan>> {
-    let mut forecast = forecast(stacks)?;
-    let (released, mut plans) = (released(&forecast), Vec::new());
+    let mut planned_stacks = planned_stacks(stacks)?;
+    let (released, mut plans) = (released(&planned_stacks), Vec::new());
     for stack in stacks {
-        let imported = view.import(stack.key(), &stack.reads(), &forecast, &released).await?;
+        let imported = view.import(stack.key(), &stack.reads(), &planned_stacks, &released).await?;
         match read::plan(invocation, stack, &imported).await {
             Ok(planned) => {
                 for (path, part) in &planned.parts {
-                    forecast.plan(&key_of(stack.key(), path), &part.listing);
+                    planned_stacks.plan(&key_of(stack.key(), path), &part.listing);
                 }
                 plans.push(planned.plan);
             }
             Err(error) if error.kind() == Kind::Retryable => return Err(error),
-            Err(_) => forecast.fail(stack.key()),
+            Err(_) => planned_stacks.fail(stack.key()),
         }
     }
     Ok(plans)

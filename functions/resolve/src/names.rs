@@ -13,7 +13,7 @@ use crate::each;
 
 /// How many names of a stack are asked for, and for how long. The plan must stay quick, and the deploy finds out anyway.
 const MOST: usize = 64;
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns an error for each name of a stack that is taken. `earlier` are the stacks before it, which may give a name up in time.
 pub(crate) async fn taken(
@@ -37,14 +37,14 @@ pub(crate) async fn taken(
     names.retain(|wanted| !is_given_up(wanted));
     names.truncate(MOST);
     let cloud_control = &invocation.aws.cloud_control.of(&key.region);
-    let (begun, patience) = (system::now(), invocation.left(PATIENCE).min(PATIENCE));
+    let (begun, patience) = (system::now(), invocation.left(TIMEOUT).min(TIMEOUT));
     let found = each(&names, |wanted| async move {
         let read = cloud_control.read(&wanted.step.type_name, &wanted.identifier);
         let found = system::timeout(patience.saturating_sub(system::since(begun)), read).await;
         matches!(found, Ok(Ok(Some(_)))).then(|| wanted.taken(key))
     });
     let taken: Vec<Error> = found.await.into_iter().flatten().collect();
-    // A run that is at work, or has died, may have created these resources for this very stack.
+    // A run that is running, or has died, may have created these resources for this very stack.
     let is_settled = async || {
         read_journal(invocation, key).await.is_ok_and(|it| it.changes.is_empty() && it.open.is_empty())
     };

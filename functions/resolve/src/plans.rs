@@ -8,7 +8,7 @@ use cdkd_core::digest::Digest;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::show;
 use cdkd_core::references::export_state::{ReleasedExports, lock_of};
-use cdkd_core::references::forecast::Forecast;
+use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::references::scan::Consumer;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::saved_plan::{Basis, check_bases, digest_of_records};
@@ -78,16 +78,17 @@ impl<'a> RunPlans<'a> {
         for (stack, ids) in unplanned.iter_mut().zip(recreated) {
             stack.recreate = ids;
         }
-        let mut forecast = forecast(&unplanned)?;
+        let mut planned_stacks = planned_stacks(&unplanned)?;
         let retired =
-            Box::pin(retire::decide((invocation, &view), review.retires, &forecast, &mut unplanned)).await?;
-        let released = &forecast.released() - &retired;
+            Box::pin(retire::decide((invocation, &view), review.retires, &planned_stacks, &mut unplanned))
+                .await?;
+        let released = &planned_stacks.released() - &retired;
         let mut keys: Vec<RecordKey> = stacks.iter().map(StackRef::key).collect();
         let paths = keys.iter().cloned().zip(paths).collect();
         let (mut planned, mut left_alone, mut certainty) = (Vec::new(), Vec::new(), Certainty::new(&keys));
         let mut takes_away = !released.is_empty();
         for stack in unplanned {
-            let plan = match view.import(stack.key(), &stack.reads(), &forecast, &released).await {
+            let plan = match view.import(stack.key(), &stack.reads(), &planned_stacks, &released).await {
                 Ok(mut imported) => {
                     let here = retired.iter().filter(|(owner, _)| owner.region == stack.key().region);
                     imported.retired.extend(here.map(|(_, name)| name.clone()));
@@ -109,10 +110,10 @@ impl<'a> RunPlans<'a> {
                     takes_away |= !plan.removed.is_empty();
                     certainty.add(&stack, plan, !plan.plan.has_steps());
                     for (path, part) in &plan.parts {
-                        forecast.plan(&key_of(stack.key(), path), &part.listing);
+                        planned_stacks.plan(&key_of(stack.key(), path), &part.listing);
                     }
                 }
-                Err(_) => forecast.fail(stack.key()),
+                Err(_) => planned_stacks.fail(stack.key()),
             }
             planned.push(plan.map(|plan| (stack, plan)));
         }
@@ -190,7 +191,7 @@ impl<'a> RunPlans<'a> {
         &self,
         (stack, planned): &(UnplannedStack, Planned),
     ) -> Result<(PreparedStack, Vec<Error>)> {
-        let (mut prepared, mut errors) = self.look(planned).await;
+        let (mut prepared, mut errors) = self.check_consumers(planned).await;
         errors.extend(
             self.review.check_forgetting(&planned.plan).or_else(|| stack.check_repeat(planned).err()),
         );
@@ -225,7 +226,7 @@ impl<'a> RunPlans<'a> {
     /// Finds out what other stacks forbid this one to do, and which of its exports have to stay until other
     /// stacks of the run are deployed. Returns every reason to refuse the stack, the most important one
     /// first.
-    async fn look(&self, planned: &Planned) -> (PreparedStack, Vec<Error>) {
+    async fn check_consumers(&self, planned: &Planned) -> (PreparedStack, Vec<Error>) {
         let key = &planned.plan.key;
         let (mut of, mut errors) = (PreparedStack::default(), Vec::new());
         for (path, part) in &planned.parts {
@@ -253,7 +254,7 @@ impl<'a> RunPlans<'a> {
     }
 
     /// Returns the consumers of a stack and of its nested stacks as `Stack (region)`, by the name of the
-    /// export. An error is ignored here, because [`Self::look`] reports it.
+    /// export. An error is ignored here, because [`Self::check_consumers`] reports it.
     async fn consumers(&self, planned: &Planned, names: &[String]) -> BTreeMap<String, Vec<String>> {
         let (key, mut found) = (&planned.plan.key, BTreeMap::<String, Vec<String>>::new());
         if names.is_empty() {
@@ -270,15 +271,15 @@ impl<'a> RunPlans<'a> {
 }
 
 /// Returns the names that the stacks will export.
-pub(crate) fn forecast(stacks: &[UnplannedStack]) -> Result<Forecast> {
-    let mut forecast = Forecast::default();
+pub(crate) fn planned_stacks(stacks: &[UnplannedStack]) -> Result<PlannedStacks> {
+    let mut planned_stacks = PlannedStacks::default();
     for stack in stacks {
         for of in stack.names()? {
-            forecast.add(&of.key, of.before.as_ref(), of.names.iter().map(String::as_str));
+            planned_stacks.add(&of.key, of.before.as_ref(), of.names.iter().map(String::as_str));
         }
     }
-    forecast.check()?;
-    Ok(forecast)
+    planned_stacks.check()?;
+    Ok(planned_stacks)
 }
 
 /// Returns the construct paths for each stack. A resource that the app no longer has keeps that of the last deploy.

@@ -27,13 +27,13 @@ use crate::{each, moves, read};
 
 /// What later steps have to know.
 #[derive(Serialize)]
-pub(crate) struct PrepareAnswer {
+pub(crate) struct PrepareResponse {
     /// The run, with the digests of its new documents.
     pub run: Run,
     /// How many resources have to be moved next.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub moves: Option<usize>,
-    /// The rows of the stacks that skip all later steps.
+    /// The summaries of the stacks that skip all later steps.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unchanged: Vec<StackSummary>,
     /// For each stack that needs an unchanged one, the stacks that it has to wait for instead.
@@ -41,20 +41,24 @@ pub(crate) struct PrepareAnswer {
     pub needs: BTreeMap<String, BTreeSet<String>>,
 }
 
-impl From<Run> for PrepareAnswer {
+impl From<Run> for PrepareResponse {
     fn from(run: Run) -> Self {
         Self { run, moves: None, unchanged: Vec::new(), needs: BTreeMap::new() }
     }
 }
 
 /// Plans all stacks, and refuses the run if stacks outside of it forbid it. Writes only to the runs bucket.
-pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<PrepareAnswer> {
+pub(crate) async fn deploy(
+    invocation: &Invocation,
+    run: &Run,
+    stacks: &[StackRef],
+) -> Result<PrepareResponse> {
     let config = invocation.runs.documents(run).read::<RunConfig>().await?;
     let outlook = Box::pin(RunPlans::new(invocation, run, &config, stacks)).await?;
     let unchanged = Box::pin(find_unchanged(invocation, run, &outlook, stacks)).await;
     let mut prepared = judge(&outlook, &config).await?;
-    for (row, _) in &unchanged.stacks {
-        prepared.entry(id(&row.key())).or_default().unchanged = true;
+    for (summary, _) in &unchanged.stacks {
+        prepared.entry(id(&summary.key())).or_default().unchanged = true;
     }
     let known = outlook.view.keep_foreign_exports(run.clone()).await?;
     let prepared = Prepared {
@@ -67,11 +71,11 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stacks: &[StackRe
     };
     let (mut run, listed) = futures::try_join!(documents.write(&prepared), listed)?;
     run.documents.extend(listed.documents);
-    Ok(PrepareAnswer {
+    Ok(PrepareResponse {
         run,
         moves: Some(prepared.moves.len()).filter(|count| *count > 0),
         needs: unchanged.bypass(&config.levels).into_iter().map(|(key, needs)| (id(&key), needs)).collect(),
-        unchanged: unchanged.stacks.into_iter().map(|(row, _)| row).collect(),
+        unchanged: unchanged.stacks.into_iter().map(|(summary, _)| summary).collect(),
     })
 }
 
@@ -105,11 +109,11 @@ pub(crate) async fn find_unchanged(
     stacks: &[StackRef],
 ) -> UnchangedStacks {
     let mut unchanged = UnchangedStacks { execution: run.execution.clone(), stacks: Vec::new() };
-    let rows = plans
+    let summaries = plans
         .left_alone
         .iter()
         .map(|key| (StackSummary::new(key, Outcome::Unchanged), StackReport::default()));
-    unchanged.stacks.extend(rows);
+    unchanged.stacks.extend(summaries);
     // The plans were made from records that have the moves only in memory.
     if !plans.moves.decided.is_empty() {
         return unchanged;
@@ -127,8 +131,8 @@ pub(crate) async fn find_unchanged(
             unchanged.stacks.extend(idle);
         }
     }
-    for (row, report) in &mut unchanged.stacks {
-        report.warnings.extend(plans.notes(&row.key()));
+    for (summary, report) in &mut unchanged.stacks {
+        report.warnings.extend(plans.notes(&summary.key()));
     }
     unchanged
 }

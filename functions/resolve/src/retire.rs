@@ -4,7 +4,7 @@ use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
 use cdkd_core::Result;
 use cdkd_core::references::export_state::{ReleasedExports, lock_of};
-use cdkd_core::references::forecast::Forecast;
+use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::planning::retirement::{self, Candidate};
 use cdkd_core::run::steps::resolve::UnplannedStack;
 
@@ -13,15 +13,15 @@ use cdkd_core::run::steps::resolve::UnplannedStack;
 pub(crate) async fn decide(
     (invocation, view): (&Invocation, &View<'_>),
     is_asked: bool,
-    forecast: &Forecast,
+    planned_stacks: &PlannedStacks,
     stacks: &mut [UnplannedStack],
 ) -> Result<ReleasedExports> {
-    let (released, mut candidates) = (forecast.released(), Vec::new());
+    let (released, mut candidates) = (planned_stacks.released(), Vec::new());
     for stack in &*stacks {
         let (key, before) = (stack.key(), stack.record.retired());
         // An export that moves to another stack stays by itself.
         let may_stay = |name: &String| {
-            (is_asked || before.contains_key(name)) && !forecast.will_export(&key.region, name)
+            (is_asked || before.contains_key(name)) && !planned_stacks.will_export(&key.region, name)
         };
         let given_up = released.iter().filter(|(owner, name)| lock_of(owner) == *key && may_stay(name));
         let names: Vec<String> = given_up.map(|(_, name)| name.clone()).collect();

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::Invocation;
-use cdkd_aws::edge::answer;
+use cdkd_aws::edge::respond;
 use cdkd_aws::tasks::{UNLIMITED, concurrently, try_concurrently};
 use cdkd_core::assets::table::Storage;
 use cdkd_core::name::{RecordKey, Region};
@@ -31,7 +31,7 @@ struct Payload {
 }
 
 #[derive(Serialize)]
-struct Answer {
+struct Response {
     run: Run,
     /// The stacks with anything to publish; none in a dry run.
     publish: Vec<StackRef>,
@@ -72,7 +72,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let storages = AssetStorages::new(&assembly, &settings.account, markers, own_storage);
     let (checked, written) = futures::join!(check, Box::pin(write(&invocation, &run, &assembly, &storages)));
     checked?;
-    answer(&written?)
+    respond(&written?)
 }
 
 /// Rewrites the templates, and writes all documents of this step.
@@ -81,7 +81,7 @@ async fn write(
     run: &Run,
     assembly: &AssemblyDocument,
     storages: &AssetStorages<'_>,
-) -> Result<Answer> {
+) -> Result<Response> {
     let documents = &invocation.runs.documents(run);
     let mut stacks = match rewrite_all(invocation, run, assembly, storages).await {
         Ok(stacks) => stacks,
@@ -108,7 +108,7 @@ async fn write(
         try_concurrently(UNLIMITED, refused),
         documents.write_templates(templates)
     )?;
-    Ok(Answer {
+    Ok(Response {
         run,
         publish,
         stacks,

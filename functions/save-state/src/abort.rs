@@ -46,26 +46,26 @@ pub(crate) struct Release {
 
 /// The error with which the execution or the stack fails.
 #[derive(Serialize)]
-pub(crate) struct AbortAnswer {
+pub(crate) struct AbortResponse {
     pub error: &'static str,
     pub cause: String,
-    /// Only the answer for one stack has this.
+    /// Only the response for one stack has this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outcome: Option<Outcome>,
-    /// Only the answer for one stack has this.
+    /// Only the response for one stack has this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stack: Option<StackRef>,
 }
 
-impl AbortAnswer {
-    /// Creates the answer for a whole run, with the rows of its stacks.
-    pub fn new(error: &Error, rows: &[StackSummary]) -> Self {
-        let cause = finish::cause(error, rows, finish::CAUSE);
+impl AbortResponse {
+    /// Creates the response for a whole run, with the summaries of its stacks.
+    pub fn new(error: &Error, summaries: &[StackSummary]) -> Self {
+        let cause = finish::cause(error, summaries, finish::CAUSE);
         Self { error: error.code().name(), cause, outcome: None, stack: None }
     }
 }
 
-pub(crate) async fn abort(payload: Payload, invocation: &Invocation) -> Result<AbortAnswer> {
+pub(crate) async fn abort(payload: Payload, invocation: &Invocation) -> Result<AbortResponse> {
     let (run, error) = (&payload.run, payload.error.explain());
     if let Some(stack) = payload.stack {
         return abort_one(invocation, run, stack, error).await;
@@ -80,10 +80,10 @@ pub(crate) async fn abort(payload: Payload, invocation: &Invocation) -> Result<A
         Some(config) if payload.stacks.is_empty() => config.stacks().iter().map(StackRef::from).collect(),
         _ => payload.stacks,
     };
-    let rows = abort_all(invocation, run, config.as_ref(), &stacks, &error, Cause::from(&error)).await?;
+    let summaries = abort_all(invocation, run, config.as_ref(), &stacks, &error, Cause::from(&error)).await?;
     let keys: Vec<RecordKey> = stacks.iter().map(StackRef::key).collect();
     tidy(invocation, run, &keys).await?;
-    Ok(AbortAnswer::new(&error, &rows))
+    Ok(AbortResponse::new(&error, &summaries))
 }
 
 /// Ends the run's part in one stack. The run goes on in its other stacks.
@@ -92,14 +92,14 @@ async fn abort_one(
     run: &Run,
     stack: StackRef,
     mut error: Error,
-) -> Result<AbortAnswer> {
+) -> Result<AbortResponse> {
     let (documents, key) = (invocation.runs.documents(run), stack.key());
     if !Cause::from(&error).details.contains_key("stack") {
         error = error.detail("stack", key.stack.as_str()).detail("region", key.region.as_str());
     }
     let error = documents.locate(error).await;
     let (ended, stack) = if let Some(earlier) = documents.read_earlier_try::<Ended>(&stack).await? {
-        // A commit whose answer was lost, or an earlier try of this step, has already ended the stack. Its
+        // A commit whose response was lost, or an earlier try of this step, has already ended the stack. Its
         // result counts.
         close_unfinished(invocation, run, &stack, Keep::Truth).await?;
         earlier
@@ -112,17 +112,17 @@ async fn abort_one(
             error: Some(Cause::from(&error)),
             ..steps_to_tell(documents, &key).await?
         };
-        let row = StackSummary::new(&key, left.outcome());
-        let ended = Ended { execution: run.execution.clone(), row, report, without_handlers: false };
+        let summary = StackSummary::new(&key, left.outcome());
+        let ended = Ended { execution: run.execution.clone(), summary, report, without_handlers: false };
         let stack = documents.write_of(&stack, &ended).await?;
         (ended, stack)
     };
-    let answer = AbortAnswer::new(&error, &[]);
-    Ok(AbortAnswer { outcome: Some(ended.row.outcome), stack: Some(stack), ..answer })
+    let response = AbortResponse::new(&error, &[]);
+    Ok(AbortResponse { outcome: Some(ended.summary.outcome), stack: Some(stack), ..response })
 }
 
 /// Ends the run in all of its stacks, whether it still holds their locks or not, and writes its result.
-/// Returns the rows.
+/// Returns the summaries.
 pub(crate) async fn abort_all(
     invocation: &Invocation,
     run: &Run,
@@ -135,21 +135,22 @@ pub(crate) async fn abort_all(
         .flatten()
         .unwrap_or_default();
     // This must not depend on locks, because a retry does not find those that the first try has released.
-    let found = each(stacks, |stack| look(invocation, run, stack, &unchanged)).await;
+    let found = each(stacks, |stack| read_progress(invocation, run, stack, &unchanged)).await;
     let (parts, reports): (Vec<StackProgress>, Vec<Option<StackReport>>) =
         found.into_iter().collect::<Result<Vec<_>>>()?.into_iter().unzip();
-    let (rows, keep): (Vec<StackSummary>, Vec<Keep>) = abort::abort_all(&parts, error).into_iter().unzip();
+    let (summaries, keep): (Vec<StackSummary>, Vec<Keep>) =
+        abort::abort_all(&parts, error).into_iter().unzip();
     let work: Vec<(&StackRef, Keep)> = stacks.iter().zip(keep).collect();
     all_of(each(&work, |(stack, keep)| close_unfinished(invocation, run, stack, *keep)).await)?;
-    if !rows.is_empty() {
-        let stacks = rows.iter().cloned().zip(reports).collect();
+    if !summaries.is_empty() {
+        let stacks = summaries.iter().cloned().zip(reports).collect();
         write_result(invocation, run, config, &Ending { run, config, stacks }.failed(cause)).await?;
     }
-    Ok(rows)
+    Ok(summaries)
 }
 
 /// Returns how far the run came in a stack, and its report if its part there has ended.
-async fn look(
+async fn read_progress(
     invocation: &Invocation,
     run: &Run,
     stack: &StackRef,
@@ -157,11 +158,11 @@ async fn look(
 ) -> Result<(StackProgress, Option<StackReport>)> {
     let (documents, key) = (invocation.runs.documents(run), stack.key());
     let ended = ignore_if_changed(documents.own_of::<Ended>(&key).await)?.flatten();
-    let ended = ended.map(|ended| (ended.row, ended.report)).or_else(|| unchanged.of(&key).cloned());
+    let ended = ended.map(|ended| (ended.summary, ended.report)).or_else(|| unchanged.of(&key).cloned());
     let started = ended.is_some()
         || ignore_if_changed(documents.own_of::<PlanDocument>(&key).await)?.flatten().is_some();
-    let (row, report) = ended.unzip();
-    Ok((StackProgress { key, ended: row, started }, report))
+    let (summary, report) = ended.unzip();
+    Ok((StackProgress { key, ended: summary, started }, report))
 }
 
 /// Returns what the run was to do, if this execution has written it down and it can still be read.

@@ -9,7 +9,7 @@ use cdkd_aws::store::stack::{Session, Taken};
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::assembly::input::DestroyInput;
 use cdkd_core::error::{Cause, nearest};
-use cdkd_core::input::options::Patience;
+use cdkd_core::input::options::LockTimeout;
 use cdkd_core::lifecycle::needs_recovery;
 use cdkd_core::name::{LogicalId, RecordKey, Region, StackName};
 use cdkd_core::plan::Retained;
@@ -17,10 +17,10 @@ use cdkd_core::protocol::handshake::{ExportLoss, StackIntent};
 use cdkd_core::protocol::journal::Journal;
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::references::extract::RecordReferences;
-use cdkd_core::references::{holders, proxy, scan};
+use cdkd_core::references::{dependents, proxy, scan};
 use cdkd_core::run::documents::config::{DestroyTask, RunConfig, StackOfLevel, Task};
 use cdkd_core::run::planning::intent::destroy_intent;
-use cdkd_core::run::queue::line::Place;
+use cdkd_core::run::queue::line::Position;
 use cdkd_core::run::queue::order::{self, Needs, Reads, Uses};
 use cdkd_core::run::steps::begin::Begun;
 use cdkd_core::run::{Run, RunOperation, StackRef};
@@ -42,10 +42,10 @@ pub(crate) enum Payload {
 }
 
 #[derive(Serialize)]
-pub(crate) struct BeginAnswer {
+pub(crate) struct BeginResponse {
     run: Run,
     /// The stacks, in any order.
-    stacks: Vec<StackAnswer>,
+    stacks: Vec<StackResponse>,
     /// The levels of a destroy. For a deploy, `read-assembly` has returned them.
     #[serde(skip_serializing_if = "Option::is_none")]
     levels: Option<Vec<Vec<StackOfLevel>>>,
@@ -60,7 +60,7 @@ pub(crate) struct BeginAnswer {
 }
 
 #[derive(Serialize)]
-struct StackAnswer {
+struct StackResponse {
     r#ref: StackRef,
     /// For a deploy, the place of the stack in the order of the clean-up.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -70,11 +70,11 @@ struct StackAnswer {
     users: Option<Vec<String>>,
 }
 
-pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<BeginAnswer> {
+pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<BeginResponse> {
     match payload {
         Payload::Deploy { run, stacks, started } => {
             let documents = invocation.runs.documents(&run);
-            let line = Line::look(invocation, Place { started, execution: run.execution.clone() });
+            let line = Line::read(invocation, Position { started, execution: run.execution.clone() });
             let (config, line) = futures::join!(documents.read::<RunConfig>(), line);
             let (config, line) = (config?, line?);
             let patience = config.deploy()?.options.patience;
@@ -86,7 +86,7 @@ pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<B
             let keys = stacks.iter().map(StackRef::key).collect::<Vec<RecordKey>>();
             let begun = match begin_all(invocation, &run, (keys, &ids), patience, &line).await? {
                 Beginning::Locked(begun) => begun,
-                Beginning::Waits { seconds } => return Ok(BeginAnswer::waits(run, stacks, None, seconds)),
+                Beginning::Waits { seconds } => return Ok(BeginResponse::waits(run, stacks, None, seconds)),
             };
             let order = uses(invocation, &begun).await;
             let recover = begun.iter().any(|one| one.recover);
@@ -102,18 +102,18 @@ pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<B
                 one.stack.documents.extend(earlier.remove(&key).unwrap_or_default());
                 let (users, rank) = order.of(&key);
                 let users = users.into_iter().map(order::id).collect();
-                StackAnswer { r#ref: one.stack, rank: Some(rank), users: Some(users) }
+                StackResponse { r#ref: one.stack, rank: Some(rank), users: Some(users) }
             };
             let stacks = begun.into_iter().map(stack).collect();
-            Ok(BeginAnswer { run, stacks, levels: None, recover, reviews, wait: 0 })
+            Ok(BeginResponse { run, stacks, levels: None, recover, reviews, wait: 0 })
         }
         Payload::Destroy { execution, name, input, started } => {
             let input = DestroyInput::parse(&input)?;
             if input.dry_run {
                 let run = Run { dry_run: true, ..Run::new(execution, name, RunOperation::Destroy) };
                 let (run, config) = Box::pin(lay_out(invocation, &run, input)).await?;
-                let stacks = config.stacks().iter().map(|key| StackAnswer::new(key.into())).collect();
-                return Ok(BeginAnswer {
+                let stacks = config.stacks().iter().map(|key| StackResponse::new(key.into())).collect();
+                return Ok(BeginResponse {
                     run,
                     stacks,
                     levels: Some(config.levels),
@@ -122,8 +122,8 @@ pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<B
                     wait: 0,
                 });
             }
-            let patience = Patience { lock_wait_seconds: input.lock_wait_seconds, supersede: false };
-            let line = Line::look(invocation, Place { started, execution: execution.clone() });
+            let patience = LockTimeout { lock_wait_seconds: input.lock_wait_seconds, supersede: false };
+            let line = Line::read(invocation, Position { started, execution: execution.clone() });
             let run = Run::new(execution, name, RunOperation::Destroy);
             let (laid_out, line) = futures::join!(Box::pin(lay_out(invocation, &run, input)), line);
             let ((run, config), line) = (laid_out?, line?);
@@ -134,25 +134,25 @@ pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<B
                 Beginning::Locked(begun) => begun,
                 Beginning::Waits { seconds } => {
                     let stacks = stacks.iter().map(StackRef::from).collect();
-                    return Ok(BeginAnswer::waits(run, stacks, Some(config.levels), seconds));
+                    return Ok(BeginResponse::waits(run, stacks, Some(config.levels), seconds));
                 }
             };
             let recover = begun.iter().any(|one| one.recover);
-            let stacks = begun.into_iter().map(|one| StackAnswer::new(one.stack)).collect();
-            Ok(BeginAnswer { run, stacks, levels: Some(config.levels), recover, reviews: false, wait: 0 })
+            let stacks = begun.into_iter().map(|one| StackResponse::new(one.stack)).collect();
+            Ok(BeginResponse { run, stacks, levels: Some(config.levels), recover, reviews: false, wait: 0 })
         }
     }
 }
 
-impl BeginAnswer {
-    /// Creates the answer for a run that has to wait.
+impl BeginResponse {
+    /// Creates the response for a run that has to wait.
     fn waits(run: Run, stacks: Vec<StackRef>, levels: Option<Vec<Vec<StackOfLevel>>>, seconds: u32) -> Self {
-        let stacks = stacks.into_iter().map(StackAnswer::new).collect();
+        let stacks = stacks.into_iter().map(StackResponse::new).collect();
         Self { run, stacks, levels, recover: false, reviews: false, wait: seconds }
     }
 }
 
-impl StackAnswer {
+impl StackResponse {
     fn new(stack: StackRef) -> Self {
         Self { r#ref: stack, rank: None, users: None }
     }
@@ -179,7 +179,7 @@ async fn begin_all(
     invocation: &Invocation,
     run: &Run,
     (mut keys, ids): (Vec<RecordKey>, &BTreeMap<RecordKey, String>),
-    patience: Patience,
+    patience: LockTimeout,
     line: &Line,
 ) -> Result<Beginning> {
     keys.sort();
@@ -255,7 +255,8 @@ async fn uses(invocation: &Invocation, begun: &[LockedStack]) -> Uses {
     if begun.len() < 2 {
         return Uses::on_record(keys, [], Reads::Strong);
     }
-    let has_nested = |one: &LockedStack| one.record.rows().any(|(_, row)| row.resource_type() == NESTED);
+    let has_nested =
+        |one: &LockedStack| one.record.resources().any(|(_, state)| state.resource_type() == NESTED);
     let parents: Vec<&RecordKey> =
         keys.iter().zip(begun).filter(|(_, one)| has_nested(one)).map(|(key, _)| key).collect();
     let nested =
@@ -488,7 +489,7 @@ async fn refuse(
         .zip(&locks)
         .filter_map(|(key, lock)| Some((key, lock.as_ref().map(Option::as_ref).transpose()?)))
         .collect();
-    scan::look_at_locks(first, held, settings::now())?;
+    scan::check_locks(first, held, settings::now())?;
     let own: Vec<(&RecordKey, Result<RecordReferences>)> = records
         .iter()
         .map(|(key, record)| (key, record.as_ref().map(RecordReferences::of).map_err(Clone::clone)))
@@ -506,7 +507,7 @@ async fn refuse(
             scan::consumers(key, None, all())?.without(|consumer| inside(&consumer.key)),
         );
         if !removed.is_empty() {
-            let mut found = holders::find(key, removed, all())?;
+            let mut found = dependents::find(key, removed, all())?;
             found.take(|holder| inside(&holder.consumer.key));
             held.extend(found.refuse(key).err());
         }
@@ -547,7 +548,7 @@ async fn check_retain(
         if let Ok(record) = record
             && keys.contains(&lock_of(key))
         {
-            known.extend(record.rows().map(|(id, _)| id.to_owned()));
+            known.extend(record.resources().map(|(id, _)| id.to_owned()));
             known.extend(record.pending_deletes().into_iter().map(|pending| pending.logical_id));
         }
     }
@@ -640,11 +641,11 @@ mod tests {
     fn a_journal_speaks_of_what_a_dead_run_made() {
         let pending = |id: &str| cdkd_core::state::PendingDelete {
             logical_id: id.to_owned(),
-            row: cdkd_core::state::Row::new("T", "p"),
+            state: cdkd_core::state::ResourceState::new("T", "p"),
         };
         let journal = Journal {
             changes: vec![
-                Change::Put { logical_id: "A".into(), row: cdkd_core::state::Row::new("T", "p") },
+                Change::Put { logical_id: "A".into(), state: cdkd_core::state::ResourceState::new("T", "p") },
                 Change::Remove { logical_id: "B".into() },
                 Change::Later(pending("C")),
                 Change::Forget(pending("D")),

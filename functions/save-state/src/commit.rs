@@ -13,13 +13,13 @@ use cdkd_core::run::steps::publish::{self, Evaluation, importable};
 use cdkd_core::run::steps::resolve::PlanDocument;
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
 use cdkd_core::scrub::inventory::StoredObject;
-use cdkd_core::state::tree::settling_resources;
+use cdkd_core::state::tree::stabilizing_resources;
 use cdkd_core::{Code, Result};
 use futures::FutureExt as _;
 use futures::channel::oneshot;
 use serde::{Deserialize, Serialize};
 
-use crate::settling;
+use crate::stabilization;
 use crate::steps::steps;
 use crate::turn::Turn;
 
@@ -40,18 +40,19 @@ fn yes() -> bool {
 }
 
 #[derive(Serialize)]
-pub(crate) struct PublishAnswer {
+pub(crate) struct PublishResponse {
     stack: StackRef,
 }
 
 #[derive(Serialize)]
-pub(crate) struct CommitAnswer {
-    row: StackSummary,
+pub(crate) struct CommitResponse {
+    #[serde(rename = "row")]
+    summary: StackSummary,
     stack: StackRef,
 }
 
 /// Makes old and new outputs visible and switches to the new revision, after the apply and before anything is deleted.
-pub(crate) async fn publish(invocation: &Invocation, run: &Run, stack: StackRef) -> Result<PublishAnswer> {
+pub(crate) async fn publish(invocation: &Invocation, run: &Run, stack: StackRef) -> Result<PublishResponse> {
     let ((), journal) = Session::work_on(invocation, run, &stack, async |session| {
         let config = invocation.runs.documents(run).read::<RunConfig>().await?;
         let mut records = session.record().await?;
@@ -69,7 +70,7 @@ pub(crate) async fn publish(invocation: &Invocation, run: &Run, stack: StackRef)
         Ok(())
     })
     .await?;
-    Ok(PublishAnswer { stack: stack.with_journal(journal) })
+    Ok(PublishResponse { stack: stack.with_journal(journal) })
 }
 
 /// Returns the plan of a stack, and its templates evaluated with the current resources. Dynamic references in
@@ -92,7 +93,7 @@ async fn evaluate(
 }
 
 /// Ends the run's part in a stack: saves its revision and record, and unlocks it.
-pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<CommitAnswer> {
+pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<CommitResponse> {
     let Payload { run, stack, cleaned, turn } = payload;
     let (saved, is_saved) = oneshot::channel();
     let (documents, key) = (invocation.runs.documents(&run), stack.key());
@@ -135,7 +136,7 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
     let (committed, (), ()) = futures::join!(committed, signal, list);
     let (ended, stack) = match committed {
         Err(error) if error.code() == Code::LockLostError => {
-            // An earlier try has finished the commit, or nearly, but its answer was lost.
+            // An earlier try has finished the commit, or nearly, but its response was lost.
             let Some(earlier) = documents.read_earlier_try::<Ended>(&stack).await? else { return Err(error) };
             let nonce = stack.nonce.as_deref().unwrap_or_default();
             release_lock(invocation, &stack.key(), &run.execution, nonce).await?;
@@ -143,7 +144,7 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
         }
         other => other?,
     };
-    Ok(CommitAnswer { row: ended.row, stack })
+    Ok(CommitResponse { summary: ended.summary, stack })
 }
 
 /// Returns how the stack has ended, and the revisions and templates that it no longer needs. `listing` has those of the stack itself.
@@ -168,10 +169,10 @@ async fn deployed(
     if planned.stack.inputs.config.is_former && cleaned && !left_over {
         warnings.extend(remove(session, &mut records).await?);
         let counts = Some(plan.counts_after(&records.record, &steps));
-        let row = StackSummary { counts, ..StackSummary::new(key, Outcome::Destroyed) };
+        let summary = StackSummary { counts, ..StackSummary::new(key, Outcome::Destroyed) };
         let report = StackReport { warnings, steps, ..StackReport::default() };
         return Ok((
-            Ended { execution: session.run.execution.clone(), row, report, without_handlers },
+            Ended { execution: session.run.execution.clone(), summary, report, without_handlers },
             Vec::new(),
         ));
     }
@@ -188,11 +189,12 @@ async fn deployed(
     };
     let (changed, own, nested) = futures::join!(saved, listing, nested);
     let (changed, obsolete) = (changed?, revisions.obsolete([own?, nested?].concat(), &records));
-    let row = Committed { plan, steps: &steps, cleaned, left_over, changed, migrated }.row(&records.record);
+    let summary =
+        Committed { plan, steps: &steps, cleaned, left_over, changed, migrated }.summary(&records.record);
     let outputs = Some(records.record.outputs_of_template());
-    let settling = settling_resources(&records.record);
+    let settling = stabilizing_resources(&records.record);
     let report = StackReport { warnings, outputs, settling, steps, ..StackReport::default() };
-    Ok((Ended { execution: session.run.execution.clone(), row, report, without_handlers }, obsolete))
+    Ok((Ended { execution: session.run.execution.clone(), summary, report, without_handlers }, obsolete))
 }
 
 /// Saves the records, and updates what is derived from them. Returns whether more has changed than revision and provenance.
@@ -204,7 +206,7 @@ async fn save(
 ) -> Result<bool> {
     let (before, found) = (importable(records), records.all_stored().clone());
     // The schedule is told before the record is saved. A retry after that would find no change to save.
-    settling::note(&session.invocation, &session.key, &records.record).await?;
+    stabilization::note(&session.invocation, &session.key, &records.record).await?;
     let changed = records.save().await?;
     if is_migrated && !changed {
         // The first deploy after an upgrade raises the version of a record, even if nothing else changes.
@@ -241,10 +243,10 @@ async fn destroyed(
     warnings.extend(plan.retained_unreported(&records.record, &steps));
     warnings.extend(steps.iter().filter_map(|step| step.warning.clone()));
     warnings.extend(of_index);
-    let row = StackSummary { counts, ..StackSummary::new(key, Outcome::Destroyed) };
+    let summary = StackSummary { counts, ..StackSummary::new(key, Outcome::Destroyed) };
     let report = StackReport { warnings, steps, ..StackReport::default() };
     let without_handlers = !begun.may_call_handlers(&plan);
-    Ok(Ended { execution: session.run.execution.clone(), row, report, without_handlers })
+    Ok(Ended { execution: session.run.execution.clone(), summary, report, without_handlers })
 }
 
 /// Deletes the revisions and records of an empty stack. Returns a warning if the index still has its exports.

@@ -7,7 +7,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::run::steps::finish::{Outcome, StackSummary};
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::state::conversion;
-use cdkd_core::state::lock::Holder;
+use cdkd_core::state::lock::LockOwner;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 
@@ -20,25 +20,27 @@ pub(crate) struct Payload {
 }
 
 #[derive(Serialize)]
-pub(crate) struct ConvertAnswer {
-    rows: Vec<StackSummary>,
+pub(crate) struct ConvertResponse {
+    #[serde(rename = "rows")]
+    summaries: Vec<StackSummary>,
 }
 
 pub(crate) async fn convert(
     Payload { run, stacks }: Payload,
     invocation: &Invocation,
-) -> Result<ConvertAnswer> {
+) -> Result<ConvertResponse> {
     let run = &run;
-    let rows = each(&stacks, |stack| async move {
+    let summaries = each(&stacks, |stack| async move {
         let (key, nonce) = (stack.key(), settings::nonce()?);
         // The tool keeps to the same lock.
-        let holder = Holder { execution: run.execution.clone(), operation: run.operation.to_string(), nonce };
+        let holder =
+            LockOwner { execution: run.execution.clone(), operation: run.operation.to_string(), nonce };
         let taken = take_lock(invocation, &key, &holder).await?;
         let written = write(invocation, &key).await;
         release_lock(invocation, &key, &run.execution, &taken.nonce).await?;
         written.map(|()| StackSummary::new(&key, Outcome::Deployed))
     });
-    Ok(ConvertAnswer { rows: Error::collect(rows.await)? })
+    Ok(ConvertResponse { summaries: Error::collect(summaries.await)? })
 }
 
 /// Converts all records of a stack or none. That of the root is written last, so the next try finds what is left.

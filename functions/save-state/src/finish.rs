@@ -8,11 +8,13 @@ use cdkd_core::error::Cause;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::planning::unchanged::UnchangedStacks;
 use cdkd_core::run::reports::timeline;
-use cdkd_core::run::steps::finish::{Answer, Ended, Ending, Outcome, RunResult, StackReport, StackSummary};
+use cdkd_core::run::steps::finish::{
+    Ended, Ending, ExecutionOutput, Outcome, RunResult, StackReport, StackSummary,
+};
 use cdkd_core::run::{Document as _, Run, StackRef};
 use serde::{Deserialize, Serialize};
 
-use crate::abort::AbortAnswer;
+use crate::abort::AbortResponse;
 use crate::each;
 use crate::steps::steps_to_tell;
 use crate::tidy::tidy;
@@ -22,17 +24,21 @@ pub(crate) struct Payload {
     run: Run,
     /// All stacks, as the last steps have returned them.
     stacks: Vec<StackRef>,
-    /// A row for each stack, in the order of the levels.
-    rows: Vec<StackSummary>,
+    /// A summary for each stack, in the order of the levels.
+    #[serde(rename = "rows")]
+    summaries: Vec<StackSummary>,
     /// The error of the first stack that failed. It is null if none has.
     error: Option<CaughtError>,
 }
 
 #[derive(Serialize)]
 #[serde(untagged)]
-pub(crate) enum FinishAnswer {
-    Succeeded { answer: Box<Answer> },
-    Failed(AbortAnswer),
+pub(crate) enum FinishResponse {
+    Succeeded {
+        #[serde(rename = "answer")]
+        response: Box<ExecutionOutput>,
+    },
+    Failed(AbortResponse),
 }
 
 /// How the run's part in a stack has ended.
@@ -42,42 +48,42 @@ struct StackEnd {
     may_have_called_handlers: bool,
 }
 
-pub(crate) async fn finish(payload: Payload, invocation: &Invocation) -> Result<FinishAnswer> {
-    let Payload { run, stacks, rows, error } = payload;
+pub(crate) async fn finish(payload: Payload, invocation: &Invocation) -> Result<FinishResponse> {
+    let Payload { run, stacks, summaries, error } = payload;
     let documents = invocation.runs.documents(&run);
     let ends = async {
         let unchanged = &documents.read_if_written::<UnchangedStacks>().await?.unwrap_or_default();
-        let ends = each(&rows, |row| end_of(invocation, &run, (&stacks, unchanged), row)).await;
+        let ends = each(&summaries, |summary| end_of(invocation, &run, (&stacks, unchanged), summary)).await;
         ends.into_iter().collect::<Result<Vec<_>>>()
     };
     let read = futures::try_join!(documents.read::<RunConfig>(), Box::pin(ends));
     let called = read.as_ref().map_or(true, |(_, ends)| ends.iter().any(|end| end.may_have_called_handlers));
-    let keys: Vec<_> = rows.iter().map(StackSummary::key).collect();
+    let keys: Vec<_> = summaries.iter().map(StackSummary::key).collect();
     let tidied = async { if called { tidy(invocation, &run, &keys).await } else { Ok(()) } };
     let concluded = async {
         let (config, ends) = read?;
-        conclude(invocation, &run, &config, (&rows, ends), error).await
+        conclude(invocation, &run, &config, (&summaries, ends), error).await
     };
-    let (answer, tidied) = futures::join!(Box::pin(concluded), tidied);
-    tidied.and(answer)
+    let (response, tidied) = futures::join!(Box::pin(concluded), tidied);
+    tidied.and(response)
 }
 
 async fn conclude(
     invocation: &Invocation,
     run: &Run,
     config: &RunConfig,
-    (rows, ends): (&[StackSummary], Vec<StackEnd>),
+    (summaries, ends): (&[StackSummary], Vec<StackEnd>),
     error: Option<CaughtError>,
-) -> Result<FinishAnswer> {
-    let parts = rows.iter().cloned().zip(ends.into_iter().map(|end| end.report)).collect();
+) -> Result<FinishResponse> {
+    let parts = summaries.iter().cloned().zip(ends.into_iter().map(|end| end.report)).collect();
     let ending = Ending { run, config: Some(config), stacks: parts };
     if let Some(error) = error.as_ref().map(CaughtError::explain) {
         write_result(invocation, run, Some(config), &ending.failed(Cause::from(&error))).await?;
-        return Ok(FinishAnswer::Failed(AbortAnswer::new(&error, rows)));
+        return Ok(FinishResponse::Failed(AbortResponse::new(&error, summaries)));
     }
-    let (answer, result) = ending.succeeded();
+    let (response, result) = ending.succeeded();
     write_result(invocation, run, Some(config), &result).await?;
-    Ok(FinishAnswer::Succeeded { answer: Box::new(answer) })
+    Ok(FinishResponse::Succeeded { response: Box::new(response) })
 }
 
 /// Writes `result.json`, and at the same time `timeline.html` if the run did anything.
@@ -106,9 +112,9 @@ async fn end_of(
     invocation: &Invocation,
     run: &Run,
     (stacks, unchanged): (&[StackRef], &UnchangedStacks),
-    row: &StackSummary,
+    summary: &StackSummary,
 ) -> Result<StackEnd> {
-    let (documents, key) = (invocation.runs.documents(run), row.key());
+    let (documents, key) = (invocation.runs.documents(run), summary.key());
     if let Some((_, report)) = unchanged.of(&key) {
         // The sweep deletes secrets that a recovery has kept.
         return Ok(StackEnd { report: Some(report.clone()), may_have_called_handlers: false });
@@ -118,7 +124,7 @@ async fn end_of(
         let Ended { report, without_handlers, .. } = documents.read_of(stack).await?;
         return Ok(StackEnd { report: Some(report), may_have_called_handlers: !without_handlers });
     }
-    let report = if row.outcome == Outcome::NotStarted {
+    let report = if summary.outcome == Outcome::NotStarted {
         None
     } else if let Some(ended) = documents.own_of::<Ended>(&key).await? {
         Some(ended.report)

@@ -10,7 +10,7 @@
 //! | `commit` | saves the record and the template of a stack, and unlocks it |
 //! | `abort` | records the actual state of one stack or of all, unlocks, and returns the error of the execution |
 //! | `release` | unlocks stacks that are unchanged or were not started |
-//! | `finish` | writes the result, and returns the answer of the execution |
+//! | `finish` | writes the result, and returns the response of the execution |
 //! | `convert` | takes stacks over from a newer version of the cdkd command line tool |
 //! | `unlock` | breaks a lock for a person |
 //! | `sweep` | unlocks the stacks of one execution, or of any, that ended without doing so |
@@ -26,7 +26,7 @@ mod finish;
 mod line;
 mod moves;
 mod notify;
-mod settling;
+mod stabilization;
 mod steps;
 mod sweep;
 mod templates;
@@ -35,7 +35,7 @@ mod turn;
 mod unlock;
 
 use cdkd_aws::Invocation;
-use cdkd_aws::edge::answer;
+use cdkd_aws::edge::respond;
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::run::{Run, StackRef};
@@ -88,25 +88,25 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
             .hint("`action` is one of begin, move, wait, signal, publish, commit, abort, release, finish, convert, unlock, sweep, notify")
     })?;
     let answered = match payload {
-        Payload::Begin(payload) => answer(&begin::begin(payload, &invocation).await?),
+        Payload::Begin(payload) => respond(&begin::begin(payload, &invocation).await?),
         Payload::Move { run, stacks } => {
             Box::pin(moves::make(&invocation, &run, &stacks)).await?;
             Ok(serde_json::json!({ "run": run }))
         }
-        Payload::Wait(payload) => answer(&turn::wait(payload, &invocation).await.map(|()| Nothing {})?),
-        Payload::Signal(payload) => answer(&turn::signal(&payload, &invocation).await.map(|()| Nothing {})?),
-        Payload::Publish(on) => answer(&Box::pin(commit::publish(&invocation, &on.run, on.stack)).await?),
-        Payload::Commit(payload) => answer(&Box::pin(commit::commit(payload, &invocation)).await?),
-        Payload::Abort(payload) => answer(&abort::abort(payload, &invocation).await?),
+        Payload::Wait(payload) => respond(&turn::wait(payload, &invocation).await.map(|()| Nothing {})?),
+        Payload::Signal(payload) => respond(&turn::signal(&payload, &invocation).await.map(|()| Nothing {})?),
+        Payload::Publish(on) => respond(&Box::pin(commit::publish(&invocation, &on.run, on.stack)).await?),
+        Payload::Commit(payload) => respond(&Box::pin(commit::commit(payload, &invocation)).await?),
+        Payload::Abort(payload) => respond(&abort::abort(payload, &invocation).await?),
         Payload::Release(payload) => {
             abort::release(&payload, &invocation).await?;
-            answer(&Nothing {})
+            respond(&Nothing {})
         }
-        Payload::Finish(payload) => answer(&finish::finish(payload, &invocation).await?),
-        Payload::Convert(payload) => answer(&Box::pin(convert::convert(payload, &invocation)).await?),
-        Payload::Unlock(stack) => answer(&unlock::unlock(&stack, &invocation).await?),
-        Payload::Sweep(payload) => answer(&sweep::sweep(payload, &invocation).await?),
-        Payload::Notify(payload) => answer(&notify::notify(payload, &invocation).await?),
+        Payload::Finish(payload) => respond(&finish::finish(payload, &invocation).await?),
+        Payload::Convert(payload) => respond(&Box::pin(convert::convert(payload, &invocation)).await?),
+        Payload::Unlock(stack) => respond(&unlock::unlock(&stack, &invocation).await?),
+        Payload::Sweep(payload) => respond(&sweep::sweep(payload, &invocation).await?),
+        Payload::Notify(payload) => respond(&notify::notify(payload, &invocation).await?),
     }?;
     Ok(with_warnings(answered, &warnings))
 }
@@ -144,7 +144,7 @@ mod tests {
             json!({"stack": "Web", "region": "us-east-1", "nonce": "n", "documents": {"ended.json": "cd"}});
         let caught = json!({"Error": "StackLocked", "Cause": "c"});
         let counts = json!({"create": 12, "unchanged": 84});
-        let row = json!({"stack": "Web", "region": "us-east-1", "outcome": "deployed", "counts": counts});
+        let summary = json!({"stack": "Web", "region": "us-east-1", "outcome": "deployed", "counts": counts});
         let not_started = json!({"stack": "Db", "region": "us-east-1", "outcome": "notStarted"});
         let payloads = [
             json!({"action": "begin", "run": run, "stacks": [stack], "started": 7}),
@@ -156,7 +156,7 @@ mod tests {
             json!({"action": "abort", "run": run, "stack": stack, "error": caught}),
             json!({"action": "abort", "run": run, "stacks": [], "error": {"Error": "States.Timeout"}}),
             json!({"action": "release", "run": run, "stacks": [stack]}),
-            json!({"action": "finish", "run": run, "stacks": [stack], "rows": [row, not_started], "error": null}),
+            json!({"action": "finish", "run": run, "stacks": [stack], "rows": [summary, not_started], "error": null}),
             json!({"action": "unlock", "stack": "Web", "region": "us-east-1"}),
             json!({"action": "sweep"}),
             json!({"action": "notify", "execution": "arn:e"}),

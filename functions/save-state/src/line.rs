@@ -9,11 +9,11 @@ use std::time::Duration;
 use cdkd_aws::store::Condition;
 use cdkd_aws::store::stack::{Taken, release_lock, take_lock};
 use cdkd_aws::{Invocation, settings, system};
-use cdkd_core::input::options::Patience;
+use cdkd_core::input::options::LockTimeout;
 use cdkd_core::name::RecordKey;
-use cdkd_core::run::queue::line::{Place, Turn, WaitingRun, decide};
+use cdkd_core::run::queue::line::{Position, Turn, WaitingRun, decide};
 use cdkd_core::run::{Run, RunOperation};
-use cdkd_core::state::lock::{self, Decision, Holder, Liveness};
+use cdkd_core::state::lock::{self, Decision, Liveness, LockOwner};
 use cdkd_core::{Code, Error, Result, format};
 
 use crate::{all_of, each};
@@ -33,7 +33,7 @@ pub(crate) enum Attempt {
 /// The runs that wait, as far as they matter to one run.
 pub(crate) struct Line {
     /// The place of this run.
-    place: Place,
+    place: Position,
     /// The document of this run, if it is in line.
     own: Option<WaitingRun>,
     /// The documents of the runs that were started before it, with their `ETag`s.
@@ -42,7 +42,7 @@ pub(crate) struct Line {
 
 impl Line {
     /// Looks who is in line. This is a single request if nobody is.
-    pub async fn look(invocation: &Invocation, place: Place) -> Result<Self> {
+    pub async fn read(invocation: &Invocation, place: Position) -> Result<Self> {
         let (store, settings) = (&invocation.aws.store, &invocation.settings);
         let mut places = places(invocation).await?;
         places.retain(|other| *other <= place);
@@ -73,7 +73,7 @@ impl Line {
         invocation: &Invocation,
         run: &Run,
         stacks: Vec<RecordKey>,
-        patience: Patience,
+        patience: LockTimeout,
     ) -> Result<Attempt> {
         let new = WaitingRun::new(self.place.clone(), run.operation, stacks, patience, settings::now());
         let own = match &self.own {
@@ -139,10 +139,11 @@ impl Line {
 }
 
 /// Returns the places of all waiting runs, in their order.
-async fn places(invocation: &Invocation) -> Result<Vec<Place>> {
+async fn places(invocation: &Invocation) -> Result<Vec<Position>> {
     let settings = &invocation.settings;
-    let listed = invocation.aws.store.list(&settings.state_bucket, &Place::folder(&settings.prefix)).await?;
-    Ok(listed.iter().filter_map(|object| Place::of_key(&object.key, &settings.prefix)).collect())
+    let listed =
+        invocation.aws.store.list(&settings.state_bucket, &Position::folder(&settings.prefix)).await?;
+    Ok(listed.iter().filter_map(|object| Position::of_key(&object.key, &settings.prefix)).collect())
 }
 
 /// Removes an execution from the line, if it is there.
@@ -164,7 +165,7 @@ pub(crate) async fn remove_ended(invocation: &Invocation) -> Result<()> {
     all_of(removals.await)
 }
 
-async fn remove(invocation: &Invocation, place: &Place) -> Result<()> {
+async fn remove(invocation: &Invocation, place: &Position) -> Result<()> {
     let settings = &invocation.settings;
     invocation.aws.store.purge(&settings.state_bucket, &place.key(&settings.prefix), false).await
 }
@@ -206,8 +207,8 @@ pub(crate) async fn lock_refusal(
     })
 }
 
-fn holder(run: &Run) -> Result<Holder> {
-    Ok(Holder {
+fn holder(run: &Run) -> Result<LockOwner> {
+    Ok(LockOwner {
         execution: run.execution.clone(),
         operation: run.operation.to_string(),
         nonce: settings::nonce()?,

@@ -27,7 +27,7 @@ pub(crate) async fn make(invocation: &Invocation, run: &Run, stacks: &[StackRef]
         })
     });
     let in_transit =
-        &Error::collect(departures.await)?.into_iter().flat_map(|(rows, _)| rows).collect::<Vec<_>>();
+        &Error::collect(departures.await)?.into_iter().flat_map(|(states, _)| states).collect::<Vec<_>>();
     let targets = with(|it, stack| it.enters(&stack.key()) && !it.leaves(&stack.key()));
     let arrivals = each(&targets, |stack| {
         Session::work_on(invocation, run, stack, async |session| {

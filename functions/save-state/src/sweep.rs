@@ -3,7 +3,7 @@
 //!
 //! An event of Step Functions names one execution. The schedule names none, and then every lock is looked at,
 //! in case an event was missed. In both cases Step Functions says whether an execution has ended (rule U6),
-//! and the locks say which stacks it holds. So nobody can take a stack from a run at work by invoking this
+//! and the locks say which stacks it holds. So nobody can take a stack from a run running by invoking this
 //! function, or by writing what looks like documents of a run.
 
 use std::collections::BTreeMap;
@@ -22,11 +22,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::abort::{abort_all, close_unfinished, config};
 use crate::tidy::{delete_secrets_of_ended_runs, tidy};
-use crate::{all_of, each, ignore_if_changed, line, settling};
+use crate::{all_of, each, ignore_if_changed, line, stabilization};
 
-/// How often Step Functions is asked about an execution that has ended according to an event. Its answers may
+/// How often Step Functions is asked about an execution that has ended according to an event. Its responses may
 /// be some seconds old (AWS Step Functions API Reference, `DescribeExecution`).
-const LOOKS: u32 = 4;
+const MAX_POLLS: u32 = 4;
 /// The pause before the second look. Each further one is twice as long.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -65,9 +65,9 @@ pub(crate) async fn sweep(payload: Payload, invocation: &Invocation) -> Result<S
 /// Returns how an execution has ended that has done so according to an event. Returns `None` if Step Functions still
 /// says otherwise after some looks.
 pub(crate) async fn wait_for_end(invocation: &Invocation, execution: &str) -> Result<Option<EndedExecution>> {
-    for look in 0..LOOKS {
-        if look > 0 {
-            system::sleep(PAUSE * 2_u32.pow(look - 1)).await;
+    for poll in 0..MAX_POLLS {
+        if poll > 0 {
+            system::sleep(PAUSE * 2_u32.pow(poll - 1)).await;
         }
         if let Some(ended) = invocation.aws.executions.ended(execution).await? {
             return Ok(Some(ended));
@@ -112,7 +112,7 @@ async fn sweep_estate(invocation: &Invocation) -> Result<Swept> {
     let (held, mut errors) = held_by_executions(invocation, None).await?;
     errors.extend(delete_secrets_of_ended_runs(invocation).await.err());
     errors.extend(line::remove_ended(invocation).await.err());
-    errors.extend(settling::follow(invocation).await.err());
+    errors.extend(stabilization::follow(invocation).await.err());
     let held: Vec<(String, Vec<RecordKey>)> = held.into_iter().collect();
     let mut swept = 0;
     for outcome in each(&held, |(execution, keys)| sweep_dead(invocation, execution, keys)).await {
@@ -138,7 +138,7 @@ async fn sweep_dead(invocation: &Invocation, execution: &str, keys: &[RecordKey]
 /// written one itself. Returns the number of released locks.
 async fn sweep_run(invocation: &Invocation, run: &Run, status: &str, held: &[RecordKey]) -> Result<usize> {
     // The run's document names all of its stacks, also those without a lock. They belong in the result, and
-    // the answers of their handlers have to be deleted.
+    // the responses of their handlers have to be deleted.
     let config = config(invocation, run).await?;
     if config.is_none() && held.is_empty() {
         return Ok(0);

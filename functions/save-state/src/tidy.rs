@@ -1,4 +1,4 @@
-//! This module deletes the answers of handlers of custom resources at the end of a run.
+//! This module deletes the responses of handlers of custom resources at the end of a run.
 
 use std::collections::BTreeSet;
 
@@ -12,14 +12,14 @@ use cdkd_core::{Kind, Result};
 use crate::each;
 
 /// Deletes the secrets that custom resources have returned, and answers that nobody waits for (rule S20). The
-/// next run settles a call that is still open, so its answer stays, for a day at most.
+/// next run settles a call that is still open, so its response stays, for a day at most.
 ///
 /// Fails only with errors that may pass by themselves. After any other, the rest is left to expire.
 pub(crate) async fn tidy(invocation: &Invocation, run: &Run, keys: &[RecordKey]) -> Result<()> {
     let handlers = Handlers::new(invocation);
-    let (kept, answers) =
-        futures::join!(handlers.delete_no_echo_data(run), forget_answers(invocation, run, keys));
-    for outcome in [kept.map(drop), answers] {
+    let (kept, responses) =
+        futures::join!(handlers.delete_no_echo_data(run), forget_responses(invocation, run, keys));
+    for outcome in [kept.map(drop), responses] {
         match outcome {
             Err(error) if error.kind() == Kind::Retryable => return Err(error),
             Err(error) => {
@@ -31,10 +31,10 @@ pub(crate) async fn tidy(invocation: &Invocation, run: &Run, keys: &[RecordKey])
     Ok(())
 }
 
-async fn forget_answers(invocation: &Invocation, run: &Run, keys: &[RecordKey]) -> Result<()> {
+async fn forget_responses(invocation: &Invocation, run: &Run, keys: &[RecordKey]) -> Result<()> {
     let handlers = Handlers::new(invocation);
-    let answers = handlers.answers(run).await?;
-    if answers.is_empty() {
+    let responses = handlers.responses(run).await?;
+    if responses.is_empty() {
         return Ok(());
     }
     let journals = each(keys, |key| read_journal(invocation, key)).await;
@@ -42,8 +42,8 @@ async fn forget_answers(invocation: &Invocation, run: &Run, keys: &[RecordKey]) 
     let open: BTreeSet<&str> =
         journals.iter().flat_map(|it| &it.open).map(|open| open.intent.client_token.as_str()).collect();
     let done: Vec<&String> =
-        answers.iter().filter(|key| !open.contains(key.rsplit('/').next().unwrap_or_default())).collect();
-    each(&done, |key| handlers.forget_answer(key)).await.into_iter().collect()
+        responses.iter().filter(|key| !open.contains(key.rsplit('/').next().unwrap_or_default())).collect();
+    each(&done, |key| handlers.forget_response(key)).await.into_iter().collect()
 }
 
 /// Deletes the secrets that are kept for executions that have ended.

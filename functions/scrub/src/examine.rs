@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cdkd_aws::Invocation;
-use cdkd_aws::edge::batches::{BatchAnswer, BatchRef};
+use cdkd_aws::edge::batches::{BatchRef, BatchResponse};
 use cdkd_aws::secrets::secret_values::{SearchedSecrets, SecretValues};
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::name::{RecordKey, Region};
@@ -44,7 +44,7 @@ const KILOBYTES: u32 = 32_000;
 /// How long before its time limit an invocation begins no further stack.
 const MARGIN: Duration = Duration::from_secs(15);
 
-pub(crate) async fn examine(batch: BatchRef, invocation: &Invocation) -> Result<BatchAnswer> {
+pub(crate) async fn examine(batch: BatchRef, invocation: &Invocation) -> Result<BatchResponse> {
     let documents = invocation.runs.documents(&batch.run);
     let part = batch.batch.to_string();
     let units = documents.read_part::<Batch>(&part, &batch.digest).await?.units;
@@ -72,7 +72,7 @@ pub(crate) async fn examine(batch: BatchRef, invocation: &Invocation) -> Result<
     }
     let status = if examined.len() == units.len() { "done" } else { "more" };
     documents.write_part(&part, &BatchResult { execution: batch.run.execution.clone(), examined }).await?;
-    alive.map_or(Ok(BatchAnswer { status, batch }), Err)
+    alive.map_or(Ok(BatchResponse { status, batch }), Err)
 }
 
 /// Examines the units of a batch.

@@ -15,8 +15,8 @@ mod list;
 mod remove;
 
 use cdkd_aws::Invocation;
-use cdkd_aws::edge::answer;
 use cdkd_aws::edge::batches::{BatchRef, ListPayload};
+use cdkd_aws::edge::respond;
 use cdkd_core::run::Run;
 use cdkd_core::{Code, Error, Result};
 use serde::Deserialize;
@@ -37,8 +37,8 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
             .hint("start the state machine `cdkd-scrub`, which invokes this function")
     })?;
     match payload {
-        Payload::List(payload) => answer(&list::list(payload, &invocation).await?),
-        Payload::Examine(batch) => answer(&examine::examine(batch, &invocation).await?),
+        Payload::List(payload) => respond(&list::list(payload, &invocation).await?),
+        Payload::Examine(batch) => respond(&examine::examine(batch, &invocation).await?),
         Payload::Finish { run } => finish::finish(&run, &invocation).await,
     }
 }

@@ -19,7 +19,7 @@ use cdkd_core::{Code, Error, Result};
 use crate::examine::{Examiner, Knowledge};
 
 /// How long a stack is waited for that another run works on, in milliseconds.
-const PATIENCE: i64 = 5_000;
+const LOCK_TIMEOUT: i64 = 5_000;
 
 /// Removes the secrets from objects. What cannot be removed now is left for the next search, with a warning.
 ///
@@ -83,7 +83,7 @@ async fn rewrite_locked(
     objects: &[&StoredObject],
     knowledge: &Knowledge,
 ) -> Result<Vec<(String, String)>> {
-    let until = settings::now() + PATIENCE;
+    let until = settings::now() + LOCK_TIMEOUT;
     loop {
         let rewritten = Session::alone(invocation, run, key, async |_| {
             let mut replaced = Vec::new();
@@ -167,7 +167,7 @@ async fn overwrite(
     }
 }
 
-/// Whether a run with this name may be at work. There may be one of each state machine.
+/// Whether a run with this name may be running. There may be one of each state machine.
 async fn may_run(invocation: &Invocation, own: &Run, name: &str) -> Result<bool> {
     // No execution has such a name. It is that of a plan, and nothing is lost if one fails.
     if name.contains('~') {

@@ -1,8 +1,8 @@
 //! `cdkd-strong-ref-scan` is the [step](step) of a run that lets no clean-up delete what another stack holds.
 //!
-//! It also tells people and pipelines who has values of a stack, and returns the graph of all references. Such an answer is what a
-//! destroy, or a deploy that drops exports, would say now. It changes no stack and protects none. If a scan had to read many
-//! records, it keeps what they say in `references.json`.
+//! It also tells people and pipelines who has values of a stack, and returns the graph of all references. Such a
+//! response is what a destroy, or a deploy that drops exports, would say now. It changes no stack and protects none. If
+//! a scan had to read many records, it keeps what they say in `references.json`.
 
 mod step;
 
@@ -21,7 +21,7 @@ use cdkd_core::{Code, Error, Result};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// The largest answer, in bytes. Lambda allows 6 MB of JSON, and the answer is only a part of it.
+/// The largest answer, in bytes. Lambda allows 6 MB of JSON, and the response is only a part of it.
 const LARGEST: usize = 5_000_000;
 
 #[derive(Deserialize)]
@@ -41,7 +41,7 @@ enum Graph {
 /// consumers.
 ///
 /// Returns `{stacks, warnings}` for `{"action": "graph", format?}`, or the text as `{format, graph}` for
-/// `dot`, `mermaid` and `html`. Instead of an answer that is too large, returns its place in the runs bucket
+/// `dot`, `mermaid` and `html`. Instead of a response that is too large, returns its place in the runs bucket
 /// as `{answer, bucket}`.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     if payload.get("run").is_some() {
@@ -78,7 +78,7 @@ async fn scan(producer: &RecordKey, exports: Option<&[String]>, invocation: &Inv
         let nested = documents.nested().map(|(path, record)| (path.to_owned(), record.clone()));
         let own = nested.chain([(String::new(), extract(root, "", root.clone()))]).collect();
         let removed = destroy_intent(producer, &own, &Retained::default()).removed;
-        view.holders(producer, &removed).await?.refuse(producer)?;
+        view.dependents(producer, &removed).await?.refuse(producer)?;
     }
     let mut warnings = unknown(producer, exports, &records);
     warnings.extend(found.warning(producer));
@@ -117,7 +117,7 @@ async fn graph(format: Option<&str>, invocation: &Invocation) -> Result<Value> {
     }
     let picture = picture.render(format);
     let key = format!("answers/strong-ref-scan/{}.{}", invocation.request_id, format.name());
-    let answer = match picture {
+    let response = match picture {
         Value::String(text) if text.len() > LARGEST => {
             invocation.runs.write_text(&key, text).await?;
             None
@@ -129,7 +129,7 @@ async fn graph(format: Option<&str>, invocation: &Invocation) -> Result<Value> {
         }
         document => Some(document),
     };
-    Ok(answer.unwrap_or_else(|| json!({ "answer": key, "bucket": invocation.settings.runs_bucket })))
+    Ok(response.unwrap_or_else(|| json!({ "answer": key, "bucket": invocation.settings.runs_bucket })))
 }
 
 #[cfg(test)]

@@ -43,8 +43,8 @@ async fn check(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<(
     else {
         return Ok(());
     };
-    let mut found = View::new(invocation).holders(&key, &removed).await?;
-    if run.operation == RunOperation::Destroy && !found.holders.is_empty() {
+    let mut found = View::new(invocation).dependents(&key, &removed).await?;
+    if run.operation == RunOperation::Destroy && !found.dependents.is_empty() {
         // The consumers among the destroyed stacks are gone by now, unless they hold each other's resources in a circle.
         let destroyed = documents.read::<RunConfig>().await?.stacks();
         found.take(|holder| destroyed.contains(&lock_of(&holder.consumer.key)));

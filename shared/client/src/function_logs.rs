@@ -44,7 +44,7 @@ impl FunctionLogs {
         while let Some(key) = keys.pop() {
             let record = client.record(&key).await?;
             keys.extend(tree::paths(&record).iter().map(|path| tree::key_of(&key, path)));
-            for (id, row) in record.rows() {
+            for (id, row) in record.resources() {
                 let name = log_group_of_function(row.resource_type(), row.physical_id(), row.properties());
                 let Some(name) = name else { continue };
                 let group = Group { function: id.to_owned(), since: self.began, returned: BTreeSet::new() };

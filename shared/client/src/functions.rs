@@ -27,7 +27,7 @@ struct Fault {
 }
 
 impl Client {
-    /// Invokes a function, and returns its answer.
+    /// Invokes a function, and returns its response.
     ///
     /// # Errors
     /// Returns the error of the function, or that of Lambda.
@@ -41,15 +41,16 @@ impl Client {
             body: payload.to_string(),
         };
         let sent = cdkd_http::send(&self.config, Some("lambda"), request, cdkd_http::json_error).await;
-        let answer = sent.map_err(|mut failure| {
+        let response = sent.map_err(|mut failure| {
             // Lambda names the kind of an error only in a header.
             if failure.status == Some(404) {
                 "ResourceNotFoundException".clone_into(&mut failure.code);
             }
             self.explain(failure, &format!("invoke `{function}`"))
         })?;
-        let body = answer.json().map_err(|failure| self.explain(failure, &format!("invoke `{function}`")))?;
-        if answer.headers.get("x-amz-function-error").is_none() {
+        let body =
+            response.json().map_err(|failure| self.explain(failure, &format!("invoke `{function}`")))?;
+        if response.headers.get("x-amz-function-error").is_none() {
             return Ok(body);
         }
         Err(match Fault::deserialize(&body) {
@@ -65,7 +66,7 @@ impl Client {
     pub async fn consumers(&self, producer: &RecordKey) -> Result<(Vec<Consumer>, Vec<String>)> {
         let payload = json!({ "stack": producer.stack, "region": producer.region });
         match self.invoke("cdkd-strong-ref-scan", &payload).await {
-            Ok(answer) => Ok((Vec::new(), Vec::deserialize(&answer["warnings"]).unwrap_or_default())),
+            Ok(response) => Ok((Vec::new(), Vec::deserialize(&response["warnings"]).unwrap_or_default())),
             Err(error) if error.code == Code::StackHasActiveImportsError.name() => {
                 let named = error.details.get("consumers").and_then(|them| Vec::deserialize(them).ok());
                 Ok((named.unwrap_or_default(), Vec::new()))
@@ -79,14 +80,14 @@ impl Client {
     /// # Errors
     /// Fails if a record cannot be read.
     pub async fn graph(&self, format: &str) -> Result<String> {
-        let answer =
+        let response =
             self.invoke("cdkd-strong-ref-scan", &json!({ "action": "graph", "format": format })).await?;
         // A long answer is an object in the runs bucket.
-        if let Some(key) = answer["answer"].as_str() {
+        if let Some(key) = response["answer"].as_str() {
             let document = self.document(key).await?.unwrap_or_default();
             return Ok(String::from_utf8_lossy(&document).into_owned());
         }
-        Ok(answer["graph"].as_str().map_or_else(|| format!("{answer:#}"), str::to_owned))
+        Ok(response["graph"].as_str().map_or_else(|| format!("{response:#}"), str::to_owned))
     }
 
     /// Returns the alarms of the installation that are in the state `ALARM`, with their descriptions.
@@ -96,10 +97,10 @@ impl Client {
     pub async fn alarms(&self) -> Result<Vec<(String, String)>> {
         let operation = "GraniteServiceVersion20100801.DescribeAlarms";
         let input = json!({ "AlarmNamePrefix": "cdkd-", "StateValue": "ALARM" });
-        let answer = cdkd_http::json(&self.config, &self.region, "monitoring", operation, &input).await;
-        let answer = answer.map_err(|failure| Error::of_failure(failure, "list the alarms"))?;
+        let response = cdkd_http::json(&self.config, &self.region, "monitoring", operation, &input).await;
+        let response = response.map_err(|failure| Error::of_failure(failure, "list the alarms"))?;
         let text = |alarm: &Value, field: &str| alarm[field].as_str().unwrap_or_default().to_owned();
-        let alarms = answer["MetricAlarms"].as_array().into_iter().flatten();
+        let alarms = response["MetricAlarms"].as_array().into_iter().flatten();
         Ok(alarms.map(|alarm| (text(alarm, "AlarmName"), text(alarm, "AlarmDescription"))).collect())
     }
 }

@@ -24,8 +24,8 @@ const UNFINISHED: &str = "assets-pending";
 const BUCKET_DEFAULTS: &str = "WriteBucketDefaults";
 
 /// The time between the first two looks at the stack. Later looks are rarer.
-const FIRST_LOOK: Duration = Duration::from_millis(100);
-const LAST_LOOK: Duration = Duration::from_secs(3);
+const FIRST_POLL: Duration = Duration::from_millis(100);
+const LAST_POLL: Duration = Duration::from_secs(3);
 
 /// The place to which the files of a package are uploaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,7 +86,7 @@ impl Installation {
         }
     }
 
-    /// Whether CloudFormation is not at work on the stack, and has all of its resources.
+    /// Whether CloudFormation is not running on the stack, and has all of its resources.
     pub fn is_complete(&self) -> bool {
         ["CREATE_COMPLETE", "UPDATE_COMPLETE", "UPDATE_ROLLBACK_COMPLETE"].contains(&self.status.as_str())
     }
@@ -240,7 +240,7 @@ impl Client {
         put.send().await.map(drop).map_err(|error| Error::of_sdk(&error, &format!("write to `{bucket}`")))
     }
 
-    /// Creates the state bucket, and asset storage if that was asked for and is not `declined` now. Returns the answer of
+    /// Creates the state bucket, and asset storage if that was asked for and is not `declined` now. Returns the response of
     /// `cdkd-bootstrap`.
     ///
     /// # Errors
@@ -253,13 +253,13 @@ impl Client {
             Err(failure) if failure.status == Some(404) => false,
             Err(failure) => return Err(Error::of_failure(failure, &format!("read `{bucket}`"))),
         };
-        let answer = self.invoke("cdkd-bootstrap", &json!({ "assets": is_pending && !declined })).await?;
+        let response = self.invoke("cdkd-bootstrap", &json!({ "assets": is_pending && !declined })).await?;
         if is_pending {
             let delete =
                 self.s3.delete_object().bucket(&bucket).key(UNFINISHED).expected_bucket_owner(&self.account);
             delete.send().await.map_err(|error| Error::of_sdk(&error, &format!("write to `{bucket}`")))?;
         }
-        Ok(answer)
+        Ok(response)
     }
 
     async fn upload_package(
@@ -375,7 +375,7 @@ impl Client {
         earlier: &BTreeSet<String>,
         tell: &dyn Fn(&str),
     ) -> Result<Option<Installation>> {
-        let mut wait = FIRST_LOOK;
+        let mut wait = FIRST_POLL;
         let mut told = 0;
         loop {
             let found = self.describe_stack(stack_id).await?;
@@ -397,7 +397,7 @@ impl Client {
                 }
             }
             tokio::time::sleep(wait).await;
-            wait = (wait * 3 / 2).min(LAST_LOOK);
+            wait = (wait * 3 / 2).min(LAST_POLL);
         }
     }
 

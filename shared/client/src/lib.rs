@@ -1,5 +1,5 @@
 //! A client of cdkd in an AWS account. It does what everybody may do with the tools of AWS: it uploads a cloud assembly,
-//! starts an execution, follows it, and reads the answer. It can also install cdkd.
+//! starts an execution, follows it, and reads the response. It can also install cdkd.
 //!
 //! ```no_run
 //! use cdkd_client::{Assembly, Client, Machine};
@@ -9,7 +9,7 @@
 //! let client = Client::connect().await?;
 //! let assembly = client.upload(&Assembly::open("cdk.out".as_ref())?).await?;
 //! let execution = client.start(Machine::Deploy, &json!({"assembly": assembly, "stacks": ["WebApp"]})).await?;
-//! let answer = client.follow(&execution).await?.answer()?;
+//! let output = client.follow(&execution).await?.output()?;
 //! # Ok(())
 //! # }
 //! ```
@@ -41,7 +41,10 @@ pub use package::Package;
 pub use profile::{config, config_of_profile};
 pub use runs::{Execution, Machine, Outcome};
 pub use stacks::{DeployedStack, StackState};
-pub use upload::{Assembly, Tell};
+pub use upload::{Assembly, OnProgress};
+
+#[deprecated = "use `OnProgress`"]
+pub type Tell<'a> = OnProgress<'a>;
 
 /// A client of the cdkd in one account and region.
 #[derive(Clone, Debug)]
@@ -94,7 +97,7 @@ impl Client {
         let arn = format!("arn:{}:iam::{account}:role{role}-{}", self.region.partition().name, self.region);
         let provider =
             AssumeRoleProvider::builder(&arn).session_name("cdkdctl").configure(&self.config).build().await;
-        // The provider would hide the answer of STS behind that of the first request.
+        // The provider would hide the response of STS behind that of the first request.
         let trial =
             aws_sdk_sts::Client::new(&self.config).assume_role().role_arn(&arn).role_session_name("cdkdctl");
         trial.send().await.map_err(|error| Error::of_sdk(&error, &format!("assume the role {arn}")))?;

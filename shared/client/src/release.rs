@@ -50,10 +50,10 @@ impl Client {
         let stack = self.released(&root.region, root.stack.as_str());
         let is_forgotten = match records.get("") {
             // The run that forgets the stack was stopped before it could delete the record.
-            Some(record) if record.is_empty() && stack.settled().await?.is_some() => {
+            Some(record) if record.is_empty() && stack.wait_until_idle().await?.is_some() => {
                 stack.deployed().await?.is_some()
             }
-            None if stack.settled().await?.is_none() => return Err(unknown(root)),
+            None if stack.wait_until_idle().await?.is_none() => return Err(unknown(root)),
             record => record.is_none(),
         };
         if is_forgotten {
@@ -61,7 +61,7 @@ impl Client {
         }
         // If CloudFormation has imported the stack, the journal may be that of a stopped release, which has to go on.
         if self.has_journal(root).await?
-            && (stack.settled().await?.is_none() || stack.deployed().await?.is_none())
+            && (stack.wait_until_idle().await?.is_none() || stack.deployed().await?.is_none())
         {
             return Err(refused(format!("a run is in progress on {root}, or stopped before it finished"))
                 .hint("wait for the run; if it has stopped, deploy the app with cdkd first"));
@@ -111,7 +111,10 @@ impl Client {
                     // Nothing is deleted with it, because everything in it is retained. But another try may have made cdkd forget
                     // the stack in the meantime.
                     let is_on_record = self.record(&plan.key).await.is_ok();
-                    if is_on_record && stack.settled().await?.is_some() && stack.deployed().await?.is_some() {
+                    if is_on_record
+                        && stack.wait_until_idle().await?.is_some()
+                        && stack.deployed().await?.is_some()
+                    {
                         stack.undo_import().await?;
                     }
                 }
@@ -182,7 +185,7 @@ impl Client {
 
     async fn import_stack(&self, plan: &HandBack) -> Result<()> {
         let stack = self.released(&plan.key.region, &plan.name);
-        let found = stack.settled().await?;
+        let found = stack.wait_until_idle().await?;
         let is_new = found.as_ref().is_none_or(|found| status(found) == "REVIEW_IN_PROGRESS");
         let earlier = if is_new { None } else { stack.template().await? };
         // A proxy stack keeps its exports while it gets the resources.
@@ -219,7 +222,7 @@ impl Client {
                 imported = stack.import(&whole(&template), resources).await;
             }
         }
-        if imported.is_err() && stack.settled().await?.is_some() {
+        if imported.is_err() && stack.wait_until_idle().await?.is_some() {
             stack.undo_import().await?;
         }
         imported?;
@@ -233,7 +236,7 @@ impl Client {
     /// Fails with `CannotRelease` if CloudFormation cannot update the stack, or has not imported it.
     pub async fn finish_release(&self, key: &RecordKey, waiting: &[RecordKey]) -> Result<Vec<RecordKey>> {
         let stack = self.released(&key.region, key.stack.as_str());
-        stack.settled().await?.ok_or_else(|| unknown(key))?;
+        stack.wait_until_idle().await?.ok_or_else(|| unknown(key))?;
         let template = stack.template().await?;
         if template.as_ref().is_some_and(proxy::is_proxy) {
             return Err(refused(format!(
@@ -284,10 +287,10 @@ impl std::fmt::Display for ReleasedStack<'_> {
 
 impl ReleasedStack<'_> {
     /// Waits until CloudFormation does nothing to the stack. Returns `None` if there is no such stack.
-    async fn settled(&self) -> Result<Option<Stack>> {
+    async fn wait_until_idle(&self) -> Result<Option<Stack>> {
         loop {
             let found = match self.api.describe_stacks().stack_name(&self.name).send().await {
-                Ok(answer) => answer.stacks.unwrap_or_default().into_iter().next(),
+                Ok(response) => response.stacks.unwrap_or_default().into_iter().next(),
                 Err(error) => match Failure::of(&error) {
                     failure if failure.message.contains("does not exist") => None,
                     failure => return Err(Error::of_failure(failure, &format!("describe the stack {self}"))),
@@ -313,7 +316,7 @@ impl ReleasedStack<'_> {
     async fn delete(&self) -> Result<()> {
         let deleted = self.api.delete_stack().stack_name(&self.name).send().await;
         deleted.map_err(|error| Error::of_sdk(&error, &format!("delete the stack {self}")))?;
-        match self.settled().await? {
+        match self.wait_until_idle().await? {
             None => Ok(()),
             Some(left) => {
                 Err(refused(format!("CloudFormation could not delete {self}, which is {}", status(&left))))
@@ -323,7 +326,7 @@ impl ReleasedStack<'_> {
 
     /// Makes a proxy stack give up the resources that it has imported, and deletes any other stack. All of them are retained.
     async fn undo_import(&self) -> Result<()> {
-        let template = match self.settled().await? {
+        let template = match self.wait_until_idle().await? {
             Some(found) if status(&found) != "REVIEW_IN_PROGRESS" => {
                 self.template().await?.unwrap_or_default()
             }
@@ -338,7 +341,7 @@ impl ReleasedStack<'_> {
         let update =
             self.api.update_stack().stack_name(&self.name).set_template_body(body).set_template_url(url);
         update.send().await.map_err(|error| Error::of_sdk(&error, &format!("update the stack {self}")))?;
-        self.settled().await?;
+        self.wait_until_idle().await?;
         if self.template().await?.is_some_and(|template| proxy::is_proxy(&template)) {
             return Ok(());
         }
@@ -405,7 +408,7 @@ impl ReleasedStack<'_> {
         let execute = self.api.execute_change_set().stack_name(&self.name).change_set_name(change_set);
         execute.send().await.map_err(|error| Error::of_sdk(&error, &doing))?;
         loop {
-            let found = self.settled().await?;
+            let found = self.wait_until_idle().await?;
             match found.as_ref() {
                 Some(found) if status(found) == "REVIEW_IN_PROGRESS" => {}
                 // The status may be that from before.
@@ -463,7 +466,7 @@ impl ReleasedStack<'_> {
             let other = self.client.released(&self.region, &moved.stack);
             let (mut resource, mut definition) = (moved.resource.clone(), moved.definition.clone());
             if moved.is_nested() {
-                let found = other.settled().await?.and_then(|found| found.stack_id);
+                let found = other.wait_until_idle().await?.and_then(|found| found.stack_id);
                 resource.identifier.insert("StackId".to_owned(), found.unwrap_or_default());
                 let of_nested = other.template().await?.unwrap_or_default();
                 definition["Properties"]["TemplateURL"] = json!(other.upload(&of_nested).await?);
@@ -478,13 +481,13 @@ impl ReleasedStack<'_> {
         }
         for unused in &deployed.unused {
             let unused = self.client.released(&self.region, unused);
-            if unused.settled().await?.is_some() {
+            if unused.wait_until_idle().await?.is_some() {
                 unused.delete().await?;
             }
         }
         let template = deployed.template_after(&template);
         // If an update has failed, CloudFormation has some of the policies already.
-        let has_failed = self.settled().await?.is_some_and(|found| status(&found) == "UPDATE_FAILED");
+        let has_failed = self.wait_until_idle().await?.is_some_and(|found| status(&found) == "UPDATE_FAILED");
         let policies = if has_failed { &[] } else { deployed.policies.as_slice() };
         self.send_update(&template, parameters(&deployed), Some(tags(&deployed)), policies).await
     }
@@ -540,7 +543,7 @@ impl ReleasedStack<'_> {
 
     /// Deletes a single-resource stack without its resource.
     async fn give_up(&self) -> Result<()> {
-        if self.settled().await?.is_none() {
+        if self.wait_until_idle().await?.is_none() {
             return Ok(());
         }
         let template = self.template().await?.unwrap_or_default();
@@ -549,7 +552,7 @@ impl ReleasedStack<'_> {
             let update = update.template_body(in_ascii(&retained(&template)));
             let updated = update.set_capabilities(Some(capabilities())).send().await;
             updated.map_err(|error| Error::of_sdk(&error, &format!("update the stack {self}")))?;
-            self.settled().await?;
+            self.wait_until_idle().await?;
             if !is_retained(&self.template().await?.unwrap_or_default()) {
                 let reasons = self.reasons().await;
                 return Err(refused(format!(
@@ -562,7 +565,8 @@ impl ReleasedStack<'_> {
 
     /// Continues if the last update has failed.
     async fn repeat_failed_update(&self, template: &Value) -> Result<()> {
-        let Some(found) = self.settled().await?.filter(|found| status(found) == "UPDATE_FAILED") else {
+        let Some(found) = self.wait_until_idle().await?.filter(|found| status(found) == "UPDATE_FAILED")
+        else {
             return self.delete_copies(template).await;
         };
         let names = found.parameters().iter().filter_map(|parameter| parameter.parameter_key());
@@ -607,7 +611,7 @@ impl ReleasedStack<'_> {
         let execute = self.api.execute_change_set().stack_name(&self.name).change_set_name(change_set);
         let executed = execute.disable_rollback(true).send().await;
         executed.map_err(|error| Error::of_sdk(&error, &format!("give {self} its template")))?;
-        let found = self.settled().await?;
+        let found = self.wait_until_idle().await?;
         let reached = found.as_ref().map(status).unwrap_or_default();
         self.delete_copies(template).await?;
         if reached == "UPDATE_COMPLETE" {

@@ -13,8 +13,8 @@ use crate::Client;
 use crate::error::{Error, Result};
 
 /// The time between the first two looks at an execution. Later looks are rarer.
-const FIRST_LOOK: Duration = Duration::from_millis(200);
-const LAST_LOOK: Duration = Duration::from_secs(2);
+const FIRST_POLL: Duration = Duration::from_millis(200);
+const LAST_POLL: Duration = Duration::from_secs(2);
 
 /// How long Step Functions may not know an execution that it has started (Step Functions API Reference, `DescribeExecution`:
 /// "eventually consistent"), and how long it may fail before a run is no longer followed.
@@ -82,11 +82,11 @@ const AFTER_STOP: &str = "nothing is rolled back: what it has changed stays in A
     unlocked in a moment. Run the same command again to finish, or deploy the earlier app to go back";
 
 impl Outcome {
-    /// Returns the answer of a run that has succeeded.
+    /// Returns the response of a run that has succeeded.
     ///
     /// # Errors
     /// Returns the error of the run.
-    pub fn answer(self) -> Result<Value> {
+    pub fn output(self) -> Result<Value> {
         self.error.map_or(Ok(self.output), Err)
     }
 }
@@ -224,23 +224,23 @@ impl Client {
     /// # Errors
     /// Fails if Step Functions refuses to tell the status, or has not answered for five minutes.
     pub async fn follow(&self, execution: &str) -> Result<Outcome> {
-        let (mut wait, mut seen) = (FIRST_LOOK, Instant::now());
+        let (mut wait, mut seen) = (FIRST_POLL, Instant::now());
         loop {
-            if let Some(outcome) = self.look_patiently(execution, &mut seen).await? {
+            if let Some(outcome) = self.poll_with_retries(execution, &mut seen).await? {
                 return Ok(outcome);
             }
             tokio::time::sleep(wait).await;
-            wait = (wait * 3 / 2).min(LAST_LOOK);
+            wait = (wait * 3 / 2).min(LAST_POLL);
         }
     }
 
-    /// Does the same as [`Client::look`] for an execution that was started, and returns `None` for a failure that may pass.
-    /// `seen` is the time of the last answer, which this keeps.
+    /// Does the same as [`Client::poll`] for an execution that was started, and returns `None` for a failure that may pass.
+    /// `seen` is the time of the last response, which this keeps.
     ///
     /// # Errors
     /// Fails as [`Client::follow`].
-    pub async fn look_patiently(&self, execution: &str, seen: &mut Instant) -> Result<Option<Outcome>> {
-        let error = match self.look(execution).await {
+    pub async fn poll_with_retries(&self, execution: &str, seen: &mut Instant) -> Result<Option<Outcome>> {
+        let error = match self.poll(execution).await {
             Ok(outcome) => {
                 *seen = Instant::now();
                 return Ok(outcome);
@@ -265,7 +265,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails if Step Functions does not tell the status.
-    pub async fn look(&self, execution: &str) -> Result<Option<Outcome>> {
+    pub async fn poll(&self, execution: &str) -> Result<Option<Outcome>> {
         let outcome = self.describe(execution).await?;
         Ok(Some(outcome).filter(|it| it.status != "RUNNING" && it.status != "PENDING_REDRIVE"))
     }
@@ -324,6 +324,33 @@ pub(crate) fn of_cause(code: String, cause: String) -> Error {
     match serde_json::from_str::<Cause>(&cause) {
         Ok(cause) => Cause { code, ..cause }.into(),
         Err(_) => Cause { code, message: cause, hint: None, details: Map::new() }.into(),
+    }
+}
+
+/// Names of earlier releases.
+impl Outcome {
+    /// # Errors
+    /// Fails as [`Self::output`].
+    #[deprecated = "use `output`"]
+    pub fn answer(self) -> Result<Value> {
+        self.output()
+    }
+}
+
+/// Names of earlier releases.
+impl Client {
+    /// # Errors
+    /// Fails as [`Self::poll`].
+    #[deprecated = "use `poll`"]
+    pub async fn look(&self, execution: &str) -> Result<Option<Outcome>> {
+        self.poll(execution).await
+    }
+
+    /// # Errors
+    /// Fails as [`Self::poll_with_retries`].
+    #[deprecated = "use `poll_with_retries`"]
+    pub async fn look_patiently(&self, execution: &str, seen: &mut Instant) -> Result<Option<Outcome>> {
+        self.poll_with_retries(execution, seen).await
     }
 }
 

@@ -6,7 +6,7 @@ use cdkd_core::Code;
 use cdkd_core::assets::own_storage;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::export_state::lock_of;
-use cdkd_core::revision::{Revision, Source};
+use cdkd_core::revision::{Revision, RevisionSource};
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::{NESTED, id, key_of, path_of};
 use futures::{StreamExt as _, stream};
@@ -129,7 +129,7 @@ impl Client {
                 Err(error) if path.is_empty() && error.code == Code::StackNotFound.name() => break,
                 record => record?,
             };
-            let nested = record.rows().filter(|(_, row)| row.resource_type() == NESTED);
+            let nested = record.resources().filter(|(_, state)| state.resource_type() == NESTED);
             paths.extend(nested.map(|(logical_id, _)| id(&path, logical_id)));
             records.insert(path, record);
         }
@@ -149,7 +149,8 @@ impl Client {
         records: &BTreeMap<String, Record>,
     ) -> Result<cdkd_core::Result<Revision>> {
         let (storage, mut objects) = (self.state_storage().await?, BTreeMap::new());
-        let source = Source::of(root, &storage.prefix, records.iter().map(|(path, it)| (path.as_str(), it)));
+        let source =
+            RevisionSource::of(root, &storage.prefix, records.iter().map(|(path, it)| (path.as_str(), it)));
         for place in source.places() {
             objects.extend(self.listed_object(&storage, &place).await?.map(|body| (place, body)));
         }
@@ -218,7 +219,7 @@ impl Client {
     async fn region_of(&self, bucket: &str) -> Result<Region> {
         let head = self.s3.head_bucket().bucket(bucket).expected_bucket_owner(&self.account).send().await;
         let told = match &head {
-            Ok(answer) => answer.bucket_region().map(str::to_owned),
+            Ok(response) => response.bucket_region().map(str::to_owned),
             // S3 answers requests to another region with 301, and names the region.
             Err(error) => {
                 let headers = error.raw_response().map(aws_smithy_runtime_api::http::Response::headers);

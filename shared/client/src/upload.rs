@@ -45,7 +45,7 @@ const PART: u64 = 8 << 20;
 const PARTS_AT_ONCE: usize = 4;
 
 /// Is told what is being done, how many bytes of it are done, and how many there are.
-pub type Tell<'a> = &'a (dyn Fn(&str, u64, u64) + Sync);
+pub type OnProgress<'a> = &'a (dyn Fn(&str, u64, u64) + Sync);
 
 /// The bytes of an upload.
 trait Content: Read + Seek + Send {
@@ -71,7 +71,7 @@ struct Meter<'a> {
     doing: &'static str,
     done: u64,
     total: u64,
-    tell: Tell<'a>,
+    tell: OnProgress<'a>,
 }
 
 impl Meter<'_> {
@@ -167,7 +167,7 @@ impl Assembly {
     ///
     /// # Errors
     /// Fails as [`Assembly::open`].
-    pub fn open_telling(folder: &Path, tell: Tell<'_>) -> Result<Self> {
+    pub fn open_telling(folder: &Path, tell: OnProgress<'_>) -> Result<Self> {
         Self::open_for(folder, None, tell)
     }
 
@@ -179,7 +179,7 @@ impl Assembly {
     pub fn open_for(
         folder: &Path,
         asset_manifests: Option<&BTreeSet<String>>,
-        tell: Tell<'_>,
+        tell: OnProgress<'_>,
     ) -> Result<Self> {
         let paths = files::to_upload(folder, asset_manifests)?;
         let describe = |(name, (path, special)): (String, (PathBuf, Option<u32>))| {
@@ -217,7 +217,7 @@ impl Assembly {
         &self,
         offset: u64,
         is_wanted: impl Fn(&str, &File) -> bool,
-        tell: Tell<'_>,
+        tell: OnProgress<'_>,
     ) -> Result<Vec<u8>> {
         let mut bytes = Vec::new();
         self.write_zip(&mut bytes, offset, is_wanted, tell)?;
@@ -225,7 +225,7 @@ impl Assembly {
     }
 
     /// Returns an archive with all files. That of a large assembly is in a temporary file, which has no name.
-    fn archive(&self, tell: Tell<'_>) -> Result<Box<dyn Content>> {
+    fn archive(&self, tell: OnProgress<'_>) -> Result<Box<dyn Content>> {
         if self.size() <= PART {
             return Ok(Box::new(Cursor::new(self.zip_at(0, |_, _| true, tell)?)));
         }
@@ -239,7 +239,7 @@ impl Assembly {
         out: &mut dyn Write,
         offset: u64,
         is_wanted: impl Fn(&str, &File) -> bool,
-        tell: Tell<'_>,
+        tell: OnProgress<'_>,
     ) -> Result<()> {
         let wanted = || self.files.iter().filter(|(name, file)| is_wanted(name, file));
         let mut meter =
@@ -253,7 +253,12 @@ impl Assembly {
 
     /// Returns what has to follow the files of an earlier archive, so that both together are an archive of this assembly.
     /// Returns `None` if little of the earlier archive is of use.
-    fn continue_archive(&self, earlier: &ZipIndex, offset: u64, tell: Tell<'_>) -> Result<Option<Vec<u8>>> {
+    fn continue_archive(
+        &self,
+        earlier: &ZipIndex,
+        offset: u64,
+        tell: OnProgress<'_>,
+    ) -> Result<Option<Vec<u8>>> {
         let kept: Vec<&ZipEntry> = self
             .files
             .iter()
@@ -342,7 +347,12 @@ impl Client {
     ///
     /// # Errors
     /// Fails as [`Client::upload`].
-    pub async fn upload_below(&self, prefix: &str, assembly: &Assembly, tell: Tell<'_>) -> Result<String> {
+    pub async fn upload_below(
+        &self,
+        prefix: &str,
+        assembly: &Assembly,
+        tell: OnProgress<'_>,
+    ) -> Result<String> {
         let rest = Box::pin(self.upload_assets(prefix, assembly, tell)).await?;
         let assembly = rest.as_ref().unwrap_or(assembly);
         let (bucket, key) = (self.bucket("uploads"), format!("{prefix}{}", assembly.key()));
@@ -384,13 +394,19 @@ impl Client {
     ///
     /// # Errors
     /// Fails as [`Client::upload`].
-    pub async fn upload_zip_below(&self, prefix: &str, zip: Vec<u8>, tell: Tell<'_>) -> Result<String> {
+    pub async fn upload_zip_below(&self, prefix: &str, zip: Vec<u8>, tell: OnProgress<'_>) -> Result<String> {
         let (bucket, key) = (self.bucket("uploads"), format!("{prefix}{}.zip", Digest::of(&zip)));
         self.put(&bucket, &key, Box::new(Cursor::new(zip)), tell).await?;
         Ok(format!("s3://{bucket}/{key}"))
     }
 
-    async fn put(&self, bucket: &str, key: &str, mut body: Box<dyn Content>, tell: Tell<'_>) -> Result<()> {
+    async fn put(
+        &self,
+        bucket: &str,
+        key: &str,
+        mut body: Box<dyn Content>,
+        tell: OnProgress<'_>,
+    ) -> Result<()> {
         let size = body.size()?;
         if size > PART {
             return self.upload_parts((bucket, key), None, body, tell).await;
@@ -426,7 +442,7 @@ impl Client {
         (bucket, key): (&str, &str),
         earlier: Option<(&str, u64)>,
         mut rest: Box<dyn Content>,
-        tell: Tell<'_>,
+        tell: OnProgress<'_>,
     ) -> Result<()> {
         let doing = &format!("upload the assembly to `{bucket}`");
         let create = self.s3.create_multipart_upload().bucket(bucket).key(key);
@@ -453,9 +469,9 @@ impl Client {
             async move {
                 let (length, piece) = piece.map(|piece| (piece.len(), ByteStream::from(piece)))?;
                 let request = self.s3.upload_part().bucket(bucket).key(key).upload_id(id).part_number(number);
-                let answer =
+                let response =
                     request.body(piece).send().await.map_err(|error| Error::of_sdk(&error, doing))?;
-                Ok::<_, Error>((part(number, answer.e_tag), length))
+                Ok::<_, Error>((part(number, response.e_tag), length))
             }
         });
         let uploaded = stream::iter(sends).buffered(PARTS_AT_ONCE).map_ok(|(part, length)| {

@@ -182,7 +182,7 @@ codes! {
     /// Another run is withdrawing an export that this run has read, or has changed its value.
     ProducerBeingDestroyedError: Refused,
     /// It is unknown whether another stack imports the export, because a record cannot be read or another
-    /// tool is at work.
+    /// tool is running.
     StrongReferenceScanIncomplete: Refused,
     /// It is unknown which stack exports the name, because a record cannot be read.
     ExportScanIncomplete: Refused,
@@ -218,7 +218,7 @@ codes! {
     NotInstalled: Input,
     /// CloudFormation could not install, upgrade or remove cdkd.
     InstallationFailed: Service,
-    /// Runs are at work, which an upgrade or the removal of cdkd would disturb.
+    /// Runs are running, which an upgrade or the removal of cdkd would disturb.
     RunsAtWork: Refused,
     /// The folder has neither a CDK app nor a cloud assembly.
     AppNotFound: Input,
@@ -298,7 +298,7 @@ struct Inner {
     combined: Vec<Error>,
 }
 
-/// The form of an error in the answers of functions and in documents.
+/// The form of an error in the responses of functions and in documents.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Cause {
     /// The name of a [`Code`]. If an execution ended without an error of cdkd, this is its status in Step
@@ -310,7 +310,7 @@ pub struct Cause {
 }
 
 impl Cause {
-    /// Leaves out the details, which may be too long for an answer (rule F8).
+    /// Leaves out the details, which may be too long for a response (rule F8).
     #[must_use]
     pub fn abridged(self) -> Self {
         Self { details: Map::new(), ..self }

@@ -15,13 +15,13 @@ pub enum Safeguard {
     /// A delete needs proof that the stack owns the resource.
     ProveOwnership,
     /// A create that would overwrite looks first.
-    LookBeforeCreate,
-    /// A thing stays while another row stands for it.
-    KeepSharedThings,
-    /// It then gets the properties of that row.
+    CheckBeforeCreate,
+    /// A thing stays while another resource state stands for it.
+    KeepSharedResources,
+    /// It then gets the properties of that resource state.
     HandOver,
     /// Only one step at a time works on a thing.
-    LockThings,
+    LockIdentities,
     KeepForeignTags,
     /// Only what the plan names is replaced.
     ReplaceAsPlanned,
@@ -82,10 +82,10 @@ impl Safeguard {
     /// Those that the lifecycle of one stack's resources needs.
     pub const OF_RESOURCES: [Self; 14] = [
         Self::ProveOwnership,
-        Self::LookBeforeCreate,
-        Self::KeepSharedThings,
+        Self::CheckBeforeCreate,
+        Self::KeepSharedResources,
         Self::HandOver,
-        Self::LockThings,
+        Self::LockIdentities,
         Self::KeepForeignTags,
         Self::ReplaceAsPlanned,
         Self::ScanBeforeReplacement,

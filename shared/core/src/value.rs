@@ -43,8 +43,8 @@ pub const MASK: &str = "***";
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GeneratedSecret {
     pub type_name: String,
-    /// The identifier of the resource for Cloud Control. For a custom resource it is the call whose answer
-    /// contained the secret (`metadata.cdkd.answered` of its row).
+    /// The identifier of the resource for Cloud Control. For a custom resource it is the call whose response
+    /// contained the secret (`metadata.cdkd.answered` of its state).
     pub identifier: String,
     /// The name of the attribute for `Fn::GetAtt`.
     pub attribute: String,

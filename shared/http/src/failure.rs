@@ -9,7 +9,7 @@ use cdkd_core::{Code, Error};
 /// What a failed request returned, before anyone decides what it means.
 #[derive(Debug)]
 pub struct Failure {
-    /// The HTTP status, or `None` if there was no answer.
+    /// The HTTP status, or `None` if there was no response.
     pub status: Option<u16>,
     /// The error code of the service, such as `NoSuchKey`.
     pub code: String,
@@ -84,7 +84,7 @@ impl Failure {
         matches!(self.status, Some(401 | 403)) || codes.iter().any(|code| self.code.contains(code))
     }
 
-    /// Whether it is unknown if the request had an effect. This is so if there was no answer, if the answer
+    /// Whether it is unknown if the request had an effect. This is so if there was no response, if the response
     /// cannot be read, or if the service had an error of its own.
     pub fn unknown(&self) -> bool {
         self.status.is_none_or(|status| status >= 500 || (200..300).contains(&status))

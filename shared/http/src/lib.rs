@@ -43,15 +43,15 @@ pub struct Request {
     pub body: String,
 }
 
-/// The answer to a request that succeeded.
+/// The response to a request that succeeded.
 #[derive(Debug)]
-pub struct Answer {
+pub struct ServiceResponse {
     pub status: u16,
     pub headers: Headers,
     pub body: Vec<u8>,
 }
 
-impl Answer {
+impl ServiceResponse {
     /// Parses the body as JSON.
     pub fn json(&self) -> Result<Value, Failure> {
         serde_json::from_slice(&self.body).map_err(|_| Failure::unreadable())
@@ -89,13 +89,13 @@ impl ClassifyRetry for LostResponses {
 /// Sends a request, and repeats it if it was throttled or not answered.
 ///
 /// The request is signed for `service`, if there is one. `refusal` reads the code and the message of an error from the body
-/// of the answer.
+/// of the response.
 pub async fn send(
     config: &SdkConfig,
     service: Option<&'static str>,
     request: Request,
     refusal: fn(&[u8]) -> ErrorMetadata,
-) -> Result<Answer, Failure> {
+) -> Result<ServiceResponse, Failure> {
     let lost = LostResponses::default();
     let mut operation = Operation::builder()
         .service_name("AWS")
@@ -115,13 +115,17 @@ pub async fn send(
             }
             Ok(wire)
         })
-        .deserializer(move |answer: &HttpResponse| {
-            let (status, body) = (answer.status(), answer.body().bytes().unwrap_or_default());
+        .deserializer(move |response: &HttpResponse| {
+            let (status, body) = (response.status(), response.body().bytes().unwrap_or_default());
             if status.is_success() {
-                Ok(Answer { status: status.as_u16(), headers: answer.headers().clone(), body: body.to_vec() })
+                Ok(ServiceResponse {
+                    status: status.as_u16(),
+                    headers: response.headers().clone(),
+                    body: body.to_vec(),
+                })
             } else {
                 let error = refusal(body);
-                let code = answer.headers().get("x-amzn-errortype").unwrap_or_default();
+                let code = response.headers().get("x-amzn-errortype").unwrap_or_default();
                 // Services with the protocol REST-JSON, such as Lambda, have the code here, with more behind it.
                 let code =
                     code.split(':').next().and_then(|code| code.rsplit('#').next()).unwrap_or_default();
@@ -176,8 +180,8 @@ pub async fn json(
         ],
         body: input.to_string(),
     };
-    let answer = send(config, Some(service), request, json_error).await?;
-    if answer.body.is_empty() && !needs_result(operation) { Ok(Value::Null) } else { answer.json() }
+    let response = send(config, Some(service), request, json_error).await?;
+    if response.body.is_empty() && !needs_result(operation) { Ok(Value::Null) } else { response.json() }
 }
 
 /// Reads the code and the message from an error of the protocol AWS JSON.
@@ -204,7 +208,7 @@ pub async fn form(
     region: &Region,
     service: &'static str,
     form: String,
-) -> Result<Answer, Failure> {
+) -> Result<ServiceResponse, Failure> {
     let suffix = region.partition().url_suffix;
     let host = match (service, region.partition().name) {
         ("iam", "aws") => format!("https://iam.{suffix}"),
@@ -223,9 +227,9 @@ pub async fn form(
 
 /// Reads the code and the message from an error of the protocol AWS Query.
 pub fn query_error(body: &[u8]) -> ErrorMetadata {
-    let answer = xml::read(body).unwrap_or_default();
+    let response = xml::read(body).unwrap_or_default();
     // EC2 has a list of errors with one item.
-    let error = answer.get("Error").unwrap_or(&answer["Errors"]["Error"]);
+    let error = response.get("Error").unwrap_or(&response["Errors"]["Error"]);
     let text = |name: &str| error[name].as_str().unwrap_or_default();
     ErrorMetadata::builder().code(text("Code")).message(text("Message")).build()
 }

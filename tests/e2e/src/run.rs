@@ -23,14 +23,14 @@ impl Run {
 
     /// Returns the output of an execution that succeeded.
     #[track_caller]
-    pub fn answer(&self) -> Value {
-        self.outcome.output.clone().unwrap_or_else(|| panic!("no answer: {}", self.outcome))
+    pub fn output(&self) -> Value {
+        self.outcome.output.clone().unwrap_or_else(|| panic!("no output: {}", self.outcome))
     }
 
     /// Returns the outcome: `deployed`, `unchanged`, ….
     #[track_caller]
     pub fn word(&self) -> String {
-        self.answer()["outcome"].as_str().unwrap_or_default().to_owned()
+        self.output()["outcome"].as_str().unwrap_or_default().to_owned()
     }
 
     /// Returns `stack outcome` for each stack, in the order of the run.

@@ -185,7 +185,7 @@ impl World {
     pub fn check_as_deployed(&self, stacks: &[&str]) {
         let checked = self.run("cdkd-drift", &json!({ "stacks": stacks, "fail": true }));
         assert_eq!(checked.word(), "same", "{}", checked.outcome);
-        assert!(checked.answer()["counts"]["compared"].as_u64().is_some_and(|count| count > 0));
+        assert!(checked.output()["counts"]["compared"].as_u64().is_some_and(|count| count > 0));
         let again = self.run("cdkd-deploy", &json!({ "redeploy": true, "stacks": stacks }));
         assert_eq!(again.word(), "unchanged", "{}", again.outcome);
     }

@@ -76,7 +76,7 @@ fn a_stack_is_taken_over_as_it_is_and_the_next_deploy_changes_nothing() {
     deploy_with_cloudformation(world.aws.api(), &app(), &[("AdoptApp", "WebApp.template.json")]);
     let run = adopt(&world, &["AdoptApp"]);
     assert_eq!(run.word(), "deployed", "{}", run.outcome);
-    assert_eq!(run.answer()["stacks"][0]["counts"]["adopt"], 15);
+    assert_eq!(run.output()["stacks"][0]["counts"]["adopt"], 15);
     assert_eq!(status(world.aws.api(), "AdoptApp"), None, "CloudFormation has released it");
     assert_eq!(world.queues("AdoptApp"), 3, "nothing was deleted with the stack");
 
@@ -116,7 +116,7 @@ fn a_stack_policy_that_denies_anything_prevents_the_adoption_and_a_rollback_trig
         .unwrap();
     let run = adopt(&world, &[name]);
     assert!(
-        run.word() == "deployed" && run.answer()["warnings"].to_string().contains(alarm),
+        run.word() == "deployed" && run.output()["warnings"].to_string().contains(alarm),
         "{}",
         run.outcome
     );

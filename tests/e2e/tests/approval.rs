@@ -16,7 +16,7 @@ use crate::command::{folder, run, text};
 
 fn plan(world: &World, app: impl Into<App>, mut input: Value) -> Value {
     input["assembly"] = json!(world.upload(&app.into()));
-    world.run("cdkd-plan", &input).answer()
+    world.run("cdkd-plan", &input).output()
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn a_secret_among_the_parameters_of_a_kept_plan_is_scrubbed() {
     world.deploy(stack());
     plan(&world, stack(), json!({ "parameters": { "KeptPlan:V": "plain-of-a-kept-plan" } }));
     assert!(world.find("plain-of-a-kept-plan").iter().any(|key| key.contains("runs/~")));
-    world.run("cdkd-scrub", &json!({})).answer();
+    world.run("cdkd-scrub", &json!({})).output();
     assert_eq!(world.find("plain-of-a-kept-plan"), [""; 0]);
 }
 

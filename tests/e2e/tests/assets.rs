@@ -103,7 +103,7 @@ fn with_asset(app: impl Into<App>, stack: &str) -> App {
 }
 
 fn notices(run: &Run) -> Vec<String> {
-    let answer = run.answer();
+    let answer = run.output();
     answer["notices"].as_array().unwrap().iter().map(|it| it.as_str().unwrap().to_owned()).collect()
 }
 
@@ -202,7 +202,7 @@ fn a30_a_deployed_stack_moves_to_storage_of_its_own() {
 
     // The plan shows the move, and publishes nothing.
     let plan = world.deploy_with(app("Moving", &region), json!({"options": {"dryRun": true}}));
-    let answer = plan.answer();
+    let answer = plan.output();
     assert_eq!(answer["stacks"][0]["counts"]["update"], 1, "{answer}");
     let warnings = answer["warnings"].to_string();
     assert!(warnings.contains("only because their assets are in another storage"), "{answer}");
@@ -212,7 +212,7 @@ fn a30_a_deployed_stack_moves_to_storage_of_its_own() {
 
     let mark = world.mark();
     let run = world.deploy(app("Moving", &region));
-    assert_eq!(run.answer()["stacks"][0]["counts"]["update"], 1);
+    assert_eq!(run.output()["stacks"][0]["counts"]["update"], 1);
     assert_eq!(region.published(&own_bucket("eu-west-1")), [format!("{HASH}.json")]);
     let record = region.record("Moving");
     assert!(!record.contains("hnb659fds"), "{record}");
@@ -250,7 +250,7 @@ fn a19_an_adopted_stack_is_recorded_with_the_old_places_of_its_assets() {
 
     // So the next deploy finds that the resource has to change.
     let run = world.deploy(app("Adopted", &region));
-    assert_eq!(run.answer()["stacks"][0]["counts"]["update"], 1, "{}", run.outcome);
+    assert_eq!(run.output()["stacks"][0]["counts"]["update"], 1, "{}", run.outcome);
     assert!(region.record("Adopted").contains(&format!("s3://{}/{HASH}.json", own_bucket(region.name))));
 }
 
@@ -463,7 +463,7 @@ fn publish_only_publishes_and_touches_nothing_else() {
     let mark = world.mark();
     for counts in [json!({"published": 1, "skipped": 0}), json!({"published": 0, "skipped": 1})] {
         let run = world.deploy_with(app(), json!({"options": {"publishOnly": true}}));
-        assert_eq!((run.word().as_str(), &run.answer()["counts"]), ("published", &counts));
+        assert_eq!((run.word().as_str(), &run.output()["counts"]), ("published", &counts));
         assert_eq!(run.outcomes(), ["Only published"]);
     }
     assert_eq!(region.published(&own_bucket("us-west-2")), [format!("{HASH}.json")]);
@@ -477,7 +477,7 @@ fn publish_only_publishes_and_touches_nothing_else() {
     let bare = App::from(Stack::with("Nothing", &json!({"P": parameter(&json!("v"))})));
     let run = world.deploy_with(bare, json!({"options": {"publishOnly": true}}));
     assert_eq!(
-        (run.word().as_str(), &run.answer()["counts"]),
+        (run.word().as_str(), &run.output()["counts"]),
         ("published", &json!({"published": 0, "skipped": 0}))
     );
 }

@@ -288,7 +288,7 @@ fn a18_an_estate_without_records_goes_whole_and_can_be_made_again() {
     let app = App::from(Stack::with("Alone", &parameter)).assets("Alone", &files).file("data.json", b"{}");
     let run = world.deploy_with(app, json!({"options": {"publishOnly": true}}));
     assert_eq!(world.aws.api().list_objects(&cdk, "").unwrap(), ["data.json"]);
-    assert!(run.answer()["notices"].to_string().contains("cdk gc"), "{}", run.answer());
+    assert!(run.output()["notices"].to_string().contains("cdk gc"), "{}", run.output());
 
     let again = bootstrap(&world, &json!({}));
     assert_eq!(

@@ -15,13 +15,13 @@ fn check(world: &World, input: &Value) -> Run {
 
 /// Returns the report as people read it.
 fn text(world: &World, run: &Run) -> String {
-    let key = run.answer()["text"].as_str().unwrap().to_owned();
+    let key = run.output()["text"].as_str().unwrap().to_owned();
     String::from_utf8(world.aws.api().get_object(world.aws.runs_bucket(), &key).unwrap().unwrap()).unwrap()
 }
 
 /// Returns what has changed, as `Queue.VisibilityTimeout`, or `Queue` for a resource that is gone.
 fn changes(world: &World, run: &Run) -> Vec<String> {
-    let key = run.answer()["report"].as_str().unwrap().to_owned();
+    let key = run.output()["report"].as_str().unwrap().to_owned();
     let body = world.aws.api().get_object(world.aws.runs_bucket(), &key).unwrap().unwrap();
     let report: Value = serde_json::from_slice(&body).unwrap();
     let stacks = report["stacks"].as_array().unwrap().iter();
@@ -45,7 +45,7 @@ fn nothing_has_changed_in_an_app_that_was_just_deployed() {
     for _ in 0..2 {
         let run = check(&world, &json!({ "stacks": ["DriftApp"] }));
         assert_eq!(run.word(), "same", "{}", text(&world, &run));
-        assert_eq!(run.answer()["counts"]["compared"], 15, "{}", text(&world, &run));
+        assert_eq!(run.output()["counts"]["compared"], 15, "{}", text(&world, &run));
         assert_eq!(changes(&world, &run), [""; 0]);
     }
     world.check_as_deployed(&["DriftApp"]);
@@ -199,7 +199,7 @@ fn ten_changes_by_hand_are_found_among_all_resources_and_no_other() {
     let input = json!({ "stacks": names });
     world.deploy_with(app, input.clone());
     let run = check(&world, &input);
-    assert_eq!(run.answer()["counts"]["compared"], stacks * 50, "{}", text(&world, &run));
+    assert_eq!(run.output()["counts"]["compared"], stacks * 50, "{}", text(&world, &run));
     assert_eq!(changes(&world, &run), [""; 0], "{}", text(&world, &run));
 
     change_by_hand(&world, "DriftTen1");
@@ -252,10 +252,10 @@ fn what_is_accepted_goes_on_record_and_the_next_deploy_undoes_it() {
     world.deploy(app());
     change_by_hand(&world, "DriftUndo");
     let run = check(&world, &json!({ "stacks": ["DriftUndo"], "accept": true }));
-    assert_eq!(run.answer()["stacks"][0]["accepted"], true, "{}", text(&world, &run));
+    assert_eq!(run.output()["stacks"][0]["accepted"], true, "{}", text(&world, &run));
     assert_eq!(check(&world, &json!({ "stacks": ["DriftUndo"] })).word(), "same");
     let run = world.deploy(app());
-    let row = &run.answer()["stacks"]
+    let row = &run.output()["stacks"]
         .as_array()
         .unwrap()
         .iter()

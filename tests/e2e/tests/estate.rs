@@ -78,7 +78,7 @@ fn g12_three_accounts_beside_cloudformation_and_the_tool() {
     in_cloudformation(api, "Old", consumer("Old", &["estate-net"]));
     world.deploy(producer("Tool", &["estate-tool"]));
     as_of_the_tool(&world, "Tool", |_| ());
-    adopt(&world, &["Net"]).answer();
+    adopt(&world, &["Net"]).output();
 
     let command = |api: &Api, verb: &str, queue: &str, more: &[&str]| {
         let app =

@@ -307,7 +307,7 @@ fn e28_a_first_deploy_that_fails_in_the_middle_leaves_nothing() {
 
     // The next deploy creates everything.
     let run = world.deploy(Stack::with("MiddleFails", &resources));
-    assert_eq!(run.answer()["stacks"][0]["counts"]["create"], 7);
+    assert_eq!(run.output()["stacks"][0]["counts"]["create"], 7);
 }
 
 #[test]
@@ -392,7 +392,7 @@ fn without_rollback_a_failed_run_leaves_what_it_did_on_record() {
     assert!(world.aws.api().parameter(&parameter).unwrap().is_some());
     world.check_put_down("NoRollback");
     let run = world.deploy(Stack::with("NoRollback", &resources));
-    let counts = run.answer()["stacks"][0]["counts"].clone();
+    let counts = run.output()["stacks"][0]["counts"].clone();
     assert_eq!((&counts["create"], &counts["unchanged"]), (&json!(1), &json!(1)), "it goes on where it was");
     assert_eq!(world.physical_id("NoRollback", "P"), parameter);
 }
@@ -406,7 +406,7 @@ fn p12_retain_keeps_and_names_what_leaves_the_template() {
     world.deploy(Stack::with("Retained", &json!({ "Q": kept, "P": parameter("v") })));
     let url = world.physical_id("Retained", "Q");
     let run = world.deploy(Stack::with("Retained", &json!({ "P": parameter("v") })));
-    assert_eq!(run.answer()["stacks"][0]["counts"]["retain"], 1);
+    assert_eq!(run.output()["stacks"][0]["counts"]["retain"], 1);
     assert!(world.aws.api().queue(&url).unwrap().is_some());
     let result = world.result(&run);
     assert!(result["stacks"][0]["steps"].to_string().contains("retain"), "{result:#}");

@@ -41,7 +41,7 @@ fn e44_consumers_of_other_apps_follow_in_order_and_the_old_resource_goes_last() 
     world.deploy(queue("Lead", "lead-one"));
     world
         .deploy_with(Stack::new("Middle", &template), json!({ "parameters": { "Middle:Label": "own" } }))
-        .answer();
+        .output();
     world.deploy(consumer("Last", &["Middle-passed", "Lead-arn"]));
     // This stack holds no value that changes, so it does not get the new value of its parameter either.
     let put = |value: &str| {
@@ -65,7 +65,7 @@ fn e44_consumers_of_other_apps_follow_in_order_and_the_old_resource_goes_last() 
     assert_eq!(json!(shown), json!([["Lead", null], ["Middle", true], ["Last", true]]));
 
     let mark = world.mark();
-    let run = world.run("cdkd-deploy", &json!({ "planId": plan.answer()["planId"] }));
+    let run = world.run("cdkd-deploy", &json!({ "planId": plan.output()["planId"] }));
     assert_eq!(run.word(), "deployed", "{}", run.outcome);
     let arn = world.exported("Lead", "Lead-arn");
     assert!(arn.ends_with("lead-two") && !lives(&world, "lead-one"));
@@ -87,7 +87,7 @@ fn e44_the_old_resource_stays_for_a_consumer_that_fails_or_cannot_follow() {
     world.fail(PARAMETER, "UPDATE", "slow-two");
     follow(&world, queue("Slow", "slow-two")).refused("ProvisioningFailed");
     assert!(lives(&world, "slow-one") && world.held("SlowUser").ends_with("slow-one"));
-    follow(&world, queue("Slow", "slow-two")).answer();
+    follow(&world, queue("Slow", "slow-two")).output();
     assert!(!lives(&world, "slow-one") && world.held("SlowUser").ends_with("slow-two"));
 
     // A failed deploy has left a queue that the revision lacks.

@@ -61,7 +61,7 @@ fn a30_a29_an_app_with_code_moves_to_storage_of_its_own_and_runs_from_there() {
 
     api.invoke("cdkd-bootstrap", &json!({})).unwrap();
     let plan = deploy(&world, "cdk.out", &json!({"dryRun": true}));
-    let answer = plan.answer();
+    let answer = plan.output();
     let warnings = answer["warnings"].to_string();
     // A resource with an asset in a create-only property is replaced, and listed separately (A29).
     assert!(warnings.contains("replaced: `WordsA4B36C34`"), "{answer}");

@@ -100,7 +100,7 @@ fn e48_the_scan_before_the_clean_up_sees_a_consumer_that_has_come_during_the_run
     let cause = world.aws.api().wait(&execution).unwrap().cause_json();
     says(&cause, &["RaceNet → RaceMid → RaceFar", "earlier value"]);
     assert!(is_served(&world, "RaceFar") && world.queues("RaceNet") == 2);
-    world.deploy_with(app("Second"), following()).answer();
+    world.deploy_with(app("Second"), following()).output();
     assert!(is_served(&world, "RaceFar") && world.queues("RaceNet") == 1);
 }
 
@@ -119,7 +119,7 @@ fn e48_an_earlier_value_protects_its_resource_and_no_other() {
         says(&world.try_deploy(jobs(&["Second", "Aside"], "Second")).refused(IN_USE), &[&user, "`First`"]);
         world.deploy(jobs(&["First", "Third"], "Third"));
         assert!(is_served(&world, &user) && world.queues(name) == 2);
-        world.deploy_with(jobs(&["Third"], "Third"), following()).answer();
+        world.deploy_with(jobs(&["Third"], "Third"), following()).output();
         assert!(is_served(&world, &user) && world.queues(name) == 1);
     }
 }
@@ -132,12 +132,12 @@ fn e48_a_resource_that_has_moved_stays_for_the_importers_of_a_retired_export() {
     let app =
         |queues: &[&str]| App::from([stack("MovedSource", &[], &[]), stack("MovedTarget", queues, &[])]);
     let moving = json!({ "moveResources": "auto", "options": { "onExportRemoval": "retire" } });
-    world.deploy_with(app(&["Queue"]), moving.clone()).answer();
+    world.deploy_with(app(&["Queue"]), moving.clone()).output();
     assert_eq!(world.physical_id("MovedTarget", "Queue"), world.held("MovedReader"));
     says(&world.try_destroy(&["MovedTarget"]).refused(IN_USE), &["MovedTarget → MovedSource → MovedReader"]);
     world.try_deploy(app(&[]).stack(reader())).refused(IN_USE);
     // The queue moves again, in a run that imports the retired export.
-    world.deploy_with(app(&["Renamed"]).stack(reader()), moving).answer();
+    world.deploy_with(app(&["Renamed"]).stack(reader()), moving).output();
     assert_eq!(world.physical_id("MovedTarget", "Renamed"), world.held("MovedReader"));
     let (queue, all) = (world.held("MovedReader"), ["MovedTarget", "MovedSource", "MovedReader"]);
     world.fail(cdkd_e2e::PARAMETER, "DELETE", &world.physical_id("MovedReader", "P"));

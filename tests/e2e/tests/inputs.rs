@@ -28,7 +28,7 @@ fn f9_a_dry_run_says_what_the_destroy_then_does() {
     let mark = world.mark();
     let run = world.run("cdkd-destroy", &input);
     assert_eq!(run.outcomes(), ["DryC planned", "DryP planned"]);
-    let planned = run.answer();
+    let planned = run.output();
     assert_eq!(column(&planned["destroy"]["deletes"], "logicalId"), ["P", "Q"]);
     assert_eq!(column(&planned["destroy"]["retains"], "logicalId"), ["Kept", "Named"]);
     assert_eq!(planned["destroy"]["refusals"], json!([]));
@@ -37,7 +37,7 @@ fn f9_a_dry_run_says_what_the_destroy_then_does() {
     assert_eq!(alive(), [true; 3]);
 
     input["dryRun"] = json!(false);
-    let done = world.run("cdkd-destroy", &input).answer();
+    let done = world.run("cdkd-destroy", &input).output();
     assert_eq!(done["stacks"][1]["counts"], planned["stacks"][1]["counts"]);
     assert_eq!(alive(), [false, true, true]);
     for answer in [planned, done] {
@@ -54,12 +54,12 @@ fn f9_a_dry_run_names_every_refusal() {
     let (api, key) = (world.aws.api(), "cdkd/HeldP/us-east-1/lock.json");
     api.put_object(world.aws.state_bucket(), key, lock.to_string().as_bytes()).unwrap();
 
-    let answer = world.run("cdkd-destroy", &json!({"stacks": ["HeldP"], "dryRun": true})).answer();
+    let answer = world.run("cdkd-destroy", &json!({"stacks": ["HeldP"], "dryRun": true})).output();
     let codes = column(&answer["destroy"]["refusals"], "code");
     assert_eq!(codes, ["StackHasActiveImportsError", "StackLocked", "TerminationProtected"]);
     let forget =
         json!({"stacks": ["HeldP", "HeldC"], "dryRun": true, "retainAll": true, "lockWaitSeconds": 600});
-    let answer = world.run("cdkd-destroy", &forget).answer();
+    let answer = world.run("cdkd-destroy", &forget).output();
     assert_eq!([&answer["destroy"]["refusals"], &answer["destroy"]["deletes"]], [&json!([]); 2]);
     assert!(answer["warnings"].to_string().contains("would wait in line"), "{answer}");
     world.run("cdkd-destroy", &json!({"stacks": ["HeldQ"], "dryRun": true})).refused("StackNotFound");
@@ -74,7 +74,7 @@ fn f9_a_dry_run_names_every_refusal() {
 #[test]
 fn f5_state_machines_refuse_slips_and_warn_of_other_fields() {
     let world = world();
-    let deployed = world.deploy_with(producer("Slip", &[]), json!({"options": {"ticket": 7}})).answer();
+    let deployed = world.deploy_with(producer("Slip", &[]), json!({"options": {"ticket": 7}})).output();
     assert!(deployed["warnings"].to_string().contains("`options.ticket`"), "{deployed}");
     let other = world.upload(&producer("Unwanted", &[]).into());
     let table = [
@@ -90,7 +90,7 @@ fn f5_state_machines_refuse_slips_and_warn_of_other_fields() {
     }
     assert_eq!((world.queues("Slip"), world.queues("Unwanted")), (1, 0));
     for machine in ["cdkd-drift", "cdkd-scrub"] {
-        let answer = world.run(machine, &json!({"stacks": ["Slip"], "ticket": 7})).answer();
+        let answer = world.run(machine, &json!({"stacks": ["Slip"], "ticket": 7})).output();
         assert!(answer["warnings"].to_string().contains("`ticket`"), "{answer}");
     }
 }

@@ -45,7 +45,7 @@ fn p33_a_renamed_resource_stays_with_its_data_and_its_consumers() {
 
     let mark = world.mark();
     let moved = world.deploy_with(app("New"), auto());
-    assert_eq!(moved.answer()["stacks"][0]["counts"]["move"], 1, "{}", moved.outcome);
+    assert_eq!(moved.output()["stacks"][0]["counts"]["move"], 1, "{}", moved.outcome);
     let file = json!({ "environments": [{ "region": "us-east-1", "resources": { "RenameP.New": "RenameP.Third" } }] });
     for outcome in ["deployed", "unchanged"] {
         assert_eq!(world.deploy_with(app("Third"), json!({ "moveResources": file })).word(), outcome);
@@ -128,7 +128,7 @@ fn a_recreated_resource_is_a_new_one_and_the_stacks_downstream_are_named() {
         "RecreateR",
         &json!({ "P": setting(&cdkd_e2e::read("RecreateP", "Arn", None)) }),
     ));
-    let warnings = world.deploy_with(app(), json!({ "recreate": ["Jobs"] })).answer()["warnings"].to_string();
+    let warnings = world.deploy_with(app(), json!({ "recreate": ["Jobs"] })).output()["warnings"].to_string();
     assert!(warnings.contains("RecreateR (us-east-1)") && !warnings.contains("RecreateC"), "{warnings}");
     assert!(!world.queue_lives(&url) && world.queues("RecreateP") == 1 && world.held("RecreateC") != arn);
 }
@@ -167,7 +167,7 @@ fn p33_a_renamed_stack_keeps_the_values_of_its_parameters() {
             Stack::new("KeptOld", &template),
             json!({ "parameters": { "KeptOld:Seconds": "86400" } }),
         )
-        .answer();
+        .output();
     let url = world.physical_id("KeptOld", "Jobs");
     let renamed = world.deploy_with(
         Stack::new("KeptNew", &template),

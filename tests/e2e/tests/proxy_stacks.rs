@@ -69,7 +69,7 @@ fn e42_what_cloudformation_imports_can_neither_change_nor_go() {
         json!({ "Arn": export("proxy-arn", &arn()), "Text": export("proxy-text", &json!(text)), "Secret": secret })
     };
     let run = world.deploy(proxied("ProxyP", "proxy-one", &outputs("one"), &on));
-    assert!(run.answer()["warnings"].to_string().contains("cannot import `proxy-secret`"), "{}", run.outcome);
+    assert!(run.output()["warnings"].to_string().contains("cannot import `proxy-secret`"), "{}", run.outcome);
     assert_eq!(exported(&world, "proxy-secret"), None);
     world.deploy(proxied("ProxyP", "proxy-one", &outputs("two"), &json!({})));
     assert_eq!(
@@ -83,7 +83,7 @@ fn e42_what_cloudformation_imports_can_neither_change_nor_go() {
         proxied("ProxyP", "proxy-one", &outputs("three"), &on),
         json!({ "options": { "dryRun": true } }),
     );
-    assert_eq!(plan.answer()["refusals"][0]["code"], IN_USE);
+    assert_eq!(plan.output()["refusals"][0]["code"], IN_USE);
     assert_eq!(
         world.result(&plan)["shown"][0]["exports"][0]["consumers"],
         json!(["ProxyUser (us-east-1) in CloudFormation"])
@@ -234,7 +234,7 @@ fn e43_a_producer_is_adopted_and_released_while_others_import_from_it() {
     adopt(&world, &["SharedNet"]).refused("AccessDenied");
     drop(refusal);
     says(&world.try_deploy(net()).refused("DeployedByCloudFormation"), &["run it again"]);
-    adopt(&world, &["SharedNet"]).answer();
+    adopt(&world, &["SharedNet"]).output();
     assert!(template()["Resources"].get("Q").is_none() && world.queues("SharedNet") == 1);
     assert_eq!((exported(&world, "shared-used"), exported(&world, "shared-unused")), (value.clone(), None));
     assert_eq!(world.deploy(net()).word(), "unchanged");

@@ -73,7 +73,7 @@ fn a_record_of_the_command_line_tool_is_taken_over_saved_once_and_goes_on() {
     let mark = world.mark();
     let run = world.deploy(stack("Producer", 30));
     assert_eq!(run.word(), "unchanged", "{}", run.outcome);
-    assert_eq!(run.answer()["stacks"][0]["migrated"], "8→9");
+    assert_eq!(run.output()["stacks"][0]["migrated"], "8→9");
     assert_eq!(world.cloud_control(mark), 0);
     assert_eq!(record_writes(&world, mark, "Producer"), 1, "saved once");
     let record = world.record("Producer");
@@ -90,7 +90,7 @@ fn a_record_of_the_command_line_tool_is_taken_over_saved_once_and_goes_on() {
 
     let mark = world.mark();
     let run = world.deploy(stack("Producer", 30));
-    assert_eq!((run.word().as_str(), run.answer()["stacks"][0].get("migrated")), ("unchanged", None));
+    assert_eq!((run.word().as_str(), run.output()["stacks"][0].get("migrated")), ("unchanged", None));
     assert_eq!((record_writes(&world, mark, "Producer"), world.cloud_control(mark)), (0, 0));
 
     let mark = world.mark();
@@ -152,7 +152,7 @@ fn a_record_below_nine_that_changes_is_saved_as_nine_and_says_so() {
     let planted = record_of_the_tool("ChangesAtOnce", &url, &arn);
     plant(&world, "cdkd/ChangesAtOnce/us-east-1/state.json", planted.to_string().as_bytes());
     let run = world.deploy(stack("ChangesAtOnce", 31));
-    assert_eq!((run.word().as_str(), &run.answer()["stacks"][0]["migrated"]), ("deployed", &json!("8→9")));
+    assert_eq!((run.word().as_str(), &run.output()["stacks"][0]["migrated"]), ("deployed", &json!("8→9")));
     assert_eq!(world.record("ChangesAtOnce")["version"], 9);
 }
 
@@ -171,7 +171,7 @@ fn a_record_of_version_one_is_moved_by_the_next_write() {
     plant(&world, "cdkd/Old/state.json", planted.to_string().as_bytes());
     let mark = world.mark();
     let run = world.deploy(stack("Old", 30));
-    assert_eq!(run.answer()["stacks"][0]["migrated"], "1→9");
+    assert_eq!(run.output()["stacks"][0]["migrated"], "1→9");
     assert_eq!(world.cloud_control(mark), 0, "the queue is known");
     let (api, bucket) = (world.aws.api(), world.aws.state_bucket());
     assert_eq!(api.get_object(bucket, "cdkd/Old/state.json").unwrap(), None, "moved");
@@ -199,7 +199,7 @@ fn a_record_of_version_one_of_another_region_is_left_alone() {
     });
     plant(&world, "cdkd/Elsewhere/state.json", planted.to_string().as_bytes());
     let run = world.deploy(stack("Elsewhere", 30));
-    assert_eq!(run.answer()["stacks"][0]["counts"]["create"], 1);
+    assert_eq!(run.output()["stacks"][0]["counts"]["create"], 1);
     let kept =
         world.aws.api().get_object(world.aws.state_bucket(), "cdkd/Elsewhere/state.json").unwrap().unwrap();
     assert_eq!(kept, planted.to_string().into_bytes());
@@ -387,7 +387,7 @@ fn a_stack_with_types_that_only_the_command_line_tool_creates_can_be_destroyed()
     });
     plant(&world, "cdkd/OnlyTool/us-east-1/state.json", planted.to_string().as_bytes());
     let run = world.destroy("OnlyTool");
-    assert_eq!(run.answer()["stacks"][0]["counts"]["delete"], 3, "{}", run.answer());
+    assert_eq!(run.output()["stacks"][0]["counts"]["delete"], 3, "{}", run.output());
     assert!(api.query(Query::Rds, "DescribeDBClusters", &cluster[..1]).is_err());
     assert_eq!(api.query(Query::Iam, "GetGroup", &member[..1]).unwrap().all("Users/member").len(), 0);
     world.check_not_on_record("OnlyTool");

@@ -258,7 +258,7 @@ fn e18_a_value_that_changes_is_told() {
     world.deploy(stack("one"));
     world.deploy(consumer("ToldUser", &["told"]));
     let run = world.deploy(stack("two"));
-    let warnings = run.answer()["warnings"].to_string();
+    let warnings = run.output()["warnings"].to_string();
     assert!(warnings.contains("`told` changes") && warnings.contains("ToldUser (us-east-1)"), "{warnings}");
     assert_eq!(world.indexed("told").as_deref(), Some("Told two"));
     assert_eq!(world.held("ToldUser"), "one");

@@ -206,7 +206,7 @@ fn a_destroy_needs_a_stack_on_record() {
     refused_before_any_write(&world, "cdkd-destroy", &three, "StackNotFound", &["`Other`"]);
     let run = world.run("cdkd-destroy", &input(&["Deployed", "Undeployed"]));
     assert_eq!(run.outcomes(), ["Undeployed destroyed"], "{}", run.outcome);
-    let notices = run.answer()["notices"].to_string();
+    let notices = run.output()["notices"].to_string();
     assert!(notices.contains("`Deployed`"), "{notices}");
 }
 
@@ -264,7 +264,7 @@ fn t16_a_stack_without_resources_is_skipped_or_refused() {
     let empty = || Stack::with("Empty", &json!({}));
     let mark = world.mark();
     let run = world.deploy(empty());
-    assert!(run.answer()["notices"].to_string().contains("Empty"), "{}", run.outcome);
+    assert!(run.output()["notices"].to_string().contains("Empty"), "{}", run.outcome);
     assert_eq!(world.writes(mark, world.aws.state_bucket()), [""; 0]);
     world.deploy(Stack::with("Empty", &parameter()));
     deploy(&world, empty(), json!({}), "InvalidTemplate", &["`cdkdctl destroy Empty`"]);
@@ -285,10 +285,10 @@ fn a_dry_run_plans_and_writes_nothing_but_its_own_documents() {
         let saved = format!(
             "{}/runs/~{}/plan.json",
             world.aws.runs_bucket(),
-            run.answer()["planId"].as_str().unwrap()
+            run.output()["planId"].as_str().unwrap()
         );
         assert_eq!(other, [format!("PutObject {saved}")]);
-        (run.answer()["stacks"][0].clone(), world.result(&run))
+        (run.output()["stacks"][0].clone(), world.result(&run))
     };
     let (row, result) = plan(Stack::with("Planned", &parameter()));
     assert_eq!((&row["outcome"], &row["counts"]["create"]), (&json!("planned"), &json!(1)));

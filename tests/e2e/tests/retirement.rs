@@ -92,7 +92,7 @@ fn e46_a_nested_stack_stays_for_an_importer_of_the_same_run() {
     };
     let with_new = app(&["retire-n"]).stack(consumer("RetireNew", &["retire-n"]));
     says(&world.deploy_with(with_new, retiring()).refused("ExportNotFound"), &["RetireNew", "retired"]);
-    world.deploy_with(app(&["retire-n"]), retiring()).answer();
+    world.deploy_with(app(&["retire-n"]), retiring()).output();
     world.deploy(app(&["retire-n"]));
     assert_eq!(lives(&world, &["retire-inner"]), [true]);
     world.try_deploy(consumer("RetireNew", &["retire-n"])).refused("ExportNotFound");

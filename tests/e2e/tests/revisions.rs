@@ -75,14 +75,14 @@ fn e50_no_revision_undoes_what_the_command_line_tool_has_deployed() {
     as_of_an_earlier_release(&world, "Over", &[("Over", &template)]);
     check("RevisionMismatch");
     overwrite(&world, "Over", |record| record["version"] = json!(16));
-    adopt(&world, &["Over"]).answer();
+    adopt(&world, &["Over"]).output();
     check("StackNotFound");
 
     world.deploy(Stack::with(
         "Over",
         &json!({ "P": setting(&import("Under-arn")), "Tool": named("over-tool") }),
     ));
-    follow(&world, queue("Under", "under-two")).answer();
+    follow(&world, queue("Under", "under-two")).output();
     assert!(lives(&world, "over-tool") && world.held("Over").ends_with("under-two"));
 }
 
@@ -109,7 +109,7 @@ fn e50_a_deploy_that_is_stopped_after_it_has_published_is_the_one_that_follows()
     drop(gate);
     assert!(lives(&world, "halted-old"));
 
-    follow(&world, queue("Ahead", "ahead-two")).answer();
+    follow(&world, queue("Ahead", "ahead-two")).output();
     let arn = world.exported("Ahead", "Ahead-arn");
     assert_eq!(world.held("Halted"), format!("second|arn:aws:sns:us-east-1:123456789012:told|{arn}"));
     assert!(lives(&world, "halted-new") && !lives(&world, "halted-old") && !lives(&world, "ahead-one"));
@@ -135,10 +135,10 @@ fn stacks_of_an_earlier_release_follow_and_are_redeployed_and_released() {
         || as_of_an_earlier_release(&world, "Elder", &[("Elder", &root), ("Elder~Child", &child)]);
 
     downgrade();
-    follow(&world, queue("Base", "base-two")).answer();
+    follow(&world, queue("Base", "base-two")).output();
     assert!(world.held("Elder~Child").ends_with("base-two") && !lives(&world, "base-one"));
     downgrade();
-    redeploy(&world, "Elder").answer();
+    redeploy(&world, "Elder").output();
     let current =
         world.aws.api().list_objects(world.aws.state_bucket(), "cdkd-templates/cdkd/Elder").unwrap();
     assert_eq!(current, [revision], "the revision is the one of the app, and the kept templates are gone");
@@ -172,7 +172,7 @@ fn e51_a_stack_with_a_retired_export_or_an_unfinished_move_is_not_released() {
     world.deploy([queue("Giver", "giver-one"), cdkd_e2e::consumer("Taker", &["Giver-arn"])]);
     let giver = |resources: Value| Stack::with("Giver", &resources);
     let retiring = json!({ "options": { "onExportRemoval": "retire" } });
-    world.deploy_with(giver(json!({ "Jobs": { "Type": QUEUE } })), retiring).answer();
+    world.deploy_with(giver(json!({ "Jobs": { "Type": QUEUE } })), retiring).output();
     refused(&["Giver", "--alone", "--yes"], "`Giver-arn` is retired");
 
     world.destroy("Taker");
@@ -201,6 +201,6 @@ fn s11_a_revision_with_a_secret_is_replaced_and_its_stack_can_still_be_redeploye
     assert_eq!(world.find(plain), [""; 0]);
     assert_ne!(revision_key(&world, "Typed"), before);
     assert_eq!(stored(&world, "Typed"), [revision_key(&world, "Typed")]);
-    redeploy(&world, "Typed").answer();
+    redeploy(&world, "Typed").output();
     assert_eq!((world.held("Typed"), world.find(plain)), (plain.to_owned(), Vec::new()));
 }

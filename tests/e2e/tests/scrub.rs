@@ -169,7 +169,7 @@ fn s22_nothing_of_fifty_planted_secrets_is_left_and_nothing_else_has_changed() {
 
     let run = scrub(&world, &json!({}));
     assert_eq!(run.word(), "cleaned", "{}", run.outcome);
-    let answer = run.answer();
+    let answer = run.output();
     assert_eq!((&answer["counts"]["cleaned"], &answer["counts"]["notExamined"]), (&json!(10), &json!(0)));
     let all = everything(&world);
     for (number, plain) in plaintexts.iter().enumerate() {
@@ -209,7 +209,7 @@ fn s22_nothing_of_fifty_planted_secrets_is_left_and_nothing_else_has_changed() {
     assert_eq!(scrub(&world, &json!({})).word(), "clean");
     let mark = world.mark();
     let run = scrub(&world, &json!({"dryRun": true, "fail": true}));
-    assert_eq!((run.word().as_str(), &run.answer()["counts"]["clean"]), ("clean", &json!(10)));
+    assert_eq!((run.word().as_str(), &run.output()["counts"]["clean"]), ("clean", &json!(10)));
     let reads: Vec<_> =
         world.since(mark).into_iter().filter(|it| it.resource.contains("state.json")).collect();
     assert!(reads.is_empty(), "{reads:?}");

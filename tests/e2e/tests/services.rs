@@ -220,7 +220,7 @@ fn p20_a_subscription_that_nobody_confirmed_does_not_stop_a_destroy() {
     });
     world.deploy(Stack::with("Unconfirmed", &resources));
     let run = world.destroy("Unconfirmed");
-    let warnings = run.answer()["warnings"].to_string();
+    let warnings = run.output()["warnings"].to_string();
     assert!(warnings.contains("`Mail`") && warnings.contains("48 hours"), "{warnings}");
     world.check_not_on_record("Unconfirmed");
 }
@@ -551,7 +551,7 @@ fn p12_a_last_snapshot_stays_when_its_resource_is_deleted() {
     let kill = world.rule(Rule::on("rds", "DeleteDBInstance").nth(1).kill_after());
     let run = world.destroy(name);
     assert_eq!(kill.fired(), 1);
-    assert_eq!(run.answer()["stacks"][0]["counts"]["delete"], 2, "{}", run.answer());
+    assert_eq!(run.output()["stacks"][0]["counts"]["delete"], 2, "{}", run.output());
     assert_eq!(databases(), 1);
     // A snapshot of a volume has no name by which it could be found again.
     assert!([1, 2].contains(&volumes()), "{}", volumes());

@@ -100,7 +100,7 @@ fn e12_producer_and_consumer_in_one_run() {
         "{result:#}"
     );
     assert_eq!(of("PairA")["steps"].as_array().map(Vec::len), Some(1), "{result:#}");
-    assert_eq!(run.answer()["result"], format!("runs/{}/result.json", run.name()));
+    assert_eq!(run.output()["result"], format!("runs/{}/result.json", run.name()));
 
     // A second deploy makes no call, writes no record, and does not scan all records.
     let mark = world.mark();
@@ -531,7 +531,7 @@ fn e16_a_renamed_export_of_the_same_value_is_no_change_of_its_consumer() {
     let run = world.deploy(app("rename-new"));
     assert_eq!(run.outcomes()[0], "RenameP deployed");
     assert_eq!(world.physical_id("RenameC", "Q"), url);
-    assert_eq!(run.answer()["stacks"][1]["counts"]["replace"].as_u64().unwrap_or(0), 0, "{}", run.answer());
+    assert_eq!(run.output()["stacks"][1]["counts"]["replace"].as_u64().unwrap_or(0), 0, "{}", run.output());
     assert!(world.queue_lives(&url));
     assert_eq!(world.imports("RenameC"), ["rename-new<RenameP"]);
     index_says(&world, "rename-old", None);
@@ -553,7 +553,7 @@ fn e18_a_value_that_changes_is_told_to_consumers_outside_the_run() {
     world.deploy(consumer("TellOut", &["tell"]));
     let run = world.deploy(app("two"));
     assert_eq!(run.outcomes(), ["TellP deployed", "TellIn deployed"]);
-    let warnings = run.answer()["warnings"].to_string();
+    let warnings = run.output()["warnings"].to_string();
     assert!(warnings.contains("`tell` changes") && warnings.contains("TellOut (us-east-1)"), "{warnings}");
     assert!(!warnings.contains("TellIn"), "it has the new value: {warnings}");
     assert_eq!((world.held("TellIn").as_str(), world.held("TellOut").as_str()), ("two", "one"));
@@ -583,7 +583,7 @@ fn e37_a_plan_knows_that_a_value_is_known_later() {
     let plans = result["plans"].as_array().unwrap_or_else(|| panic!("{result:#}"));
     assert_eq!(plans.len(), 2, "{result:#}");
     assert!(plans[1].to_string().contains("known after"), "{:#}", plans[1]);
-    let counts = &run.answer()["stacks"][1]["counts"];
+    let counts = &run.output()["stacks"][1]["counts"];
     assert_eq!(counts["create"], 2, "{counts}");
     assert_eq!(world.writes(mark, world.aws.state_bucket()), [""; 0]);
     assert_eq!(world.mutations(mark), [""; 0]);
@@ -591,7 +591,7 @@ fn e37_a_plan_knows_that_a_value_is_known_later() {
     // When both stacks are deployed, the plan knows all values and shows no change.
     world.deploy(app());
     let run = world.deploy_with(app(), json!({ "options": { "dryRun": true } }));
-    let counts = &run.answer()["stacks"][1]["counts"];
+    let counts = &run.output()["stacks"][1]["counts"];
     assert_eq!(
         (counts["create"].as_u64().unwrap_or(0), counts["update"].as_u64().unwrap_or(0)),
         (0, 0),

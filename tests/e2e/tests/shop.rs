@@ -66,7 +66,7 @@ fn p28_a_shop_is_opened_changed_and_closed() {
     // One environment variable changes, and so one function is updated.
     let run = deploy(&world, "cdk.out.changed");
     assert_eq!(run.outcomes(), ["ShopOrders deployed", "ShopWebsite unchanged"]);
-    assert_eq!(run.answer()["stacks"][0]["counts"]["update"], 1, "{}", run.outcome);
+    assert_eq!(run.output()["stacks"][0]["counts"]["update"], 1, "{}", run.outcome);
     assert_eq!(deploy(&world, "cdk.out.changed").word(), "unchanged");
     world.check_as_deployed(&STACKS);
 

@@ -69,7 +69,7 @@ fn u9_a_stack_can_do_only_what_its_own_role_may_do() {
     let topic = json!({ "T": { "Type": "AWS::SNS::Topic", "Properties": { "TopicName": "denied" } } });
     for (name, role, is_direct) in [("Closed", "team-closed", false), ("Open", "team-open", true)] {
         let mark = world.mark();
-        assert_eq!(world.deploy(stack(name, role, &nothing)).answer()["warnings"], json!([]));
+        assert_eq!(world.deploy(stack(name, role, &nothing)).output()["warnings"], json!([]));
         assert_eq!(
             world.mutations(mark).iter().any(|call| call.contains("CreateQueue")),
             is_direct,
@@ -82,7 +82,7 @@ fn u9_a_stack_can_do_only_what_its_own_role_may_do() {
                 &[role, "not authorized"],
             );
         }
-        world.run("cdkd-deploy", &json!({ "redeploy": true, "stacks": [name] })).answer();
+        world.run("cdkd-deploy", &json!({ "redeploy": true, "stacks": [name] })).output();
         // The destroy knows the role from the revision.
         allow(&world, role, &["sqs:Get*", "sqs:List*"]);
         world.try_destroy(&[name]).refused("ProvisioningFailed");
@@ -106,6 +106,6 @@ fn u9_a_stack_can_do_only_what_its_own_role_may_do() {
     world.check_not_on_record("Builds");
 
     let run = world.deploy(stack("Other", "chosen", &topic));
-    assert!(run.answer()["warnings"][0].as_str().unwrap().contains("`StackRoles`"), "{}", run.outcome);
+    assert!(run.output()["warnings"][0].as_str().unwrap().contains("`StackRoles`"), "{}", run.outcome);
     assert_eq!(world.record("Other")["deploy"].get("role"), None);
 }

@@ -183,7 +183,7 @@ fn an_app_for_any_account_is_created_left_alone_changed_and_destroyed() {
     let run =
         world.deploy_with(webapp("cdk.out", "WebApp", "WebApp", |_| ()), json!({ "stacks": ["WebApp"] }));
     assert_eq!(run.word(), "deployed", "{}", run.outcome);
-    let row = &run.answer()["stacks"][0];
+    let row = &run.output()["stacks"][0];
     assert_eq!(
         (&row["stack"], &row["region"], &row["counts"]["create"]),
         (&json!("WebApp"), &json!("us-east-1"), &json!(15))
@@ -594,7 +594,7 @@ fn f8_an_answer_is_small_and_the_long_lists_are_in_the_result() {
         "Outputs": outputs,
     });
     let run = world.deploy(Stack::new("LongAnswer", &template));
-    let answer = run.answer();
+    let answer = run.output();
     assert!(answer.to_string().len() < 4096, "{answer}");
     let keys: Vec<&str> = answer.as_object().unwrap().keys().map(String::as_str).collect();
     assert_eq!(keys, ["outcome", "stacks", "notices", "warnings", "result"]);

@@ -73,12 +73,12 @@ where
     }
 }
 
-/// A machine at work, with the requests that it has made and their answers so far.
+/// A machine running, with the requests that it has made and their responses so far.
 #[derive(Clone, Debug)]
 pub struct Work {
     machine: Arc<dyn Any>,
     asked: Vec<Effect>,
-    answers: Vec<Reply>,
+    responses: Vec<Reply>,
 }
 
 /// The state of a machine after a step.
@@ -98,23 +98,23 @@ impl Work {
 
     fn of(stepped: Stepped) -> Far {
         match stepped {
-            Stepped::Go(machine, asked) => Far::Working(Self { machine, asked, answers: Vec::new() }),
+            Stepped::Go(machine, asked) => Far::Working(Self { machine, asked, responses: Vec::new() }),
             Stepped::End(end) => Far::Ended(end),
         }
     }
 
-    /// Returns the next request that has no answer yet.
+    /// Returns the next request that has no response yet.
     pub fn next(&self) -> Option<&Effect> {
-        self.asked.get(self.answers.len())
+        self.asked.get(self.responses.len())
     }
 
-    /// Gives the machine the answer to this request. After the last answer it takes its next step.
+    /// Gives the machine the response to this request. After the last response it takes its next step.
     #[must_use]
-    pub fn answer(mut self, now: i64, reply: Reply) -> Far {
-        self.answers.push(reply);
-        if self.answers.len() < self.asked.len() {
+    pub fn respond(mut self, now: i64, reply: Reply) -> Far {
+        self.responses.push(reply);
+        if self.responses.len() < self.asked.len() {
             return Far::Working(self);
         }
-        Self::of(self.machine.advance(now, self.answers))
+        Self::of(self.machine.advance(now, self.responses))
     }
 }

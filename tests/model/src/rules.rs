@@ -44,7 +44,7 @@ pub enum Rule {
     Superseded,
     /// A call is in the journal before it is sent (P1).
     IntentFirst,
-    /// A call without an answer is repeated with the same client token (P1).
+    /// A call without a response is repeated with the same client token (P1).
     SameToken,
     /// A follower is deployed only if its kept template is still the one that was read (E45).
     Repeated,

@@ -2,12 +2,12 @@
 
 use cdkd_core::name::RecordKey;
 use cdkd_core::state::tree::NESTED;
-use cdkd_core::state::{Deploy, Record, Row};
+use cdkd_core::state::{Deploy, Record, ResourceState};
 use serde_json::json;
 
 use crate::run::{Job, Template};
 use crate::search::{Line, Scene};
-use crate::world::{PARAMETER, Print, QUEUE, Thing, World, key};
+use crate::world::{PARAMETER, Print, QUEUE, ResourceIdentity, World, key};
 
 const NOW: i64 = 1_796_070_352_000;
 
@@ -19,15 +19,15 @@ fn world() -> World {
 fn with_producer(mut world: World, stack: &str, export: &str) -> World {
     let key = key(stack);
     let id = format!("{stack}.Q.0");
-    let mut row = Row::new(QUEUE, &id);
-    row.set_properties(json!({ "VisibilityTimeout": 1 }));
+    let mut state = ResourceState::new(QUEUE, &id);
+    state.set_properties(json!({ "VisibilityTimeout": 1 }));
     let mut record = deployed(&key);
-    record.put_row("Q", row);
+    record.put_resource("Q", state);
     let mut document: serde_json::Value = serde_json::from_slice(&record.to_bytes()).unwrap_or_default();
     (document["outputs"], document["exportNames"]) = (json!({ export: id }), json!([export]));
     let record = Record::parse(document.to_string().as_bytes(), &key).unwrap_or(record);
     world.records.insert(key.clone(), Print::new(record));
-    world.things.insert(id, Thing { stack: key, logical_id: "Q".into(), built_on: None });
+    world.identities.insert(id, ResourceIdentity { stack: key, logical_id: "Q".into(), built_on: None });
     world
 }
 
@@ -35,7 +35,7 @@ fn with_producer(mut world: World, stack: &str, export: &str) -> World {
 fn with_nested_producer(world: World, stack: &str, export: &str) -> World {
     let root = key(stack);
     let mut record = deployed(&root);
-    record.put_row("N", Row::new(NESTED, "id of the nested stack"));
+    record.put_resource("N", ResourceState::new(NESTED, "id of the nested stack"));
     let mut world = with_producer(world, &format!("{stack}~N"), export);
     world.records.insert(root, Print::new(record));
     world
@@ -45,16 +45,18 @@ fn with_nested_producer(world: World, stack: &str, export: &str) -> World {
 fn with_consumer(mut world: World, stack: &str, producer: &str, export: &str) -> World {
     let key = key(stack);
     let (id, value) = (format!("{stack}.R.0"), format!("{producer}.Q.0"));
-    let mut row = Row::new(PARAMETER, &id);
-    row.set_properties(json!({ "Type": "String", "Value": value }));
+    let mut state = ResourceState::new(PARAMETER, &id);
+    state.set_properties(json!({ "Type": "String", "Value": value }));
     let mut record = deployed(&key);
-    record.put_row("R", row);
+    record.put_resource("R", state);
     let mut document: serde_json::Value = serde_json::from_slice(&record.to_bytes()).unwrap_or_default();
     document["imports"] =
         json!([{ "exportName": export, "sourceStack": producer, "sourceRegion": "us-east-1" }]);
     let record = Record::parse(document.to_string().as_bytes(), &key).unwrap();
     world.records.insert(key.clone(), Print::new(record));
-    world.things.insert(id, Thing { stack: key, logical_id: "R".into(), built_on: Some(value) });
+    world
+        .identities
+        .insert(id, ResourceIdentity { stack: key, logical_id: "R".into(), built_on: Some(value) });
     world
 }
 
@@ -256,7 +258,7 @@ pub fn retired_and_wanted() -> Scene {
     scene
 }
 
-/// Returns the scenes that every test run explores completely, also with a death, a stop or a lost answer.
+/// Returns the scenes that every test run explores completely, also with a death, a stop or a lost response.
 pub fn all() -> Vec<Scene> {
     [
         destroyed(),

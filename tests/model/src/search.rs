@@ -1,5 +1,5 @@
 //! Searches the states that a few runs can reach, in every order of their requests and with deaths, stops and
-//! lost answers, and checks what must hold in each state.
+//! lost responses, and checks what must hold in each state.
 
 use std::time::{Duration, Instant};
 
@@ -30,7 +30,7 @@ pub struct Scene {
     pub deaths: u8,
     /// How many executions may be stopped, after any request. Their last invocation may continue.
     pub stops: u8,
-    /// How many requests may be carried out without an answer, so that they are sent again later.
+    /// How many requests may be carried out without a response, so that they are sent again later.
     pub losses: u8,
     /// Whether requests that no other line can see are separate steps.
     pub fine: bool,
@@ -52,7 +52,7 @@ pub struct State {
     foreign: Foreign,
 }
 
-/// The progress of a line: the runs that are left, and the one at work.
+/// The progress of a line: the runs that are left, and the one running.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Worker {
     next: usize,
@@ -177,13 +177,13 @@ impl Scene {
             Foreign::Scanned => {
                 let gone: Vec<String> = state
                     .world
-                    .things
+                    .identities
                     .iter()
                     .filter(|(_, it)| it.stack == key)
                     .map(|(id, _)| id.clone())
                     .collect();
                 for id in gone {
-                    state.world.things.remove(&id);
+                    state.world.identities.remove(&id);
                     state.world.gone.insert(id);
                 }
                 Foreign::Deleted
@@ -226,14 +226,14 @@ impl Scene {
                 return false;
             }
         }
-        world.things.is_empty()
+        world.identities.is_empty()
             && world.records.is_empty()
             && world.journals.is_empty()
             && world.locks.is_empty()
     }
 }
 
-/// Carries out a run while nobody else is at work. Returns whether it succeeded.
+/// Carries out a run while nobody else is running. Returns whether it succeeded.
 fn undisturbed(mut run: Run, world: &mut World) -> bool {
     for _ in 0..2000 {
         if run.end.is_some() {
@@ -358,7 +358,7 @@ impl Model for Scene {
             }
         }
         if state.world.now > last.world.now {
-            // Whoever is still at work has renewed its lease in the meantime.
+            // Whoever is still running has renewed its lease in the meantime.
             let State { workers, world, .. } = &mut state;
             for run in workers.iter_mut().flat_map(|worker| [&mut worker.run, &mut worker.orphan]).flatten() {
                 run.change().renew(world);
@@ -370,16 +370,19 @@ impl Model for Scene {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always("no live consumer of a deleted value", |_, state: &State| {
-                let World { things, gone, .. } = &state.world;
-                things.values().filter_map(|thing| thing.built_on.as_ref()).all(|value| !gone.contains(value))
+                let World { identities, gone, .. } = &state.world;
+                identities
+                    .values()
+                    .filter_map(|identity| identity.built_on.as_ref())
+                    .all(|value| !gone.contains(value))
             }),
             Property::always("no import is lost", |_, state: &State| {
-                let World { things, records, .. } = &state.world;
+                let World { identities, records, .. } = &state.world;
                 // A resource that uses an export has the import on record, as long as the exported resource exists.
-                things.iter().filter(|(_, thing)| thing.built_on.is_some()).all(|(_, thing)| {
-                    let Some(value) = &thing.built_on else { return true };
-                    let Some(of) = things.get(value) else { return true };
-                    let record = records.get(&thing.stack);
+                identities.iter().filter(|(_, identity)| identity.built_on.is_some()).all(|(_, identity)| {
+                    let Some(value) = &identity.built_on else { return true };
+                    let Some(of) = identities.get(value) else { return true };
+                    let record = records.get(&identity.stack);
                     record.is_some_and(|record| {
                         let reads = record.reads::<cdkd_core::state::Import>().unwrap_or_default();
                         reads.iter().any(|import| import.source_stack == of.stack.stack.as_str())
@@ -387,7 +390,7 @@ impl Model for Scene {
                 })
             }),
             Property::always("what is there is on record, or in the journal", |_, state: &State| {
-                state.world.things.keys().all(|id| state.world.knows(id))
+                state.world.identities.keys().all(|id| state.world.knows(id))
             }),
             Property::always("no follower undoes a newer deploy", |_, state: &State| !state.world.has_undone),
             Property::always("no export has two owners", |_, state: &State| {

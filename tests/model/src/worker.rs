@@ -3,12 +3,12 @@
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::fence::Lease;
 use cdkd_core::protocol::step::{Draft, Effect, Machine, Next, Reply, Seen};
+use cdkd_core::references::dependents::Dependents;
 use cdkd_core::references::export_state::conflicts;
 use cdkd_core::references::extract::RecordReferences;
-use cdkd_core::references::holders::Holders;
 use cdkd_core::references::scan;
 use cdkd_core::state::Record;
-use cdkd_core::state::lock::Holder;
+use cdkd_core::state::lock::LockOwner;
 use cdkd_core::{Code, Error, Result};
 
 use crate::world::{Print, World, key};
@@ -23,7 +23,7 @@ struct Reading {
     read: Vec<(RecordKey, RecordReferences)>,
 }
 
-/// A machine at work on a stack, with the record as it has read it.
+/// A machine running on a stack, with the record as it has read it.
 #[derive(Clone, Debug)]
 pub struct Worker<M: Machine> {
     pub key: RecordKey,
@@ -34,14 +34,18 @@ pub struct Worker<M: Machine> {
     stored: Option<Print<Record>>,
     machine: Option<M>,
     asked: Vec<Effect>,
-    answers: Vec<Reply>,
+    responses: Vec<Reply>,
     /// A scan under way.
     scan: Option<Reading>,
     pub end: Option<Result<M::Output>>,
 }
 
-pub fn holder(execution: &str) -> Holder {
-    Holder { execution: execution.into(), operation: "deploy".into(), nonce: format!("nonce of {execution}") }
+pub fn holder(execution: &str) -> LockOwner {
+    LockOwner {
+        execution: execution.into(),
+        operation: "deploy".into(),
+        nonce: format!("nonce of {execution}"),
+    }
 }
 
 /// Returns the lease of an invocation that waits for others until two seconds before its deadline.
@@ -70,7 +74,7 @@ where
             stored: found,
             machine: None,
             asked: Vec::new(),
-            answers: Vec::new(),
+            responses: Vec::new(),
             scan: None,
             end: None,
         };
@@ -89,17 +93,17 @@ where
         }
     }
 
-    /// Carries out the next request. When all requests have an answer, the machine takes its next step.
+    /// Carries out the next request. When all requests have a response, the machine takes its next step.
     pub fn act(&mut self, world: &mut World) {
-        let Some(effect) = self.asked.get(self.answers.len()).cloned() else { return };
+        let Some(effect) = self.asked.get(self.responses.len()).cloned() else { return };
         let Some(reply) = self.carry_out(world, effect) else { return };
-        self.answers.push(reply);
-        if self.answers.len() == self.asked.len()
+        self.responses.push(reply);
+        if self.responses.len() == self.asked.len()
             && let Some(machine) = self.machine.take()
         {
-            let answers = std::mem::take(&mut self.answers);
+            let responses = std::mem::take(&mut self.responses);
             self.asked.clear();
-            self.take(machine.step(world.now, answers));
+            self.take(machine.step(world.now, responses));
         }
     }
 
@@ -158,7 +162,7 @@ where
                 conflicts(&own, &names, &released, records).map_or_else(Reply::Failed, |()| Reply::Done)
             }
             // The stacks of these scenes have no resources.
-            Effect::FindHolders { .. } => Reply::Holders(Holders::default()),
+            Effect::FindDependents { .. } => Reply::Dependents(Dependents::default()),
             // The scan reads one record at a time, so a change in between is seen or missed, as in S3.
             Effect::Scan { producer, exports } => {
                 let Some(Reading { listed, read }) = &mut self.scan else {

@@ -13,7 +13,7 @@ use cdkd_core::provider::Open;
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::services::Operation;
 use cdkd_core::state::lock::{Liveness, Lock};
-use cdkd_core::state::{Change, Record, Row};
+use cdkd_core::state::{Change, Record, ResourceState};
 use cdkd_core::value::Node;
 use serde_json::{Value, json};
 
@@ -116,7 +116,7 @@ fn fingerprint(value: &impl Debug) -> u64 {
 
 /// A resource that AWS has created.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Thing {
+pub struct ResourceIdentity {
     pub stack: RecordKey,
     pub logical_id: String,
     /// The value of its property `Value`: the physical id of another resource.
@@ -133,7 +133,7 @@ pub struct World {
     /// The executions that have ended.
     pub ended: BTreeSet<String>,
     /// The resources that exist, by physical id.
-    pub things: BTreeMap<String, Thing>,
+    pub identities: BTreeMap<String, ResourceIdentity>,
     /// The physical ids of deleted resources.
     pub gone: BTreeSet<String>,
     /// The physical id of the resource that was created with each client token.
@@ -266,12 +266,12 @@ impl World {
                     return Some(made.clone());
                 }
                 let id = format!("{}.{logical_id}.{}", stack.stack, &token[..4]);
-                let thing = Thing {
+                let identity = ResourceIdentity {
                     stack: stack.clone(),
                     logical_id: logical_id.to_owned(),
                     built_on: text(&body["Value"]),
                 };
-                self.things.insert(id.clone(), thing);
+                self.identities.insert(id.clone(), identity);
                 self.tokens.insert(token.to_owned(), id.clone());
                 Some(id)
             }
@@ -279,14 +279,14 @@ impl World {
                 let id = identifier.unwrap().to_owned();
                 let patch = body.as_array().cloned().unwrap_or_default();
                 let value = patch.iter().find(|one| one["path"] == "/Value").map(|one| text(&one["value"]));
-                if let (Some(thing), Some(value)) = (self.things.get_mut(&id), value) {
-                    thing.built_on = value;
+                if let (Some(identity), Some(value)) = (self.identities.get_mut(&id), value) {
+                    identity.built_on = value;
                 }
                 Some(id)
             }
             Operation::Delete => {
                 let id = identifier.unwrap();
-                self.things.remove(id)?;
+                self.identities.remove(id)?;
                 self.gone.insert(id.to_owned());
                 Some(id.to_owned())
             }
@@ -295,19 +295,19 @@ impl World {
 
     /// Whether a resource exists and a record or a journal leads to it.
     pub fn knows(&self, id: &str) -> bool {
-        let Some(thing) = self.things.get(id) else { return false };
-        let is_it = |row: &Row| row.physical_id() == id;
-        let recorded = self.records.get(&thing.stack).is_some_and(|record| {
-            record.rows().any(|(_, row)| is_it(row))
-                || record.pending_deletes().iter().any(|pending| is_it(&pending.row))
+        let Some(identity) = self.identities.get(id) else { return false };
+        let is_it = |state: &ResourceState| state.physical_id() == id;
+        let recorded = self.records.get(&identity.stack).is_some_and(|record| {
+            record.resources().any(|(_, state)| is_it(state))
+                || record.pending_deletes().iter().any(|pending| is_it(&pending.state))
         });
         recorded || {
-            let journal = self.journal(&lock_of(&thing.stack));
+            let journal = self.journal(&lock_of(&identity.stack));
             let made = |open: &Open| self.tokens.get(&open.intent.client_token).is_some_and(|it| it == id);
             journal.open.iter().any(made)
                 || journal.changes.iter().any(|change| match change {
-                    Change::Put { row, .. } => is_it(row),
-                    Change::Later(pending) => is_it(&pending.row),
+                    Change::Put { state, .. } => is_it(state),
+                    Change::Later(pending) => is_it(&pending.state),
                     _ => false,
                 })
         }
@@ -315,7 +315,7 @@ impl World {
 
     /// Returns the properties of a resource as Cloud Control reads them, if it exists.
     pub fn model(&self, identifier: &str) -> Option<Value> {
-        self.things
+        self.identities
             .contains_key(identifier)
             .then(|| json!({"Arn": identifier, "QueueUrl": identifier, "Name": identifier}))
     }

@@ -9,7 +9,7 @@ use cdkd_core::protocol::lock::{Acquire, Hold, Release, Unlock};
 use cdkd_core::protocol::step::Machine;
 use cdkd_core::references::export_state::{ReleasedExports, claim, publish, withdraw, withdraw_all};
 use cdkd_core::references::exports::{Published, Why, Withdrawal};
-use cdkd_core::references::imported::Source;
+use cdkd_core::references::imported::ImportSource;
 use cdkd_core::references::imports::{Reads, Save, record_imports};
 use cdkd_core::references::removed::RemovedResources;
 use cdkd_core::state::lock::Lock;
@@ -113,7 +113,7 @@ fn l1_a_run_finds_its_own_lock_again_and_gives_back_no_other() {
     assert_eq!(world.locks.len(), 1);
     run(&mut world, release("one")).unwrap();
     assert_eq!(world.locks.len(), 0);
-    // The answer of the first release was lost, so it is tried again.
+    // The response of the first release was lost, so it is tried again.
     run(&mut world, release("one")).unwrap();
     assert_eq!(run(&mut world, hold("one")).unwrap_err().code(), Code::LockLostError);
 }
@@ -357,7 +357,7 @@ fn takes(lost: Vec<Withdrawal>) -> ExportLoss {
 
 /// Returns the handshake of a consumer that has read `X` from the current record of `P`.
 fn consumer(world: &World) -> Handshake {
-    let source = Source {
+    let source = ImportSource {
         key: key("P"),
         etag: Some(world.records[&key("P")].etag()),
         exports: vec![("X".into(), json!("value-of-X"))],

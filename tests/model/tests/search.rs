@@ -1,4 +1,4 @@
-//! Explores every state of the scenes, undisturbed and with a death, a stop or a lost answer.
+//! Explores every state of the scenes, undisturbed and with a death, a stop or a lost response.
 
 #![allow(clippy::print_stdout, reason = "what was explored is told with `--nocapture`")]
 

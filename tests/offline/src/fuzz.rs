@@ -284,7 +284,7 @@ fn check_record(input: &[u8]) {
     let after: Value = serde_json::from_slice(&read.to_bytes()).unwrap_or_default();
     assert_eq!(before, after);
     let read_everything = |record: &Record| {
-        let rows: Vec<_> = record.rows().collect();
+        let rows: Vec<_> = record.resources().collect();
         for (_, row) in &rows {
             let _ = (
                 row.lifted(),

@@ -14,7 +14,7 @@ use cdkd_core::provider;
 use cdkd_core::schema::{self, PropertyPath, TypeSchema};
 use cdkd_core::secrets::placeholders::SecretPlaceholders;
 use cdkd_core::state::tree::parts;
-use cdkd_core::state::{Record, Row};
+use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::template::{
     self, BoundParameters, Imports, Lookup, LookupResult, Lookups, NestedStack, OutputRead, ParameterSources,
     PseudoParameters, Resources, RootStack, StackTree, Template, ValueSources,
@@ -176,7 +176,7 @@ impl Paper {
                 let node = tree.properties(id, known)?;
                 if tree.stack(id).is_ok() {
                     let stack_id = planned.plan.nested.get(id).ok_or_else(|| unexpected_unknown(id))?;
-                    let mut row = Row::new(&resource.type_name, stack_id);
+                    let mut row = ResourceState::new(&resource.type_name, stack_id);
                     row.set_properties(node.stored().map_err(|_| unexpected_unknown(id))?);
                     let outputs = tree.attributes(id, known)?.into_iter();
                     let outputs = outputs
@@ -189,7 +189,7 @@ impl Paper {
                         SecretPlaceholders::of(&node).map_err(|_| unexpected_unknown(id))?;
                     let mut body = plan::with_stack_tags(&schema, body, &tree.tags(parts(id).0, known)?);
                     schema::coerce(&schema, &mut body);
-                    let mut row = Row::new(&resource.type_name, &format!("id-of-{id}"));
+                    let mut row = ResourceState::new(&resource.type_name, &format!("id-of-{id}"));
                     row.set_marked(&body, &placeholders);
                     row.set_attributes(attributes(&schema, id));
                     row
@@ -198,18 +198,18 @@ impl Paper {
             row.set_dependencies(needs.get(id).map(Vec::as_slice).unwrap_or_default());
             row.set_deletion_policy(resource.deletion_policy);
             row.set_update_replace_policy(resource.update_replace_policy);
-            record.put_row(id, row);
+            record.put_resource(id, row);
         }
         let resources = SimulatedResources { record: &record, custom_attributes: &custom_attributes };
         for (path, _) in tree.stacks() {
             tree.outputs(path, ValueSources { resources: &resources, imports: &AllImports })?;
         }
         for (id, name) in custom_attributes.into_inner() {
-            let Some(mut row) = record.row(&id) else { continue };
+            let Some(mut row) = record.resource(&id) else { continue };
             let mut attributes = row.attributes();
             attributes.insert(name.clone(), Value::String(sample_value(&name, &id)));
             row.set_attributes(attributes);
-            record.put_row(&id, row);
+            record.put_resource(&id, row);
         }
         Ok(record)
     }
@@ -228,7 +228,7 @@ impl Resources for SimulatedResources<'_> {
     }
 
     fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
-        let row = self.record.row(logical_id);
+        let row = self.record.resource(logical_id);
         if row.is_some_and(|row| schema::is_custom(row.resource_type())) {
             self.custom_attributes.borrow_mut().insert((logical_id.to_owned(), name.to_owned()));
             return Ok(Node::text(sample_value(name, logical_id)));

@@ -8,7 +8,7 @@ use cdkd_core::input::options::Wait;
 use cdkd_core::lifecycle::{DeployOptions, Engine, Settings, Worked, needs_recovery};
 use cdkd_core::name::{Account, RecordKey, Region};
 use cdkd_core::plan::{self, Plan, Recorded, Retained};
-use cdkd_core::protocol::call::Slice;
+use cdkd_core::protocol::call::TimeBudget;
 use cdkd_core::protocol::journal::{self, Journal};
 use cdkd_core::provider::{Progress, Routing};
 use cdkd_core::references::imported::Imported;
@@ -17,7 +17,7 @@ use cdkd_core::run::documents::config::{GivenParameters, StackConfig, Templates}
 use cdkd_core::run::planning::stack::{BoundStack, StackInputs};
 use cdkd_core::run::steps::apply::DoneStep;
 use cdkd_core::run::steps::resolve::{DeployedTemplates, FoundRecords, UnplannedStack};
-use cdkd_core::state::{ProvisionedBy, Record, Row};
+use cdkd_core::state::{ProvisionedBy, Record, ResourceState};
 use cdkd_core::template::{BoundParameters, Lookups, ValueSources};
 use cdkd_core::{Code, Error, Result};
 use indexmap::IndexMap;
@@ -110,7 +110,7 @@ impl World {
         self.ticks.replace(self.ticks.get() + 1)
     }
 
-    /// Waits as long as a request or an answer travels. They overtake each other.
+    /// Waits as long as a request or a response travels. They overtake each other.
     pub async fn travel(&self) {
         self.clock.sleep(1 + self.tick().pow(2) % 29).await;
     }
@@ -297,7 +297,7 @@ impl World {
         let mut stack =
             UnplannedStack::new(bound, found, DeployedTemplates::default(), (&self.account, &played.nonce));
         stack.existing = invariants::adoptable(&self.cloud.borrow(), played);
-        stack.existing.retain(|id, _| record.borrow().row(id).is_none());
+        stack.existing.retain(|id, _| record.borrow().resource(id).is_none());
         Ok(stack)
     }
 
@@ -312,7 +312,7 @@ impl World {
             let found = journal::read(&[(0, journal::to_bytes(&[stack.journal.borrow().checkpoint()]))])?;
             let ends = self.clock.now() + if run.has_short_slices { 100 + 70 * number } else { 900_000 };
             let settings = Settings {
-                slice: Slice {
+                budget: TimeBudget {
                     key: stack.key.clone(),
                     nonce: played.nonce.clone(),
                     ends,
@@ -352,13 +352,14 @@ impl World {
     }
 }
 
-/// Gives policies the rows that they have after their stack was taken over from CloudFormation: these list no parts.
+/// Gives policies the resource states that they have after their stack was taken over from CloudFormation: these list
+/// no parts.
 fn as_from_cloudformation(record: &mut Record) {
-    let policies = record.rows().filter(|(_, row)| row.lists_parts() && !row.may_deviate());
-    for (id, mut row) in policies.map(|(id, row)| (id.to_owned(), row.to_value())).collect::<Vec<_>>() {
-        row["metadata"]["cdkd"].as_object_mut().map(|own| own.shift_remove("parts"));
-        let Some(mut row) = Row::from_value(&row) else { continue };
-        row.set_provisioned_by(ProvisionedBy::Sdk);
-        record.put_row(&id, row);
+    let policies = record.resources().filter(|(_, state)| state.lists_parts() && !state.may_deviate());
+    for (id, mut state) in policies.map(|(id, state)| (id.to_owned(), state.to_value())).collect::<Vec<_>>() {
+        state["metadata"]["cdkd"].as_object_mut().map(|own| own.shift_remove("parts"));
+        let Some(mut state) = ResourceState::from_value(&state) else { continue };
+        state.set_provisioned_by(ProvisionedBy::Sdk);
+        record.put_resource(&id, state);
     }
 }

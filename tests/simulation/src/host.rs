@@ -7,11 +7,11 @@ use std::future::ready;
 use cdkd_core::lifecycle::{Host, Pending, Reach};
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Step;
-use cdkd_core::plan::identity::Thing;
+use cdkd_core::plan::identity::ResourceIdentity;
 use cdkd_core::protocol::call::Request;
 use cdkd_core::protocol::journal::Entry;
 use cdkd_core::provider::{Intent, Provider, ProviderKind};
-use cdkd_core::state::{Record, Row};
+use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::template::Lookups;
 use cdkd_core::value::Node;
 use cdkd_core::{Code, Error, Result};
@@ -98,7 +98,7 @@ impl Host for Invocation<'_> {
         Box::pin(ready(Ok(())))
     }
 
-    fn recognize_secrets<'a>(&'a self, _: &'a Row) -> Pending<'a, ()> {
+    fn recognize_secrets<'a>(&'a self, _: &'a ResourceState) -> Pending<'a, ()> {
         Box::pin(ready(()))
     }
 
@@ -119,7 +119,7 @@ impl Host for Invocation<'_> {
     }
 
     /// Each run has one stack.
-    fn claim<'a>(&'a self, _: &'a Thing, _: bool) -> Pending<'a, Result<bool>> {
+    fn claim<'a>(&'a self, _: &'a ResourceIdentity, _: bool) -> Pending<'a, Result<bool>> {
         Box::pin(ready(Ok(true)))
     }
 

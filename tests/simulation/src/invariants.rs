@@ -94,13 +94,13 @@ fn names(type_name: &str, physical_id: Option<&str>, (kind, identifier): &Key) -
 
 /// Returns the type of the resource that a step finds.
 fn old_type(step: &Step) -> &str {
-    step.before.as_ref().map_or("", cdkd_core::state::Row::resource_type)
+    step.before.as_ref().map_or("", cdkd_core::state::ResourceState::resource_type)
 }
 
-/// Whether the row that a plan shows for a step has a thing, also as a part.
+/// Whether the resource state that a plan shows for a step has a thing, also as a part.
 fn is_about(step: &Step, key: &Key) -> bool {
     names(old_type(step), step.identifier.as_deref(), key)
-        || step.before.as_ref().is_some_and(|row| row.cloud_control_resources().contains(key))
+        || step.before.as_ref().is_some_and(|state| state.cloud_control_resources().contains(key))
 }
 
 fn note_named(cloud: &mut Cloud, played: &Played<'_>) {
@@ -332,10 +332,10 @@ fn collides(cloud: &Cloud, played: &Played<'_>, id: &str) -> bool {
     let parents = all()
         .filter(|(key, it)| [ROLE, GROUP].contains(&key.0.as_str()) && it.owner == Some(played.run.stack))
         .map(|(key, _)| key.1.as_str());
-    let mut things = parents
+    let mut identities = parents
         .chain([""])
         .flat_map(|parent| wanted(id, &played.template["Resources"][id], &|_| json!(parent)));
-    things.any(|(type_name, properties)| {
+    identities.any(|(type_name, properties)| {
         let Some(name) = unique_name(type_name, &properties) else { return false };
         all()
             .filter(|(key, it)| {

@@ -10,7 +10,7 @@ use cdkd_core::references::imported::Imported;
 use cdkd_core::run::planning::moves::{Move, Mover, changes};
 use cdkd_core::run::steps::resolve::UnplannedStack;
 use cdkd_core::run::steps::review::{Names, Review};
-use cdkd_core::state::Row;
+use cdkd_core::state::ResourceState;
 use proptest::bool::weighted;
 use proptest::collection::vec;
 use proptest::option;
@@ -130,7 +130,7 @@ fn play(world: &World, attempts: &[Attempt], outcomes: &mut Outcomes) -> std::re
         if tables() != first {
             return Err(format!("the tables were {first:?}, and are {:?}", tables()));
         }
-        first.iter().try_for_each(|(id, _)| has_one_owner(world, &Row::new(TABLE, id)))
+        first.iter().try_for_each(|(id, _)| has_one_owner(world, &ResourceState::new(TABLE, id)))
     };
     for attempt in attempts {
         if attempt.reverts {
@@ -155,14 +155,14 @@ fn play(world: &World, attempts: &[Attempt], outcomes: &mut Outcomes) -> std::re
 }
 
 /// A resource that has left belongs to its former stack until the new one has it.
-fn has_one_owner(world: &World, row: &Row) -> std::result::Result<(), String> {
+fn has_one_owner(world: &World, state: &ResourceState) -> std::result::Result<(), String> {
     let records = || world.stacks.iter().map(|stack| stack.record.borrow());
     match (
-        records().filter(|it| it.owns(row)).count(),
-        records().filter(|it| it.has_departure_of(row)).count(),
+        records().filter(|it| it.owns(state)).count(),
+        records().filter(|it| it.has_departure_of(state)).count(),
     ) {
         (1, _) | (0, 1..) => Ok(()),
-        (owners, _) => Err(format!("`{}` has {owners} owners", row.physical_id())),
+        (owners, _) => Err(format!("`{}` has {owners} owners", state.physical_id())),
     }
 }
 

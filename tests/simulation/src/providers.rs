@@ -3,9 +3,10 @@
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::provider::single_resource_stack::REFERENCE;
 use cdkd_core::provider::{
-    Address, Answer, Progress, Provider, ProviderKind, Refused, Sent, Status, call_service, reading, refusal,
+    Address, Progress, Provider, ProviderKind, ProviderResult, Refused, Sent, Status, call_service, reading,
+    refusal,
 };
-use cdkd_core::services::{self, Operation, ServiceAnswer, ServiceRequest};
+use cdkd_core::services::{self, Operation, ServiceRequest, ServiceResult};
 use cdkd_core::value::Node;
 use cdkd_core::{Result, schema};
 use serde_json::{Value, json};
@@ -25,27 +26,27 @@ pub struct Simulated<'w> {
     pub kind: ProviderKind,
 }
 
-/// The identifier in the answer to a request, and the code if it has failed.
+/// The identifier in the response to a request, and the code if it has failed.
 type Ended = (Option<String>, Option<&'static str>);
 
-fn silence<T>() -> Answer<T> {
+fn silence<T>() -> ProviderResult<T> {
     Err(Box::new(Refused { unknown: true, ..*refusal("", "no answer") }))
 }
 
 impl Simulated<'_> {
-    /// Carries a request to the cloud and its answer back. `serve` gets the fault that the network has not taken.
+    /// Carries a request to the cloud and its response back. `serve` gets the fault that the network has not taken.
     async fn request<T>(
         &self,
         logical_id: &str,
         what: impl Fn() -> String,
-        serve: impl FnOnce(&mut Cloud, Option<Fault>) -> Answer<T>,
-    ) -> Answer<T> {
+        serve: impl FnOnce(&mut Cloud, Option<Fault>) -> ProviderResult<T>,
+    ) -> ProviderResult<T> {
         self.world.travel().await;
         let fault = self.world.next_fault();
         self.world.tell(|| {
             format!("  {logical_id} {} {}", what(), fault.map(|it| format!("=> {it:?}")).unwrap_or_default())
         });
-        let answer = {
+        let response = {
             let mut cloud = self.world.cloud.borrow_mut();
             cloud.caller = (Some(self.stack), logical_id.to_owned());
             match fault {
@@ -56,10 +57,10 @@ impl Simulated<'_> {
             }
         };
         self.world.travel().await;
-        answer
+        response
     }
 
-    async fn ask(&self, logical_id: &str, request: &ServiceRequest) -> Answer<ServiceAnswer> {
+    async fn ask(&self, logical_id: &str, request: &ServiceRequest) -> ProviderResult<ServiceResult> {
         let serve = |cloud: &mut Cloud, fault| match fault {
             Some(Fault::Before(code) | Fault::Midway(code)) => Ok(Err(refuse(code))),
             // A single request that takes effect and then fails is an internal error of the service.
@@ -68,7 +69,7 @@ impl Simulated<'_> {
         };
         match self.request(logical_id, || format!("{} {}", request.action, request.input), serve).await {
             Err(refused) if refused.throttled => Ok(Err(refuse("Throttling"))),
-            answer => answer,
+            response => response,
         }
     }
 
@@ -185,7 +186,7 @@ fn set_policies(cloud: &mut Cloud, (type_name, role): &Key, wanted: &Value) {
 }
 
 impl Provider for Simulated<'_> {
-    fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<Answer<Progress>>> {
+    fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
             let (states, intent, token) = (call.states()?, call.intent, &call.intent.client_token);
             if self.kind == ProviderKind::Service {
@@ -243,14 +244,14 @@ impl Provider for Simulated<'_> {
         })
     }
 
-    fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<Answer<Progress>>> {
+    fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move { Ok(Ok(self.progress(request_token))) })
     }
 
     fn read<'a>(
         &'a self,
         Address { type_name, identifier, .. }: Address<'a>,
-    ) -> Pending<'a, Answer<Option<Value>>> {
+    ) -> Pending<'a, ProviderResult<Option<Value>>> {
         Box::pin(self.request(
             "",
             move || format!("read {type_name} {identifier}"),
@@ -262,12 +263,17 @@ impl Provider for Simulated<'_> {
         ))
     }
 
-    fn look<'a>(&'a self, type_name: &'a str, desired: &'a Value) -> Pending<'a, Answer<Option<String>>> {
+    fn find_existing<'a>(
+        &'a self,
+        type_name: &'a str,
+        desired: &'a Value,
+    ) -> Pending<'a, ProviderResult<Option<String>>> {
         Box::pin(async move {
             let task = reading(self.world.place(), (type_name, ""), desired);
-            let found =
-                call_service(&task, services::next_to_look, async |request, _| self.ask("", request).await)
-                    .await?;
+            let found = call_service(&task, services::next_of_existence_check, async |request, _| {
+                self.ask("", request).await
+            })
+            .await?;
             Ok(found.identifier.filter(|identifier| !identifier.is_empty()))
         })
     }

@@ -10,14 +10,14 @@ use crate::app::{Edit, KINDS, Spec};
 /// What happens to one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// It fails with this code and changes nothing. The answer to a create echoes the name.
+    /// It fails with this code and changes nothing. The response to a create echoes the name.
     Before(&'static str),
     /// It fails after a part of its effect.
     Midway(&'static str),
     After(&'static str),
     /// It never arrives.
     Dropped,
-    /// It takes effect, and its answer is lost.
+    /// It takes effect, and its response is lost.
     Unanswered,
     Throttled,
 }

@@ -1,7 +1,7 @@
 //! The APIs of IAM, KMS, SNS and CloudWatch Logs, as far as the types of the app need them.
 
 use cdkd_core::resource_types::Service;
-use cdkd_core::services::{Refusal, ServiceAnswer, ServiceRequest};
+use cdkd_core::services::{Refusal, ServiceRequest, ServiceResult};
 use serde_json::{Value, json};
 
 use crate::app::{ALIAS, GROUP, ROLE, ROLE_POLICY, SUBSCRIPTION};
@@ -12,7 +12,7 @@ pub fn refuse(code: &str) -> Refusal {
 }
 
 impl Cloud {
-    pub fn serve(&mut self, request: &ServiceRequest) -> ServiceAnswer {
+    pub fn serve(&mut self, request: &ServiceRequest) -> ServiceResult {
         let mut input = request.input.clone();
         for (_, document) in
             input.as_object_mut().into_iter().flatten().filter(|(name, _)| name.ends_with("Document"))
@@ -27,7 +27,7 @@ impl Cloud {
         );
         let done = |found: Option<()>| found.map(|()| json!({}));
         let all = |type_name: &'static str| self.objects.iter().filter(move |(key, _)| key.0 == type_name);
-        let answer = match request.action {
+        let response = match request.action {
             "CreateRole" if self.objects.contains_key(&role) => return Err(refuse("EntityAlreadyExists")),
             "CreateAlias" if self.objects.contains_key(&alias) => {
                 return Err(refuse("AlreadyExistsException"));
@@ -111,7 +111,7 @@ impl Cloud {
             "DeleteLogGroup" => done(self.delete(&group)),
             other => panic!("the cloud in memory does not know {other}"),
         };
-        answer.ok_or_else(|| {
+        response.ok_or_else(|| {
             refuse(match request.service {
                 Service::Iam => "NoSuchEntity",
                 Service::Kms => "NotFoundException",

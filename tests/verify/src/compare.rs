@@ -7,7 +7,7 @@ use aws_sdk_cloudcontrol::operation::get_resource::GetResourceError;
 use cdkd_client::{Client, Error, Result};
 use cdkd_core::name::RecordKey;
 use cdkd_core::provider;
-use cdkd_core::state::{Record, Row};
+use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::{schema, services};
 use serde_json::Value;
 
@@ -39,9 +39,9 @@ impl LiveResources {
         let body = object.body.collect().await.map_err(|error| local(&error))?.into_bytes();
         let key = RecordKey::parse(stack, client.region.as_str()).map_err(|error| local(&error))?;
         let record = Record::parse(&body, &key).map_err(|error| local(&error))?;
-        let names: Vec<(String, String)> = record.rows().flat_map(|(id, row)| names(id, row)).collect();
+        let names: Vec<(String, String)> = record.resources().flat_map(|(id, row)| names(id, row)).collect();
         let mut models = Models::new();
-        for (logical_id, row) in record.rows() {
+        for (logical_id, row) in record.resources() {
             // All other types are created through Cloud Control in any case.
             let identifiers =
                 provider::identifiers(row).into_iter().filter(|(name, _)| services::knows(name));
@@ -81,7 +81,7 @@ impl LiveResources {
 }
 
 /// Returns the names in the physical id and the attributes of a resource, each with the text that replaces it.
-fn names(logical_id: &str, row: &Row) -> Vec<(String, String)> {
+fn names(logical_id: &str, row: &ResourceState) -> Vec<(String, String)> {
     let attributes = row.attributes();
     let texts = attributes.values().filter_map(Value::as_str).chain([row.physical_id()]);
     let last = texts.filter_map(|text| text.rsplit(['/', ':']).next()).filter(|name| name.len() > 8);

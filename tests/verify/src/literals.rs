@@ -71,7 +71,7 @@ impl<'c> Literals<'c> {
 
     async fn run(&self, machine: Machine, input: &Value) -> Result<()> {
         let execution = self.client.start(machine, input).await?;
-        self.client.follow(&execution).await?.answer().map(drop)
+        self.client.follow(&execution).await?.output().map(drop)
     }
 
     async fn create(&mut self, name: String, template: &Value) -> Result<()> {

@@ -265,7 +265,7 @@ impl ScenarioRun<'_> {
         if self.scenario.course == Course::Compared {
             let mut input = self.input(&app);
             input["options"] = json!({ "serviceCalls": false });
-            self.execute(Machine::Deploy, &input).await?.answer()?;
+            self.execute(Machine::Deploy, &input).await?.output()?;
             controlled = self.models().await?;
             self.clean_up().await?;
         }
@@ -273,8 +273,8 @@ impl ScenarioRun<'_> {
             let execution = self.client.start(Machine::Deploy, &self.input(&app)).await?;
             // In this state, the run creates resources.
             while self.client.state(&execution).await?.as_deref() != Some("Apply") {
-                if let Some(outcome) = self.client.look(&execution).await? {
-                    outcome.answer()?;
+                if let Some(outcome) = self.client.poll(&execution).await? {
+                    outcome.output()?;
                     return Err(Error::new("Unexpected", "the run has ended before it could be stopped"));
                 }
                 tokio::time::sleep(Duration::from_millis(50)).await;
@@ -349,7 +349,7 @@ impl ScenarioRun<'_> {
     /// Carries out a deploy, and notes how long it took.
     async fn timed(&mut self, step: &'static str, expected: &str, assembly: &str) -> Result<()> {
         let began = Instant::now();
-        let answer = self.execute(Machine::Deploy, &self.input(assembly)).await?.answer()?;
+        let answer = self.execute(Machine::Deploy, &self.input(assembly)).await?.output()?;
         self.seconds.insert(step, began.elapsed().as_secs_f32());
         if answer["outcome"] == expected {
             return Ok(());
@@ -380,7 +380,7 @@ impl ScenarioRun<'_> {
         let stacks = &self.input("")["stacks"];
         let outcome = self.execute(Machine::Destroy, &json!({ "stacks": stacks })).await?;
         self.seconds.insert("destroy", began.elapsed().as_secs_f32());
-        match outcome.answer() {
+        match outcome.output() {
             // The first run has failed before it made a stack.
             Err(error) if error.code == "StackNotFound" => Ok(()),
             other => other.map(drop).map_err(|error| {

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use cdkd_build::workspace;
 use cdkd_core::name::RecordKey;
 use cdkd_core::schema::{PropertyPath, TypeSchema};
-use cdkd_core::state::{Record, Row};
+use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::{Error, plan, services};
 use serde_json::{Value, json};
 
@@ -54,7 +54,7 @@ fn updates(recording: &Recording) -> Result<Vec<Update<'_>>, Error> {
         if schema.may_replace(&before, &desired) || before == desired {
             continue;
         }
-        let mut row = Row::new(&schema.type_name, &recording.physical_id);
+        let mut row = ResourceState::new(&schema.type_name, &recording.physical_id);
         row.set_properties(before.clone());
         let first = plan::patch(schema, &before, &desired);
         let mut patches = [first.clone(), plan::complete_patch(schema, &live, &desired, &first)];

@@ -2,7 +2,7 @@
 
 use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
-use cdkd_core::provider::{Address, Answer, Intent, Progress, Provider, ProviderKind, Sent};
+use cdkd_core::provider::{Address, Intent, Progress, Provider, ProviderKind, ProviderResult, Sent};
 use cdkd_core::services::Operation;
 use serde_json::Value;
 
@@ -11,7 +11,7 @@ use crate::context::{Context, READS, rate};
 pub(crate) struct CloudControlProvider<'s>(pub &'s Context<'s>);
 
 impl Provider for CloudControlProvider<'_> {
-    fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<Answer<Progress>>> {
+    fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
             let Intent { operation, type_name, client_token, identifier, .. } = call.intent;
             let (cloud, identifier) = (&self.0.cloud, identifier.as_deref().unwrap_or_default());
@@ -27,22 +27,26 @@ impl Provider for CloudControlProvider<'_> {
         })
     }
 
-    fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<Answer<Progress>>> {
+    fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
             self.0.wait_for_turn(READS).await;
             Ok(self.0.request(READS, Box::pin(self.0.cloud.status(request_token))).await)
         })
     }
 
-    fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, Answer<Option<Value>>> {
+    fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, ProviderResult<Option<Value>>> {
         Box::pin(self.0.read(address))
     }
 
-    fn find_delete<'a>(&'a self, address: Address<'a>, since: i64) -> Pending<'a, Answer<Option<Progress>>> {
+    fn find_delete<'a>(
+        &'a self,
+        address: Address<'a>,
+        since: i64,
+    ) -> Pending<'a, ProviderResult<Option<Progress>>> {
         Box::pin(async move {
             let Context { cloud, secrets, .. } = self.0;
-            let answer = cloud.delete_since(address.type_name, address.identifier, since).await;
-            secrets.gated(answer, |found| found.map(|found| secrets.progress(found)))
+            let response = cloud.delete_since(address.type_name, address.identifier, since).await;
+            secrets.gated(response, |found| found.map(|found| secrets.progress(found)))
         })
     }
 }

@@ -8,7 +8,7 @@ use cdkd_aws::providers::custom;
 use cdkd_aws::store::stack::Session;
 use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
-use cdkd_core::provider::{Address, Answer, Intent, Progress, Provider, Sent, Status, refusal};
+use cdkd_core::provider::{Address, Intent, Progress, Provider, ProviderResult, Sent, Status, refusal};
 use cdkd_core::state::tree::parts;
 use serde_json::Value;
 
@@ -17,22 +17,22 @@ use crate::context::Context;
 pub(crate) struct CustomProvider<'s> {
     context: &'s Context<'s>,
     /// The keys of answers that handlers have completed, by client token.
-    answers: RefCell<BTreeMap<String, String>>,
+    responses: RefCell<BTreeMap<String, String>>,
 }
 
 impl<'s> CustomProvider<'s> {
     pub fn new(context: &'s Context<'s>) -> Self {
-        Self { context, answers: RefCell::default() }
+        Self { context, responses: RefCell::default() }
     }
 
-    /// Masks the secrets in an answer. Once it is complete, it is remembered, so that it can be deleted.
-    fn answered(&self, answer: Answer<Progress>) -> Answer<Progress> {
+    /// Masks the secrets in a response. Once it is complete, it is remembered, so that it can be deleted.
+    fn answered(&self, response: ProviderResult<Progress>) -> ProviderResult<Progress> {
         let secrets = &self.context.secrets;
-        secrets.gated(answer, |mut progress| {
+        secrets.gated(response, |mut progress| {
             if let Some(key) =
                 custom::key_of(&progress.request_token).filter(|_| progress.status != Status::InProgress)
             {
-                self.answers
+                self.responses
                     .borrow_mut()
                     .insert(key.rsplit('/').next().unwrap_or_default().to_owned(), key.to_owned());
             }
@@ -45,14 +45,14 @@ impl<'s> CustomProvider<'s> {
     /// Returns the `AWS::StackId` of the stack that contains a resource.
     fn stack_id(&self, logical_id: &str) -> String {
         let record = self.context.record.borrow();
-        let nested = record.row(parts(logical_id).0).map(|row| row.physical_id().to_owned());
+        let nested = record.resource(parts(logical_id).0).map(|state| state.physical_id().to_owned());
         let own = || record.deploy().map(|deploy| deploy.stack_id);
         nested.or_else(own).unwrap_or_else(|| self.context.session.stack_id.clone())
     }
 }
 
 impl Provider for CustomProvider<'_> {
-    fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<Answer<Progress>>> {
+    fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
             let Session { invocation, run, .. } = self.context.session;
             let stack_id = self.stack_id(&call.intent.logical_id);
@@ -64,23 +64,23 @@ impl Provider for CustomProvider<'_> {
         })
     }
 
-    fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<Answer<Progress>>> {
+    fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
             let Session { invocation, run, .. } = self.context.session;
-            Ok(self.answered(custom::Handlers::new(invocation).handler_answer(request_token, run).await?))
+            Ok(self.answered(custom::Handlers::new(invocation).handler_response(request_token, run).await?))
         })
     }
 
-    fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, Answer<Option<Value>>> {
+    fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, ProviderResult<Option<Value>>> {
         Box::pin(ready(Err(refusal("UnsupportedAction", &format!("a {} cannot be read", address.type_name)))))
     }
 
-    /// Deletes the answer of a handler (rule S20). If this fails, it is deleted at the end of the run, or expires.
+    /// Deletes the response of a handler (rule S20). If this fails, it is deleted at the end of the run, or expires.
     fn forget<'a>(&'a self, intent: &'a Intent) -> Pending<'a, ()> {
         Box::pin(async move {
-            let Some(key) = self.answers.borrow_mut().remove(&intent.client_token) else { return };
+            let Some(key) = self.responses.borrow_mut().remove(&intent.client_token) else { return };
             if let Err(error) =
-                custom::Handlers::new(&self.context.session.invocation).forget_answer(&key).await
+                custom::Handlers::new(&self.context.session.invocation).forget_response(&key).await
             {
                 tracing::warn!(
                     key,

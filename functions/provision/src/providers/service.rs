@@ -3,7 +3,7 @@
 use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::provider::{
-    Address, Answer, Progress, Provider, ProviderKind, Sent, WITH_OPTIONS, WITH_SNAPSHOT,
+    Address, Progress, Provider, ProviderKind, ProviderResult, Sent, WITH_OPTIONS, WITH_SNAPSHOT,
 };
 use cdkd_core::services::deletes;
 use cdkd_core::state::tree::parts;
@@ -14,7 +14,7 @@ use crate::context::{Context, rate, schedule};
 pub(crate) struct ServiceProvider<'s>(pub &'s Context<'s>);
 
 impl Provider for ServiceProvider<'_> {
-    fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<Answer<Progress>>> {
+    fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
             let Context { session, services, cloud, .. } = self.0;
             let (states, body) = (call.states()?, &call.intent.body);
@@ -31,7 +31,8 @@ impl Provider for ServiceProvider<'_> {
                     let options =
                         ((body[WITH_SNAPSHOT] == true).then_some(snapshot.as_str()), &body[WITH_OPTIONS]);
                     services.begin_delete(task.region, (type_name, identifier), options).await
-                } else if let Some(schedule) = schedule(Address { type_name, identifier, row: call.row }) {
+                } else if let Some(schedule) = schedule(Address { type_name, identifier, state: call.state })
+                {
                     cloud.delete_schedule(&schedule).await
                 } else {
                     services.carry_out(&task).await
@@ -42,7 +43,7 @@ impl Provider for ServiceProvider<'_> {
     }
 
     /// Only deletes go on after their requests were answered.
-    fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<Answer<Progress>>> {
+    fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
             let Context { session, services, secrets, .. } = self.0;
             Ok(secrets.gated(services.follow_delete(&session.key.region, request_token).await, |it| {
@@ -51,11 +52,15 @@ impl Provider for ServiceProvider<'_> {
         })
     }
 
-    fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, Answer<Option<Value>>> {
+    fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, ProviderResult<Option<Value>>> {
         Box::pin(self.0.read(address))
     }
 
-    fn find_delete<'a>(&'a self, address: Address<'a>, _since: i64) -> Pending<'a, Answer<Option<Progress>>> {
+    fn find_delete<'a>(
+        &'a self,
+        address: Address<'a>,
+        _since: i64,
+    ) -> Pending<'a, ProviderResult<Option<Progress>>> {
         Box::pin(async move {
             let Context { session, services, secrets, .. } = self.0;
             if !deletes::takes_time(address.type_name) {
@@ -68,11 +73,15 @@ impl Provider for ServiceProvider<'_> {
         })
     }
 
-    fn look<'a>(&'a self, type_name: &'a str, desired: &'a Value) -> Pending<'a, Answer<Option<String>>> {
+    fn find_existing<'a>(
+        &'a self,
+        type_name: &'a str,
+        desired: &'a Value,
+    ) -> Pending<'a, ProviderResult<Option<String>>> {
         Box::pin(async move {
             self.0
                 .secrets
-                .gated(self.0.services.look(self.0.place(), type_name, desired).await, |found| found)
+                .gated(self.0.services.find_existing(self.0.place(), type_name, desired).await, |found| found)
         })
     }
 }

@@ -12,10 +12,12 @@ use cdkd_core::lifecycle::Pending;
 use cdkd_core::protocol::call::attributes;
 use cdkd_core::protocol::journal::Entry;
 use cdkd_core::provider::single_resource_stack::{self, is_made_by_cloudformation};
-use cdkd_core::provider::{Address, Answer, Intent, Open, Progress, Provider, ProviderKind, Sent, Status};
+use cdkd_core::provider::{
+    Address, Intent, Open, Progress, Provider, ProviderKind, ProviderResult, Sent, Status,
+};
 use cdkd_core::schema::{self, TypeSchema};
 use cdkd_core::services::{self, Operation};
-use cdkd_core::state::{Change, Row};
+use cdkd_core::state::{Change, ResourceState};
 use cdkd_core::template::cloudformation_only::TRANSFORM;
 use serde_json::Value;
 
@@ -30,30 +32,30 @@ pub(crate) struct StackProvider<'s> {
 }
 
 impl Provider for StackProvider<'_> {
-    fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<Answer<Progress>>> {
+    fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
             let (sent, desired, type_name) =
                 (settings::now(), call.states()?.desired, &call.intent.type_name);
-            let answer = Box::pin(self.begin(call.intent.clone(), &desired)).await?;
-            self.context.note_rate(rate(ProviderKind::SingleResourceStack, type_name), sent, &answer);
-            if let Ok(Progress { status: Status::InProgress, request_token, .. }) = &answer {
+            let response = Box::pin(self.begin(call.intent.clone(), &desired)).await?;
+            self.context.note_rate(rate(ProviderKind::SingleResourceStack, type_name), sent, &response);
+            if let Ok(Progress { status: Status::InProgress, request_token, .. }) = &response {
                 self.note_wait(type_name, &desired, request_token).await;
             }
-            Ok(self.told(answer).await)
+            Ok(self.told(response).await)
         })
     }
 
-    fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<Answer<Progress>>> {
+    fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
-            let answer = self.stacks().follow(request_token).await;
-            if answer.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
+            let response = self.stacks().follow(request_token).await;
+            if response.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
                 self.waiting.borrow_mut().remove(request_token);
             }
-            Ok(self.told(answer).await)
+            Ok(self.told(response).await)
         })
     }
 
-    fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, Answer<Option<Value>>> {
+    fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, ProviderResult<Option<Value>>> {
         Box::pin(async move {
             self.context
                 .secrets
@@ -61,7 +63,11 @@ impl Provider for StackProvider<'_> {
         })
     }
 
-    fn find_delete<'a>(&'a self, address: Address<'a>, _since: i64) -> Pending<'a, Answer<Option<Progress>>> {
+    fn find_delete<'a>(
+        &'a self,
+        address: Address<'a>,
+        _since: i64,
+    ) -> Pending<'a, ProviderResult<Option<Progress>>> {
         Box::pin(async move {
             let secrets = &self.context.secrets;
             secrets.gated(self.stacks().find_delete(address.type_name, address.identifier).await, |found| {
@@ -70,17 +76,21 @@ impl Provider for StackProvider<'_> {
         })
     }
 
-    fn replaces_in_place<'a>(&'a self, row: &'a Row, desired: &'a Value) -> Pending<'a, Answer<bool>> {
+    fn replaces_in_place<'a>(
+        &'a self,
+        state: &'a ResourceState,
+        desired: &'a Value,
+    ) -> Pending<'a, ProviderResult<bool>> {
         Box::pin(async move {
             Ok(self
-                .schema(row.resource_type())
+                .schema(state.resource_type())
                 .await?
-                .is_none_or(|schema| schema.may_replace(row.properties(), desired)))
+                .is_none_or(|schema| schema.may_replace(state.properties(), desired)))
         })
     }
 
-    fn retain<'a>(&'a self, row: &'a Row) -> Pending<'a, bool> {
-        Box::pin(self.leave_resource(row))
+    fn retain<'a>(&'a self, state: &'a ResourceState) -> Pending<'a, bool> {
+        Box::pin(self.leave_resource(state))
     }
 
     fn resume<'a>(&'a self, open: &'a Open) -> Pending<'a, ()> {
@@ -111,38 +121,40 @@ impl<'s> StackProvider<'s> {
         SingleResourceStacks { invocation: &self.context.acting, key, run, margin: self.context.margin }
     }
 
-    /// Completes an answer, and masks the secrets in its message. CloudFormation never shows those to which a template refers.
-    async fn told(&self, answer: Answer<Progress>) -> Answer<Progress> {
-        let answer = match answer {
+    /// Completes a response, and masks the secrets in its message. CloudFormation never shows those to which a template
+    /// refers.
+    async fn told(&self, response: ProviderResult<Progress>) -> ProviderResult<Progress> {
+        let response = match response {
             Ok(progress) => self.with_attributes(progress).await,
             refused => refused,
         };
-        self.context.secrets.gated(answer, |progress| self.context.secrets.status(progress))
+        self.context.secrets.gated(response, |progress| self.context.secrets.status(progress))
     }
 
-    async fn begin(&self, mut intent: Intent, desired: &Value) -> Result<Answer<Progress>> {
+    async fn begin(&self, mut intent: Intent, desired: &Value) -> Result<ProviderResult<Progress>> {
         let Context { record, session, .. } = self.context;
         let handle = single_resource_stack::handle(&intent.type_name, desired).and_then(|url| {
             let record = record.borrow();
             record
-                .rows()
-                .find(|(_, row)| row.stack().is_some() && row.physical_id() == url)
-                .map(|(id, row)| (id.to_owned(), row.clone()))
+                .resources()
+                .find(|(_, state)| state.stack().is_some() && state.physical_id() == url)
+                .map(|(id, state)| (id.to_owned(), state.clone()))
         });
-        let row = record.borrow().row(&intent.logical_id).filter(|_| intent.operation == Operation::Update);
-        if let Some(mut row) = row {
+        let state =
+            record.borrow().resource(&intent.logical_id).filter(|_| intent.operation == Operation::Update);
+        if let Some(mut state) = state {
             // An earlier try may have imported it.
-            if row.stack().is_none() {
-                match self.stacks().import(&intent, desired, &row).await {
-                    Ok(stack) => row.set_stack(&stack),
+            if state.stack().is_none() {
+                match self.stacks().import(&intent, desired, &state).await {
+                    Ok(stack) => state.set_stack(&stack),
                     Err(refused) => return Ok(Err(refused)),
                 }
-                let imported = Change::Put { logical_id: intent.logical_id.clone(), row: row.clone() };
+                let imported = Change::Put { logical_id: intent.logical_id.clone(), state: state.clone() };
                 session.journal.append(vec![Entry::Change(imported.clone())]).await?;
                 imported.apply(&mut record.borrow_mut());
             }
-            intent.identifier = row.stack().map(str::to_owned);
-            if let Err(refused) = self.stacks().check_update(&intent, Some(&row), desired).await {
+            intent.identifier = state.stack().map(str::to_owned);
+            if let Err(refused) = self.stacks().check_update(&intent, Some(&state), desired).await {
                 return Ok(Err(refused));
             }
         }
@@ -164,16 +176,16 @@ impl<'s> StackProvider<'s> {
     /// Undoes what somebody has changed by hand. CloudFormation does not do that if the template has stayed the same. It then answers that
     /// there is nothing to update. A template with a macro is updated in any case, so there the record tells whether anything was
     /// changed.
-    async fn undo_changes(&self, intent: &Intent, progress: Progress) -> Result<Answer<Progress>> {
+    async fn undo_changes(&self, intent: &Intent, progress: Progress) -> Result<ProviderResult<Progress>> {
         let type_name = intent.type_name.as_str();
         let is_update = intent.operation == Operation::Update && !is_made_by_cloudformation(type_name);
         let has_ended = progress.status == Status::Success;
-        let row = self.context.record.borrow().row(&intent.logical_id).filter(|row| {
-            let has_macro = row.properties().get(TRANSFORM).is_some();
-            is_update && (has_ended || has_macro && row.changed_by_hand().next().is_some())
+        let state = self.context.record.borrow().resource(&intent.logical_id).filter(|state| {
+            let has_macro = state.properties().get(TRANSFORM).is_some();
+            is_update && (has_ended || has_macro && state.changed_by_hand().next().is_some())
         });
-        let Some(row) = row else { return Ok(Ok(progress)) };
-        let identifier = row.physical_id();
+        let Some(state) = state else { return Ok(Ok(progress)) };
+        let identifier = state.physical_id();
         let found = match self.context.cloud.read(type_name, identifier).await {
             Ok(found) => found,
             Err(refused) => return Ok(Err(refused)),
@@ -182,7 +194,7 @@ impl<'s> StackProvider<'s> {
         let body = if let Some(live) = &found {
             single_resource_stack::undoing(&intent.body, live)
         } else {
-            let desired = services::patched(row.properties(), &intent.body);
+            let desired = services::patched(state.properties(), &intent.body);
             single_resource_stack::made_again(&schema, desired, identifier)
         };
         if body.as_array().is_some_and(Vec::is_empty) {
@@ -206,10 +218,10 @@ impl<'s> StackProvider<'s> {
 
     /// Lets CloudFormation forget a resource that stays in AWS. If this fails, the resource stays in its stack. Returns `false` if
     /// the next invocation has to go on.
-    async fn leave_resource(&self, row: &Row) -> bool {
-        let stack = row.stack();
+    async fn leave_resource(&self, state: &ResourceState) -> bool {
+        let stack = state.stack();
         // A wait condition is in the stack of its handle.
-        let is_own = single_resource_stack::handle(row.resource_type(), row.properties()).is_none();
+        let is_own = single_resource_stack::handle(state.resource_type(), state.properties()).is_none();
         let Some(stack) = stack.filter(|_| is_own) else { return true };
         loop {
             match self.stacks().leave_resource(stack).await {
@@ -228,7 +240,7 @@ impl<'s> StackProvider<'s> {
     }
 
     /// Returns the schema of a type. Only the registry of the account has those that the table lacks.
-    async fn schema(&self, type_name: &str) -> Answer<Option<TypeSchema>> {
+    async fn schema(&self, type_name: &str) -> ProviderResult<Option<TypeSchema>> {
         if schema::is_listed(type_name) {
             return Ok(schema::lookup(type_name));
         }
@@ -242,12 +254,12 @@ impl<'s> StackProvider<'s> {
                 );
                 Ok(None)
             }
-            answer => answer,
+            response => response,
         }
     }
 
     /// Adds the attributes of a resource in a single-resource stack, if Cloud Control can read them.
-    async fn with_attributes(&self, mut progress: Progress) -> Answer<Progress> {
+    async fn with_attributes(&self, mut progress: Progress) -> ProviderResult<Progress> {
         let type_name = progress.request_token.split('|').nth(2).unwrap_or_default();
         let told = progress.model.as_mut().and_then(Value::as_object_mut);
         if progress.status == Status::Success
@@ -260,7 +272,7 @@ impl<'s> StackProvider<'s> {
             self.context.wait_for_turn(READS).await;
             let model = match self.context.cloud.read(type_name, &reference).await {
                 Err(refused) if refused.may_pass() => return Err(refused),
-                answer => answer.ok().flatten().unwrap_or_default(),
+                response => response.ok().flatten().unwrap_or_default(),
             };
             let model = self.context.secrets.model(&model, type_name);
             let mut read = attributes(&schema, &model);

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cdkd_core::Result;
-use cdkd_core::garbage::documents::{self, ReadDocuments, Source, hashes_in_document, run_at_work};
+use cdkd_core::garbage::documents::{self, ReadDocuments, StateObject, hashes_in_document, run_at_work};
 use cdkd_core::garbage::hashes::ShortHash;
 use cdkd_core::garbage::marks::{self, Marks, PublishAgain};
 use cdkd_core::name::{RecordKey, Region};
@@ -72,12 +72,12 @@ impl GarbageStore {
     }
 
     /// Returns the hashes of all assets that are in use: those in records, revisions and journals, and in the documents
-    /// of runs at work.
+    /// of runs running.
     ///
     /// Returns `None` if the time until the deadline, less the `margin`, does not suffice. The next call then continues,
     /// because it does not read again what has not changed.
     ///
-    /// Fails if a document cannot be read or parsed, and with `StackLocked` if another tool is at work.
+    /// Fails if a document cannot be read or parsed, and with `StackLocked` if another tool is running.
     pub async fn used_hashes(&self, margin: Duration) -> Result<Option<BTreeSet<ShortHash>>> {
         let (store, bucket) = (&self.aws.store, &self.settings.state_bucket);
         let (listed, runs) = loop {
@@ -91,7 +91,7 @@ impl GarbageStore {
         };
         let earlier = store.get(bucket, documents::READ).await?;
         let mut read = earlier.map(|object| ReadDocuments::parse(&object.body)).unwrap_or_default();
-        let is_document = |object: &&Listed| Source::of(&object.key) == Some(Source::Document);
+        let is_document = |object: &&Listed| StateObject::of(&object.key) == Some(StateObject::Document);
         read.retain(&listed.iter().filter(is_document).map(|object| object.key.as_str()).collect());
         let unread: Vec<&Listed> =
             listed.iter().filter(is_document).filter(|object| !read.has(&object.key, &object.etag)).collect();
@@ -117,15 +117,15 @@ impl GarbageStore {
     /// Returns the buckets and folders with the documents of the runs that hold a lock or wait for one. Returns `None` if a run has ended
     /// since the listing. Then its records may have changed too.
     async fn runs_at_work(&self, listed: &[Listed]) -> Result<Option<BTreeSet<(String, String)>>> {
-        let locks = listed.iter().filter_map(|object| match Source::of(&object.key) {
-            Some(Source::Lock(key)) => Some((&object.key, key)),
+        let locks = listed.iter().filter_map(|object| match StateObject::of(&object.key) {
+            Some(StateObject::Lock(key)) => Some((&object.key, key)),
             _ => None,
         });
         let runs = locks.map(|(place, key)| async move { self.run_with_lock(place, &key).await });
         let runs = try_concurrently(IN_FLIGHT, runs).await?;
         let runs: Option<Vec<Option<Run>>> = runs.into_iter().collect();
-        let waiting = listed.iter().filter_map(|object| match Source::of(&object.key) {
-            Some(Source::Waiting(run)) => Some(run),
+        let waiting = listed.iter().filter_map(|object| match StateObject::of(&object.key) {
+            Some(StateObject::Waiting(run)) => Some(run),
             _ => None,
         });
         let documents = |run: Run| (self.runs_bucket(&run), run.document(""));

@@ -72,8 +72,8 @@ impl ImageBuilder {
 
     async fn call(&self, operation: &str, input: &Value) -> Result<Value> {
         let target = format!("CodeBuild_20161006.{operation}");
-        let answer = http::json(&self.config, &self.region, "codebuild", &target, input).await;
-        answer.map_err(|failure| {
+        let response = http::json(&self.config, &self.region, "codebuild", &target, input).await;
+        response.map_err(|failure| {
             failure.into_error(&format!("ask the image builder `{}` for {operation}", self.project))
         })
     }
@@ -86,11 +86,11 @@ impl ImageBuilder {
         if ids.as_array().is_none_or(Vec::is_empty) {
             return Ok(Vec::new());
         }
-        let answer = self.call("BatchGetBuilds", &json!({"ids": ids})).await?;
-        Ok(answer["builds"].as_array().into_iter().flatten().map(Build::read).collect())
+        let response = self.call("BatchGetBuilds", &json!({"ids": ids})).await?;
+        Ok(response["builds"].as_array().into_iter().flatten().map(Build::read).collect())
     }
 
-    /// Starts a build. If the answer to an earlier attempt was lost, this returns the same build.
+    /// Starts a build. If the response to an earlier attempt was lost, this returns the same build.
     pub async fn start(&self, image: &ImageToBuild<'_>) -> Result<Build> {
         let arguments = json!(image.input.arguments).to_string();
         let registries = image.registries.join(" ");
@@ -121,9 +121,9 @@ impl ImageBuilder {
     }
 
     /// Returns the current state of a build.
-    pub async fn look(&self, build: &Build) -> Result<Build> {
-        let answer = self.call("BatchGetBuilds", &json!({"ids": [build.id]})).await?;
-        Ok(Build::read(&answer["builds"][0]))
+    pub async fn poll(&self, build: &Build) -> Result<Build> {
+        let response = self.call("BatchGetBuilds", &json!({"ids": [build.id]})).await?;
+        Ok(Build::read(&response["builds"][0]))
     }
 
     /// Returns the last lines of a build's log. There are none if the log cannot be read, because the reason of the
@@ -132,9 +132,9 @@ impl ImageBuilder {
         let Some((group, stream)) = &build.log else { return Vec::new() };
         let input =
             json!({"logGroupName": group, "logStreamName": stream, "limit": LINES, "startFromHead": false});
-        let answer =
+        let response =
             http::json(&self.config, &self.region, "logs", "Logs_20140328.GetLogEvents", &input).await;
-        let events = answer.unwrap_or_default()["events"].take();
+        let events = response.unwrap_or_default()["events"].take();
         let lines = events.as_array().into_iter().flatten().filter_map(|event| event["message"].as_str());
         lines.map(|line| line.trim_end().to_owned()).filter(|line| !line.is_empty()).collect()
     }
@@ -195,8 +195,8 @@ mod tests {
             (build("FAILED", "exit status 1"), BuildStatus::Failed("exit status 1".into())),
             (build("TIMED_OUT", ""), BuildStatus::Failed("TIMED_OUT".into())),
         ];
-        for (answer, status) in table {
-            let build = Build::read(&answer);
+        for (response, status) in table {
+            let build = Build::read(&response);
             assert_eq!((build.id.as_str(), build.reference.as_str(), build.status), ("b:1", "r:t", status));
         }
         let lines =

@@ -105,7 +105,7 @@ impl ImageRegistry {
                     ImageIdentifier::builder().image_tag(*id).build()
                 }
             });
-            let answer = self
+            let response = self
                 .ecr
                 .batch_get_image()
                 .registry_id(&self.account)
@@ -117,7 +117,7 @@ impl ImageRegistry {
                 .map_err(|error| {
                     refusal(Failure::of(&error), "ecr:BatchGetImage", "read images of", repository)
                 })?;
-            let unreadable = answer
+            let unreadable = response
                 .failures()
                 .iter()
                 .find(|failure| failure.failure_code() != Some(&ImageFailureCode::ImageNotFound));
@@ -128,12 +128,12 @@ impl ImageRegistry {
                     format!("could not read an image of the repository `{repository}`: {why}"),
                 )));
             }
-            for image in answer.images.unwrap_or_default() {
+            for image in response.images.unwrap_or_default() {
                 let (Some(id), Some(text)) = (image.image_id, image.image_manifest) else { continue };
                 let digest = id.image_digest.unwrap_or_default();
                 let media_type = image.image_manifest_media_type.unwrap_or_default();
                 let manifest = StoredManifest { digest: digest.clone(), media_type, text };
-                // The answer names both, and an image may have several tags.
+                // The response names both, and an image may have several tags.
                 found.extend(id.image_tag.map(|tag| (tag, manifest.clone())));
                 found.insert(digest, manifest);
             }
@@ -145,7 +145,7 @@ impl ImageRegistry {
     pub async fn layers(&self, repository: &str, digests: &[&str]) -> Result<BTreeSet<String>> {
         let mut found = BTreeSet::new();
         for digests in digests.chunks(PAGE) {
-            let answer = self
+            let response = self
                 .ecr
                 .batch_check_layer_availability()
                 .registry_id(&self.account)
@@ -161,7 +161,7 @@ impl ImageRegistry {
                         repository,
                     )
                 })?;
-            let layers = answer.layers.unwrap_or_default().into_iter();
+            let layers = response.layers.unwrap_or_default().into_iter();
             let available =
                 layers.filter(|layer| layer.layer_availability() == Some(&LayerAvailability::Available));
             found.extend(available.filter_map(|layer| layer.layer_digest));
@@ -187,7 +187,7 @@ impl ImageRegistry {
             body: String::new(),
         };
         match http::send(&self.config, None, request, registry_error).await {
-            Ok(answer) if answer.status == 201 => Ok(true),
+            Ok(response) if response.status == 201 => Ok(true),
             // The registry has begun an upload instead. It forgets an upload that gets no bytes.
             Ok(_) => {
                 self.shares_layers.set(false);
@@ -203,12 +203,12 @@ impl ImageRegistry {
     }
 
     async fn access(&self) -> Result<(String, String)> {
-        let answer = self.ecr.get_authorization_token().send().await.map_err(|error| {
+        let response = self.ecr.get_authorization_token().send().await.map_err(|error| {
             Refusal::Other(
                 Failure::of(&error).into_error(&format!("log in to the registry of {}", self.region)),
             )
         })?;
-        let token = answer.authorization_data().iter().find_map(|data| data.authorization_token());
+        let token = response.authorization_data().iter().find_map(|data| data.authorization_token());
         let host = format!("https://{}", registry_host(&self.account, &self.region));
         let endpoint = self.config.endpoint_url().map_or(host, str::to_owned);
         Ok((endpoint, format!("Basic {}", token.unwrap_or_default())))
@@ -216,7 +216,7 @@ impl ImageRegistry {
 
     /// Returns a layer that an image of the repository has.
     pub async fn layer(&self, repository: &str, digest: &str) -> Result<StoredLayer<'_>> {
-        let answer = self
+        let response = self
             .ecr
             .get_download_url_for_layer()
             .registry_id(&self.account)
@@ -227,7 +227,7 @@ impl ImageRegistry {
             .map_err(|error| {
                 refusal(Failure::of(&error), "ecr:GetDownloadUrlForLayer", "read a layer of", repository)
             })?;
-        let url = answer.download_url.unwrap_or_default();
+        let url = response.download_url.unwrap_or_default();
         let host = url.find("://").map_or(0, |scheme| scheme + 3);
         let path = url.get(host..).and_then(|rest| rest.find('/')).map_or(url.len(), |slash| host + slash);
         let (endpoint, path) = url.split_at(path);
@@ -236,7 +236,7 @@ impl ImageRegistry {
 
     /// Starts to upload a layer or a configuration. `size` is the largest size that it may have, in bytes.
     pub async fn upload<'a>(&'a self, repository: &'a str, size: u64) -> Result<LayerUpload<'a>> {
-        let answer = self
+        let response = self
             .ecr
             .initiate_layer_upload()
             .registry_id(&self.account)
@@ -250,7 +250,7 @@ impl ImageRegistry {
         Ok(LayerUpload {
             registry: self,
             repository,
-            id: answer.upload_id.unwrap_or_default(),
+            id: response.upload_id.unwrap_or_default(),
             part: needed.max(PART),
             buffer: Vec::new(),
             on_its_way: None,
@@ -306,9 +306,9 @@ impl StoredLayer<'_> {
             body: String::new(),
         };
         // The address has a signature, which must not be in an error.
-        let answer =
+        let response =
             http::send(&self.registry.config, None, request, |_| ErrorMetadata::builder().build()).await;
-        answer.map(|answer| answer.body).map_err(|failure| {
+        response.map(|response| response.body).map_err(|failure| {
             Refusal::Other(Error::new(
                 Code::ServiceUnavailable,
                 format!(
@@ -369,7 +369,7 @@ impl LayerUpload<'_> {
             .send()
             .await;
         match completed.map_err(|error| Failure::of(&error)) {
-            // Another publisher has uploaded it, or the answer to an earlier attempt was lost.
+            // Another publisher has uploaded it, or the response to an earlier attempt was lost.
             Err(failure) if failure.code != "LayerAlreadyExistsException" => {
                 Err(refusal(failure, "ecr:CompleteLayerUpload", "upload a layer to", self.repository))
             }
@@ -395,7 +395,7 @@ impl LayerUpload<'_> {
         let repository = self.repository.to_owned();
         self.on_its_way = Some(tokio::spawn(async move {
             let Err(error) = request.send().await else { return Ok(()) };
-            // The answer to an earlier attempt was lost: ECR has the part, and expects the next one.
+            // The response to an earlier attempt was lost: ECR has the part, and expects the next one.
             if let Some(UploadLayerPartError::InvalidLayerPartException(why)) = error.as_service_error()
                 && why.last_valid_byte_received() == Some(last)
             {
@@ -436,8 +436,8 @@ fn refusal(failure: Failure, permission: &'static str, doing: &str, repository: 
 
 /// Reads the code and the message from an error of the registry protocol.
 fn registry_error(body: &[u8]) -> ErrorMetadata {
-    let answer: Value = serde_json::from_slice(body).unwrap_or_default();
-    let error = &answer["errors"][0];
+    let response: Value = serde_json::from_slice(body).unwrap_or_default();
+    let error = &response["errors"][0];
     let text = |name: &str| error[name].as_str().unwrap_or_default();
     ErrorMetadata::builder().code(text("code")).message(text("message")).build()
 }
@@ -463,12 +463,12 @@ mod tests {
             (vec![there], &own),
             (vec![taken, theirs], "sha256:theirs"),
         ];
-        for (answers, expected) in table {
-            let (config, script) = scripted(answers.clone());
+        for (responses, expected) in table {
+            let (config, script) = scripted(responses.clone());
             let registry = ImageRegistry::of(config, &"eu-west-1".parse().unwrap(), "123456789012");
             let found = registry.put("images", Some("t"), MANIFESTS[0], manifest).await;
             assert_eq!(found.ok().as_deref(), Some(expected));
-            assert_eq!(script.asked.lock().unwrap().len(), answers.len());
+            assert_eq!(script.asked.lock().unwrap().len(), responses.len());
         }
     }
 }

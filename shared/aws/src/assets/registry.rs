@@ -51,8 +51,8 @@ impl<'a> Repository<'a> {
             .repository_names(self.name)
             .send()
             .await;
-        let answer = match asked {
-            Ok(answer) => answer,
+        let response = match asked {
+            Ok(response) => response,
             Err(error) => {
                 let failure = Failure::of(&error);
                 if failure.code == "RepositoryNotFoundException" {
@@ -61,7 +61,7 @@ impl<'a> Repository<'a> {
                 return Err(self.failed(failure, "look for"));
             }
         };
-        Ok(answer.repositories.unwrap_or_default().into_iter().next().map(|found| {
+        Ok(response.repositories.unwrap_or_default().into_iter().next().map(|found| {
             let encryption = found.encryption_configuration.map(|it| it.encryption_type.as_str().to_owned());
             json!({
                 "mutability": found.image_tag_mutability.map(|it| it.as_str().to_owned()),
@@ -77,8 +77,8 @@ impl<'a> Repository<'a> {
     /// Whether the repository has the tag that says that cdkd has created it.
     pub async fn is_tagged(&self) -> Result<bool> {
         match self.ecr.list_tags_for_resource().resource_arn(&self.arn).send().await {
-            Ok(answer) => {
-                let tags = answer.tags.unwrap_or_default();
+            Ok(response) => {
+                let tags = response.tags.unwrap_or_default();
                 Ok(tags.iter().any(|tag| (tag.key(), tag.value()) == MADE_BY))
             }
             Err(error) => match Failure::of(&error) {
@@ -199,7 +199,7 @@ impl<'a> Repository<'a> {
         let mut indexes = Vec::new();
         let mut token = None;
         loop {
-            let answer = self
+            let response = self
                 .ecr
                 .describe_images()
                 .registry_id(self.account)
@@ -209,7 +209,7 @@ impl<'a> Repository<'a> {
                 .send()
                 .await
                 .map_err(|error| self.failed(Failure::of(&error), "list the images of"))?;
-            for image in answer.image_details.unwrap_or_default() {
+            for image in response.image_details.unwrap_or_default() {
                 let digest = image.image_digest.unwrap_or_default();
                 if image.image_manifest_media_type.is_some_and(|it| INDEX_TYPES.contains(&it.as_str())) {
                     indexes.push(digest.clone());
@@ -223,7 +223,7 @@ impl<'a> Repository<'a> {
                     subject: image.subject_manifest_digest,
                 });
             }
-            token = answer.next_token;
+            token = response.next_token;
             if token.is_none() {
                 break;
             }
@@ -245,7 +245,7 @@ impl<'a> Repository<'a> {
         contents: &mut BTreeMap<String, Vec<String>>,
     ) -> Result<()> {
         let ids = digests.iter().map(|digest| ImageIdentifier::builder().image_digest(digest).build());
-        let answer = self
+        let response = self
             .ecr
             .batch_get_image()
             .registry_id(self.account)
@@ -255,7 +255,7 @@ impl<'a> Repository<'a> {
             .send()
             .await
             .map_err(|error| self.failed(Failure::of(&error), "read the image indexes of"))?;
-        for image in answer.images.unwrap_or_default() {
+        for image in response.images.unwrap_or_default() {
             let digest = image.image_id.and_then(|id| id.image_digest).unwrap_or_default();
             contents.insert(digest, parts(&image.image_manifest.unwrap_or_default())?);
         }
@@ -282,7 +282,7 @@ impl<'a> Repository<'a> {
                     None => id.set_image_tag(name.rsplit_once(':').map(|(_, tag)| tag.to_owned())).build(),
                 }
             });
-            let answer = self
+            let response = self
                 .ecr
                 .batch_delete_image()
                 .registry_id(self.account)
@@ -291,7 +291,7 @@ impl<'a> Repository<'a> {
                 .send()
                 .await
                 .map_err(|error| self.failed(Failure::of(&error), "delete images of"))?;
-            for failure in answer.failures.unwrap_or_default() {
+            for failure in response.failures.unwrap_or_default() {
                 let id = failure.image_id.unwrap_or_else(|| ImageIdentifier::builder().build());
                 match failure.failure_code {
                     Some(ImageFailureCode::ImageNotFound) => {}

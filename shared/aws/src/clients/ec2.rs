@@ -1,5 +1,5 @@
 //! Sends `Describe` actions to Amazon EC2 without its SDK crate, which takes almost four minutes to build.
-//! This module writes the requests and parses the answers. The SDK signs and sends them.
+//! This module writes the requests and parses the responses. The SDK signs and sends them.
 //!
 //! Sources: Amazon EC2 API Reference, "Query requests" and the `Describe` actions.
 
@@ -19,10 +19,10 @@ use crate::clients::failure::Failure;
 /// The texts of an element's children, by the names of the children.
 pub(crate) type Fields = BTreeMap<String, String>;
 
-/// Sends a `Describe` action, and reads all pages of the answer. Returns the elements at `path`. `parameters`
+/// Sends a `Describe` action, and reads all pages of the response. Returns the elements at `path`. `parameters`
 /// are those of the action, such as filters.
 ///
-/// Fails if EC2 refuses the request, and with `ServiceUnavailable` if it does not answer or the answer cannot
+/// Fails if EC2 refuses the request, and with `ServiceUnavailable` if it does not answer or the response cannot
 /// be parsed.
 pub(crate) async fn describe(
     config: &SdkConfig,
@@ -44,10 +44,10 @@ pub(crate) async fn describe(
         if !token.is_empty() {
             form.append_pair("NextToken", &token);
         }
-        let answer = ask(&config, region, form.finish()).await;
-        let answer = answer.map_err(|it| it.into_error(&format!("ask EC2 for {action} in {region}")))?;
-        found.extend(elements(&answer, path).map_err(|error| unreadable(&error))?);
-        let root = elements(&answer, &[]).map_err(|error| unreadable(&error))?.pop();
+        let response = ask(&config, region, form.finish()).await;
+        let response = response.map_err(|it| it.into_error(&format!("ask EC2 for {action} in {region}")))?;
+        found.extend(elements(&response, path).map_err(|error| unreadable(&error))?);
+        let root = elements(&response, &[]).map_err(|error| unreadable(&error))?.pop();
         match root.and_then(|mut root| root.remove("nextToken")).filter(|next| !next.is_empty()) {
             None => return Ok(found),
             Some(next) if next == token => return Err(unreadable(&"the same page again")),
@@ -117,8 +117,8 @@ mod tests {
         let [first, second] =
             [page(&["vpc-1"], "<nextToken>a+b=</nextToken>"), page(&["vpc-2", "vpc-3"], "<nextToken/>")];
         let error = "<Response><Errors><Error><Code>RequestLimitExceeded</Code><Message>m</Message></Error></Errors></Response>";
-        let answers = [Some((400, error)), Some((200, &*first)), None, Some((200, &*second))];
-        let (config, script) = scripted(answers);
+        let responses = [Some((400, error)), Some((200, &*first)), None, Some((200, &*second))];
+        let (config, script) = scripted(responses);
         let region = "cn-north-1".parse().unwrap();
         let filter = [("Filter.1.Name".to_owned(), "is default")];
         let found = describe(&config, &region, "DescribeVpcs", &filter, &["vpcSet", "item"]).await.unwrap();
@@ -147,8 +147,8 @@ mod tests {
             (vec![(200, "no")], Code::ServiceUnavailable, "documented form"),
             (vec![(200, endless), (200, endless)], Code::ServiceUnavailable, "the same page again"),
         ];
-        for (answers, code, said) in table {
-            let (config, _) = scripted(answers.into_iter().map(Some));
+        for (responses, code, said) in table {
+            let (config, _) = scripted(responses.into_iter().map(Some));
             let region = "eu-west-1".parse().unwrap();
             let error =
                 describe(&config, &region, "DescribeVpcs", &[], &["vpcSet", "item"]).await.unwrap_err();

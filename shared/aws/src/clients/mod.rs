@@ -57,10 +57,10 @@ pub(crate) mod tests {
 
     use super::*;
 
-    /// The status and the body of an answer, or `None` if there is no answer.
+    /// The status and the body of a response, or `None` if there is no response.
     type Reply = Option<(u16, String)>;
 
-    /// An HTTP client that returns the prepared answers in order. Further requests get no answer.
+    /// An HTTP client that returns the prepared answers in order. Further requests get no response.
     #[derive(Clone, Debug)]
     pub(crate) struct Script {
         replies: Arc<Mutex<VecDeque<Reply>>>,
@@ -94,9 +94,9 @@ pub(crate) mod tests {
 
     /// Creates a configuration whose requests get these answers.
     pub(crate) fn scripted<'a>(
-        answers: impl IntoIterator<Item = Option<(u16, &'a str)>>,
+        responses: impl IntoIterator<Item = Option<(u16, &'a str)>>,
     ) -> (SdkConfig, Script) {
-        let replies = answers.into_iter().map(|it| it.map(|(status, body)| (status, body.to_owned())));
+        let replies = responses.into_iter().map(|it| it.map(|(status, body)| (status, body.to_owned())));
         let script = Script { replies: Arc::new(Mutex::new(replies.collect())), asked: Arc::default() };
         let connector = SharedHttpConnector::new(script.clone());
         let config = SdkConfig::builder()
@@ -126,8 +126,8 @@ pub(crate) mod tests {
             (vec![missing, found], 1, "ParameterNotFound"),
         ];
         let input = serde_json::json!({ "Name": "p" });
-        for (answers, calls, code) in table {
-            let (config, script) = scripted(answers);
+        for (responses, calls, code) in table {
+            let (config, script) = scripted(responses);
             let failure = ssm::ParameterStore::new(&config, &region)
                 .call::<serde_json::Value>("GetParameter", &input)
                 .await

@@ -29,7 +29,7 @@ pub struct BatchRef {
 }
 
 #[derive(Serialize)]
-pub struct BatchAnswer {
+pub struct BatchResponse {
     /// `more` if the batch is not done.
     pub status: &'static str,
     #[serde(flatten)]

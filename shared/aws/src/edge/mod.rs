@@ -69,11 +69,11 @@ impl CaughtError {
     }
 }
 
-/// Converts the answer of a function to JSON.
+/// Converts the response of a function to JSON.
 ///
-/// Never fails in practice, because every answer can be written as JSON.
-pub fn answer(answer: &impl Serialize) -> Result<Value> {
-    serde_json::to_value(answer)
+/// Never fails in practice, because every response can be written as JSON.
+pub fn respond(response: &impl Serialize) -> Result<Value> {
+    serde_json::to_value(response)
         .map_err(|error| Error::new(Code::InternalError, format!("a response is not JSON: {error}")))
 }
 

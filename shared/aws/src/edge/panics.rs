@@ -19,7 +19,7 @@ use crate::settings;
 /// The exit code of a Rust program after a panic.
 const PANICKED: i32 = 101;
 /// How long the process waits until Lambda has the error.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The id of the latest invocation.
 static REQUEST: Mutex<Option<String>> = Mutex::new(None);
@@ -51,7 +51,7 @@ fn report(error: &Error) -> io::Result<()> {
     };
     let body = serde_json::to_string(&diagnostic(error))?;
     let mut lambda = TcpStream::connect(&api)?;
-    lambda.set_read_timeout(Some(PATIENCE))?;
+    lambda.set_read_timeout(Some(REPORT_TIMEOUT))?;
     let message = format!(
         "POST /2018-06-01/runtime/invocation/{request}/error HTTP/1.1\r\nhost: {api}\r\nconnection: close\r\n\
          lambda-runtime-function-error-type: unhandled\r\ncontent-length: {}\r\n\r\n{body}",

@@ -177,8 +177,8 @@ impl CloudFormation {
     pub async fn owner(&self, region: &Region, type_name: &str, physical_id: &str) -> Result<Option<String>> {
         let client = self.client(region);
         match client.describe_stack_resources().physical_resource_id(physical_id).send().await {
-            Ok(answer) => {
-                let mut resources = answer.stack_resources.unwrap_or_default().into_iter();
+            Ok(response) => {
+                let mut resources = response.stack_resources.unwrap_or_default().into_iter();
                 // Resources of other types may have the same name.
                 let is_it = |it: &StackResource| {
                     it.physical_resource_id() == Some(physical_id) && it.resource_type() == Some(type_name)
@@ -629,7 +629,7 @@ fn nested(resources: &[StackResourceSummary]) -> impl Iterator<Item = (&str, &st
 /// Returns the description of a stack, unless it does not exist any more.
 async fn describe(client: &Client, name: &str) -> Result<Option<Stack>> {
     match client.describe_stacks().stack_name(name).send().await {
-        Ok(answer) => Ok(existing(answer.stacks.unwrap_or_default())),
+        Ok(response) => Ok(existing(response.stacks.unwrap_or_default())),
         Err(error) => match Failure::of(&error) {
             failure if is_missing(&failure) => Ok(None),
             failure => Err(failure.into_error(&format!("ask CloudFormation for the stack `{name}`"))),

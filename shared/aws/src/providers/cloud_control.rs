@@ -1,7 +1,7 @@
 //! Sends requests to Cloud Control, which handles the resources of all types that it supports.
 //!
 //! Requests that change something are sent only once. The caller decides whether to repeat them, because a
-//! create without an answer may have succeeded. Source: Cloud Control API Reference, `ProgressEvent`.
+//! create without a response may have succeeded. Source: Cloud Control API Reference, `ProgressEvent`.
 
 use std::rc::Rc;
 
@@ -12,7 +12,7 @@ use aws_sdk_cloudcontrol::config::Builder;
 use aws_sdk_cloudcontrol::types::{Operation, OperationStatus, ProgressEvent, ResourceRequestStatusFilter};
 use cdkd_core::json::{self, Fault};
 use cdkd_core::name::Region;
-use cdkd_core::provider::{Answer, Progress, Refused, Status};
+use cdkd_core::provider::{Progress, ProviderResult, Refused, Status};
 use cdkd_core::schema::secret_identifier::concealed;
 use cdkd_core::{Code, Error};
 use serde_json::Value;
@@ -46,8 +46,13 @@ impl CloudControl {
     }
 
     /// Starts to create a resource. `desired` are its properties.
-    pub async fn create(&self, type_name: &str, desired: &Plaintext, client_token: &str) -> Answer<Progress> {
-        let answer = self
+    pub async fn create(
+        &self,
+        type_name: &str,
+        desired: &Plaintext,
+        client_token: &str,
+    ) -> ProviderResult<Progress> {
+        let response = self
             .once
             .create_resource()
             .type_name(type_name)
@@ -56,8 +61,8 @@ impl CloudControl {
             .set_role_arn(self.role.clone())
             .send()
             .await;
-        match answer {
-            Ok(answer) => Ok(progress(answer.progress_event)),
+        match response {
+            Ok(response) => Ok(progress(response.progress_event)),
             Err(error) => {
                 Err(refused(&Failure::of(&error), &format!("create a resource of type {type_name}")))
             }
@@ -71,9 +76,9 @@ impl CloudControl {
         identifier: &str,
         patch: &Plaintext,
         client_token: &str,
-    ) -> Answer<Progress> {
+    ) -> ProviderResult<Progress> {
         let identifier = &self.revealed(type_name, identifier).await?;
-        let answer = self
+        let response = self
             .once
             .update_resource()
             .type_name(type_name)
@@ -83,16 +88,21 @@ impl CloudControl {
             .set_role_arn(self.role.clone())
             .send()
             .await;
-        match answer {
-            Ok(answer) => Ok(progress(answer.progress_event)),
+        match response {
+            Ok(response) => Ok(progress(response.progress_event)),
             Err(error) => Err(refused_for(Failure::of(&error), "update", type_name, identifier)),
         }
     }
 
     /// Starts to delete a resource.
-    pub async fn delete(&self, type_name: &str, identifier: &str, client_token: &str) -> Answer<Progress> {
+    pub async fn delete(
+        &self,
+        type_name: &str,
+        identifier: &str,
+        client_token: &str,
+    ) -> ProviderResult<Progress> {
         let identifier = &self.revealed(type_name, identifier).await?;
-        let answer = self
+        let response = self
             .once
             .delete_resource()
             .type_name(type_name)
@@ -101,16 +111,16 @@ impl CloudControl {
             .set_role_arn(self.role.clone())
             .send()
             .await;
-        match answer {
-            Ok(answer) => Ok(progress(answer.progress_event)),
+        match response {
+            Ok(response) => Ok(progress(response.progress_event)),
             Err(error) => Err(refused_for(Failure::of(&error), "delete", type_name, identifier)),
         }
     }
 
     /// Asks for the progress of a request.
-    pub async fn status(&self, request_token: &str) -> Answer<Progress> {
+    pub async fn status(&self, request_token: &str) -> ProviderResult<Progress> {
         match self.once.get_resource_request_status().request_token(request_token).send().await {
-            Ok(answer) => Ok(progress(answer.progress_event)),
+            Ok(response) => Ok(progress(response.progress_event)),
             Err(error) => Err(refused(&Failure::of(&error), "check the status of a request")),
         }
     }
@@ -122,7 +132,7 @@ impl CloudControl {
         type_name: &str,
         identifier: &str,
         since: i64,
-    ) -> Answer<Option<Progress>> {
+    ) -> ProviderResult<Option<Progress>> {
         let mut pages = self
             .patient
             .list_resource_requests()
@@ -152,12 +162,12 @@ impl CloudControl {
     }
 
     /// Reads the model of a resource. Returns `None` if the resource does not exist.
-    pub async fn read(&self, type_name: &str, identifier: &str) -> Answer<Option<Value>> {
+    pub async fn read(&self, type_name: &str, identifier: &str) -> ProviderResult<Option<Value>> {
         let revealed = match self.revealed(type_name, identifier).await {
             Err(refused) if refused.code == "ResourceNotFoundException" => return Ok(None),
             revealed => revealed?,
         };
-        let answer = self
+        let response = self
             .patient
             .get_resource()
             .type_name(type_name)
@@ -165,9 +175,9 @@ impl CloudControl {
             .set_role_arn(self.role.clone())
             .send()
             .await;
-        match answer {
-            Ok(answer) => {
-                let properties = answer.resource_description.and_then(|description| description.properties);
+        match response {
+            Ok(response) => {
+                let properties = response.resource_description.and_then(|description| description.properties);
                 // A resource whose model cannot be parsed exists all the same.
                 properties.map(|properties| model(&properties)).transpose().map_err(|why| {
                     Box::new(Refused {
@@ -195,7 +205,7 @@ impl CloudControl {
 
 fn progress(event: Option<ProgressEvent>) -> Progress {
     let Some(event) = event else {
-        // An answer without an event says only that the request was accepted.
+        // A response without an event says only that the request was accepted.
         return Progress {
             request_token: String::new(),
             status: Status::InProgress,

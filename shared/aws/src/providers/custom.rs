@@ -1,6 +1,6 @@
-//! Invokes the handlers of custom resources, which write their answers to the runs bucket.
+//! Invokes the handlers of custom resources, which write their responses to the runs bucket.
 //!
-//! An answer stays at `answers/{run}/{client token}` until its outcome is in the journal, and is then deleted
+//! A response stays at `answers/{run}/{client token}` until its outcome is in the journal, and is then deleted
 //! (rule S20). Data that a handler returns with `NoEcho` is kept for the rest of the execution, in an
 //! encrypted SSM parameter that expires and nowhere else.
 //!
@@ -14,7 +14,7 @@ use std::time::Duration;
 use aws_sdk_s3::presigning::PresigningConfig;
 use cdkd_core::json::{self, Fault};
 use cdkd_core::name::Region;
-use cdkd_core::provider::{Answer, Intent, Progress, Refused, Status, custom};
+use cdkd_core::provider::{Intent, Progress, ProviderResult, Refused, Status, custom};
 use cdkd_core::services::Operation;
 use cdkd_core::value::{MASK, Node};
 use cdkd_core::{Code, Error, Result};
@@ -35,7 +35,7 @@ use crate::{Invocation, clients};
 
 /// The prefix of all answers in the runs bucket.
 const ANSWERS: &str = "answers/";
-/// The maximum size of an answer in bytes (AWS CloudFormation User Guide, "Custom resource response
+/// The maximum size of a response in bytes (AWS CloudFormation User Guide, "Custom resource response
 /// objects").
 const LIMIT: usize = 4096;
 /// The maximum length of a physical id in characters.
@@ -52,7 +52,7 @@ struct Ticket {
     operation: Operation,
     /// The time until which the handler has to answer, in milliseconds since 1970.
     deadline: i64,
-    /// The key of the answer in the runs bucket.
+    /// The key of the response in the runs bucket.
     key: String,
 }
 
@@ -75,18 +75,18 @@ impl Ticket {
     }
 }
 
-/// Returns the key of the answer in the runs bucket. It is `None` if the request token comes from Cloud
+/// Returns the key of the response in the runs bucket. It is `None` if the request token comes from Cloud
 /// Control and not from a handler.
 pub fn key_of(request_token: &str) -> Option<&str> {
     request_token.strip_prefix(TICKET)?.splitn(3, ':').nth(2)
 }
 
-/// Returns the key of the answer to a call.
-fn answer_key(run: &Run, client_token: &str) -> String {
+/// Returns the key of the response to a call.
+fn response_key(run: &Run, client_token: &str) -> String {
     format!("{ANSWERS}{}/{client_token}", run.name)
 }
 
-/// The answer of a handler.
+/// The response of a handler.
 #[derive(Debug, PartialEq)]
 struct Said {
     fault: Option<String>,
@@ -95,7 +95,7 @@ struct Said {
     data: Map<String, Value>,
 }
 
-/// Parses the answer of a handler. The error says in words what is wrong with it.
+/// Parses the response of a handler. The error says in words what is wrong with it.
 fn said(body: &[u8], operation: Operation) -> std::result::Result<Said, String> {
     if body.len() > LIMIT {
         return Err(format!("the response has more than {LIMIT} bytes, which is the limit"));
@@ -142,18 +142,18 @@ impl<'i> Handlers<'i> {
     /// Sends a call to the handler of a custom resource, unless the handler has answered it already. The
     /// intent must be stored before. `stack_id` is the id of the stack that has the resource.
     ///
-    /// If the handler cannot be invoked, this is returned as an answer and not as an error.
+    /// If the handler cannot be invoked, this is returned as a response and not as an error.
     pub async fn ask(
         &self,
         secrets: &SecretReader,
         intent: &Intent,
         run: &Run,
         stack_id: &str,
-    ) -> Result<Answer<Progress>> {
-        let key = answer_key(run, &intent.client_token);
+    ) -> Result<ProviderResult<Progress>> {
+        let key = response_key(run, &intent.client_token);
         let node = Node::from_document(&intent.body)?;
         let runs = &self.0.settings.runs_bucket;
-        let url = answer_url(&self.0.aws.store.client(runs).await?, runs, &key).await?;
+        let url = response_url(&self.0.aws.store.client(runs).await?, runs, &key).await?;
         let (_, logical_id) = cdkd_core::state::tree::parts(&intent.logical_id);
         let mut handler = Err(Error::new(Code::InternalError, "a call of a handler has no properties"));
         let event = secrets.body(&node, &intent.versions, |body| {
@@ -191,15 +191,15 @@ impl<'i> Handlers<'i> {
         if known.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
             return Ok(known);
         }
-        let answer = self.invoke(&token, &event).await;
-        Ok(match answer {
+        let response = self.invoke(&token, &event).await;
+        Ok(match response {
             Ok(()) => known,
             Err(failure) => Err(refused(&not_there(failure), &format!("ask `{token}`"))),
         })
     }
 
     /// Checks whether a handler has answered.
-    pub async fn handler_answer(&self, request_token: &str, run: &Run) -> Result<Answer<Progress>> {
+    pub async fn handler_response(&self, request_token: &str, run: &Run) -> Result<ProviderResult<Progress>> {
         let ticket = Ticket::parse(request_token).ok_or_else(|| {
             Error::new(
                 Code::InvalidState,
@@ -209,7 +209,7 @@ impl<'i> Handlers<'i> {
         self.read_handler_response(&ticket, run).await
     }
 
-    async fn read_handler_response(&self, ticket: &Ticket, run: &Run) -> Result<Answer<Progress>> {
+    async fn read_handler_response(&self, ticket: &Ticket, run: &Run) -> Result<ProviderResult<Progress>> {
         let progress = |status: Status, identifier: Option<String>, model: Option<Value>| {
             Ok(Progress { request_token: ticket.to_text(), status, identifier, model, retry_after: None })
         };
@@ -220,7 +220,7 @@ impl<'i> Handlers<'i> {
             (ticket.operation == Operation::Create).then(|| format!("cdkd-{name}"))
         };
         let failed = |code: &str, message: String| Status::Failed { code: code.to_owned(), message };
-        // One byte more than allowed is enough to see that an answer is too long.
+        // One byte more than allowed is enough to see that a response is too long.
         let most = LIMIT as u64 + 1;
         let Some(body) = self.0.aws.store.range(&self.0.settings.runs_bucket, &ticket.key, 0, most).await?
         else {
@@ -250,19 +250,19 @@ impl<'i> Handlers<'i> {
         Ok(progress(Status::Success, said.physical_id, Some(data)))
     }
 
-    /// Deletes all versions of an answer whose outcome is in the journal.
-    pub async fn forget_answer(&self, key: &str) -> Result<()> {
+    /// Deletes all versions of a response whose outcome is in the journal.
+    pub async fn forget_response(&self, key: &str) -> Result<()> {
         self.0.aws.store.purge(&self.0.settings.runs_bucket, key, false).await
     }
 
-    /// Lists the keys of the answers of a run that still exist.
-    pub async fn answers(&self, run: &Run) -> Result<Vec<String>> {
-        let prefix = answer_key(run, "");
+    /// Lists the keys of the responses of a run that still exist.
+    pub async fn responses(&self, run: &Run) -> Result<Vec<String>> {
+        let prefix = response_key(run, "");
         let listed = self.0.aws.store.list(&self.0.settings.runs_bucket, &prefix).await?;
         Ok(listed.into_iter().map(|object| object.key).collect())
     }
 
-    /// Sends an event to a handler, and does not wait for the answer.
+    /// Sends an event to a handler, and does not wait for the response.
     async fn invoke(&self, handler: &str, event: &Plaintext) -> std::result::Result<(), Failure> {
         let parts: Vec<&str> = handler.split(':').collect();
         let region: Region = parts.get(3).unwrap_or(&"").parse().map_err(|_| Failure {
@@ -314,9 +314,9 @@ impl<'i> Handlers<'i> {
             "Overwrite": true,
         });
         input["Value"] = data.to_string().into();
-        let answer = self.ssm().call::<Value>("PutParameter", &input).await;
+        let response = self.ssm().call::<Value>("PutParameter", &input).await;
         wipe(&mut input);
-        answer
+        response
             .map(drop)
             .map_err(|failure| failure.into_error("store the `NoEcho` response of a custom resource"))
     }
@@ -326,8 +326,8 @@ impl<'i> Handlers<'i> {
         let names = self.kept(&kept_path(run)).await?;
         let client = self.ssm();
         for some in names.chunks(AT_ONCE) {
-            let answer = client.call::<Value>("DeleteParameters", &json!({ "Names": some })).await;
-            answer
+            let response = client.call::<Value>("DeleteParameters", &json!({ "Names": some })).await;
+            response
                 .map_err(|failure| failure.into_error("delete the `NoEcho` responses of custom resources"))?;
         }
         Ok(names.len())
@@ -363,9 +363,9 @@ impl<'i> Handlers<'i> {
     }
 }
 
-/// Returns a URL to which a handler can send its answer without credentials. It is valid for the longest time
+/// Returns a URL to which a handler can send its response without credentials. It is valid for the longest time
 /// that a handler may take, and a few minutes more.
-async fn answer_url(client: &aws_sdk_s3::Client, bucket: &str, key: &str) -> Result<String> {
+async fn response_url(client: &aws_sdk_s3::Client, bucket: &str, key: &str) -> Result<String> {
     let expires = PresigningConfig::expires_in(Duration::from_mins(65))
         .map_err(|error| Error::new(Code::InternalError, error.to_string()))?;
     let signed = client.put_object().bucket(bucket).key(key).presigned(expires).await;
@@ -421,7 +421,7 @@ mod tests {
         let ticket = Ticket {
             operation: Operation::Update,
             deadline: 1_796_070_352_000,
-            key: answer_key(&run("a:b"), "t"),
+            key: response_key(&run("a:b"), "t"),
         };
         assert_eq!(ticket.key, "answers/a:b/t");
         assert_eq!(Ticket::parse(&ticket.to_text()), Some(ticket.clone()));
@@ -436,7 +436,7 @@ mod tests {
     #[tokio::test]
     async fn whoever_has_the_address_of_an_answer_needs_no_header_to_send_it() {
         let (config, _) = scripted([]);
-        let url = answer_url(&aws_sdk_s3::Client::new(&config), "runs", "answers/a:b (1)/t").await.unwrap();
+        let url = response_url(&aws_sdk_s3::Client::new(&config), "runs", "answers/a:b (1)/t").await.unwrap();
         let (address, query) = url.split_once('?').unwrap();
         assert_eq!(address, "https://runs.s3.eu-west-1.amazonaws.com/answers/a%3Ab%20%281%29/t");
         let mut names: Vec<_> = query.split('&').filter_map(|pair| Some(pair.split_once('=')?.0)).collect();
@@ -504,8 +504,8 @@ mod tests {
                 bad("the `PhysicalResourceId` of the response has more than 1024 characters"),
             ),
         ];
-        for (answer, expected) in table {
-            assert_eq!(said(answer.to_string().as_bytes(), Operation::Create), expected, "{answer}");
+        for (response, expected) in table {
+            assert_eq!(said(response.to_string().as_bytes(), Operation::Create), expected, "{response}");
         }
         let bare = json!({"Status": "SUCCESS"}).to_string();
         assert_eq!(said(bare.as_bytes(), Operation::Delete), fine(None, false, json!({})));
@@ -515,8 +515,8 @@ mod tests {
     #[test]
     fn u3_an_answer_that_is_too_large_or_too_deep_is_a_failure_of_its_handler() {
         let of = |data: Value| {
-            let answer = json!({"Status": "SUCCESS", "PhysicalResourceId": "p", "Data": data});
-            said(answer.to_string().as_bytes(), Operation::Create)
+            let response = json!({"Status": "SUCCESS", "PhysicalResourceId": "p", "Data": data});
+            said(response.to_string().as_bytes(), Operation::Create)
         };
         let lists = |levels: usize| (0..levels).fold(json!(1), |inner, _| json!([inner]));
         of(json!({ "A": lists(62) })).unwrap();

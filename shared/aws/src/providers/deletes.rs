@@ -1,9 +1,9 @@
 //! Lets services delete resources, where Cloud Control cannot. See [`cdkd_core::services::deletes`].
 
 use cdkd_core::name::Region;
-use cdkd_core::provider::{Answer, Progress, Status};
-use cdkd_core::services::deletes::{State, begin, end, is_missing, look, state};
-use cdkd_core::services::{Refusal, ServiceAnswer, ServiceRequest};
+use cdkd_core::provider::{Progress, ProviderResult, Status};
+use cdkd_core::services::deletes::{State, begin, end, is_missing, poll_request, state};
+use cdkd_core::services::{Refusal, ServiceRequest, ServiceResult};
 use serde_json::Value;
 
 use crate::clients::failure::Failure;
@@ -15,9 +15,9 @@ use crate::settings;
 const TOKEN: &str = "delete|";
 
 /// How long to wait before the next look at a resource, in milliseconds. A database takes minutes.
-const NEXT_LOOK: i64 = 2000;
+const NEXT_POLL: i64 = 2000;
 /// After which time a resource that is not being deleted will not be any more, in milliseconds.
-const PATIENCE: i64 = 300_000;
+const DELETE_START_TIMEOUT: i64 = 300_000;
 
 impl ServiceApis {
     /// Begins to delete a resource. `snapshot` is the name of a last snapshot that is taken before, and `options` are further
@@ -27,13 +27,13 @@ impl ServiceApis {
         region: &Region,
         (type_name, identifier): (&str, &str),
         (snapshot, options): (Option<&str>, &Value),
-    ) -> Answer<Progress> {
+    ) -> ProviderResult<Progress> {
         match self.ask(&begin(type_name, identifier, snapshot, options), region).await {
-            Ok(answer) => {
+            Ok(response) => {
                 // EC2 gives a snapshot an id.
-                let id = answer["snapshotId"].as_str().unwrap_or_default();
+                let id = response["snapshotId"].as_str().unwrap_or_default();
                 let progress = under_way(type_name, id, identifier);
-                let is_all = look(type_name, identifier, id).is_none();
+                let is_all = poll_request(type_name, identifier, id).is_none();
                 Ok(if is_all { Progress { status: Status::Success, ..progress } } else { progress })
             }
             Err(failure) if is_missing(&failure.code) => {
@@ -52,37 +52,38 @@ impl ServiceApis {
         region: &Region,
         type_name: &str,
         identifier: &str,
-    ) -> Answer<Option<Progress>> {
+    ) -> ProviderResult<Option<Progress>> {
         // The snapshot of a volume cannot be found without its id.
-        let request = look(type_name, identifier, "").filter(|_| end(type_name, identifier).is_none());
+        let request =
+            poll_request(type_name, identifier, "").filter(|_| end(type_name, identifier).is_none());
         let Some(request) = request else { return Ok(None) };
         let found =
-            self.answer(&request, region, &format!("describe a resource of type {type_name}")).await?;
+            self.respond(&request, region, &format!("describe a resource of type {type_name}")).await?;
         let is_begun = state(type_name, &found) == State::UnderWay;
         Ok(is_begun.then(|| under_way(type_name, "", identifier)))
     }
 
     /// Finds out how far a delete is.
-    pub async fn follow_delete(&self, region: &Region, request_token: &str) -> Answer<Progress> {
+    pub async fn follow_delete(&self, region: &Region, request_token: &str) -> ProviderResult<Progress> {
         let mut parts = request_token.splitn(5, '|').skip(1);
         let mut part = || parts.next().unwrap_or_default();
         let (since, type_name, snapshot, identifier) = (part(), part(), part(), part());
         let since = since.parse::<i64>().unwrap_or_default();
         let doing = format!("delete a resource of type {type_name}");
         let failed = |message: String| Status::Failed { code: "GeneralServiceException".to_owned(), message };
-        let found = match look(type_name, identifier, snapshot) {
-            Some(request) => state(type_name, &self.answer(&request, region, &doing).await?),
+        let found = match poll_request(type_name, identifier, snapshot) {
+            Some(request) => state(type_name, &self.respond(&request, region, &doing).await?),
             None => State::Done,
         };
         let status = match found {
             State::Done => match end(type_name, identifier) {
-                Some(request) => match self.answer(&request, region, &doing).await? {
+                Some(request) => match self.respond(&request, region, &doing).await? {
                     Err(refusal) if !is_missing(&refusal.code) => failed(refusal.message),
                     _ => Status::Success,
                 },
                 None => Status::Success,
             },
-            State::Other(state) if settings::now() - since > PATIENCE => {
+            State::Other(state) if settings::now() - since > DELETE_START_TIMEOUT => {
                 failed(format!("it was not deleted; its status is `{state}`"))
             }
             State::UnderWay | State::Other(_) => Status::InProgress,
@@ -92,9 +93,14 @@ impl ServiceApis {
     }
 
     /// Sends a request. Fails only if it may help to send it again.
-    async fn answer(&self, request: &ServiceRequest, region: &Region, doing: &str) -> Answer<ServiceAnswer> {
+    async fn respond(
+        &self,
+        request: &ServiceRequest,
+        region: &Region,
+        doing: &str,
+    ) -> ProviderResult<ServiceResult> {
         match self.ask(request, region).await {
-            Ok(answer) => Ok(Ok(answer)),
+            Ok(response) => Ok(Ok(response)),
             Err(failure) if failure.unknown() || failure.throttled() => Err(refused(&failure, doing)),
             Err(Failure { code, message, .. }) => Ok(Err(Refusal { code, message })),
         }
@@ -108,6 +114,6 @@ fn under_way(type_name: &str, snapshot: &str, identifier: &str) -> Progress {
         status: Status::InProgress,
         identifier: Some(identifier.to_owned()),
         model: None,
-        retry_after: Some(now + NEXT_LOOK),
+        retry_after: Some(now + NEXT_POLL),
     }
 }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use cdkd_core::name::{Account, Region};
-use cdkd_core::provider::Answer;
+use cdkd_core::provider::ProviderResult;
 use cdkd_core::services;
 use serde_json::Value;
 
@@ -28,7 +28,7 @@ impl LiveResources<'_> {
         type_name: &str,
         identifier: &str,
         schedule: Option<&Schedule>,
-    ) -> Answer<Option<Value>> {
+    ) -> ProviderResult<Option<Value>> {
         match (schedule, self.services) {
             (Some(schedule), _) => self.cloud.read_schedule(schedule).await,
             (None, Some(services)) if services::is_only_way(type_name) => {

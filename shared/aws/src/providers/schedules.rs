@@ -4,8 +4,8 @@
 
 use aws_smithy_types::error::ErrorMetadata;
 use cdkd_core::name::Region;
-use cdkd_core::provider::{Answer, Progress, Status};
-use cdkd_core::state::Row;
+use cdkd_core::provider::{Progress, ProviderResult, Status};
+use cdkd_core::state::ResourceState;
 use cdkd_http as http;
 use cdkd_http::Request;
 use serde_json::Value;
@@ -21,16 +21,17 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Returns the schedule of a row if it is in a group that Cloud Control does not look at.
-    pub fn of_row(row: &Row) -> Option<Self> {
-        let group = cdkd_core::resource_types::facts(row.resource_type()).hidden_scope(row.properties())?;
-        Some(Self { group, name: row.physical_id().to_owned() })
+    /// Returns the schedule of a resource state if it is in a group that Cloud Control does not look at.
+    pub fn of_state(state: &ResourceState) -> Option<Self> {
+        let group =
+            cdkd_core::resource_types::facts(state.resource_type()).hidden_scope(state.properties())?;
+        Some(Self { group, name: state.physical_id().to_owned() })
     }
 }
 
 impl CloudControl {
     /// Deletes a schedule. It counts as deleted if it does not exist.
-    pub async fn delete_schedule(&self, schedule: &Schedule) -> Answer<Progress> {
+    pub async fn delete_schedule(&self, schedule: &Schedule) -> ProviderResult<Progress> {
         match self.ask_scheduler("DELETE", schedule).await {
             Ok(_) => Ok(Progress {
                 request_token: String::new(),
@@ -44,10 +45,10 @@ impl CloudControl {
     }
 
     /// Returns a schedule as the service has it, or `None` if it does not exist.
-    pub async fn read_schedule(&self, schedule: &Schedule) -> Answer<Option<Value>> {
+    pub async fn read_schedule(&self, schedule: &Schedule) -> ProviderResult<Option<Value>> {
         let found = self.ask_scheduler("GET", schedule).await;
         found
-            .and_then(|answer| answer.map(|answer| answer.json()).transpose())
+            .and_then(|response| response.map(|response| response.json()).transpose())
             .map_err(|failure| refused(&failure, &format!("read the schedule `{}`", schedule.name)))
     }
 
@@ -55,7 +56,7 @@ impl CloudControl {
         &self,
         method: &'static str,
         schedule: &Schedule,
-    ) -> Result<Option<http::Answer>, Failure> {
+    ) -> Result<Option<http::ServiceResponse>, Failure> {
         let region = self.config.region().map(ToString::to_string).unwrap_or_default();
         let suffix = region.parse::<Region>().map_or("amazonaws.com", |region| region.partition().url_suffix);
         let endpoint = self.config.endpoint_url();

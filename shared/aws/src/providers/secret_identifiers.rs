@@ -1,6 +1,6 @@
 //! Translates between the identifiers on record and those of Cloud Control, for types whose identifier has a credential.
 
-use cdkd_core::provider::{Answer, Refused};
+use cdkd_core::provider::{ProviderResult, Refused};
 use cdkd_core::schema::secret_identifier::SecretIdentifier;
 use serde_json::json;
 
@@ -11,7 +11,7 @@ impl CloudControl {
     /// Returns the identifier that Cloud Control knows. It must be neither stored nor told.
     ///
     /// Fails with `ResourceNotFoundException` if no resource has the digest.
-    pub(super) async fn revealed(&self, type_name: &str, identifier: &str) -> Answer<String> {
+    pub(super) async fn revealed(&self, type_name: &str, identifier: &str) -> ProviderResult<String> {
         let Some(wanted) = SecretIdentifier::parse(type_name, identifier) else {
             return Ok(identifier.to_owned());
         };
@@ -23,7 +23,7 @@ impl CloudControl {
         let list = self.patient.list_resources().type_name(type_name).set_role_arn(self.role.clone());
         let mut pages = list.resource_model(json!({ property: parent }).to_string()).into_paginator().send();
         while let Some(page) = pages.next().await {
-            // A list changes nothing, but without its answer the call has to be tried again.
+            // A list changes nothing, but without its response the call has to be tried again.
             let page = page.map_err(|error| refused(&Failure::of(&error), &doing))?;
             let listed = page.resource_descriptions().iter().filter_map(|it| it.identifier());
             let mut listed = listed.filter_map(|listed| SecretIdentifier::parse(type_name, listed));

@@ -18,10 +18,11 @@ use aws_smithy_types::error::ErrorMetadata;
 use base64::Engine as _;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{Account, Region, RoleArn};
-use cdkd_core::provider::{Answer, Progress, call_service, reading};
+use cdkd_core::provider::{Progress, ProviderResult, call_service, reading};
 use cdkd_core::resource_types::Service;
 use cdkd_core::services::{
-    Next, Refusal, ServiceAnswer, ServiceRequest, Task, next, next_to_find, next_to_look, region_to_look,
+    Next, Refusal, ServiceRequest, ServiceResult, Task, next, next_of_existence_check, next_to_find,
+    region_of_existence_check,
 };
 use cdkd_http as http;
 use cdkd_http::{Request, xml};
@@ -73,7 +74,7 @@ impl ServiceApis {
     }
 
     /// Refuses to change a resource with more rights than its stack has.
-    pub fn check_may_change(&self, type_name: &str) -> Answer<()> {
+    pub fn check_may_change(&self, type_name: &str) -> ProviderResult<()> {
         let Some(role) = &self.closed_role else { return Ok(()) };
         let message = format!(
             "Cloud Control cannot make this change, and the stack's role {role} does not trust the role of `cdkd-provision`"
@@ -89,7 +90,7 @@ impl ServiceApis {
     /// Carries out a task to its end.
     ///
     /// If a request is not answered, nobody knows how far the task has come. The same task may then be carried out again.
-    pub async fn carry_out(&self, task: &Task<'_>) -> Answer<Progress> {
+    pub async fn carry_out(&self, task: &Task<'_>) -> ProviderResult<Progress> {
         self.follow(task, next).await
     }
 
@@ -99,28 +100,30 @@ impl ServiceApis {
         place: (&Account, &Region),
         type_name: &str,
         identifier: &str,
-    ) -> Answer<Option<Value>> {
+    ) -> ProviderResult<Option<Value>> {
         let found = self.follow(&reading(place, (type_name, identifier), &Value::Null), next_to_find).await?;
         Ok(found.model.filter(|model| !model.is_null()))
     }
 
     /// Returns the identifier of what a create with these properties would overwrite.
-    pub async fn look(
+    pub async fn find_existing(
         &self,
         (account, region): (&Account, &Region),
         type_name: &str,
         desired: &Value,
-    ) -> Answer<Option<String>> {
-        let region = region_to_look(type_name, desired).unwrap_or_else(|| region.clone());
-        let found = self.follow(&reading((account, &region), (type_name, ""), desired), next_to_look).await?;
+    ) -> ProviderResult<Option<String>> {
+        let region = region_of_existence_check(type_name, desired).unwrap_or_else(|| region.clone());
+        let found = self
+            .follow(&reading((account, &region), (type_name, ""), desired), next_of_existence_check)
+            .await?;
         Ok(found.identifier.filter(|identifier| !identifier.is_empty()))
     }
 
     async fn follow(
         &self,
         task: &Task<'_>,
-        next: fn(&Task<'_>, &[ServiceAnswer]) -> Next,
-    ) -> Answer<Progress> {
+        next: fn(&Task<'_>, &[ServiceResult]) -> Next,
+    ) -> ProviderResult<Progress> {
         let ask = async |request: &ServiceRequest, is_later: bool| {
             if is_later {
                 system::sleep(if request.service == Service::Lambda { NOT_LIVE_YET } else { NOT_KNOWN_YET })
@@ -197,9 +200,9 @@ impl AssumedRole {
             .finish();
         let region = self.config.region().and_then(|region| region.as_ref().parse::<Region>().ok());
         let region = region.ok_or_else(Failure::unreadable)?;
-        let answer =
+        let response =
             http::form(&clients::patient(&self.config, &region), &region, "sts", form).await?.xml()?;
-        let given = &answer["AssumeRoleResult"]["Credentials"];
+        let given = &response["AssumeRoleResult"]["Credentials"];
         let text = |name: &str| given[name].as_str().unwrap_or_default().to_owned();
         let expires = DateTime::from_str(&text("Expiration"), Format::DateTime);
         let expires = expires.ok().and_then(|time| SystemTime::try_from(time).ok());
@@ -248,8 +251,8 @@ async fn query(
     let mut form = form_urlencoded::Serializer::new(String::new());
     form.append_pair("Action", request.action).append_pair("Version", version);
     flatten(&mut form, request.service, "", &request.input);
-    let answer = http::form(&config_for(request, config, region), region, service, form.finish()).await?;
-    query_result(request, answer.xml()?)
+    let response = http::form(&config_for(request, config, region), region, service, form.finish()).await?;
+    query_result(request, response.xml()?)
 }
 
 /// Takes the result out of a response of the protocol AWS Query.
@@ -338,9 +341,9 @@ async fn lambda(config: &SdkConfig, region: &Region, request: &ServiceRequest) -
         headers: vec![("content-type", "application/json".to_owned())],
         body,
     };
-    let answer = http::send(&config, Some("lambda"), wire, http::json_error).await?.json()?;
+    let response = http::send(&config, Some("lambda"), wire, http::json_error).await?.json()?;
     let status = ["LastUpdateStatus", "LastUpdateStatusReason"]
-        .map(|field| (field, answer["Configuration"][field].clone()));
+        .map(|field| (field, response["Configuration"][field].clone()));
     Ok(json!({ "Configuration": Value::from_iter(status) }))
 }
 
@@ -380,8 +383,12 @@ async fn s3(config: &SdkConfig, region: &Region, request: &ServiceRequest) -> Re
         headers: if body.is_empty() { Vec::new() } else { vec![("x-amz-checksum-sha256", checksum)] },
         body,
     };
-    let answer = http::send(&config, Some("s3"), wire, refusal_of_s3).await?;
-    if answer.body.is_empty() && !http::needs_result(request.action) { Ok(Value::Null) } else { answer.xml() }
+    let response = http::send(&config, Some("s3"), wire, refusal_of_s3).await?;
+    if response.body.is_empty() && !http::needs_result(request.action) {
+        Ok(Value::Null)
+    } else {
+        response.xml()
+    }
 }
 
 /// Reads the code and the message from an error of S3.
@@ -400,8 +407,8 @@ mod tests {
     use crate::clients::tests::{Script, scripted};
     use cdkd_core::provider::Status;
 
-    fn apis<'a>(answers: impl IntoIterator<Item = Option<(u16, &'a str)>>) -> (ServiceApis, Script) {
-        let (config, script) = scripted(answers);
+    fn apis<'a>(responses: impl IntoIterator<Item = Option<(u16, &'a str)>>) -> (ServiceApis, Script) {
+        let (config, script) = scripted(responses);
         (ServiceApis { config, closed_role: None }, script)
     }
 
@@ -410,7 +417,7 @@ mod tests {
         (operation, type_name): (Operation, &str),
         desired: &Value,
         region: &str,
-    ) -> Answer<Progress> {
+    ) -> ProviderResult<Progress> {
         let (account, region) = ("123456789012".parse().unwrap(), region.parse().unwrap());
         let task = Task {
             type_name,
@@ -433,8 +440,8 @@ mod tests {
         let attached = "<AttachRolePolicyResponse/>";
         let throttled =
             "<ErrorResponse><Error><Code>Throttling</Code><Message>slow</Message></Error></ErrorResponse>";
-        let answers = [Some((200, made)), Some((400, throttled)), Some((200, attached))];
-        let (apis, script) = apis(answers);
+        let responses = [Some((200, made)), Some((400, throttled)), Some((200, attached))];
+        let (apis, script) = apis(responses);
         let role = json!({
             "RoleName": "r", "AssumeRolePolicyDocument": {}, "MaxSessionDuration": 3600, "ManagedPolicyArns": ["arn:a"],
             "Tags": [{"Key": "k", "Value": "a b"}],
@@ -518,8 +525,8 @@ mod tests {
     #[tokio::test]
     async fn a_bucket_is_created_with_xml() {
         let missing = "<Error><Code>NoSuchBucket</Code><Message>m</Message></Error>";
-        let answers = [Some((404, missing)), Some((200, "")), Some((204, ""))];
-        let (apis, script) = apis(answers);
+        let responses = [Some((404, missing)), Some((200, "")), Some((204, ""))];
+        let (apis, script) = apis(responses);
         let bucket = json!({ "BucketName": "b", "Tags": [{ "Key": "k", "Value": "a<b" }] });
         let task = (Operation::Create, "AWS::S3::Bucket");
         let progress = carry_out(&apis, task, &bucket, "eu-west-1").await.unwrap();
@@ -547,8 +554,8 @@ mod tests {
             ("eu-west-1", Some((400, denied)), Err(false)),
             ("eu-west-1", None, Err(true)),
         ];
-        for (region, answer, expected) in table {
-            let (apis, script) = apis([answer]);
+        for (region, response, expected) in table {
+            let (apis, script) = apis([response]);
             let task = (Operation::Delete, "AWS::SQS::Queue");
             let progress = carry_out(&apis, task, &Value::Null, region).await;
             assert_eq!(progress.map(|it| it.status).map_err(|refused| refused.unknown), expected);

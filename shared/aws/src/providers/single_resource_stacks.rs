@@ -10,13 +10,13 @@ use cdkd_core::plan::{PropertyChange, RequiredChange, check_identity};
 use cdkd_core::protocol::stack_status::outcome;
 use cdkd_core::provider::ProviderKind;
 use cdkd_core::provider::single_resource_stack::{self, import_of, template_of_import};
-use cdkd_core::provider::{Answer, Intent, Progress, Status, mark};
+use cdkd_core::provider::{Intent, Progress, ProviderResult, Status, mark};
 use cdkd_core::resource_types::Service;
 use cdkd_core::run::Run;
 use cdkd_core::schema::{self, TypeSchema};
 use cdkd_core::services::Operation;
 use cdkd_core::state::tree::NESTED;
-use cdkd_core::state::{Change, Row};
+use cdkd_core::state::{Change, ResourceState};
 use cdkd_core::template::cloudformation_only::find_resource_with_macro;
 use cdkd_core::template::for_cloudformation::{in_ascii, is_retained, retained};
 use cdkd_http::Request;
@@ -28,7 +28,7 @@ use crate::references::cloudformation::{CloudFormation, TemplateSource};
 use crate::{Invocation, settings, system};
 
 /// How long to wait before the next look at a stack, in milliseconds. An account may ask for stacks only some times a second.
-const NEXT_LOOK: i64 = 1000;
+const NEXT_POLL: i64 = 1000;
 
 /// CloudFormation refuses templates with named roles or with macros unless the request acknowledges them.
 const CAPABILITIES: [&str; 2] = ["CAPABILITY_AUTO_EXPAND", "CAPABILITY_NAMED_IAM"];
@@ -82,14 +82,18 @@ fn outputs(stack: &Value) -> Map<String, Value> {
 
 impl CloudFormation {
     /// Asks the registry of the account for a type. Returns `None` if it has none of this name, or has not activated it.
-    pub async fn registered_type(&self, region: &Region, type_name: &str) -> Answer<Option<TypeSchema>> {
+    pub async fn registered_type(
+        &self,
+        region: &Region,
+        type_name: &str,
+    ) -> ProviderResult<Option<TypeSchema>> {
         let input = json!({ "Type": "RESOURCE", "TypeName": type_name });
         let request = Service::CloudFormation.idempotent("DescribeType").with(input);
         let doing = format!("ask CloudFormation for the type {type_name}");
         match self.aws.own_service_apis().ask(&request, region).await {
-            Ok(answer) if answer["IsActivated"] == "false" => Ok(None),
-            Ok(answer) => {
-                let schema = serde_json::from_str(answer["Schema"].as_str().unwrap_or_default());
+            Ok(response) if response["IsActivated"] == "false" => Ok(None),
+            Ok(response) => {
+                let schema = serde_json::from_str(response["Schema"].as_str().unwrap_or_default());
                 let schema = schema.map_err(|_| refused(&Failure::unreadable(), &doing))?;
                 Ok(Some(TypeSchema::from_schema(&schema).unwrap_or_default()))
             }
@@ -101,12 +105,17 @@ impl CloudFormation {
 
 impl SingleResourceStacks<'_> {
     /// Refuses an update, as Cloud Control does, if only a new resource can have the desired properties. CloudFormation would delete
-    /// the old one at once, and a rollback could not bring it back. The plan knows this for the types in the table. `row` has the
-    /// resource as it is.
-    pub async fn check_update(&self, intent: &Intent, row: Option<&Row>, desired: &Value) -> Answer<()> {
+    /// the old one at once, and a rollback could not bring it back. The plan knows this for the types in the table.
+    /// `resource` has the resource as it is.
+    pub async fn check_update(
+        &self,
+        intent: &Intent,
+        state: Option<&ResourceState>,
+        desired: &Value,
+    ) -> ProviderResult<()> {
         let type_name = intent.type_name.as_str();
-        let Some(row) =
-            row.filter(|_| intent.operation == Operation::Update && !schema::is_listed(type_name))
+        let Some(state) =
+            state.filter(|_| intent.operation == Operation::Update && !schema::is_listed(type_name))
         else {
             return Ok(());
         };
@@ -119,7 +128,7 @@ impl SingleResourceStacks<'_> {
         let change = PropertyChange {
             provider: ProviderKind::CloudControl,
             schema: &schema,
-            before: row.properties(),
+            before: state.properties(),
             desired,
         }
         .required();
@@ -128,7 +137,7 @@ impl SingleResourceStacks<'_> {
         if schema.delete_then_create {
             return Ok(());
         }
-        let (code, message) = match check_identity(&schema, row, desired, &because) {
+        let (code, message) = match check_identity(&schema, state, desired, &because) {
             Ok(()) => {
                 ("NotUpdatable", format!("only a new resource can have another {}", because.join(", ")))
             }
@@ -150,11 +159,16 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Lets CloudFormation import a resource that exists outside of a single-resource stack, so that an update can change it
-    /// there. `row` has the resource as it is. Does nothing if it is imported already. Returns the name of the stack.
-    pub async fn import(&self, intent: &Intent, desired: &Value, row: &Row) -> Answer<String> {
+    /// there. `resource` has the resource as it is. Does nothing if it is imported already. Returns the name of the stack.
+    pub async fn import(
+        &self,
+        intent: &Intent,
+        desired: &Value,
+        state: &ResourceState,
+    ) -> ProviderResult<String> {
         let Intent { type_name, logical_id, .. } = intent;
         // Another try finds the same stack.
-        let mark: String = Digest::of(row.physical_id().as_bytes()).to_string().chars().take(8).collect();
+        let mark: String = Digest::of(state.physical_id().as_bytes()).to_string().chars().take(8).collect();
         let name = &single_resource_stack::known_name(type_name, desired)
             .map_or_else(|| single_resource_stack::name(&self.key.stack, logical_id, &mark), str::to_owned);
         let doing = format!("import a resource of type {type_name}");
@@ -166,7 +180,7 @@ impl SingleResourceStacks<'_> {
             let found = self.find(name).await?;
             match found["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE") {
                 "DELETE_COMPLETE" => {
-                    let Some(resource) = import_of(logical_id, row) else {
+                    let Some(resource) = import_of(logical_id, state) else {
                         return fail(400, format!("the identifier of `{logical_id}` is not known"));
                     };
                     let mut input = change_set.clone();
@@ -174,7 +188,7 @@ impl SingleResourceStacks<'_> {
                     input["ResourcesToImport"] = json!([resource]);
                     input["RoleARN"] = json!(self.invocation.settings.exec_role);
                     input["Capabilities"] = json!(CAPABILITIES);
-                    input["TemplateBody"] = json!(in_ascii(&template_of_import(logical_id, row)));
+                    input["TemplateBody"] = json!(in_ascii(&template_of_import(logical_id, state)));
                     self.ask("CreateChangeSet", input).await.map_err(|failure| refused(&failure, &doing))?;
                 }
                 "REVIEW_IN_PROGRESS" => {
@@ -232,7 +246,7 @@ impl SingleResourceStacks<'_> {
 
     /// Deletes a stack and leaves its resource in AWS. Otherwise whoever deletes the stack later would delete the resource. Returns
     /// `false` if the next invocation has to go on.
-    pub async fn leave_resource(&self, stack: &str) -> Answer<bool> {
+    pub async fn leave_resource(&self, stack: &str) -> ProviderResult<bool> {
         let doing = format!("retain the resource of the stack `{stack}`");
         let mut is_updated = false;
         // Each step can be repeated.
@@ -245,9 +259,9 @@ impl SingleResourceStacks<'_> {
             if !status.ends_with("_IN_PROGRESS") {
                 // What a macro has made of the template could not be deployed again.
                 let written = json!({ "StackName": stack, "TemplateStage": "Original" });
-                let answer = self.ask("GetTemplate", written).await;
-                let answer = answer.map_err(|failure| refused(&failure, &doing))?;
-                let template = answer["TemplateBody"].as_str().unwrap_or_default();
+                let response = self.ask("GetTemplate", written).await;
+                let response = response.map_err(|failure| refused(&failure, &doing))?;
+                let template = response["TemplateBody"].as_str().unwrap_or_default();
                 let template: Value =
                     serde_json::from_str(template).map_err(|_| refused(&Failure::unreadable(), &doing))?;
                 if find_resource_with_macro(&template).is_some() {
@@ -289,25 +303,25 @@ impl SingleResourceStacks<'_> {
         &self,
         intent: &Intent,
         desired: &Value,
-        handle: Option<&(String, Row)>,
-    ) -> Answer<Progress> {
+        handle: Option<&(String, ResourceState)>,
+    ) -> ProviderResult<Progress> {
         let Intent { operation, type_name, client_token, .. } = intent;
-        let stack_of_handle = handle.and_then(|(_, row)| row.stack());
+        let stack_of_handle = handle.and_then(|(_, state)| state.stack());
         let own = self.name_of(intent, desired);
         let name = stack_of_handle.unwrap_or(&own);
         let schema = schema::lookup(type_name).unwrap_or_default();
-        let row = intent.then.iter().find_map(|change| match change {
-            Change::Put { row, .. } => Some(row.clone()),
+        let state = intent.then.iter().find_map(|change| match change {
+            Change::Put { state, .. } => Some(state.clone()),
             _ => None,
         });
-        let row = row.unwrap_or_else(|| Row::new(type_name, ""));
+        let state = state.unwrap_or_else(|| ResourceState::new(type_name, ""));
         let mut template =
-            single_resource_stack::template(&schema, &self.key.stack, (&intent.logical_id, &row), desired);
-        let operation = if let Some((logical_id, row)) = handle {
-            let schema = schema::lookup(row.resource_type()).unwrap_or_default();
-            let resource = (logical_id.as_str(), row);
+            single_resource_stack::template(&schema, &self.key.stack, (&intent.logical_id, &state), desired);
+        let operation = if let Some((logical_id, state)) = handle {
+            let schema = schema::lookup(state.resource_type()).unwrap_or_default();
+            let resource = (logical_id.as_str(), state);
             let of_handle =
-                single_resource_stack::template(&schema, &self.key.stack, resource, row.properties());
+                single_resource_stack::template(&schema, &self.key.stack, resource, state.properties());
             template = single_resource_stack::with_condition(of_handle, &template, mark(client_token));
             &Operation::Update
         } else {
@@ -330,7 +344,7 @@ impl SingleResourceStacks<'_> {
             input["StackPolicyDuringUpdateBody"] =
                 single_resource_stack::policy_without_replacement().to_string().into();
         }
-        let answer = loop {
+        let response = loop {
             if *operation != Operation::Delete {
                 let (parameter, source) = self.source(name, &template).await?;
                 input[parameter] = json!(source);
@@ -341,19 +355,19 @@ impl SingleResourceStacks<'_> {
                     Some(smaller) => template = smaller,
                     None => break Err(failure),
                 },
-                answer => break answer,
+                response => break response,
             }
         };
         let token = |stack: &str| format!("{TOKEN}{}|{type_name}|{stack}", operation.name());
-        match answer {
-            Ok(answer) => {
-                let stack = answer["StackId"].as_str().unwrap_or(name);
+        match response {
+            Ok(response) => {
+                let stack = response["StackId"].as_str().unwrap_or(name);
                 Ok(Progress {
                     request_token: token(stack),
                     status: Status::InProgress,
                     identifier: None,
                     model: None,
-                    retry_after: Some(settings::now() + NEXT_LOOK),
+                    retry_after: Some(settings::now() + NEXT_POLL),
                 })
             }
             // An earlier try has begun the same update. Only cdkd changes these stacks.
@@ -382,7 +396,7 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Waits for the end of a change that Cloud Control makes to a resource in such a stack.
-    pub async fn wait(&self, cloud: &CloudControl, mut progress: Progress) -> Answer<Status> {
+    pub async fn wait(&self, cloud: &CloudControl, mut progress: Progress) -> ProviderResult<Status> {
         while progress.status == Status::InProgress {
             if self.invocation.left(self.margin).is_zero() {
                 // The next invocation sends the same request again.
@@ -397,7 +411,7 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Returns the parameter of a request with a template, and its value.
-    async fn source(&self, name: &str, template: &Value) -> Answer<(&'static str, String)> {
+    async fn source(&self, name: &str, template: &Value) -> ProviderResult<(&'static str, String)> {
         let key = self.run.stack_document(self.key, &format!("templates/{name}.json"));
         match self.invocation.runs.template_source(&key, template).await {
             Ok(TemplateSource::Body(body)) => Ok(("TemplateBody", body)),
@@ -412,7 +426,7 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Finds out how far an operation is.
-    pub async fn follow(&self, request_token: &str) -> Answer<Progress> {
+    pub async fn follow(&self, request_token: &str) -> ProviderResult<Progress> {
         let mut parts = request_token.splitn(4, '|').skip(1);
         let mut part = || parts.next().unwrap_or_default();
         let (operation, type_name, stack) = (Operation::parse(part()), part(), part());
@@ -430,13 +444,13 @@ impl SingleResourceStacks<'_> {
             request_token: format!("{TOKEN}{}|{type_name}|{id}", operation.name()),
             identifier: (is_there && status != Status::InProgress).then_some(name),
             model: Some(self.attributes(type_name, &found).await?),
-            retry_after: Some(settings::now() + NEXT_LOOK),
+            retry_after: Some(settings::now() + NEXT_POLL),
             status,
         })
     }
 
     /// Finds a delete that has begun. Returns `None` if the stack is not being deleted.
-    pub async fn find_delete(&self, type_name: &str, stack: &str) -> Answer<Option<Progress>> {
+    pub async fn find_delete(&self, type_name: &str, stack: &str) -> ProviderResult<Option<Progress>> {
         let progress =
             self.follow(&format!("{TOKEN}{}|{type_name}|{stack}", Operation::Delete.name())).await?;
         let found = self.find(stack).await?;
@@ -444,7 +458,7 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Returns the attributes of a resource, or `None` if its stack does not exist.
-    pub async fn read(&self, type_name: &str, stack: &str) -> Answer<Option<Value>> {
+    pub async fn read(&self, type_name: &str, stack: &str) -> ProviderResult<Option<Value>> {
         let found = self.find(stack).await?;
         if !found["StackStatus"].is_string() {
             return Ok(None);
@@ -453,7 +467,7 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Returns the attributes of the resource in a stack that [`Self::find`] has described.
-    async fn attributes(&self, type_name: &str, stack: &Value) -> Answer<Value> {
+    async fn attributes(&self, type_name: &str, stack: &Value) -> ProviderResult<Value> {
         let schema = schema::lookup(type_name).unwrap_or_default();
         let mut told = Value::Object(single_resource_stack::read_outputs(&schema, &outputs(stack)));
         if let Some(nested) = single_resource_stack::nested_stack(type_name, &told) {
@@ -465,9 +479,9 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Describes a stack. The description is empty if there is no such stack.
-    async fn find(&self, stack: &str) -> Answer<Value> {
+    async fn find(&self, stack: &str) -> ProviderResult<Value> {
         match self.ask("DescribeStacks", json!({ "StackName": stack })).await {
-            Ok(mut answer) => Ok(answer["Stacks"][0].take()),
+            Ok(mut response) => Ok(response["Stacks"][0].take()),
             Err(failure) if failure.message.contains("does not exist") => Ok(Value::Null),
             Err(failure) => Err(refused(&failure, &format!("describe the stack `{stack}`"))),
         }

@@ -75,14 +75,14 @@ impl Invocation {
     async fn assume(&self, role: &RoleArn) -> Result<Assumed> {
         let asked_at = settings::now();
         let client = aws_sdk_sts::Client::new(&clients::patient(&self.aws.config, &self.settings.region));
-        let answer = client
+        let response = client
             .assume_role()
             .role_arn(role.as_str())
             .role_session_name("cdkd")
             .duration_seconds(SECONDS)
             .send()
             .await;
-        let answer = answer.map_err(|error| {
+        let response = response.map_err(|error| {
             let failure = Failure::of(&error);
             if !matches!(failure.status, Some(400..=499)) || failure.throttled() {
                 return failure.into_error(&format!("assume the role {role}"));
@@ -97,7 +97,7 @@ impl Invocation {
             )
             .detail("role", role.as_str())
         })?;
-        let credentials = answer.credentials.map(|it| {
+        let credentials = response.credentials.map(|it| {
             Credentials::new(it.access_key_id, it.secret_access_key, Some(it.session_token), None, "cdkd")
         });
         let credentials = credentials.ok_or_else(|| {

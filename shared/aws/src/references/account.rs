@@ -13,7 +13,7 @@ use cdkd_core::{Code, Error, Result};
 use crate::clients::ssm::ParameterStore;
 use crate::clients::{ec2, route53};
 
-/// How EC2 lists the values of a parameter type. `items` is the path to the elements in the answer, and
+/// How EC2 lists the values of a parameter type. `items` is the path to the elements in the response, and
 /// `value` is the child that has the value.
 struct Listing {
     type_name: &'static str,

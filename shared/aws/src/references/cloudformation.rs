@@ -45,9 +45,9 @@ impl RunsBucket {
     }
 }
 
-/// The answer of CloudFormation.
+/// The response of CloudFormation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer<T> {
+pub(crate) enum Lookup<T> {
     Known(T),
     /// CloudFormation refused the request. The text says why, in one line.
     Refused(String),
@@ -64,28 +64,28 @@ pub struct CloudFormation {
 impl CloudFormation {
     /// Returns the exports of this account in a region, without those of the stacks with these names.
     ///
-    /// Fails only if the request may succeed later. A refusal is an answer.
-    pub(crate) async fn exports(&self, region: &Region, without: &[&str]) -> Result<Answer<Published>> {
+    /// Fails only if the request may succeed later. A refusal is a response.
+    pub(crate) async fn exports(&self, region: &Region, without: &[&str]) -> Result<Lookup<Published>> {
         list_exports(&self.aws.config, region, without).await
     }
 
     /// Returns the outputs of a stack, or `Known(None)` if CloudFormation has no such stack.
     ///
-    /// Fails only if the request may succeed later. A refusal is an answer.
-    pub(crate) async fn outputs(&self, key: &RecordKey) -> Result<Answer<Option<Published>>> {
+    /// Fails only if the request may succeed later. A refusal is a response.
+    pub(crate) async fn outputs(&self, key: &RecordKey) -> Result<Lookup<Option<Published>>> {
         let client = Client::new(&clients::patient(&self.aws.config, &key.region));
-        let answer = client.describe_stacks().stack_name(key.stack.as_str()).send().await;
-        match answer.map_err(|error| Failure::of(&error)) {
-            Ok(answer) => Ok(Answer::Known(outputs(answer.stacks.unwrap_or_default()))),
-            Err(failure) if is_missing(&failure) => Ok(Answer::Known(None)),
+        let response = client.describe_stacks().stack_name(key.stack.as_str()).send().await;
+        match response.map_err(|error| Failure::of(&error)) {
+            Ok(response) => Ok(Lookup::Known(outputs(response.stacks.unwrap_or_default()))),
+            Err(failure) if is_missing(&failure) => Ok(Lookup::Known(None)),
             Err(failure) => {
-                refused(failure, &format!("ask CloudFormation for the stack {key}")).map(Answer::Refused)
+                refused(failure, &format!("ask CloudFormation for the stack {key}")).map(Lookup::Refused)
             }
         }
     }
 }
 
-async fn list_exports(config: &SdkConfig, region: &Region, without: &[&str]) -> Result<Answer<Published>> {
+async fn list_exports(config: &SdkConfig, region: &Region, without: &[&str]) -> Result<Lookup<Published>> {
     let client = Client::new(&clients::patient(config, region));
     // The paginator goes on while there is a token, because an empty page may not be the last one.
     match client.list_exports().into_paginator().items().send().try_collect().await {
@@ -94,11 +94,11 @@ async fn list_exports(config: &SdkConfig, region: &Region, without: &[&str]) -> 
                 |it: &Export| !without.contains(&stack_name(it.exporting_stack_id().unwrap_or_default()));
             let named =
                 exports.into_iter().filter(is_wanted).filter_map(|export| export.name.zip(export.value));
-            Ok(Answer::Known(named.collect()))
+            Ok(Lookup::Known(named.collect()))
         }
         Err(error) => {
             let what = format!("list the exports that CloudFormation has in {region}");
-            refused(Failure::of(&error), &what).map(Answer::Refused)
+            refused(Failure::of(&error), &what).map(Lookup::Refused)
         }
     }
 }
@@ -155,12 +155,12 @@ mod tests {
         let last =
             page("<Exports><member><Name>C</Name><Value>{{resolve:ssm:/p}}</Value></member></Exports>");
         let throttled = "<ErrorResponse><Error><Code>Throttling</Code></Error></ErrorResponse>";
-        let answers = [(200, &*empty), (200, &*first), (400, throttled), (200, &*last)];
-        let (config, script) = scripted(answers.map(Some));
+        let responses = [(200, &*empty), (200, &*first), (400, throttled), (200, &*last)];
+        let (config, script) = scripted(responses.map(Some));
         let exports = list_exports(&config, &"eu-west-1".parse().unwrap(), &[]).await.unwrap();
         let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         let expected = Published::from([pair("A&B", "x"), pair("C", "{{resolve:ssm:/p}}")]);
-        assert_eq!(exports, Answer::Known(expected));
+        assert_eq!(exports, Lookup::Known(expected));
         let asked = script.asked.lock().unwrap();
         let tokens =
             asked.iter().map(|[.., form]| form.split_once("&NextToken=").map_or("", |(_, token)| token));

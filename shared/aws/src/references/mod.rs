@@ -16,12 +16,12 @@ use cdkd_core::input::pending::PendingOutputs;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region, RoleArn};
 use cdkd_core::protocol::step::{Effect, Reply};
+use cdkd_core::references::dependents::{self, Dependents};
 use cdkd_core::references::export_state::{self, ReleasedExports};
 use cdkd_core::references::extract::RecordReferences;
-use cdkd_core::references::forecast::{Ahead, Forecast};
-use cdkd_core::references::holders::{self, Holders};
 use cdkd_core::references::imported::{Foreign, Imported};
 use cdkd_core::references::index::{Index, IndexEntry};
+use cdkd_core::references::planned_stacks::{Ahead, PlannedStacks};
 use cdkd_core::references::removed::RemovedResources;
 use cdkd_core::references::resolve::{self, Resolver};
 use cdkd_core::references::scan::{self, Scan};
@@ -34,7 +34,7 @@ use cdkd_core::{Code, Error, Result};
 use indexmap::IndexMap;
 use tokio::sync::OnceCell;
 
-use crate::references::cloudformation::{Answer, Published};
+use crate::references::cloudformation::{Lookup, Published};
 use crate::store::estate::{Estate, RegionReferences};
 use crate::store::protocol::{EffectHandler, LockAndJournal, unknown};
 use crate::store::records::Loaded;
@@ -81,9 +81,9 @@ impl EffectHandler for EstateEffects<'_> {
                     let _turn = self.turn.lock().await;
                     Reply::Scanned(self.view.consumers(&producer, exports.as_deref()).await?)
                 }
-                Effect::FindHolders { producer, removed } => {
+                Effect::FindDependents { producer, removed } => {
                     let _turn = self.turn.lock().await;
-                    Reply::Holders(self.view.holders(&producer, &removed).await?)
+                    Reply::Dependents(self.view.dependents(&producer, &removed).await?)
                 }
                 other => return Err(unknown(&other)),
             })
@@ -120,7 +120,7 @@ pub struct View<'a> {
     /// Whether the pending outputs count as not known yet.
     is_before_pending: bool,
     /// The exports of CloudFormation in the regions for which it was asked.
-    foreign: RefCell<BTreeMap<Region, Rc<Answer<Published>>>>,
+    foreign: RefCell<BTreeMap<Region, Rc<Lookup<Published>>>>,
 }
 
 impl<'a> View<'a> {
@@ -170,13 +170,13 @@ impl<'a> View<'a> {
         &self,
         own: &RecordKey,
         reads: &template::Reads,
-        forecast: &Forecast,
+        planned_stacks: &PlannedStacks,
         released: &ReleasedExports,
     ) -> Result<Imported> {
-        let mut imported = Imported { may_change: forecast.may_change(), ..Imported::default() };
+        let mut imported = Imported { may_change: planned_stacks.may_change(), ..Imported::default() };
         let mut recorded = IndexMap::new();
         for (name, places) in &reads.exports {
-            match forecast.export(own, name) {
+            match planned_stacks.export(own, name) {
                 Some(Ahead::Value(found)) => {
                     imported.exports.insert(name.clone(), found);
                 }
@@ -200,7 +200,7 @@ impl<'a> View<'a> {
         for read in reads.outputs.keys() {
             // All stacks that this run deploys are in this account.
             let ahead = if read.abroad(account).is_none() {
-                forecast.output(own, &read.source, &read.output)?
+                planned_stacks.output(own, &read.source, &read.output)?
             } else {
                 (self.is_before_pending && is_pending(read)).then(|| Ahead::After(read.source.clone()))
             };
@@ -249,12 +249,12 @@ impl<'a> View<'a> {
             return Err(missing());
         }
         match self.invocation.cloudformation.outputs(source).await? {
-            Answer::Known(Some(mut outputs)) => match outputs.remove(name) {
+            Lookup::Known(Some(mut outputs)) => match outputs.remove(name) {
                 Some(value) => Ok(value),
                 None => Err(resolve::no_such_output(source, name, outputs.keys().map(String::as_str))),
             },
-            Answer::Known(None) => Err(missing()),
-            Answer::Refused(why) => Err(not_asked(missing(), &why)),
+            Lookup::Known(None) => Err(missing()),
+            Lookup::Refused(why) => Err(not_asked(missing(), &why)),
         }
     }
 
@@ -267,13 +267,13 @@ impl<'a> View<'a> {
         imported: &mut Imported,
     ) -> Result<()> {
         let absent = resolver.absent();
-        let answer = match self.fallback {
+        let response = match self.fallback {
             Some(run) if !absent.is_empty() => self.cloudformation_exports(run, &own.region).await?,
-            _ => Rc::new(Answer::Known(BTreeMap::new())),
+            _ => Rc::new(Lookup::Known(BTreeMap::new())),
         };
-        let (known, refused) = match &*answer {
-            Answer::Known(known) => (Some(known), None),
-            Answer::Refused(why) => (None, Some(why)),
+        let (known, refused) = match &*response {
+            Lookup::Known(known) => (Some(known), None),
+            Lookup::Refused(why) => (None, Some(why)),
         };
         let mut errors = Vec::new();
         for name in absent {
@@ -296,12 +296,13 @@ impl<'a> View<'a> {
 
     /// Returns all exports that CloudFormation has in a region. If an earlier step of the run has kept them,
     /// they are not listed again.
-    async fn cloudformation_exports(&self, run: &Run, region: &Region) -> Result<Rc<Answer<Published>>> {
+    async fn cloudformation_exports(&self, run: &Run, region: &Region) -> Result<Rc<Lookup<Published>>> {
         if let Some(known) = self.foreign.borrow().get(region) {
             return Ok(Rc::clone(known));
         }
-        let answer = if let Some(kept) = self.invocation.runs.documents(run).foreign_exports(region).await? {
-            Answer::Known(kept.exports)
+        let response = if let Some(kept) = self.invocation.runs.documents(run).foreign_exports(region).await?
+        {
+            Lookup::Known(kept.exports)
         } else {
             // A proxy stack may still have an export that its record has given up.
             let records = self.extracts_of(region).await?;
@@ -309,17 +310,17 @@ impl<'a> View<'a> {
             let proxies: Vec<&str> = proxies.map(|(key, _)| key.stack.as_str()).collect();
             self.invocation.cloudformation.exports(region, &proxies).await?
         };
-        let answer = Rc::new(answer);
-        self.foreign.borrow_mut().insert(region.clone(), Rc::clone(&answer));
-        Ok(answer)
+        let response = Rc::new(response);
+        self.foreign.borrow_mut().insert(region.clone(), Rc::clone(&response));
+        Ok(response)
     }
 
     /// Writes the exports that CloudFormation has returned to the documents of the run, for later steps.
     /// Returns the run with the digests of these documents.
     pub async fn keep_foreign_exports(&self, mut run: Run) -> Result<Run> {
         let foreign = self.foreign.borrow().clone();
-        for (region, answer) in foreign {
-            if let Answer::Known(exports) = &*answer {
+        for (region, response) in foreign {
+            if let Lookup::Known(exports) = &*response {
                 let exports = ForeignExports { execution: run.execution.clone(), exports: exports.clone() };
                 run = self.invocation.runs.documents(&run).write_foreign_exports(&region, &exports).await?;
             }
@@ -350,7 +351,7 @@ impl<'a> View<'a> {
             loaded.as_ref().map_or_else(|error| error.code() == Code::AccessDenied, Option::is_none);
         if has_no_record
             && self.fallback.is_some()
-            && let Answer::Known(Some(outputs)) = there.cloudformation.outputs(source).await?
+            && let Lookup::Known(Some(outputs)) = there.cloudformation.outputs(source).await?
         {
             for read in reads {
                 let missing =
@@ -516,9 +517,9 @@ impl<'a> View<'a> {
     }
 
     /// Searches all records for the stacks that hold one of the resources which a stack removes (rule E48).
-    pub async fn holders(&self, producer: &RecordKey, removed: &RemovedResources) -> Result<Holders> {
+    pub async fn dependents(&self, producer: &RecordKey, removed: &RemovedResources) -> Result<Dependents> {
         let records = self.scanned(producer).await?;
-        holders::find(producer, removed, records.iter().flat_map(|region| region.iter()))
+        dependents::find(producer, removed, records.iter().flat_map(|region| region.iter()))
     }
 
     /// Returns what all records say, unless another tool may be about to change one.
@@ -543,7 +544,7 @@ impl<'a> View<'a> {
                 Err(error) => Some((key, Err(error))),
             })
             .collect();
-        scan::look_at_locks(producer, held, settings::now())?;
+        scan::check_locks(producer, held, settings::now())?;
         self.all_extracts().await
     }
 

@@ -27,7 +27,7 @@ pub struct ProxyStack<'s> {
     pub margin: Duration,
 }
 
-/// A proxy stack on which CloudFormation is not at work.
+/// A proxy stack on which CloudFormation is not running.
 struct Found {
     description: Value,
     content: Proxy,
@@ -57,7 +57,7 @@ impl ProxyStack<'_> {
         let Session { invocation, key, .. } = self.session;
         let description = loop {
             let description = match self.ask("DescribeStacks", json!({})).await {
-                Ok(mut answer) => answer["Stacks"][0].take(),
+                Ok(mut response) => response["Stacks"][0].take(),
                 Err(failure) if is_missing(&failure) => return Ok(None),
                 Err(failure) => return Err(self.failed(failure, "describe")),
             };
@@ -72,9 +72,9 @@ impl ProxyStack<'_> {
                 _ => system::sleep(PAUSE).await,
             }
         };
-        let answer = self.ask("GetTemplate", json!({})).await.map_err(|it| self.failed(it, "read"))?;
+        let response = self.ask("GetTemplate", json!({})).await.map_err(|it| self.failed(it, "read"))?;
         let template: Value =
-            answer["TemplateBody"].as_str().and_then(|it| it.parse().ok()).unwrap_or_default();
+            response["TemplateBody"].as_str().and_then(|it| it.parse().ok()).unwrap_or_default();
         if !proxy::is_proxy(&template) || proxy::owner(&template) != Some(&invocation.settings.prefix) {
             return Err(not_a_proxy(key));
         }
@@ -139,8 +139,8 @@ impl ProxyStack<'_> {
 
     /// Returns why the last operation has failed.
     async fn reason(&self) -> String {
-        let answer = self.ask("DescribeStackEvents", json!({})).await.unwrap_or_default();
-        let events = answer["StackEvents"].as_array().into_iter().flatten();
+        let response = self.ask("DescribeStackEvents", json!({})).await.unwrap_or_default();
+        let events = response["StackEvents"].as_array().into_iter().flatten();
         let mut reasons = events.filter_map(|event| event["ResourceStatusReason"].as_str());
         reasons.find(|reason| !reason.is_empty()).unwrap_or("it gives no reason").to_owned()
     }

@@ -39,7 +39,7 @@ use crate::store::stack::Run;
 use crate::tasks::try_concurrently;
 use crate::{Aws, Invocation};
 
-/// How many look-ups run at the same time.
+/// How many lookups run at the same time.
 const AT_ONCE: usize = 8;
 
 /// The plaintexts of the secrets that an invocation has read.
@@ -179,16 +179,16 @@ impl SecretReader {
         }
         let (region, id, stage, version) = whole;
         let client = SecretsManager::new(&self.aws.config, region);
-        let answer = client.value(id, stage.as_deref(), version.as_deref()).await;
-        let answer = answer.map_err(|failure| not_read(failure, token, region))?;
-        let Some(plain) = answer.secret_string else {
+        let response = client.value(id, stage.as_deref(), version.as_deref()).await;
+        let response = response.map_err(|failure| not_read(failure, token, region))?;
+        let Some(plain) = response.secret_string else {
             return Err(Error::new(
                 Code::SecretNotFound,
                 format!("the secret of `{token}` is binary; only the text of a secret can be used"),
             )
             .detail("reference", token));
         };
-        let fetched = Rc::new(Fetched { plain: Plaintext::new(plain), version: answer.version_id });
+        let fetched = Rc::new(Fetched { plain: Plaintext::new(plain), version: response.version_id });
         self.whole.borrow_mut().insert(whole.clone(), Rc::clone(&fetched));
         Ok(fetched)
     }
@@ -322,8 +322,8 @@ impl SecretReader {
         Ok(out)
     }
 
-    /// Lends all plaintexts to a [`Redactor`] for the time of `look`.
-    pub fn redact<T>(&self, look: impl FnOnce(&Redactor) -> T) -> T {
+    /// Lends all plaintexts to a [`Redactor`] for the time of `use_redactor`.
+    pub fn redact<T>(&self, use_redactor: impl FnOnce(&Redactor) -> T) -> T {
         let known = self.known.borrow();
         let whole = self.whole.borrow();
         // AWS may repeat a whole secret even if only one of its keys was sent.
@@ -342,7 +342,7 @@ impl SecretReader {
             .chain(
                 other.iter().map(|(secret, fetched)| KnownSecret { plain: fetched.plain.reveal(), secret }),
             );
-        look(&Redactor::new(needles))
+        use_redactor(&Redactor::new(needles))
     }
 }
 
@@ -469,11 +469,11 @@ impl LookupService {
     pub async fn look_up(&self, region: &Region, lookups: &Lookups) -> Result<bool> {
         let asked = lookups.take_asked();
         let looks = asked.iter().map(|lookup| async move {
-            match self.answer(region, lookup).await {
+            match self.respond(region, lookup).await {
                 Err(error) if error.code() == Code::ParameterNotFound && lookups.note_missing(lookup) => {
                     Ok(None)
                 }
-                answer => Ok(Some((lookup.clone(), answer?))),
+                response => Ok(Some((lookup.clone(), response?))),
             }
         });
         let found = try_concurrently(AT_ONCE, looks).await?;
@@ -498,7 +498,7 @@ impl LookupService {
         Ok(any)
     }
 
-    fn answer<'f>(&'f self, region: &'f Region, lookup: &'f Lookup) -> Pending<'f, Result<LookupResult>> {
+    fn respond<'f>(&'f self, region: &'f Region, lookup: &'f Lookup) -> Pending<'f, Result<LookupResult>> {
         Box::pin(async move {
             match lookup {
                 Lookup::Token(text) => self.ssm_reference(region, text).await,

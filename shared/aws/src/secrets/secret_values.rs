@@ -35,7 +35,7 @@ const AT_ONCE: usize = 8;
 
 /// Where a secret is: its region, its service, and its name or ARN.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct SecretLocation {
     region: Region,
     parameter: bool,
     id: String,
@@ -57,7 +57,7 @@ struct Value {
 /// Reads the values of secrets, each secret once.
 pub struct SecretValues {
     aws: Rc<Aws>,
-    known: RefCell<BTreeMap<Place, Rc<OnceCell<History>>>>,
+    known: RefCell<BTreeMap<SecretLocation, Rc<OnceCell<History>>>>,
 }
 
 /// Secrets with all of their values, ready to be searched for.
@@ -135,19 +135,19 @@ impl SecretValues {
     /// Answers what an evaluation has asked about references to `ssm`. The secret must have been read before.
     pub fn looked_up(&self, asked: &BTreeSet<Lookup>, region: &Region) -> Vec<(Lookup, LookupResult)> {
         let known = self.known.borrow();
-        let answer = |lookup: &Lookup| {
+        let response = |lookup: &Lookup| {
             let Lookup::Token(token) = lookup else { return None };
             let (place, _) = place(&Secret::own(token), region).ok()??;
             let history = known.get(&place)?.get()?;
             let newest = history.values.iter().find(|value| value.newest)?;
-            let answer = if history.secret {
+            let response = if history.secret {
                 LookupResult::Secret
             } else {
                 LookupResult::Text(newest.plain.reveal().to_owned())
             };
-            Some((lookup.clone(), answer))
+            Some((lookup.clone(), response))
         };
-        asked.iter().filter_map(answer).collect()
+        asked.iter().filter_map(response).collect()
     }
 
     /// Whether a secret has a version whose value was not searched for. If this cannot be found out, it counts as true, and
@@ -169,7 +169,7 @@ impl SecretValues {
         }
     }
 
-    async fn read(&self, place: &Place, token: &str) -> Result<History> {
+    async fn read(&self, place: &SecretLocation, token: &str) -> Result<History> {
         let read = if place.parameter { self.parameter(place).await } else { self.secret(place).await };
         match read {
             Ok(history) => Ok(history),
@@ -179,14 +179,14 @@ impl SecretValues {
         }
     }
 
-    async fn secret(&self, place: &Place) -> Result<History, Failure> {
+    async fn secret(&self, place: &SecretLocation) -> Result<History, Failure> {
         let client = SecretsManager::new(&self.aws.config, &place.region);
         let reads = client.versions(&place.id).await?.into_iter().map(|version| {
             let (client, newest, id) = (&client, version.is_current(), version.version_id);
             async move {
                 match client.value(&place.id, None, Some(&id)).await {
-                    Ok(answer) => {
-                        let plain = Plaintext::new(answer.secret_string.unwrap_or_default());
+                    Ok(response) => {
+                        let plain = Plaintext::new(response.secret_string.unwrap_or_default());
                         Ok(Some(Value { version: id, plain, newest }))
                     }
                     // AWS has deleted the version in the meantime.
@@ -199,7 +199,7 @@ impl SecretValues {
         Ok(History { values: values.into_iter().flatten().collect(), secret: true })
     }
 
-    async fn parameter(&self, place: &Place) -> Result<History, Failure> {
+    async fn parameter(&self, place: &SecretLocation) -> Result<History, Failure> {
         let client = ParameterStore::new(&self.aws.config, &place.region);
         let mut history = History { values: Vec::new(), secret: false };
         let input = serde_json::json!({ "Name": place.id, "WithDecryption": true });
@@ -223,7 +223,7 @@ fn is_missing(failure: &Failure) -> bool {
 }
 
 /// Returns where a secret is, and the key that the reference names. Returns `None` for a secret without a reference.
-fn place(secret: &Secret, region: &Region) -> Result<Option<(Place, Option<String>)>> {
+fn place(secret: &Secret, region: &Region) -> Result<Option<(SecretLocation, Option<String>)>> {
     let tokens = dynamic_reference::find_all(&secret.token);
     let Some(token) = tokens.first().filter(|_| secret.minted.is_none()) else { return Ok(None) };
     // Text that does not have the form of a reference was never resolved.
@@ -232,8 +232,10 @@ fn place(secret: &Secret, region: &Region) -> Result<Option<(Place, Option<Strin
     let region = reference.home().map_or(Ok(own), |home| home.region.parse())?;
     Ok(Some(match reference {
         Reference::SecretsManager { id, key, .. } => {
-            (Place { region, parameter: false, id: id.to_owned() }, key.map(str::to_owned))
+            (SecretLocation { region, parameter: false, id: id.to_owned() }, key.map(str::to_owned))
         }
-        Reference::Parameter { name, .. } => (Place { region, parameter: true, id: name.to_owned() }, None),
+        Reference::Parameter { name, .. } => {
+            (SecretLocation { region, parameter: true, id: name.to_owned() }, None)
+        }
     }))
 }

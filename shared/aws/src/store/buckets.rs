@@ -357,8 +357,8 @@ impl<'a> Bucket<'a> {
             .map_err(|error| self.failed(Failure::of(&error), "read the versioning of"))?;
         found.versioning = versioning.status.map(|status| status.as_str().to_owned());
         match self.s3.get_bucket_encryption().bucket(bucket).expected_bucket_owner(account).send().await {
-            Ok(answer) => {
-                let rule = answer
+            Ok(response) => {
+                let rule = response
                     .server_side_encryption_configuration
                     .and_then(|configuration| configuration.rules.into_iter().next());
                 found.bucket_key = rule.as_ref().and_then(|rule| rule.bucket_key_enabled).unwrap_or(false);
@@ -373,8 +373,8 @@ impl<'a> Bucket<'a> {
             )?,
         }
         match self.s3.get_public_access_block().bucket(bucket).expected_bucket_owner(account).send().await {
-            Ok(answer) => {
-                found.access = answer.public_access_block_configuration.map(|block| {
+            Ok(response) => {
+                found.access = response.public_access_block_configuration.map(|block| {
                     [
                         block.block_public_acls,
                         block.block_public_policy,
@@ -392,8 +392,8 @@ impl<'a> Bucket<'a> {
             )?,
         }
         match self.s3.get_bucket_policy().bucket(bucket).expected_bucket_owner(account).send().await {
-            Ok(answer) => {
-                let policy = answer.policy.map(|policy| serde_json::from_str(&policy)).transpose();
+            Ok(response) => {
+                let policy = response.policy.map(|policy| serde_json::from_str(&policy)).transpose();
                 let doing = format!("read the policy of the bucket `{bucket}`");
                 found.policy = policy.map_err(|_| Failure::unreadable().into_error(&doing))?;
             }
@@ -468,7 +468,7 @@ impl<'a> Bucket<'a> {
             let delete = delete.map_err(|error| {
                 Error::new(Code::InternalError, format!("a deletion S3 does not take: {error}"))
             })?;
-            let answer = self
+            let response = self
                 .s3
                 .delete_objects()
                 .bucket(self.name)
@@ -477,7 +477,7 @@ impl<'a> Bucket<'a> {
                 .send()
                 .await
                 .map_err(|error| self.failed(Failure::of(&error), "empty"))?;
-            if let Some(error) = answer.errors.unwrap_or_default().into_iter().next() {
+            if let Some(error) = response.errors.unwrap_or_default().into_iter().next() {
                 let (key, said) = (error.key.unwrap_or_default(), error.message.unwrap_or_default());
                 return Err(Error::new(
                     Code::ProvisioningFailed,

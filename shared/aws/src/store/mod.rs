@@ -402,7 +402,7 @@ impl Store {
     }
 
     /// Deletes an object if it still has this `ETag`. Returns `false` if it has another one. If the object is
-    /// gone, it counts as deleted, because the answer to a first try may have been lost.
+    /// gone, it counts as deleted, because the response to a first try may have been lost.
     pub async fn delete_matching(&self, bucket: &str, key: &str, etag: &str) -> Result<bool> {
         let mut tries = 0;
         loop {
@@ -543,7 +543,8 @@ impl Store {
     }
 }
 
-/// The answer to a read: an object or a part of it with the size of the whole, or the HTTP status that says why there is none.
+/// The response to a read: an object or a part of it with the size of the whole, or the HTTP status that says why there
+/// is none.
 enum Found {
     Yes(Object, u64),
     No(u16),

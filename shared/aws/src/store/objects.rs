@@ -25,7 +25,7 @@ pub struct Parts {
     bucket: String,
     key: String,
     upload: String,
-    /// The metadata of the object, by which it is recognized if the answer to its completion is lost.
+    /// The metadata of the object, by which it is recognized if the response to its completion is lost.
     nonce: String,
 }
 
@@ -37,7 +37,7 @@ impl Store {
     /// more.
     pub async fn page(&self, bucket: &str, after: &str) -> Result<(Vec<Listed>, bool), Refusal> {
         let s3 = self.client(bucket).await.map_err(Refusal::Other)?;
-        let answer = s3
+        let response = s3
             .list_objects_v2()
             .bucket(bucket)
             .set_start_after((!after.is_empty()).then(|| after.to_owned()))
@@ -45,18 +45,18 @@ impl Store {
             .send()
             .await
             .map_err(|error| refusal(Failure::of(&error), "s3:ListBucket", "list", bucket, after))?;
-        let more = answer.is_truncated == Some(true);
-        Ok((answer.contents.unwrap_or_default().into_iter().map(Listed::from).collect(), more))
+        let more = response.is_truncated == Some(true);
+        Ok((response.contents.unwrap_or_default().into_iter().map(Listed::from).collect(), more))
     }
 
     /// Returns the `ETag` of an object, or `None` if it does not exist.
-    pub async fn look(&self, bucket: &str, key: &str) -> Result<Option<String>, Refusal> {
+    pub async fn etag_of(&self, bucket: &str, key: &str) -> Result<Option<String>, Refusal> {
         let s3 = self.client(bucket).await.map_err(Refusal::Other)?;
-        let answer =
+        let response =
             s3.head_object().bucket(bucket).key(key).expected_bucket_owner(&self.s3.account).send().await;
-        match answer.map_err(|error| Failure::of(&error)) {
-            Ok(answer) => Ok(Some(answer.e_tag.unwrap_or_default())),
-            // The answer has no body, so a missing bucket looks like a missing object. The write will tell.
+        match response.map_err(|error| Failure::of(&error)) {
+            Ok(response) => Ok(Some(response.e_tag.unwrap_or_default())),
+            // The response has no body, so a missing bucket looks like a missing object. The write will tell.
             Err(failure) if failure.status == Some(404) => Ok(None),
             Err(failure) => Err(refusal(failure, "s3:GetObject", "check", bucket, key)),
         }
@@ -80,7 +80,7 @@ impl Store {
             .body(ByteStream::from(body))
             .send()
             .await
-            .map(|answer| answer.e_tag.unwrap_or_default())
+            .map(|response| response.e_tag.unwrap_or_default())
             .map_err(|error| refusal(Failure::of(&error), "s3:PutObject", "write", bucket, key))
     }
 
@@ -106,7 +106,7 @@ impl Store {
             .expected_bucket_owner(&self.s3.account)
             .send()
             .await
-            .map(|answer| answer.copy_object_result.and_then(|copy| copy.e_tag).unwrap_or_default())
+            .map(|response| response.copy_object_result.and_then(|copy| copy.e_tag).unwrap_or_default())
             .map_err(|error| match Failure::of(&error) {
                 failure if failure.status == Some(412) => {
                     Refusal::Other(upload_changed(&format!("s3://{from}/{from_key}")))
@@ -120,7 +120,7 @@ impl Store {
         let s3 = self.client(bucket).await.map_err(Refusal::Other)?;
         let nonce = settings::nonce().map_err(Refusal::Other)?;
         self.sweep(&s3, bucket, key).await;
-        let answer = s3
+        let response = s3
             .create_multipart_upload()
             .bucket(bucket)
             .key(key)
@@ -136,7 +136,7 @@ impl Store {
             account: self.s3.account.clone(),
             bucket: bucket.to_owned(),
             key: key.to_owned(),
-            upload: answer.upload_id.unwrap_or_default(),
+            upload: response.upload_id.unwrap_or_default(),
             nonce,
         })
     }
@@ -194,15 +194,15 @@ impl Parts {
             .body(ByteStream::from(body));
         let (bucket, key) = (self.bucket.clone(), self.key.clone());
         async move {
-            let answer = request
+            let response = request
                 .send()
                 .await
                 .map_err(|error| refusal(Failure::of(&error), "s3:PutObject", "write", &bucket, &key))?;
             Ok(UploadPart(
                 CompletedPart::builder()
                     .part_number(number)
-                    .set_e_tag(answer.e_tag)
-                    .set_checksum_crc32(answer.checksum_crc32)
+                    .set_e_tag(response.e_tag)
+                    .set_checksum_crc32(response.checksum_crc32)
                     .build(),
             ))
         }
@@ -212,7 +212,7 @@ impl Parts {
     pub async fn complete(&self, parts: Vec<UploadPart>) -> Result<String, Refusal> {
         let mut parts: Vec<CompletedPart> = parts.into_iter().map(|part| part.0).collect();
         parts.sort_by_key(|part| part.part_number);
-        let answer = self
+        let response = self
             .s3
             .complete_multipart_upload()
             .bucket(&self.bucket)
@@ -222,8 +222,8 @@ impl Parts {
             .multipart_upload(CompletedMultipartUpload::builder().set_parts(Some(parts)).build())
             .send()
             .await;
-        let failure = match answer {
-            Ok(answer) => return Ok(answer.e_tag.unwrap_or_default()),
+        let failure = match response {
+            Ok(response) => return Ok(response.e_tag.unwrap_or_default()),
             Err(error) => Failure::of(&error),
         };
         if failure.status != Some(403)
@@ -234,7 +234,7 @@ impl Parts {
         Err(refusal(failure, "s3:PutObject", "write", &self.bucket, &self.key))
     }
 
-    /// Returns the `ETag` of the object if S3 has created it from these parts, but the answer was lost.
+    /// Returns the `ETag` of the object if S3 has created it from these parts, but the response was lost.
     async fn completed(&self) -> Option<String> {
         let head = self.s3.head_object().bucket(&self.bucket).key(&self.key);
         let found = head.expected_bucket_owner(&self.account).send().await.ok()?;

@@ -32,7 +32,7 @@ pub struct Loaded {
 pub struct RecordTree(pub(crate) BTreeMap<String, Loaded>);
 
 impl RecordTree {
-    /// Returns the record of the root with the rows of all nested stacks, or `None` if the stack is not on
+    /// Returns the record of the root with the resource states of all nested stacks, or `None` if the stack is not on
     /// record.
     pub fn merged(&self) -> Option<Record> {
         let nested = self.nested().map(|(path, record)| (path.to_owned(), record.clone())).collect();
@@ -169,7 +169,7 @@ impl Records<'_> {
     }
 
     /// Reads the record of a stack and those of its nested stacks. Nested stacks are found through their
-    /// rows, both as the records have them and with the changes of the journal. A record whose row the
+    /// resource states, both as the records have them and with the changes of the journal. A record whose state the
     /// journal has removed may still exist, and is then read too.
     pub fn tree<'f>(self, root: &'f RecordKey, changes: &'f [Change]) -> Pending<'f, Result<RecordTree>>
     where
@@ -198,7 +198,7 @@ impl Records<'_> {
         })
     }
 
-    /// Returns the paths of records that still exist although the journal has removed their rows, and their
+    /// Returns the paths of records that still exist although the journal has removed their states, and their
     /// parents no longer name them. This happens if a run dies after it has written the parent and before it
     /// deletes the nested record.
     async fn left_behind(self, root: &RecordKey, changes: &[Change], record: &Record) -> Result<Vec<String>> {
@@ -211,7 +211,7 @@ impl Records<'_> {
         Ok(paths.filter(|path| removed.contains(path)).map(str::to_owned).collect())
     }
 
-    /// Lists the records of all stacks nested in a stack, at any depth, whether or not a row leads to them.
+    /// Lists the records of all stacks nested in a stack, at any depth, whether or not a resource state leads to them.
     pub async fn nested(self, root: &RecordKey) -> Result<Vec<RecordKey>> {
         let settings = &self.state.settings;
         let folder = format!("{}/{}~", settings.prefix, root.stack);

@@ -6,7 +6,7 @@ use cdkd_core::Result;
 use cdkd_core::digest::Digest;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::RecordKey;
-use cdkd_core::revision::{self, EncodedRevision, Revision, Source};
+use cdkd_core::revision::{self, EncodedRevision, Revision, RevisionSource};
 use cdkd_core::scrub::inventory::{Kind, StoredObject};
 use cdkd_core::state::Record;
 use cdkd_core::state::stack_records::StackRecords;
@@ -36,8 +36,8 @@ impl StateBucket {
 
 impl<'a> Revisions<'a> {
     /// Says where the revision of these stored records is.
-    pub fn source<'r>(self, records: impl IntoIterator<Item = (&'r str, &'r Record)>) -> Source {
-        Source::of(self.key, self.prefix, records)
+    pub fn source<'r>(self, records: impl IntoIterator<Item = (&'r str, &'r Record)>) -> RevisionSource {
+        RevisionSource::of(self.key, self.prefix, records)
     }
 
     /// Reads a revision that the record probably names, so that this does not have to wait for the record.
@@ -47,8 +47,8 @@ impl<'a> Revisions<'a> {
 
     /// Reads the revision of the stack. `fetched` is what was read ahead.
     ///
-    /// Fails as [`Source::read`].
-    pub fn read(self, source: &'a Source, mut fetched: Fetched) -> Pending<'a, Result<Revision>> {
+    /// Fails as [`RevisionSource::read`].
+    pub fn read(self, source: &'a RevisionSource, mut fetched: Fetched) -> Pending<'a, Result<Revision>> {
         Box::pin(async move {
             let mut places = source.places();
             places.retain(|place| !fetched.contains_key(place));
@@ -58,7 +58,7 @@ impl<'a> Revisions<'a> {
     }
 
     /// Does the same as [`Self::read`] for work that can do without a revision.
-    pub async fn read_if_any(self, source: &'a Source, fetched: Fetched) -> Result<Option<Revision>> {
+    pub async fn read_if_any(self, source: &'a RevisionSource, fetched: Fetched) -> Result<Option<Revision>> {
         match self.read(source, fetched).await {
             Err(error) if revision::is_lacking(&error) => Ok(None),
             read => read.map(Some),

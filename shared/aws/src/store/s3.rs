@@ -20,7 +20,7 @@ use crate::settings::Settings;
 pub type Response<'a, T> = Pending<'a, Result<T, Failure>>;
 
 /// The bucket and the key of an object, or the prefix of a listing.
-pub type Place<'a> = (&'a str, &'a str);
+pub type ObjectLocation<'a> = (&'a str, &'a str);
 
 /// The key of an object, with the id of one of its versions.
 pub type Version = (String, Option<String>);
@@ -28,21 +28,21 @@ pub type Version = (String, Option<String>);
 /// The operations of S3 on documents. Each fails as S3 does, with its status and its code.
 pub trait ObjectApi {
     /// Returns an object, or a part of it, with the size of the whole object.
-    fn get<'a>(&'a self, place: Place<'a>, read: Read<'a>) -> Response<'a, (Object, u64)>;
+    fn get<'a>(&'a self, place: ObjectLocation<'a>, read: Read<'a>) -> Response<'a, (Object, u64)>;
 
-    fn head<'a>(&'a self, place: Place<'a>) -> Response<'a, Listed>;
+    fn head<'a>(&'a self, place: ObjectLocation<'a>) -> Response<'a, Listed>;
 
     /// Writes an object with a nonce in its metadata, and returns its `ETag`.
     fn put<'a>(
         &'a self,
-        place: Place<'a>,
+        place: ObjectLocation<'a>,
         body: Vec<u8>,
         nonce: &'a str,
         condition: Condition<'a>,
     ) -> Response<'a, String>;
 
     /// Deletes an object if it has this `ETag`.
-    fn delete<'a>(&'a self, place: Place<'a>, etag: &'a str) -> Response<'a, ()>;
+    fn delete<'a>(&'a self, place: ObjectLocation<'a>, etag: &'a str) -> Response<'a, ()>;
 
     /// Deletes up to 1,000 objects or versions. Returns the first key that stays, with the reason.
     fn delete_all<'a>(
@@ -54,13 +54,17 @@ pub trait ObjectApi {
     /// Returns a page with at most so many objects, and the token for the next page.
     fn list<'a>(
         &'a self,
-        place: Place<'a>,
+        place: ObjectLocation<'a>,
         most: Option<i32>,
         token: Option<String>,
     ) -> Response<'a, (Vec<Listed>, Option<String>)>;
 
     /// Returns the page that follows a version.
-    fn list_versions<'a>(&'a self, place: Place<'a>, after: Option<Version>) -> Response<'a, VersionPage>;
+    fn list_versions<'a>(
+        &'a self,
+        place: ObjectLocation<'a>,
+        after: Option<Version>,
+    ) -> Response<'a, VersionPage>;
 }
 
 /// What a read asks for besides the key.
@@ -141,11 +145,11 @@ impl S3 {
     async fn locate(&self, bucket: &str) -> Result<Client, Failure> {
         // The name of the bucket is in the path, because a host name with it would belong to another region.
         let asking = Client::from_conf(Builder::from(&self.config).force_path_style(true).build());
-        let answer =
+        let response =
             asking.get_bucket_location().bucket(bucket).expected_bucket_owner(&self.account).send().await;
-        let region = match answer {
-            Ok(answer) => {
-                region_of(answer.location_constraint.as_ref().map(BucketLocationConstraint::as_str))
+        let region = match response {
+            Ok(response) => {
+                region_of(response.location_constraint.as_ref().map(BucketLocationConstraint::as_str))
             }
             Err(error) => {
                 let told = error.raw_response().and_then(|raw| raw.headers().get("x-amz-bucket-region"));
@@ -157,7 +161,7 @@ impl S3 {
 }
 
 impl ObjectApi for S3 {
-    fn get<'a>(&'a self, (bucket, key): Place<'a>, read: Read<'a>) -> Response<'a, (Object, u64)> {
+    fn get<'a>(&'a self, (bucket, key): ObjectLocation<'a>, read: Read<'a>) -> Response<'a, (Object, u64)> {
         Box::pin(async move {
             let range = read.range.map(|range| match range {
                 Range::From { offset, length } => {
@@ -166,7 +170,7 @@ impl ObjectApi for S3 {
                 Range::Last(length) => format!("bytes=-{length}"),
             });
             let request = self.client(bucket).await?.get_object().bucket(bucket).key(key).set_range(range);
-            let mut answer = request
+            let mut response = request
                 .set_version_id(read.version.map(str::to_owned))
                 .set_if_match(read.if_match.map(str::to_owned))
                 .set_if_none_match(read.if_none_match.map(str::to_owned))
@@ -175,40 +179,40 @@ impl ObjectApi for S3 {
                 .await
                 .map_err(|error| Failure::of(&error))?;
             // `collect` would need the memory twice.
-            let mut body = Vec::with_capacity(usize::try_from(bytes(answer.content_length)).unwrap_or(0));
-            while let Some(piece) = answer.body.next().await {
+            let mut body = Vec::with_capacity(usize::try_from(bytes(response.content_length)).unwrap_or(0));
+            while let Some(piece) = response.body.next().await {
                 body.extend_from_slice(&piece.map_err(|error| unread(&error))?);
             }
-            let size = answer.content_range.as_deref().and_then(|it| it.rsplit('/').next()?.parse().ok());
+            let size = response.content_range.as_deref().and_then(|it| it.rsplit('/').next()?.parse().ok());
             let size = size.unwrap_or(body.len() as u64);
             let object = Object {
-                etag: answer.e_tag.unwrap_or_default(),
-                last_modified: millis(answer.last_modified),
-                nonce: answer.metadata.and_then(|mut metadata| metadata.remove(NONCE)),
-                version: answer.version_id,
+                etag: response.e_tag.unwrap_or_default(),
+                last_modified: millis(response.last_modified),
+                nonce: response.metadata.and_then(|mut metadata| metadata.remove(NONCE)),
+                version: response.version_id,
                 body,
             };
             Ok((object, size))
         })
     }
 
-    fn head<'a>(&'a self, (bucket, key): Place<'a>) -> Response<'a, Listed> {
+    fn head<'a>(&'a self, (bucket, key): ObjectLocation<'a>) -> Response<'a, Listed> {
         Box::pin(async move {
             let request = self.client(bucket).await?.head_object().bucket(bucket).key(key);
-            let answer = request.expected_bucket_owner(&self.account).send().await;
-            let answer = answer.map_err(|error| Failure::of(&error))?;
+            let response = request.expected_bucket_owner(&self.account).send().await;
+            let response = response.map_err(|error| Failure::of(&error))?;
             Ok(Listed {
                 key: key.to_owned(),
-                etag: answer.e_tag.unwrap_or_default(),
-                size: bytes(answer.content_length),
-                modified: millis(answer.last_modified),
+                etag: response.e_tag.unwrap_or_default(),
+                size: bytes(response.content_length),
+                modified: millis(response.last_modified),
             })
         })
     }
 
     fn put<'a>(
         &'a self,
-        (bucket, key): Place<'a>,
+        (bucket, key): ObjectLocation<'a>,
         body: Vec<u8>,
         nonce: &'a str,
         condition: Condition<'a>,
@@ -225,16 +229,16 @@ impl ObjectApi for S3 {
                 Condition::Matches(etag) => request.if_match(etag),
                 Condition::Always => request,
             };
-            let answer = request.send().await.map_err(|error| Failure::of(&error))?;
-            Ok(answer.e_tag.unwrap_or_default())
+            let response = request.send().await.map_err(|error| Failure::of(&error))?;
+            Ok(response.e_tag.unwrap_or_default())
         })
     }
 
-    fn delete<'a>(&'a self, (bucket, key): Place<'a>, etag: &'a str) -> Response<'a, ()> {
+    fn delete<'a>(&'a self, (bucket, key): ObjectLocation<'a>, etag: &'a str) -> Response<'a, ()> {
         Box::pin(async move {
             let request = self.client(bucket).await?.delete_object().bucket(bucket).key(key).if_match(etag);
-            let answer = request.expected_bucket_owner(&self.account).send().await;
-            answer.map(drop).map_err(|error| Failure::of(&error))
+            let response = request.expected_bucket_owner(&self.account).send().await;
+            response.map(drop).map_err(|error| Failure::of(&error))
         })
     }
 
@@ -256,8 +260,8 @@ impl ObjectApi for S3 {
                     message: error.to_string(),
                 })?;
             let request = self.client(bucket).await?.delete_objects().bucket(bucket).delete(batch);
-            let answer = request.expected_bucket_owner(&self.account).send().await;
-            let errors = answer.map_err(|error| Failure::of(&error))?.errors.unwrap_or_default();
+            let response = request.expected_bucket_owner(&self.account).send().await;
+            let errors = response.map_err(|error| Failure::of(&error))?.errors.unwrap_or_default();
             Ok(errors
                 .into_iter()
                 .next()
@@ -267,15 +271,15 @@ impl ObjectApi for S3 {
 
     fn list<'a>(
         &'a self,
-        (bucket, prefix): Place<'a>,
+        (bucket, prefix): ObjectLocation<'a>,
         most: Option<i32>,
         token: Option<String>,
     ) -> Response<'a, (Vec<Listed>, Option<String>)> {
         Box::pin(async move {
             let request = self.client(bucket).await?.list_objects_v2().bucket(bucket).prefix(prefix);
             let request = request.set_max_keys(most).set_continuation_token(token);
-            let answer = request.expected_bucket_owner(&self.account).send().await;
-            let page = answer.map_err(|error| Failure::of(&error))?;
+            let response = request.expected_bucket_owner(&self.account).send().await;
+            let page = response.map_err(|error| Failure::of(&error))?;
             let objects = page.contents.unwrap_or_default().into_iter().map(Listed::from);
             Ok((objects.collect(), page.next_continuation_token))
         })
@@ -283,15 +287,15 @@ impl ObjectApi for S3 {
 
     fn list_versions<'a>(
         &'a self,
-        (bucket, prefix): Place<'a>,
+        (bucket, prefix): ObjectLocation<'a>,
         after: Option<Version>,
     ) -> Response<'a, VersionPage> {
         Box::pin(async move {
             let (key, version) = after.unzip();
             let request = self.client(bucket).await?.list_object_versions().bucket(bucket).prefix(prefix);
             let request = request.set_key_marker(key).set_version_id_marker(version.flatten());
-            let answer = request.expected_bucket_owner(&self.account).send().await;
-            let page = answer.map_err(|error| Failure::of(&error))?;
+            let response = request.expected_bucket_owner(&self.account).send().await;
+            let page = response.map_err(|error| Failure::of(&error))?;
             let versions = page.versions.unwrap_or_default().into_iter().map(|version| StoredObject {
                 key: version.key.unwrap_or_default(),
                 version: Some(version.version_id.unwrap_or_else(|| "null".to_owned())),

@@ -1,7 +1,7 @@
 //! One invocation's work on a stack, whose record, lock and journal are in S3.
 //!
 //! A [`Session`] is the time that an invocation spends under the lock of its run. `Session::enter` checks
-//! that the run holds the lock, stores a fence, and waits until no earlier invocation can still be at work.
+//! that the run holds the lock, stores a fence, and waits until no earlier invocation can still be running.
 //! While the invocation works, it renews the fence every few seconds. If it cannot, its work is dropped in the
 //! middle, as if Lambda had ended the function (rule L16). `Session::leave` stores that the invocation has ended. Every write of a record depends on the `ETag` of
 //! the one before, and every object of the journal is created with `If-None-Match: *`. An invocation that
@@ -19,7 +19,7 @@ use cdkd_core::run::StackRef;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::steps::begin::note_first_deploy;
 use cdkd_core::state::Change;
-use cdkd_core::state::lock::Holder;
+use cdkd_core::state::lock::LockOwner;
 use cdkd_core::state::stack_id::new_stack_id;
 use cdkd_core::{Error, Result};
 use futures::StreamExt as _;
@@ -44,7 +44,7 @@ const KEPT: i64 = 2000;
 const AT_ONCE: usize = 16;
 
 /// Takes the lock of a stack. See [`Acquire`].
-pub async fn take_lock(invocation: &Invocation, key: &RecordKey, holder: &Holder) -> Result<Taken> {
+pub async fn take_lock(invocation: &Invocation, key: &RecordKey, holder: &LockOwner) -> Result<Taken> {
     drive(&LockAndJournal { invocation, key }, Acquire::new(key.clone(), holder.clone())).await
 }
 
@@ -179,7 +179,7 @@ impl Session {
         key: &RecordKey,
         work: impl AsyncFnOnce(&Self) -> Result<T>,
     ) -> Result<T> {
-        let holder = Holder {
+        let holder = LockOwner {
             execution: run.execution.clone(),
             operation: run.operation.to_string(),
             nonce: settings::nonce()?,
@@ -277,7 +277,7 @@ impl Session {
         Ok(records)
     }
 
-    /// Changes rows, first in the journal and then in memory.
+    /// Changes resource states, first in the journal and then in memory.
     pub async fn change(&self, records: &mut StackRecordStore, changes: Vec<Change>) -> Result<()> {
         self.journal.append(changes.iter().cloned().map(Entry::Change).collect()).await?;
         for change in &changes {

@@ -16,7 +16,7 @@ use crate::{Invocation, settings};
 
 /// The `ETag`s under which a record is stored in S3.
 #[derive(Clone, Debug, Default)]
-struct Place {
+struct RecordTags {
     etag: Option<String>,
     /// The `ETag` of the record where version 1 stored it. The next write moves the record from there.
     legacy: Option<String>,
@@ -26,7 +26,7 @@ struct Place {
 pub struct StackRecordStore {
     invocation: Invocation,
     records: stack_records::StackRecords,
-    places: BTreeMap<String, Place>,
+    places: BTreeMap<String, RecordTags>,
     /// The paths of the records that were deleted here.
     gone: BTreeSet<String>,
 }
@@ -56,7 +56,7 @@ impl StackRecordStore {
             let documents = invocation.state.records().tree(key, changes).await?;
             let (mut stored, mut places) = (BTreeMap::new(), BTreeMap::new());
             for (path, Loaded { record, etag, legacy }) in documents.0 {
-                places.insert(path.clone(), Place { etag, legacy });
+                places.insert(path.clone(), RecordTags { etag, legacy });
                 stored.insert(path, record);
             }
             let mut records = stack_records::StackRecords::new(key, stored);
@@ -68,7 +68,7 @@ impl StackRecordStore {
         })
     }
 
-    /// Returns the record of the root, which also has the rows of all nested stacks.
+    /// Returns the record of the root, which also has the resource states of all nested stacks.
     pub fn into_record(self) -> Record {
         self.records.record
     }

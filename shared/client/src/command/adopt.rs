@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 use crate::account::connect;
 use crate::approve::{Approver, deploy};
 use crate::follow::follow;
-use crate::request::{Request, What, by_name, parameter};
+use crate::request::{PlanArguments, Request, by_name, parameter};
 use crate::settings::{read_json, unusable};
 use crate::terminal::Terminal;
 use crate::{Output, print, show};
@@ -93,7 +93,7 @@ pub async fn plan_and_run(
 #[derive(Args)]
 pub struct Import {
     #[command(flatten)]
-    pub what: What,
+    pub what: PlanArguments,
     /// The ids of the resources, as `cdk import --record-resource-mapping` writes them. Without it, you are prompted for them
     #[arg(long, short = 'm', value_name = "FILE")]
     resource_mapping: Option<PathBuf>,

@@ -123,8 +123,8 @@ async fn plan(request: &mut Request, approver: Approver, terminal: &Terminal) ->
         return Ok(planned);
     }
     terminal.announce_plan(&planned.plan_text());
-    let answer = terminal.ask("Move the equal resources, so that they stay as they are? [Y/n] ")?;
-    if ["n", "no"].contains(&answer.to_lowercase().as_str()) {
+    let response = terminal.ask("Move the equal resources, so that they stay as they are? [Y/n] ")?;
+    if ["n", "no"].contains(&response.to_lowercase().as_str()) {
         return Ok(planned);
     }
     request.input.move_resources.get_or_insert_default().auto = true;

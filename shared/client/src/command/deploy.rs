@@ -5,13 +5,13 @@ use std::path::PathBuf;
 
 use cdkd_client::{Client, Result};
 use cdkd_core::input::execution::StartDeploy;
-use cdkd_core::input::options::{Approval, OnDataLoss, Patience, Wait};
+use cdkd_core::input::options::{Approval, LockTimeout, OnDataLoss, Wait};
 use cdkd_core::run::reports::result::{AssetCounts, ResultView};
 use clap::Args;
 
 use crate::approve::{Approver, LEVELS, deploy, level};
 use crate::plan::Plan;
-use crate::request::{Request, What, Which};
+use crate::request::{PlanArguments, Request, StackSelection};
 use crate::settings::{Settings, variable, write};
 use crate::terminal::Terminal;
 use crate::watch::watch;
@@ -26,7 +26,7 @@ const HOTSWAP: &str = "`--hotswap` is not needed: each deploy sends new code of 
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub struct Deploy {
     #[command(flatten)]
-    pub what: What,
+    pub what: PlanArguments,
     /// Deploys exactly the plan with this id, or nothing if the plan is out of date
     #[arg(long, value_name = "ID", conflicts_with = "dry_run")]
     pub plan: Option<String>,
@@ -145,12 +145,12 @@ impl Deploy {
         options.wait = if self.settled { Wait::Settled } else { Wait::Usable };
         options.stack_concurrency = self.stack_concurrency;
         options.patience =
-            Patience { lock_wait_seconds: self.wait_in_line.unwrap_or(0), supersede: self.supersede };
+            LockTimeout { lock_wait_seconds: self.wait_in_line.unwrap_or(0), supersede: self.supersede };
         Ok(Approver { approval: self.require_approval.or(of_environment).or(approval), is_agreed: self.yes })
     }
 }
 
-pub async fn publish_assets(which: &Which, output: &Output, terminal: &Terminal) -> Result<()> {
+pub async fn publish_assets(which: &StackSelection, output: &Output, terminal: &Terminal) -> Result<()> {
     let mut input = StartDeploy::default();
     input.options.publish_only = true;
     let mut request = Box::pin(which.request(input, output, terminal)).await?;

@@ -235,7 +235,7 @@ impl Destroy {
     ) -> Result<(String, BTreeSet<RecordKey>)> {
         let record = client.record(key).await?;
         let (consumers, warnings) = client.consumers(key).await?;
-        let rows: Vec<_> = record.rows().collect();
+        let rows: Vec<_> = record.resources().collect();
         let stays = |id: &str, policy: Option<DeletionPolicy>| {
             self.retain_all
                 || self.retain.iter().any(|retained| retained == id)

@@ -72,7 +72,7 @@ impl Estimates {
 /// Tells apart the operations that take different times.
 const fn kind(operation: Work) -> &'static str {
     match operation {
-        Work::Create | Work::Replace | Work::Settle => "make",
+        Work::Create | Work::Replace | Work::Recover => "make",
         Work::Update | Work::Restore => "change",
         Work::Delete => "delete",
         Work::Adopt | Work::Note | Work::Retain => "record",

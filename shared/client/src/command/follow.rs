@@ -29,7 +29,7 @@ const INTERVALS: [Duration; 2] = [Duration::from_millis(100), Duration::from_sec
 const PROGRESS: Duration = Duration::from_millis(500);
 /// How many earlier runs tell how long this one will take.
 const EARLIER: i32 = 5;
-/// How many resources at work are shown. The others are counted.
+/// How many resources running are shown. The others are counted.
 const SHOWN: usize = 8;
 /// Without a terminal, a resource is told only when it has ended, unless it takes longer than this. Some pipelines stop jobs
 /// that say nothing for long.
@@ -37,7 +37,7 @@ const LONG: i64 = 20_000;
 
 /// A run that has ended.
 pub struct Ended {
-    /// The document `result.json`, or the answer of the execution if it cannot be read.
+    /// The document `result.json`, or the response of the execution if it cannot be read.
     pub result: Value,
     pub view: ResultView,
     /// The plan of a dry run as text.
@@ -107,7 +107,7 @@ pub async fn follow(client: &Client, execution: &str, terminal: &Terminal) -> Re
         let mut seen = Instant::now();
         loop {
             let next = tokio::time::sleep(pause());
-            if let Some(outcome) = client.look_patiently(execution, &mut seen).await? {
+            if let Some(outcome) = client.poll_with_retries(execution, &mut seen).await? {
                 break Ok::<_, Error>(outcome);
             }
             next.await;
@@ -296,7 +296,7 @@ impl RunView {
     /// Returns the lines for the remaining steps of the stacks in `result.json`, in the order in which they have ended.
     fn last_news(&mut self, stacks: &[StackResult], terminal: &Terminal) -> Vec<String> {
         let mut lines = Vec::new();
-        for StackResult { row, steps, failed, .. } in stacks {
+        for StackResult { summary: row, steps, failed, .. } in stacks {
             let name = format!("{}/{}", row.stack, row.region);
             let steps = steps
                 .iter()
@@ -309,7 +309,7 @@ impl RunView {
         lines.into_iter().map(|(_, line)| line).collect()
     }
 
-    /// Describes what is done at the moment: the resources at work, of which the one that has begun first stands at the
+    /// Describes what is done at the moment: the resources running, of which the one that has begun first stands at the
     /// top, and how far the run is.
     fn status(&self, elapsed: Duration, terminal: &Terminal) -> String {
         let elapsed = i64::try_from(elapsed.as_secs()).unwrap_or_default();
@@ -378,7 +378,7 @@ const fn words(operation: Work) -> Option<(&'static str, &'static str, &'static 
         Work::Replace => Some(("replaced", "replace", "replacing")),
         Work::Delete => Some(("deleted", "delete", "deleting")),
         Work::Restore => Some(("restored", "restore", "restoring")),
-        Work::Settle => Some(("finished", "finish", "finishing")),
+        Work::Recover => Some(("finished", "finish", "finishing")),
         Work::Note | Work::Retain => None,
     }
 }

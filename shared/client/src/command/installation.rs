@@ -112,8 +112,9 @@ impl Install {
         terminal.clear();
         if output.json {
             let changed = before.as_ref() != Some(&installed);
-            let answer = json!({ "outputs": installed.outputs, "bootstrap": bootstrap, "changed": changed });
-            terminal.print(&format!("{answer:#}"));
+            let response =
+                json!({ "outputs": installed.outputs, "bootstrap": bootstrap, "changed": changed });
+            terminal.print(&format!("{response:#}"));
             return Ok(());
         }
         let done = terminal.paint_result(Color::Green, "installed");
@@ -373,7 +374,7 @@ fn of_stack(installation: Option<&Installation>) -> Finding {
     }
 }
 
-/// Reads the answer of `cdkd-bootstrap` about the state bucket and asset storage.
+/// Reads the response of `cdkd-bootstrap` about the state bucket and asset storage.
 fn of_info(
     StorageInfo { version, state_bucket, stacks, unreadable, assets, .. }: StorageInfo,
 ) -> Vec<Finding> {

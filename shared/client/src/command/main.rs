@@ -109,7 +109,7 @@ enum Command {
     #[command(alias = "synthesize")]
     Synth(select::OfApp),
     /// Publishes the assets of an app, and deploys nothing
-    PublishAssets(request::Which),
+    PublishAssets(request::StackSelection),
     /// Imports existing resources into a stack
     Import(adopt::Import),
     /// Takes over stacks from CloudFormation or the cdkd command line tool as they are
@@ -187,7 +187,7 @@ fn profile(command: &Command, given: Option<String>) -> Result<Option<String>> {
         | Command::Watch(deploy::Deploy { what, .. })
         | Command::Plan(plan::Plan { what, .. })
         | Command::Import(adopt::Import { what, .. }) => what.which.of.app()?.source,
-        Command::PublishAssets(request::Which { of, .. })
+        Command::PublishAssets(request::StackSelection { of, .. })
         | Command::List(select::List { of, .. })
         | Command::Synth(of) => of.app()?.source,
         _ => None,

@@ -9,7 +9,7 @@ use cdkd_core::{Code, Error, Kind};
 use clap::Args;
 
 use crate::approve::level;
-use crate::request::What;
+use crate::request::PlanArguments;
 use crate::settings::write;
 use crate::terminal::Terminal;
 use crate::{Output, show};
@@ -17,7 +17,7 @@ use crate::{Output, show};
 #[derive(Args, Default)]
 pub struct Plan {
     #[command(flatten)]
-    pub what: What,
+    pub what: PlanArguments,
     /// Fails if there are changes
     #[arg(long)]
     pub fail: bool,

@@ -28,7 +28,7 @@ const ONLY_PLANS: &str = "plans/";
 
 /// The stacks of a run, and where their assets go.
 #[derive(Args, Debug, Default, PartialEq, Eq)]
-pub struct Which {
+pub struct StackSelection {
     #[command(flatten)]
     pub of: OfApp,
     /// Selects all stacks that are not in a stage, as the CDK CLI does
@@ -48,9 +48,9 @@ pub struct Which {
 /// Everything that decides a plan.
 #[derive(Args, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
-pub struct What {
+pub struct PlanArguments {
     #[command(flatten)]
-    pub which: Which,
+    pub which: StackSelection,
     /// A value for a parameter of one stack, or of all
     #[arg(long = "parameter", visible_alias = "parameters", short, value_name = "[STACK:]NAME=VALUE", value_parser = parameter)]
     parameters: Vec<(String, String)>,
@@ -152,7 +152,7 @@ impl Upload {
     }
 }
 
-impl Which {
+impl StackSelection {
     /// Synthesizes and reads the app, and completes an input with it.
     pub async fn request(
         &self,
@@ -196,7 +196,7 @@ impl Which {
     }
 }
 
-impl What {
+impl PlanArguments {
     pub async fn request(&self, output: &Output, terminal: &Terminal) -> Result<Request> {
         let mut input = StartDeploy {
             adopt: (!self.existing.is_empty()).then(|| Adoption::Resources(by_name(&self.existing))),

@@ -23,7 +23,7 @@ pub fn result(ended: &Ended, as_json: bool, terminal: &Terminal) -> String {
 /// Describes each stack in a line, with its outputs below.
 pub fn summary(result: &ResultView, terminal: &Terminal) -> String {
     let mut lines = Vec::new();
-    for StackResult { row, account, outputs, .. } in &result.stacks {
+    for StackResult { summary: row, account, outputs, .. } in &result.stacks {
         let (color, outcome) = (color_of(row.outcome), row.outcome.in_words());
         let counts = counts_in_words(&row.counts.unwrap_or_default());
         let account = account.as_ref().map(|account| format!("{account} ")).unwrap_or_default();
@@ -78,7 +78,7 @@ fn counts_in_words(counts: &Counts) -> String {
 /// Returns the outputs of all stacks by stack, as `cdk deploy --outputs-file` writes them.
 pub fn outputs_of_stacks(result: &ResultView) -> Value {
     let of_stack = |stack: &StackResult| {
-        Some((stack.row.stack.to_string(), stack.outputs.clone().filter(|it| !it.is_empty())?))
+        Some((stack.summary.stack.to_string(), stack.outputs.clone().filter(|it| !it.is_empty())?))
     };
     result.stacks.iter().filter_map(of_stack).collect()
 }
@@ -161,11 +161,21 @@ pub fn runs(rows: &[RunRow], as_json: bool) -> String {
             format_time(row.started * 1000),
             if started_by.is_empty() { "-".to_owned() } else { started_by },
             format!("{operation} {stacks}"),
-            row.result.clone(),
+            status(&row.result).to_owned(),
             row.ended.map_or_else(String::new, |ended| span(ended - row.started)),
         ]
     };
     table(&rows.iter().map(cells).collect::<Vec<_>>())
+}
+
+/// Returns what a table shows for the status that the JSON of a stack or a run has.
+pub fn status(in_json: &str) -> &str {
+    match in_json {
+        "in work" | "at work" => "in progress",
+        "rolledBack" => "rolled back",
+        "notStarted" => "not started",
+        other => other,
+    }
 }
 
 #[cfg(test)]
@@ -195,7 +205,7 @@ mod tests {
     fn an_outcome_of_a_later_release_is_no_success() {
         let stack = json!({ "stack": "Web", "region": "eu-west-1", "outcome": "paused" });
         let result: ResultView = view(&json!({ "stacks": [stack], "warnings": 5 }));
-        assert_eq!(color_of(result.stacks[0].row.outcome), Color::Yellow);
+        assert_eq!(color_of(result.stacks[0].summary.outcome), Color::Yellow);
     }
 
     #[test]

@@ -55,7 +55,7 @@ pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
             stack.key.stack.to_string(),
             stack.key.region.to_string(),
             format!("changed {} ago", span(now - stack.changed)),
-            terminal.paint_result(color, stack.state.name()),
+            terminal.paint_result(color, show::status(stack.state.name())),
         ]
     });
     terminal.print(&table(&rows.collect::<Vec<_>>()));
@@ -133,10 +133,10 @@ impl OfStack {
         }
         let key = client.find_stack(&self.stack, self.region.as_deref()).await?;
         payload["region"] = json!(key.region);
-        let answer = client.invoke("cdkd-save-state", &payload).await?;
-        terminal.print(&match (output.json, answer["unlocked"] == true) {
-            (true, _) => format!("{answer:#}"),
-            (false, true) => format!("{key} is unlocked; {} held the lock", plain(&answer["holder"])),
+        let response = client.invoke("cdkd-save-state", &payload).await?;
+        terminal.print(&match (output.json, response["unlocked"] == true) {
+            (true, _) => format!("{response:#}"),
+            (false, true) => format!("{key} is unlocked; {} held the lock", plain(&response["holder"])),
             (false, false) => format!("{key} was not locked"),
         });
         Ok(())
@@ -248,7 +248,7 @@ impl Logs {
             );
             return Ok(());
         }
-        let ended = match client.look(&execution).await? {
+        let ended = match client.poll(&execution).await? {
             Some(outcome) => read_result(&client, &folder_of(&execution), &outcome).await,
             None => follow(&client, &execution, terminal).await?,
         };

@@ -58,8 +58,8 @@ pub enum State {
 }
 
 pub async fn info(output: &Output, terminal: &Terminal) -> Result<()> {
-    let Some(answer) = invoke(&json!({ "action": "info" }), output, terminal).await? else { return Ok(()) };
-    let info: StorageInfo = view(&answer);
+    let Some(response) = invoke(&json!({ "action": "info" }), output, terminal).await? else { return Ok(()) };
+    let info: StorageInfo = view(&response);
     let mut rows = vec![
         vec!["stateBucket".to_owned(), info.state_bucket],
         vec!["prefix".to_owned(), info.prefix],
@@ -84,23 +84,23 @@ pub async fn info(output: &Output, terminal: &Terminal) -> Result<()> {
     Ok(())
 }
 
-/// Invokes the function until it is done, and prints its message. Returns its answer if more may be said to a person.
+/// Invokes the function until it is done, and prints its message. Returns its response if more may be said to a person.
 async fn invoke(payload: &Value, output: &Output, terminal: &Terminal) -> Result<Option<Value>> {
     if output.print {
         print::command(output, terminal, &print::invoke(FUNCTION, payload));
         return Ok(None);
     }
     let client = connect(output, terminal).await?;
-    let answer = loop {
-        let answer = client.invoke(FUNCTION, payload).await?;
-        if answer["done"] != false {
-            break answer;
+    let response = loop {
+        let response = client.invoke(FUNCTION, payload).await?;
+        if response["done"] != false {
+            break response;
         }
     };
     terminal.print(&if output.json {
-        format!("{answer:#}")
+        format!("{response:#}")
     } else {
-        terminal.fit_result(answer["message"].as_str().unwrap_or_default())
+        terminal.fit_result(response["message"].as_str().unwrap_or_default())
     });
-    Ok(Some(answer).filter(|_| !output.json))
+    Ok(Some(response).filter(|_| !output.json))
 }

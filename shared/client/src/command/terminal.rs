@@ -286,7 +286,7 @@ impl Terminal {
         lines.iter().map(|line| self.progress.render(&self.progress.fit(line))).collect::<Vec<_>>().join("\n")
     }
 
-    /// Asks a question, and returns the answer.
+    /// Asks a question, and returns the response.
     pub fn ask(&self, question: &str) -> Result<String> {
         let failed = |error: io::Error| {
             Error::from(cdkd_core::Error::new(Code::FileUnusable, format!("the terminal: {error}")))
@@ -294,9 +294,9 @@ impl Terminal {
         self.clear();
         eprint!("{}", self.progress.render(question));
         io::stderr().flush().map_err(failed)?;
-        let mut answer = String::new();
-        io::stdin().read_line(&mut answer).map_err(failed)?;
-        Ok(answer.trim().to_owned())
+        let mut response = String::new();
+        io::stdin().read_line(&mut response).map_err(failed)?;
+        Ok(response.trim().to_owned())
     }
 
     /// Asks whether to go on.
@@ -308,8 +308,8 @@ impl Terminal {
             let error = cdkd_core::Error::new(Code::NotConfirmed, "there is no terminal to prompt on");
             return Err(error.hint("add `--yes`").into());
         }
-        let answer = self.ask(&format!("{question} [y/N] "))?.to_lowercase();
-        Ok(["y", "yes"].contains(&answer.as_str()))
+        let response = self.ask(&format!("{question} [y/N] "))?.to_lowercase();
+        Ok(["y", "yes"].contains(&response.as_str()))
     }
 }
 

@@ -46,27 +46,27 @@ impl Scrub {
             return Ok(());
         }
         terminal.status("searching what is stored for all stacks");
-        let answer = search(&client, Machine::Scrub, &input, terminal).await?;
-        report(&client, &answer, output, terminal).await
+        let response = search(&client, Machine::Scrub, &input, terminal).await?;
+        report(&client, &response, output, terminal).await
     }
 }
 
-/// Runs a search to its end, and returns its answer.
+/// Runs a search to its end, and returns its response.
 async fn search(client: &Client, machine: Machine, input: &Value, terminal: &Terminal) -> Result<Value> {
     let execution = client.start(machine, input).await?;
-    let answer = client.follow(&execution).await?.answer();
+    let response = client.follow(&execution).await?.output();
     terminal.clear();
-    answer
+    response
 }
 
 /// Prints the report of a search.
-async fn report(client: &Client, answer: &Value, output: &Output, terminal: &Terminal) -> Result<()> {
-    let text = match view::<OutputView>(answer).text {
+async fn report(client: &Client, response: &Value, output: &Output, terminal: &Terminal) -> Result<()> {
+    let text = match view::<OutputView>(response).text {
         Some(key) if !output.json => client.document(&key).await?,
         _ => None,
     };
     terminal.print(
-        &text.map_or_else(|| format!("{answer:#}"), |text| String::from_utf8_lossy(&text).into_owned()),
+        &text.map_or_else(|| format!("{response:#}"), |text| String::from_utf8_lossy(&text).into_owned()),
     );
     Ok(())
 }
@@ -114,30 +114,30 @@ impl Drift {
             return Ok(());
         }
         terminal.status("comparing AWS with what was deployed");
-        let answer = match search(&client, Machine::Drift, &input, terminal).await {
+        let response = match search(&client, Machine::Drift, &input, terminal).await {
             Err(error) if error.details.contains_key("answer") => {
                 report(&client, &error.details["answer"], output, terminal).await?;
                 return Err(error);
             }
-            answer => answer?,
+            response => response?,
         };
         // The result of a revert is that of its deploy.
         let is_quiet = self.revert && output.json;
         if !is_quiet {
-            report(&client, &answer, output, terminal).await?;
+            report(&client, &response, output, terminal).await?;
         }
-        if self.revert { self.revert(&client, &answer, output, terminal).await } else { Ok(()) }
+        if self.revert { self.revert(&client, &response, output, terminal).await } else { Ok(()) }
     }
 
     /// Puts the changes on record, and deploys the stacks again, as they were deployed last.
     async fn revert(
         &self,
         client: &Client,
-        answer: &Value,
+        response: &Value,
         output: &Output,
         terminal: &Terminal,
     ) -> Result<()> {
-        let document = client.document(&view::<OutputView>(answer).report.unwrap_or_default()).await?;
+        let document = client.document(&view::<OutputView>(response).report.unwrap_or_default()).await?;
         let checked: Vec<CheckedStack> = serde_json::from_slice::<Value>(&document.unwrap_or_default())
             .and_then(|mut report| serde_json::from_value(report["stacks"].take()))
             .map_err(|_| cdkd_http::Failure::unreadable().into_error("read the drift report"))?;
@@ -196,19 +196,19 @@ impl CollectGarbage {
             return Ok(());
         }
         // An invocation that runs out of time is continued by the next one.
-        let answer = loop {
+        let response = loop {
             terminal.status("looking for unused assets");
-            let answer = client.invoke("cdkd-collect-garbage", &payload).await?;
-            if answer["done"] != false {
-                break answer;
+            let response = client.invoke("cdkd-collect-garbage", &payload).await?;
+            if response["done"] != false {
+                break response;
             }
         };
         terminal.clear();
         if output.json {
-            terminal.print(&format!("{answer:#}"));
+            terminal.print(&format!("{response:#}"));
             return Ok(());
         }
-        let CollectionSummary { message, counts } = view(&answer);
+        let CollectionSummary { message, counts } = view(&response);
         terminal.print(&message);
         let row = |(reason, count): (String, cdkd_core::garbage::Count)| {
             vec![

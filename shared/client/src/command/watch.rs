@@ -78,7 +78,7 @@ struct Logs {
 
 impl Logs {
     async fn add(&mut self, client: Client, result: &ResultView, terminal: &Terminal) {
-        for key in result.stacks.iter().map(|stack| stack.row.key()) {
+        for key in result.stacks.iter().map(|stack| stack.summary.key()) {
             // A stack without resources has no record.
             match self.functions.add_stack(&client, key).await {
                 Err(error) if error.code != Code::StackNotFound.name() => self.tell(error, terminal),

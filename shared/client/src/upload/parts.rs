@@ -10,7 +10,7 @@ use cdkd_core::format;
 use flate2::Crc;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 
-use super::{Assembly, File, PART, Tell, asset_in};
+use super::{Assembly, File, OnProgress, PART, asset_in};
 use crate::Client;
 use crate::error::{Error, Result};
 
@@ -58,7 +58,7 @@ impl Client {
         &self,
         prefix: &str,
         assembly: &Assembly,
-        tell: Tell<'_>,
+        tell: OnProgress<'_>,
     ) -> Result<Option<Assembly>> {
         let (mut rest, assets) = assembly.split();
         if assets.is_empty() {

@@ -160,17 +160,17 @@ mod tests {
     use super::*;
     use crate::plan::Recorded;
     use crate::references::testing::key;
-    use crate::state::{Record, Row};
+    use crate::state::{Record, ResourceState};
     use crate::value::MASK;
 
     fn record() -> Record {
         let mut record = Record::new(&key("Web"));
-        let mut row = Row::new("AWS::SQS::Queue", "https://q");
-        row.set_attributes(Map::from_iter([
+        let mut state = ResourceState::new("AWS::SQS::Queue", "https://q");
+        state.set_attributes(Map::from_iter([
             ("Arn".to_owned(), json!("arn:q")),
             ("Key".to_owned(), json!(MASK)),
         ]));
-        record.put_row("Child~Q", row);
+        record.put_resource("Child~Q", state);
         record
     }
 

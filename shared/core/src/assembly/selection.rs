@@ -288,8 +288,8 @@ impl SelectedStack {
 pub(super) const MAX_LISTED: usize = 20;
 
 /// Writes a number with its noun in the singular or plural.
-pub(super) fn pluralize(n: usize, thing: &str) -> String {
-    if n == 1 { format!("1 {thing}") } else { format!("{n} {thing}s") }
+pub(super) fn pluralize(n: usize, identity: &str) -> String {
+    if n == 1 { format!("1 {identity}") } else { format!("{n} {identity}s") }
 }
 
 #[cfg(test)]

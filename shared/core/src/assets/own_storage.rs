@@ -15,8 +15,8 @@ const OF_CDKD: [&str; 2] = ["cdkd-assets-", "cdkd-container-assets-"];
 /// Returns the names of such storage in the JSON of a record of any version.
 pub fn in_record(record: &Value, account: &str) -> BTreeSet<String> {
     let mut found = Vec::new();
-    for row in record["resources"].as_object().into_iter().flat_map(|rows| rows.values()) {
-        collect(&row["properties"], account, &mut found);
+    for state in record["resources"].as_object().into_iter().flat_map(|states| states.values()) {
+        collect(&state["properties"], account, &mut found);
     }
     let is_own = |(kind, name): &(StorageKind, &str)| {
         // A comma or a star would mean more than one name in `AssetStorage`.

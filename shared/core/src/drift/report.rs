@@ -12,7 +12,7 @@ use crate::references::abridged;
 use crate::run::steps::finish::first_items;
 use crate::text::{several, wrap};
 
-/// How many stacks the answer of an execution lists. The report has all.
+/// How many stacks the response of an execution lists. The report has all.
 const LISTED: usize = 20;
 
 /// A resource that is not as it was deployed.
@@ -66,7 +66,7 @@ pub struct CheckedStack {
     /// The stacks that import from this one, if anything has changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub consumers: Vec<RecordKey>,
-    /// Whether a run was at work on the stack, so that it was not compared.
+    /// Whether a run was running on the stack, so that it was not compared.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub busy: bool,
     /// Why the stack could not be checked.
@@ -139,22 +139,22 @@ impl Report {
         json!({ "execution": execution, "counts": self.counts(), "stacks": stacks, "warnings": self.warnings })
     }
 
-    /// Returns the answer of the execution. `report` and `text` are the keys of the documents in the runs bucket.
+    /// Returns the response of the execution. `report` and `text` are the keys of the documents in the runs bucket.
     ///
     /// # Errors
     /// Returns `DriftCheckIncomplete` if a stack could not be checked, and `DriftFound` if anything has changed and `fail` is
     /// true.
-    pub fn answer(&self, fail: bool, report: &str, text: &str) -> Result<Value> {
+    pub fn respond(&self, fail: bool, report: &str, text: &str) -> Result<Value> {
         let drifted: Vec<&CheckedStack> = self.stacks.iter().filter(|stack| stack.has_drifted()).collect();
         let stacks = drifted.iter().take(LISTED).map(|stack| {
             let count = stack.changed.iter().filter(|it| it.has_drifted()).count();
             json!({ "stack": stack.key.stack, "region": stack.key.region, "resources": count, "accepted": stack.accepted })
         });
         let outcome = if drifted.is_empty() { "same" } else { "changed" };
-        let answer = json!({
+        let response = json!({
             "outcome": outcome, "counts": self.counts(), "stacks": stacks.collect::<Vec<_>>(), "report": report, "text": text,
         });
-        let answer = with_warnings(answer, &first_items(&self.warnings));
+        let response = with_warnings(response, &first_items(&self.warnings));
         let failed = self.stacks.iter().filter_map(|stack| Some((&stack.key, stack.error.as_ref()?)));
         let failed: Vec<String> = failed.map(|(key, error)| format!("{key}: {}", error.message)).collect();
         if !failed.is_empty() {
@@ -165,7 +165,7 @@ impl Report {
             );
             return Err(Error::new(Code::DriftCheckIncomplete, message)
                 .hint("all others were checked; resolve the cause, and run `cdkdctl drift` again")
-                .detail("answer", answer));
+                .detail("answer", response));
         }
         if fail && !drifted.is_empty() {
             let names: Vec<String> = drifted.iter().map(|stack| stack.key.to_string()).collect();
@@ -182,9 +182,9 @@ impl Report {
                 "`cdkdctl drift {}` shows the changes, and with `--revert`, it undoes them",
                 abridged(&stacks, 5, " ")
             );
-            return Err(Error::new(Code::DriftFound, message).hint(hint).detail("answer", answer));
+            return Err(Error::new(Code::DriftFound, message).hint(hint).detail("answer", response));
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Returns the report as a text for people.
@@ -338,13 +338,13 @@ mod tests {
     #[test]
     fn a_check_fails_if_it_shall_or_if_it_is_incomplete() {
         let report = Report { stacks: vec![changed()], warnings: vec![] };
-        let answer = report.answer(false, "r", "t").unwrap();
-        assert_eq!((&answer["outcome"], &answer["counts"]["deleted"]), (&json!("changed"), &json!(1)));
+        let response = report.respond(false, "r", "t").unwrap();
+        assert_eq!((&response["outcome"], &response["counts"]["deleted"]), (&json!("changed"), &json!(1)));
         assert_eq!(
-            answer["stacks"],
+            response["stacks"],
             json!([{"stack": "Net", "region": "eu-west-1", "resources": 2, "accepted": false}])
         );
-        let error = report.answer(true, "r", "t").unwrap_err();
+        let error = report.respond(true, "r", "t").unwrap_err();
         assert_eq!(
             (error.code(), error.message()),
             (Code::DriftFound, "2 resources are not as deployed, in Net (eu-west-1)")
@@ -352,6 +352,6 @@ mod tests {
         let key = RecordKey::parse("X", "eu-west-1").unwrap();
         let failed = CheckedStack::failed(key, &Error::new(Code::InvalidState, "no record"));
         let report = Report { stacks: vec![changed(), failed], warnings: vec![] };
-        assert_eq!(report.answer(false, "r", "t").unwrap_err().code(), Code::DriftCheckIncomplete);
+        assert_eq!(report.respond(false, "r", "t").unwrap_err().code(), Code::DriftCheckIncomplete);
     }
 }

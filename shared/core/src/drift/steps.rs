@@ -59,7 +59,7 @@ pub fn batches(stacks: impl IntoIterator<Item = RecordKey>) -> Vec<StackGroup> {
         regions.entry(key.region.clone()).or_default().push(key);
     }
     let divide = |stacks: Vec<RecordKey>| {
-        // Few stacks are read as fast as AWS allows it, because somebody waits for the answer.
+        // Few stacks are read as fast as AWS allows it, because somebody waits for the response.
         let reads_per_second = (stacks.len() > AT_ONCE).then_some(READS_PER_SECOND);
         let mut batches =
             vec![StackGroup { stacks: Vec::new(), reads_per_second }; stacks.len().min(AT_ONCE)];

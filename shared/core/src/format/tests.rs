@@ -10,7 +10,7 @@ use crate::garbage::documents::ReadDocuments;
 use crate::garbage::marks::Marks;
 use crate::name::RecordKey;
 use crate::protocol::journal::{self, Segment};
-use crate::protocol::stabilization::SettlingStack;
+use crate::protocol::stabilization::StabilizingStack;
 use crate::references::extract::References;
 use crate::references::index::{Index, ParsedIndex};
 use crate::run::queue::line::WaitingRun;
@@ -52,7 +52,9 @@ fn documents_without_a_version_have_version_1() {
     for written in [
         survives(include_str!("fixtures/lock.json"), |body| Lock::parse(body, &key()).unwrap().to_bytes()),
         survives(include_str!("fixtures/line.json"), |body| write(&read::<WaitingRun>(body).unwrap())),
-        survives(include_str!("fixtures/settling.json"), |body| write(&read::<SettlingStack>(body).unwrap())),
+        survives(include_str!("fixtures/settling.json"), |body| {
+            write(&read::<StabilizingStack>(body).unwrap())
+        }),
         survives(include_str!("fixtures/drift.json"), |body| Observations::parse(body).unwrap().to_bytes()),
         survives(include_str!("fixtures/garbage-marks.json"), |body| {
             Marks::parse(Some(body), &key().region).unwrap().to_bytes()

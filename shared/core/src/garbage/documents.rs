@@ -21,7 +21,7 @@ const READER: u64 = 1;
 
 /// An object of the state bucket that tells which assets are in use.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Source {
+pub enum StateObject {
     /// A record, a revision, a kept template, or the journal of a run, which has changes that the record lacks.
     Document,
     /// A lock. The run that holds it may need more than the record says.
@@ -30,7 +30,7 @@ pub enum Source {
     Waiting(Run),
 }
 
-impl Source {
+impl StateObject {
     /// Tells by its key what an object is. The prefix of the records does not matter, because several installations may
     /// share the bucket and the asset storage.
     pub fn of(key: &str) -> Option<Self> {
@@ -67,7 +67,7 @@ pub fn hashes_in_document(key: &str, body: &[u8]) -> Result<BTreeSet<ShortHash>>
 
 /// Returns the run that holds a lock, if it deploys or destroys. Its documents name the assets that it needs.
 ///
-/// Fails with `StackLocked` if another tool is at work, because nobody knows which assets it needs.
+/// Fails with `StackLocked` if another tool is running, because nobody knows which assets it needs.
 pub fn run_at_work(lock: &Lock, key: &RecordKey, now: i64) -> Result<Option<Run>> {
     match lock.execution().and_then(Run::of_execution) {
         Some(run) => Ok(Some(run).filter(|run| !run.operation.only_examines())),
@@ -142,26 +142,26 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::run::queue::line::Place;
+    use crate::run::queue::line::Position;
 
     #[test]
     fn a17_records_templates_and_journals_under_any_prefix_count() {
-        let lock = Source::Lock(RecordKey::parse("App", "eu-west-1").unwrap());
+        let lock = StateObject::Lock(RecordKey::parse("App", "eu-west-1").unwrap());
         let execution = "arn:aws:states:eu-west-1:123456789012:execution:cdkd-deploy:e".to_owned();
-        let waiting = Place { started: 7, execution: execution.clone() }.key("team/a");
+        let waiting = Position { started: 7, execution: execution.clone() }.key("team/a");
         let table = [
-            ("cdkd/App/eu-west-1/state.json", Some(Source::Document)),
-            ("cdkd/App~Child/eu-west-1/state.json", Some(Source::Document)),
-            ("team/a/App/eu-west-1/state.json", Some(Source::Document)),
+            ("cdkd/App/eu-west-1/state.json", Some(StateObject::Document)),
+            ("cdkd/App~Child/eu-west-1/state.json", Some(StateObject::Document)),
+            ("team/a/App/eu-west-1/state.json", Some(StateObject::Document)),
             // Version 1 stored records here.
-            ("cdkd/App/state.json", Some(Source::Document)),
-            ("cdkd-templates/cdkd/App/eu-west-1/template.json", Some(Source::Document)),
-            ("cdkd-templates/cdkd/App/eu-west-1/revisions/ab.json", Some(Source::Document)),
-            ("cdkd-templates/team/a/App/eu-west-1/attempted.json", Some(Source::Document)),
-            ("cdkd-journal/cdkd/App/eu-west-1/00000000000000000007", Some(Source::Document)),
+            ("cdkd/App/state.json", Some(StateObject::Document)),
+            ("cdkd-templates/cdkd/App/eu-west-1/template.json", Some(StateObject::Document)),
+            ("cdkd-templates/cdkd/App/eu-west-1/revisions/ab.json", Some(StateObject::Document)),
+            ("cdkd-templates/team/a/App/eu-west-1/attempted.json", Some(StateObject::Document)),
+            ("cdkd-journal/cdkd/App/eu-west-1/00000000000000000007", Some(StateObject::Document)),
             ("cdkd/App/eu-west-1/lock.json", Some(lock.clone())),
             ("team/a/App/eu-west-1/lock.json", Some(lock)),
-            (&waiting, Some(Source::Waiting(Run::of_execution(&execution).unwrap()))),
+            (&waiting, Some(StateObject::Waiting(Run::of_execution(&execution).unwrap()))),
             ("cdkd/_index/eu-west-1/exports.json", None),
             ("cdkd-scrub/cdkd/eu-west-1.json", None),
             ("cdkd-bootstrap/eu-west-1.json", None),
@@ -169,7 +169,7 @@ mod tests {
             (READ, None),
         ];
         for (key, expected) in table {
-            assert_eq!(Source::of(key), expected, "{key}");
+            assert_eq!(StateObject::of(key), expected, "{key}");
         }
     }
 

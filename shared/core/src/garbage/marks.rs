@@ -170,7 +170,7 @@ mod tests {
         assert_eq!(Marks::parse(Some(b"{half"), &region).unwrap_err().code(), Code::InvalidState);
     }
 
-    /// What happens to one asset. Deletions are sent twice, because the answer to the first request may be lost.
+    /// What happens to one asset. Deletions are sent twice, because the response to the first request may be lost.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
     enum Event {
         /// The collector reads the documents.

@@ -142,7 +142,7 @@ mod tests {
 
     use super::*;
     use crate::assembly::input::{DeployInput, DestroyInput, DriftInput, ScrubInput};
-    use crate::input::options::{Approval, OnDataLoss, OnExportChange, OnExportRemoval, Patience, Wait};
+    use crate::input::options::{Approval, LockTimeout, OnDataLoss, OnExportChange, OnExportRemoval, Wait};
 
     #[test]
     fn the_functions_read_the_options_that_a_client_writes() {
@@ -162,7 +162,7 @@ mod tests {
             on_data_loss: OnDataLoss::Refuse,
             previous_parameters: false,
             stack_concurrency: NonZero::new(2),
-            patience: Patience { lock_wait_seconds: 9, supersede: true },
+            patience: LockTimeout { lock_wait_seconds: 9, supersede: true },
         };
         assert_eq!(json!(Options::default()), json!({}));
         for options in [changed, Options { publish_only: true, ..Options::default() }, Options::default()] {

@@ -33,7 +33,7 @@ pub struct Form {
     only_reads: bool,
 }
 
-/// Checks the names of all fields of an input, and returns the warnings for its answer. A field that is `null` counts
+/// Checks the names of all fields of an input, and returns the warnings for its response. A field that is `null` counts
 /// as absent. No message shows a value.
 ///
 /// # Errors
@@ -54,16 +54,16 @@ pub fn check_fields(input: &Value, form: &Form) -> Result<Vec<String>> {
     Ok(warnings)
 }
 
-/// Puts warnings before those that an answer has. Without any, the answer stays as it is.
-pub fn with_warnings(mut answer: Value, warnings: &[String]) -> Value {
+/// Puts warnings before those that a response has. Without any, the response stays as it is.
+pub fn with_warnings(mut response: Value, warnings: &[String]) -> Value {
     if !warnings.is_empty()
-        && let Some(fields) = answer.as_object_mut()
+        && let Some(fields) = response.as_object_mut()
     {
         let own = fields.get("warnings").and_then(Value::as_array).cloned().unwrap_or_default();
         let all = warnings.iter().map(|warning| Value::from(warning.as_str())).chain(own);
         fields.insert("warnings".to_owned(), all.collect());
     }
-    answer
+    response
 }
 
 impl Form {

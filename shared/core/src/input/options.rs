@@ -53,7 +53,7 @@ pub struct Options {
     #[serde(skip_serializing_if = "is_default")]
     pub stack_concurrency: Option<NonZero<u32>>,
     #[serde(flatten, skip_serializing_if = "is_default")]
-    pub patience: Patience,
+    pub patience: LockTimeout,
 }
 
 impl Default for Options {
@@ -74,7 +74,7 @@ impl Default for Options {
             on_data_loss: OnDataLoss::Allow,
             previous_parameters: true,
             stack_concurrency: None,
-            patience: Patience::default(),
+            patience: LockTimeout::default(),
         }
     }
 }
@@ -140,7 +140,7 @@ pub const LONGEST_WAIT: u32 = 24 * 60 * 60;
 /// How long a run waits in line, and whether it replaces others there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
-pub struct Patience {
+pub struct LockTimeout {
     /// How many seconds the run waits for stacks that other runs work on or wait for.
     pub lock_wait_seconds: u32,
     /// Whether the run replaces older deploys that wait, if it has all of their stacks.

@@ -9,7 +9,7 @@ use crate::plan::{self, Step};
 use crate::protocol::call::attributes;
 use crate::run::steps::apply::Work;
 use crate::schema;
-use crate::state::Row;
+use crate::state::ResourceState;
 
 impl Engine<'_> {
     /// Puts a resource on record. Nothing is called that could change it. If it `is_alone`, CloudFormation has not deployed it from
@@ -17,10 +17,10 @@ impl Engine<'_> {
     pub(super) async fn adopt(&self, step: &Step, target: &Target<'_>, is_alone: bool) -> Result<StepEnd> {
         // The physical id is that of CloudFormation, also where Cloud Control has another identifier.
         let physical_id = step.identifier.as_deref().unwrap_or_default();
-        let mut row = target.after(&Row::new(target.type_name(), physical_id));
+        let mut state = target.after(&ResourceState::new(target.type_name(), physical_id));
         if self
-            .row(target.logical_id)
-            .is_some_and(|known| known.has_same_id(&row) && known.properties() == row.properties())
+            .resource(target.logical_id)
+            .is_some_and(|known| known.has_same_id(&state) && known.properties() == state.properties())
         {
             return Ok(StepEnd::Unchanged);
         }
@@ -28,7 +28,7 @@ impl Engine<'_> {
             let place = self.settings.routing.place();
             let found =
                 match schema::identifier_of_reference(&target.schema, place, physical_id, &target.desired) {
-                    Some(identifier) => self.live_model(&row, &identifier).await?,
+                    Some(identifier) => self.live_model(&state, &identifier).await?,
                     None => None,
                 };
             let model = found.ok_or_else(|| {
@@ -39,12 +39,12 @@ impl Engine<'_> {
                 );
                 Error::new(Code::CannotAdopt, message).hint(plan::ADOPT_HINT)
             })?;
-            row.set_attributes(attributes(&target.schema, &model));
+            state.set_attributes(attributes(&target.schema, &model));
             if is_alone {
-                let differences = compare(&target.schema, &deployed(&row), None, &model);
-                row.add_changed_by_hand(changed_properties(&differences.deployed));
+                let differences = compare(&target.schema, &deployed(&state), None, &model);
+                state.add_changed_by_hand(changed_properties(&differences.deployed));
             }
         }
-        Ok(self.change(vec![put(target.logical_id, row)]).await?.did(Work::Adopt))
+        Ok(self.change(vec![put(target.logical_id, state)]).await?.did(Work::Adopt))
     }
 }

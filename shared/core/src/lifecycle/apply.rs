@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use indexmap::IndexMap;
 use serde_json::{Value, json};
 
-use super::engine::{Engine, Holder, finish, put};
+use super::engine::{Engine, RecordedResource, finish, put};
 use super::steps::StepEnd;
 use super::target::{Target, not_known};
 use crate::error::{Code, Error, Result, TemplateLocation};
@@ -21,7 +21,7 @@ use crate::run::steps::apply::Work;
 use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::secrets::placeholders::SecretPlaceholders;
-use crate::state::Row;
+use crate::state::ResourceState;
 use crate::state::tree::{NESTED, parts};
 use crate::template::{Resource, StackTree, ValueSources};
 use crate::value::Node;
@@ -38,7 +38,7 @@ pub(super) struct Deploy<'d> {
     /// The resources that use another one which this run creates.
     pub new_dependencies: BTreeSet<String>,
     /// The new resources for which the run does not wait until AWS has finished them.
-    pub settle_later: BTreeSet<String>,
+    pub stabilize_later: BTreeSet<String>,
     /// The adopted resources that do not come from CloudFormation.
     pub existing: &'d IndexMap<String, String>,
 }
@@ -47,7 +47,7 @@ impl Deploy<'_> {
     /// Creates, updates or replaces one resource, so that it is as the template says.
     pub async fn apply(&self, step: &Step) -> Result<StepEnd> {
         let (engine, logical_id) = (self.engine, step.logical_id.as_str());
-        let failed = match engine.settle(logical_id, true).await {
+        let failed = match engine.recover_calls(logical_id, true).await {
             Ok(End::Later) => return Ok(StepEnd::Later),
             end => end.err(),
         };
@@ -64,8 +64,8 @@ impl Deploy<'_> {
         let target = self.target(step, resource).await;
         let was_denied = failed.as_ref().is_some_and(|error| Fault::of(error) == Fault::ReplacementDenied);
         if let Some(error) = failed.filter(|_| !was_denied) {
-            return match (engine.row(logical_id), target) {
-                (Some(row), Ok(Some(target))) => self.fail_update(&target, &row, error).await,
+            return match (engine.resource(logical_id), target) {
+                (Some(state), Ok(Some(target))) => self.fail_update(&target, &state, error).await,
                 _ => Err(error),
             };
         }
@@ -79,16 +79,19 @@ impl Deploy<'_> {
             engine.wait_for_permissions().await;
         }
         let mut wanted = identity::described(target.type_name(), &target.desired);
-        wanted.extend(engine.row(logical_id).iter().flat_map(|row| identity::embedded(row, &target.desired)));
-        let things = wanted.into_iter().map(|it| it.thing).chain(engine.things_of(logical_id)).collect();
-        let Some(_locked) = engine.take(&things).await? else { return Ok(StepEnd::Later) };
+        wanted.extend(
+            engine.resource(logical_id).iter().flat_map(|state| identity::embedded(state, &target.desired)),
+        );
+        let identities =
+            wanted.into_iter().map(|it| it.identity).chain(engine.identities_of(logical_id)).collect();
+        let Some(_locked) = engine.take(&identities).await? else { return Ok(StepEnd::Later) };
         let end = self.converge(step, &target, resource).await?;
-        let rows = step.before.as_ref().zip(engine.row(logical_id));
+        let states = step.before.as_ref().zip(engine.resource(logical_id));
         if step.may_replace
             && end != StepEnd::Did(Work::Replace)
-            && rows.is_some_and(|(old, new)| old.is_replaced_by(&new))
+            && states.is_some_and(|(old, new)| old.is_replaced_by(&new))
         {
-            // Only the answer has told, such as that of a handler. The old resource is there until the clean-up.
+            // Only the response has told, such as that of a handler. The old resource is there until the clean-up.
             self.allow_replacement(step).await?;
             return Ok(if end == StepEnd::Did(Work::Update) { StepEnd::Did(Work::Replace) } else { end });
         }
@@ -103,61 +106,62 @@ impl Deploy<'_> {
         // An earlier slice may have done a part of the step. Its create may also have failed since.
         finish!(engine.discard_unfinished(target.logical_id).await?);
         let making = if step.before.is_some() { Work::Replace } else { Work::Create };
-        let Some(row) = engine.row(target.logical_id) else {
+        let Some(state) = engine.resource(target.logical_id) else {
             return Ok(self.create(step, target, None).await?.did(making));
         };
-        if row.resource_type() != target.type_name() {
-            return Ok(self.create(step, target, Some(&row)).await?.did(making));
+        if state.resource_type() != target.type_name() {
+            return Ok(self.create(step, target, Some(&state)).await?.did(making));
         }
-        if row.failed_undo() == Some(&engine.settings.slice.nonce) && is_only_undo(&row, target) {
+        if state.failed_undo() == Some(&engine.settings.budget.nonce) && is_only_undo(&state, target) {
             // An earlier slice of this run has tried it.
             return Ok(StepEnd::Unchanged);
         }
-        let row = engine.confirm(&Holder::live(target.logical_id, &row)).await?;
-        let Some(row) = row else { return Ok(self.create(step, target, None).await?.did(making)) };
-        if let Some(end) = Box::pin(self.renew_snapshot(step, target, &row)).await? {
+        let state = engine.confirm(&RecordedResource::live(target.logical_id, &state)).await?;
+        let Some(state) = state else { return Ok(self.create(step, target, None).await?.did(making)) };
+        if let Some(end) = Box::pin(self.renew_snapshot(step, target, &state)).await? {
             return Ok(end);
         }
-        if step.is_forced() && step.before.as_ref().is_some_and(|old| old.is_same_resource(&row)) {
-            return self.replace(step, target, &row).await;
+        if step.is_forced() && step.before.as_ref().is_some_and(|old| old.is_same_resource(&state)) {
+            return self.replace(step, target, &state).await;
         }
-        match target.required_change(&row) {
-            RequiredChange::Same if plan::differs_on_record(&row, resource, &target.dependencies) => {
-                Ok(engine.change(vec![put(target.logical_id, target.noted(&row))]).await?.did(Work::Note))
+        match target.required_change(&state) {
+            RequiredChange::Same if plan::differs_on_record(&state, resource, &target.dependencies) => {
+                Ok(engine.change(vec![put(target.logical_id, target.noted(&state))]).await?.did(Work::Note))
             }
             RequiredChange::Same => Ok(StepEnd::Unchanged),
-            RequiredChange::Update { .. } => self.update(step, target, &row).await,
+            RequiredChange::Update { .. } => self.update(step, target, &state).await,
             RequiredChange::Replace { because } => {
-                plan::check_identity(&target.schema, &row, &target.desired, &because)?;
-                self.replace(step, target, &row).await
+                plan::check_identity(&target.schema, &state, &target.desired, &because)?;
+                self.replace(step, target, &state).await
             }
         }
     }
 
-    async fn update(&self, step: &Step, target: &Target<'_>, row: &Row) -> Result<StepEnd> {
+    async fn update(&self, step: &Step, target: &Target<'_>, state: &ResourceState) -> Result<StepEnd> {
         let engine = self.engine;
-        let provider = engine.host.provider(engine.updater(target, row, &target.patch(row)));
-        if target.may_be_imported && engine.ask(|| provider.replaces_in_place(row, &target.desired)).await? {
-            return Box::pin(self.update(step, &self.replaceable(step, target).await?, row)).await;
+        let provider = engine.host.provider(engine.updater(target, state, &target.patch(state)));
+        if target.may_be_imported && engine.ask(|| provider.replaces_in_place(state, &target.desired)).await?
+        {
+            return Box::pin(self.update(step, &self.replaceable(step, target).await?, state)).await;
         }
-        let error = match engine.update(target, row).await {
+        let error = match engine.update(target, state).await {
             Ok(end) => return Ok(end.did(Work::Update)),
             Err(error) => error,
         };
         if target.may_be_imported && Fault::of(&error) == Fault::ReplacementDenied {
-            let row = engine.row(target.logical_id).unwrap_or_else(|| row.clone());
-            return Box::pin(self.update(step, &self.replaceable(step, target).await?, &row)).await;
+            let state = engine.resource(target.logical_id).unwrap_or_else(|| state.clone());
+            return Box::pin(self.update(step, &self.replaceable(step, target).await?, &state)).await;
         }
         // AWS also says `NotUpdatable` if it does not like a patch, so the schema has to agree (rule P32).
         let is_explained = !schema::is_listed(target.type_name())
-            || target.schema.may_replace(&target.before(row), &target.desired)
+            || target.schema.may_replace(&target.before(state), &target.desired)
             || !Safeguard::ReplaceAsPlanned.is_on();
-        if Fault::of(&error) != Fault::NotUpdatable || !is_explained || is_only_undo(row, target) {
-            return self.fail_update(target, row, error).await;
+        if Fault::of(&error) != Fault::NotUpdatable || !is_explained || is_only_undo(state, target) {
+            return self.fail_update(target, state, error).await;
         }
-        plan::check_identity(&target.schema, row, &target.desired, &[]).map_err(|_| error)?;
+        plan::check_identity(&target.schema, state, &target.desired, &[]).map_err(|_| error)?;
         // An earlier try of the update may have changed something.
-        self.replace(step, target, engine.row(target.logical_id).as_ref().unwrap_or(row)).await
+        self.replace(step, target, engine.resource(target.logical_id).as_ref().unwrap_or(state)).await
     }
 
     /// Returns a target whose update may replace the resource, if [that is allowed](Self::allow_replacement).
@@ -186,69 +190,76 @@ impl Deploy<'_> {
 
     /// Replaces a resource. The clean-up deletes the old one, unless the two cannot exist side by side. Then the old one is
     /// deleted first, if its policy allows that. If not, AWS may refuse the new one.
-    pub(super) async fn replace(&self, step: &Step, target: &Target<'_>, old: &Row) -> Result<StepEnd> {
+    pub(super) async fn replace(
+        &self,
+        step: &Step,
+        target: &Target<'_>,
+        old: &ResourceState,
+    ) -> Result<StepEnd> {
         self.allow_replacement(step).await?;
         let is_deleted_first = plan::is_deleted_first(target.update_replace_policy, old, target.type_name());
         if is_deleted_first {
             let policy = plan::replacement_policy(target.update_replace_policy, old, target.type_name());
-            finish!(self.engine.dispose(&Holder::live(target.logical_id, old), policy).await?.end());
+            finish!(
+                self.engine.dispose(&RecordedResource::live(target.logical_id, old), policy).await?.end()
+            );
         }
         Ok(self.create(step, target, (!is_deleted_first).then_some(old)).await?.did(Work::Replace))
     }
 
     /// Ends the step of an update that has failed. If it was only to undo what an earlier deploy may have changed, the deploy goes
     /// on with a warning, unless AWS shows that the resource differs from the template.
-    async fn fail_update(&self, target: &Target<'_>, row: &Row, error: Error) -> Result<StepEnd> {
+    async fn fail_update(&self, target: &Target<'_>, state: &ResourceState, error: Error) -> Result<StepEnd> {
         let engine = self.engine;
         let is_open = engine.open.borrow().iter().any(|open| open.intent.logical_id == target.logical_id);
-        if error.code() != Code::ProvisioningFailed || is_open || !is_only_undo(row, target) {
+        if error.code() != Code::ProvisioningFailed || is_open || !is_only_undo(state, target) {
             return Err(error);
         }
-        if !choose(Subject::Existing(row)).is_opaque() {
-            let Ok(Some(live)) = engine.live_model(row, &engine.identifier(row)).await else {
+        if !choose(Subject::Existing(state)).is_opaque() {
+            let Ok(Some(live)) = engine.live_model(state, &engine.identifier(state)).await else {
                 return Err(error);
             };
-            if shows_attempt(target, row, &live) {
+            if shows_attempt(target, state, &live) {
                 return Err(error);
             }
         }
-        let mut row = target.noted(row);
-        row.note_failed_undo(&engine.settings.slice.nonce);
+        let mut state = target.noted(state);
+        state.note_failed_undo(&engine.settings.budget.nonce);
         let message = format!(
             "what an earlier deploy may have changed could not be undone: {}; each deploy tries again, until the resource gets another logical id",
             error.message()
         );
         engine.log.warn(target.logical_id, message);
-        Ok(engine.change(vec![put(target.logical_id, row)]).await?.did(Work::Note))
+        Ok(engine.change(vec![put(target.logical_id, state)]).await?.did(Work::Note))
     }
 
-    /// Writes the properties and the outputs of a nested stack to its row, after the resources in it have been deployed.
+    /// Writes the properties and the outputs of a nested stack to its state, after the resources in it have been deployed.
     async fn nested(&self, step: &Step, resource: &Resource) -> Result<StepEnd> {
         let path = step.logical_id.as_str();
         let stack_id = self.plan.nested.get(path).ok_or_else(|| {
             Error::new(Code::InternalError, format!("the plan has no id for the nested stack `{path}`"))
         })?;
-        let before = self.engine.row(path).filter(|row| !row.is_unfinished());
-        let mut row = before.clone().unwrap_or_else(|| Row::new(NESTED, stack_id));
+        let before = self.engine.resource(path).filter(|state| !state.is_unfinished());
+        let mut state = before.clone().unwrap_or_else(|| ResourceState::new(NESTED, stack_id));
         let (properties, outputs) = self
             .evaluate(|known| Ok((self.tree.properties(path, known)?, self.tree.attributes(path, known)?)))
             .await?;
         let place = TemplateLocation::stack(self.engine.key().stack.as_str()).at(path);
         let stored = |node: Node| node.stored().map_err(|reason| not_known(&reason).place(&place));
         let desired = stored(properties)?;
-        if desired != *row.properties() {
-            row.set_properties(desired);
+        if desired != *state.properties() {
+            state.set_properties(desired);
         }
-        row.set_attributes(
+        state.set_attributes(
             outputs.into_iter().map(|(name, value)| Ok((name, stored(value)?))).collect::<Result<_>>()?,
         );
-        row.set_dependencies(self.needs.get(path).map(Vec::as_slice).unwrap_or_default());
-        row.set_deletion_policy(resource.deletion_policy);
-        row.set_update_replace_policy(resource.update_replace_policy);
-        if before.as_ref() == Some(&row) {
+        state.set_dependencies(self.needs.get(path).map(Vec::as_slice).unwrap_or_default());
+        state.set_deletion_policy(resource.deletion_policy);
+        state.set_update_replace_policy(resource.update_replace_policy);
+        if before.as_ref() == Some(&state) {
             return Ok(StepEnd::Unchanged);
         }
-        Ok(self.engine.change(vec![put(path, row)]).await?.did(match before {
+        Ok(self.engine.change(vec![put(path, state)]).await?.did(match before {
             _ if step.operation == Operation::Adopt => Work::Adopt,
             Some(_) => Work::Update,
             None => Work::Create,
@@ -267,7 +278,7 @@ impl Deploy<'_> {
             .await?;
         plan::check_service_only(&resource.type_name, &node).map_err(|error| error.place(&place))?;
         let dependencies = self.needs.get(logical_id).cloned().unwrap_or_default();
-        let is_unfinished = |id: &String| self.engine.row(id).is_some_and(|row| row.is_unfinished());
+        let is_unfinished = |id: &String| self.engine.resource(id).is_some_and(|state| state.is_unfinished());
         let (body, placeholders) = match SecretPlaceholders::of(&node) {
             Ok(known) => known,
             Err(_) if dependencies.iter().any(is_unfinished) => return Ok(None),
@@ -288,7 +299,7 @@ impl Deploy<'_> {
             update_replace_policy: resource.update_replace_policy,
             has_new_permissions: self.new_permissions.contains(logical_id),
             has_new_dependencies: self.new_dependencies.contains(logical_id),
-            wait: if self.settle_later.contains(logical_id) { Wait::Usable } else { Wait::Settled },
+            wait: if self.stabilize_later.contains(logical_id) { Wait::Usable } else { Wait::Settled },
             may_be_imported: step.may_be_held(),
             restores: None,
         }))
@@ -299,13 +310,13 @@ impl Deploy<'_> {
         let mut steps = self.plan.steps().filter(|step| step.logical_id == logical_id);
         let is_new = steps.next()?.operation == Operation::Create && steps.next().is_none();
         self.engine
-            .row(logical_id)
-            .filter(|row| is_new && has_generated_id(row))
-            .map(|row| row.physical_id().to_owned())
+            .resource(logical_id)
+            .filter(|state| is_new && has_generated_id(state))
+            .map(|state| state.physical_id().to_owned())
     }
 
-    /// Evaluates something with the rows on record. It looks up dynamic references to `ssm` that the plan could not know, and reads
-    /// the attributes that the rows lack.
+    /// Evaluates something with the resource states on record. It looks up dynamic references to `ssm` that the plan
+    /// could not know, and reads the attributes that the resource states lack.
     pub async fn evaluate<T>(&self, evaluation: impl Fn(ValueSources<'_>) -> Result<T>) -> Result<T> {
         loop {
             let evaluated = {
@@ -328,42 +339,42 @@ impl Deploy<'_> {
         let unread = plan::unread_attributes(&engine.record(), error);
         let mut has_found = false;
         for (logical_id, name) in unread {
-            let Some(row) = engine.row(&logical_id) else { continue };
-            let live = engine.live_model(&row, &engine.identifier(&row)).await?;
-            let (Some(live), Some(schema)) = (live, schema::lookup(row.resource_type())) else { continue };
+            let Some(state) = engine.resource(&logical_id) else { continue };
+            let live = engine.live_model(&state, &engine.identifier(&state)).await?;
+            let (Some(live), Some(schema)) = (live, schema::lookup(state.resource_type())) else { continue };
             let mut told = attributes(&schema, &live);
-            // By now, an empty list is the answer. Attributes that are also properties are kept only if they are needed.
+            // By now, an empty list is the response. Attributes that are also properties are kept only if they are needed.
             let top = name.split('.').next().unwrap_or_default();
             if let Some(value) = live.get(top).filter(|value| **value == json!([]) || !told.contains_key(top))
             {
                 told.insert(top.to_owned(), value.clone());
             }
-            let Some(mut row) = engine.row(&logical_id) else { continue };
-            told.extend(row.attributes());
+            let Some(mut state) = engine.resource(&logical_id) else { continue };
+            told.extend(state.attributes());
             has_found |=
-                schema::attribute(row.resource_type(), &Value::Object(told.clone()), &name).is_some();
-            row.set_attributes(told);
-            engine.change(vec![put(&logical_id, row)]).await?;
+                schema::attribute(state.resource_type(), &Value::Object(told.clone()), &name).is_some();
+            state.set_attributes(told);
+            engine.change(vec![put(&logical_id, state)]).await?;
         }
         Ok(has_found)
     }
 }
 
 /// Whether an update only undoes what an earlier one may have changed before it failed: the template has what is on record.
-fn is_only_undo(row: &Row, target: &Target<'_>) -> bool {
-    let mut known = row.clone();
+fn is_only_undo(state: &ResourceState, target: &Target<'_>) -> bool {
+    let mut known = state.clone();
     known.clear_deviations();
-    row.failed_call().is_some()
-        && row.changed_by_hand().next().is_none()
-        && !row.is_incomplete()
-        && row.resource_type() == target.type_name()
+    state.failed_call().is_some()
+        && state.changed_by_hand().next().is_none()
+        && !state.is_incomplete()
+        && state.resource_type() == target.type_name()
         && schema::changed(&target.before(&known), &target.desired).is_empty()
 }
 
 /// Whether AWS shows anything of what a failed update should have changed.
-fn shows_attempt(target: &Target<'_>, row: &Row, live: &Value) -> bool {
-    let differences = compare(&target.schema, &deployed(row), None, live);
-    row.attempted().any(|(name, attempted)| {
+fn shows_attempt(target: &Target<'_>, state: &ResourceState, live: &Value) -> bool {
+    let differences = compare(&target.schema, &deployed(state), None, live);
+    state.attempted().any(|(name, attempted)| {
         let has = |list: &Value, item: &Value| {
             list.as_array().is_some_and(|list| list.iter().any(|it| schema::same(it, item)))
         };

@@ -1,71 +1,81 @@
-//! Writes [attachments](crate::resource_types::TypeFacts::is_attachment), for which several rows of a stack may stand at once.
+//! Writes [attachments](crate::resource_types::TypeFacts::is_attachment), for which several resource states of a stack
+//! may stand at once.
 //!
-//! AWS has the properties of the row that wrote last, as with CloudFormation. That row has the highest [rank](Row::rank). When
-//! it goes or is rolled back, the next one writes its properties again.
+//! AWS has the properties of the resource state that wrote last, as with CloudFormation. That resource state has the
+//! highest [rank](ResourceState::rank). When it goes or is rolled back, the next one writes its properties again.
 
 use serde_json::{Value, json};
 
-use super::engine::{Engine, Holder, finish, put};
+use super::engine::{Engine, RecordedResource, finish, put};
 use super::target::{Target, with_placeholders};
 use crate::error::Result;
-use crate::plan::identity::{self, Described, Holding, Thing};
+use crate::plan::identity::{self, Described, PhysicalResource, ResourceIdentity};
 use crate::protocol::call::{End, Request, attributes_of_identifier};
 use crate::provider::{Fault, ProviderKind};
 use crate::resource_types::facts;
 use crate::safeguard::Safeguard;
 use crate::schema::{self, PropertyPath};
 use crate::services::Operation;
-use crate::state::{Change, Row};
+use crate::state::{Change, ResourceState};
 use crate::template::DeletionPolicy;
 use crate::value::Node;
 
-/// Returns the properties that a row gives a thing.
-fn content(row: &Row, thing: &Thing) -> Option<Node> {
-    let (body, placeholders) = with_placeholders(&row.lifted()).ok()?;
-    let own = identity::described(row.resource_type(), row.properties())
+/// Returns the properties that a resource state gives a thing.
+fn content(state: &ResourceState, identity: &ResourceIdentity) -> Option<Node> {
+    let (body, placeholders) = with_placeholders(&state.lifted()).ok()?;
+    let own = identity::described(state.resource_type(), state.properties())
         .into_iter()
-        .zip(identity::described(row.resource_type(), &body));
-    let own = own.map(|(stored, sent)| Described { thing: stored.thing, ..sent });
-    let found = own.chain(identity::embedded(row, &body)).find(|it| it.thing == *thing)?;
+        .zip(identity::described(state.resource_type(), &body));
+    let own = own.map(|(stored, sent)| Described { identity: stored.identity, ..sent });
+    let found = own.chain(identity::embedded(state, &body)).find(|it| it.identity == *identity)?;
     Some(placeholders.node(&found.properties))
 }
 
-/// Returns the properties of the row with the highest rank. Of several, the last one counts.
-fn last_written<'r>(rows: impl IntoIterator<Item = &'r Row>, thing: &Thing) -> Option<Node> {
-    let contents = rows.into_iter().filter_map(|row| Some((row.rank(), content(row, thing)?)));
+/// Returns the properties of the resource state with the highest rank. Of several, the last one counts.
+fn last_written<'r>(
+    states: impl IntoIterator<Item = &'r ResourceState>,
+    identity: &ResourceIdentity,
+) -> Option<Node> {
+    let contents = states.into_iter().filter_map(|state| Some((state.rank(), content(state, identity)?)));
     contents.max_by_key(|(rank, _)| *rank).map(|(_, content)| content)
 }
 
-/// Whether the rows that stand for a thing prove that it has these properties.
-fn is_written(holders: &[Holder], holding: &Holding, wanted: &Node) -> bool {
-    let highest = holders.iter().map(|it| it.row.rank()).max();
-    let agrees = |holder: &Holder| {
-        let row = &holder.row;
-        let is_sure = holder.remnant().is_none() && !row.is_stale(&holding.identifier);
+/// Whether the resource states that stand for a thing prove that it has these properties.
+fn is_written(sharers: &[RecordedResource], physical: &PhysicalResource, wanted: &Node) -> bool {
+    let highest = sharers.iter().map(|it| it.state.rank()).max();
+    let agrees = |recorded: &RecordedResource| {
+        let state = &recorded.state;
+        let is_sure = recorded.remnant().is_none() && !state.is_stale(&physical.identifier);
         is_sure
-            && (Some(row.rank()) != highest
-                || content(row, &holding.thing).is_some_and(|content| content == *wanted))
+            && (Some(state.rank()) != highest
+                || content(state, &physical.identity).is_some_and(|content| content == *wanted))
     };
-    highest.is_some() && holders.iter().all(agrees)
+    highest.is_some() && sharers.iter().all(agrees)
 }
 
 impl Engine<'_> {
-    /// Returns the attachment that a resource is, unless it is a resource like any other because only this row stands for it.
-    pub(super) fn shared(&self, target: &Target<'_>, row: &Row) -> Option<Described> {
+    /// Returns the attachment that a resource is, unless it is a resource like any other because only this resource
+    /// state stands for it.
+    pub(super) fn shared(&self, target: &Target<'_>, state: &ResourceState) -> Option<Described> {
         if !facts(target.type_name()).is_attachment {
             return None;
         }
-        let own = Holder::live(target.logical_id, row);
+        let own = RecordedResource::live(target.logical_id, state);
         let wanted = Described::of(target.type_name(), target.desired.clone())?;
-        (row.is_incomplete() || !self.other_holders(&wanted.thing, &own).is_empty()).then_some(wanted)
+        (state.is_incomplete() || !self.other_users(&wanted.identity, &own).is_empty()).then_some(wanted)
     }
 
-    /// Makes a row the last that has written some things. A rollback gives it the rank that it had.
-    fn outrank<'t>(&self, target: &Target<'_>, row: &mut Row, things: impl IntoIterator<Item = &'t Thing>) {
-        let own = Holder::live(target.logical_id, row);
-        let others = things.into_iter().flat_map(|thing| self.other_holders(thing, &own));
-        if let Some(highest) = others.map(|it| it.row.rank()).max().filter(|_| target.restores.is_none()) {
-            row.set_rank(row.rank().max(highest + 1));
+    /// Makes a resource state the last that has written some things. A rollback gives it the rank that it had.
+    fn outrank<'t>(
+        &self,
+        target: &Target<'_>,
+        state: &mut ResourceState,
+        identities: impl IntoIterator<Item = &'t ResourceIdentity>,
+    ) {
+        let own = RecordedResource::live(target.logical_id, state);
+        let others = identities.into_iter().flat_map(|identity| self.other_users(identity, &own));
+        if let Some(highest) = others.map(|it| it.state.rank()).max().filter(|_| target.restores.is_none()) {
+            state.set_rank(state.rank().max(highest + 1));
         }
     }
 
@@ -73,20 +83,21 @@ impl Engine<'_> {
     pub(super) async fn write_whole(
         &self,
         target: &Target<'_>,
-        row: &Row,
+        state: &ResourceState,
         wanted: &Described,
         later: Vec<Change>,
     ) -> Result<End> {
-        let mut after = target.after(row);
-        self.outrank(target, &mut after, [&wanted.thing]);
-        let then = |row: &Row| [vec![put(target.logical_id, row.clone())], later.clone()].concat();
+        let mut after = target.after(state);
+        self.outrank(target, &mut after, [&wanted.identity]);
+        let then =
+            |state: &ResourceState| [vec![put(target.logical_id, state.clone())], later.clone()].concat();
         let identifier = match &wanted.identifier {
             Some(identifier) => Some(identifier.clone()),
-            None => self.look(&wanted.type_name, &wanted.properties).await?,
+            None => self.find_existing(&wanted.type_name, &wanted.properties).await?,
         };
         if let Some(identifier) = identifier {
             let mut after = after.clone();
-            if row.physical_id().is_empty() {
+            if state.physical_id().is_empty() {
                 after.set_physical_id(&identifier);
                 after.set_attributes(
                     attributes_of_identifier(&target.schema, &identifier).unwrap_or_default(),
@@ -98,10 +109,14 @@ impl Engine<'_> {
                 otherwise: then(&unsure),
                 ..target.request(Operation::Update, Value::Null, then(&after))
             };
-            let holding =
-                Holding { thing: wanted.thing.clone(), type_name: wanted.type_name.clone(), identifier };
-            if let Some(end) =
-                self.write(&Holder::live(target.logical_id, row), Some(&after), &holding, request).await?
+            let physical = PhysicalResource {
+                identity: wanted.identity.clone(),
+                type_name: wanted.type_name.clone(),
+                identifier,
+            };
+            if let Some(end) = self
+                .write(&RecordedResource::live(target.logical_id, state), Some(&after), &physical, request)
+                .await?
             {
                 return Ok(end);
             }
@@ -110,70 +125,77 @@ impl Engine<'_> {
             .await
     }
 
-    /// Brings the parts of an expanded resource to their desired state. Deletes come last. With the first call, the row gets the
-    /// desired properties, and says from then on which parts do not have them yet.
+    /// Brings the parts of an expanded resource to their desired state. Deletes come last. With the first call, the
+    /// resource state gets the desired properties, and says from then on which parts do not have them yet.
     pub(super) async fn write_parts(
         &self,
         target: &Target<'_>,
-        row: &Row,
+        state: &ResourceState,
         mut later: Vec<Change>,
     ) -> Result<End> {
         let id = target.logical_id;
         let parts = schema::expand(target.type_name(), &target.desired).unwrap_or_default();
-        let mut wanted: Vec<(String, Holding)> = parts
+        let mut wanted: Vec<(String, PhysicalResource)> = parts
             .into_iter()
             .filter_map(|part| {
-                let thing = Thing::of(part.type_name, part.identifier.as_deref(), &part.desired)?;
+                let identity =
+                    ResourceIdentity::of(part.type_name, part.identifier.as_deref(), &part.desired)?;
                 Some((
                     part.key,
-                    Holding { thing, type_name: part.type_name.to_owned(), identifier: part.identifier? },
+                    PhysicalResource {
+                        identity,
+                        type_name: part.type_name.to_owned(),
+                        identifier: part.identifier?,
+                    },
                 ))
             })
             .collect();
         // A rollback returns to the parts that existed, even if those were not all.
         let all = wanted.len();
-        if let Some(existed) = target.restores.map(|before| identity::things(id, before)) {
-            wanted.retain(|(_, part)| existed.contains(&part.thing));
+        if let Some(existed) = target.restores.map(|before| identity::identities(id, before)) {
+            wanted.retain(|(_, part)| existed.contains(&part.identity));
         }
         let lacks_parts = wanted.len() < all;
-        let mut working = target.after(row);
+        let mut working = target.after(state);
         working.set_incomplete(lacks_parts);
-        working.copy_parts(row);
-        self.outrank(target, &mut working, wanted.iter().map(|(_, it)| &it.thing));
+        working.copy_parts(state);
+        self.outrank(target, &mut working, wanted.iter().map(|(_, it)| &it.identity));
         if let Some(name) = target
             .desired
             .get("PolicyName")
             .and_then(Value::as_str)
-            .filter(|name| row.properties()["PolicyName"] != *name)
+            .filter(|name| state.properties()["PolicyName"] != *name)
         {
             working.set_physical_id(name);
         }
-        let there = self.holdings(id, row);
-        let is_current = |it: &Holding| {
-            !row.is_stale(&it.identifier)
-                && row.rank() == working.rank()
-                && content(row, &it.thing) == content(&working, &it.thing)
+        let there = self.physical_resources(id, state);
+        let is_current = |it: &PhysicalResource| {
+            !state.is_stale(&it.identifier)
+                && state.rank() == working.rank()
+                && content(state, &it.identity) == content(&working, &it.identity)
         };
-        let (current, stale): (Vec<_>, Vec<_>) = there.iter().partition(|it| is_current(it));
-        let mut work: Vec<(Option<&str>, &Holding)> = Vec::new();
-        for (key, part) in wanted.iter().filter(|(_, part)| current.iter().all(|it| it.thing != part.thing)) {
-            work.push((Some(key), there.iter().find(|it| it.thing == part.thing).unwrap_or(part)));
+        let (current, outdated): (Vec<_>, Vec<_>) = there.iter().partition(|it| is_current(it));
+        let mut work: Vec<(Option<&str>, &PhysicalResource)> = Vec::new();
+        for (key, part) in
+            wanted.iter().filter(|(_, part)| current.iter().all(|it| it.identity != part.identity))
+        {
+            work.push((Some(key), there.iter().find(|it| it.identity == part.identity).unwrap_or(part)));
         }
         work.extend(
             there
                 .iter()
-                .filter(|it| wanted.iter().all(|(_, part)| part.thing != it.thing))
+                .filter(|it| wanted.iter().all(|(_, part)| part.identity != it.identity))
                 .map(|it| (None, it)),
         );
-        for part in stale {
+        for part in outdated {
             working.set_stale(&part.identifier);
         }
         if work.is_empty() {
             return self.change([vec![put(id, working)], later].concat()).await;
         }
-        let mut own = Holder::live(id, row);
+        let mut own = RecordedResource::live(id, state);
         for (position, (key, part)) in work.iter().enumerate() {
-            let then = |row: &Row| [vec![put(id, row.clone())], later.clone()].concat();
+            let then = |state: &ResourceState| [vec![put(id, state.clone())], later.clone()].concat();
             working.set_incomplete(lacks_parts || position + 1 < work.len());
             if let Some(key) = key {
                 working.set_part(key, &part.type_name, &part.identifier);
@@ -198,7 +220,7 @@ impl Engine<'_> {
                 finish!(self.give_up(&own, part, DeletionPolicy::Delete, then(&working)).await?.end());
             }
             later.clear();
-            own.row = working.clone();
+            own.state = working.clone();
         }
         Ok(End::Done)
     }
@@ -207,15 +229,15 @@ impl Engine<'_> {
     async fn write_part(
         &self,
         target: &Target<'_>,
-        (own, after): (&Holder, &Row),
-        part: &Holding,
+        (own, after): (&RecordedResource, &ResourceState),
+        part: &PhysicalResource,
         request: Request,
     ) -> Result<End> {
         if let Some(end) = self.write(own, Some(after), part, request.clone()).await? {
             return Ok(end);
         }
         let (body, placeholders) =
-            content(after, &part.thing).as_ref().map(with_placeholders).transpose()?.unwrap_or_default();
+            content(after, &part.identity).as_ref().map(with_placeholders).transpose()?.unwrap_or_default();
         let (operation, type_name) = (Operation::Create, part.type_name.clone());
         self.send_create(
             Request { operation, type_name, body, placeholders, otherwise: Vec::new(), ..request },
@@ -225,38 +247,44 @@ impl Engine<'_> {
         .await
     }
 
-    /// Leaves a thing to the other rows that stand for it.
-    pub(super) async fn hand_over(&self, own: &Holder, holding: &Holding, request: Request) -> Result<End> {
+    /// Leaves a thing to the other resource states that stand for it.
+    pub(super) async fn hand_over(
+        &self,
+        own: &RecordedResource,
+        physical: &PhysicalResource,
+        request: Request,
+    ) -> Result<End> {
         let then = request.then.clone();
-        if holding.thing.is_attachment()
+        if physical.identity.is_attachment()
             && Safeguard::HandOver.is_on()
-            && let Some(end) = self.write(own, None, holding, request).await?
+            && let Some(end) = self.write(own, None, physical, request).await?
         {
             return Ok(end);
         }
         self.change(then).await
     }
 
-    /// Gives an attachment the properties that count once the row of `own` has become `after`, or is gone. `request` has the
-    /// changes of the record. Returns `None` if there is no such attachment to write to.
+    /// Gives an attachment the properties that count once the resource state of `own` has become `after`, or is gone.
+    /// `request` has the changes of the record. Returns `None` if there is no such attachment to write to.
     async fn write(
         &self,
-        own: &Holder,
-        after: Option<&Row>,
-        holding: &Holding,
+        own: &RecordedResource,
+        after: Option<&ResourceState>,
+        physical: &PhysicalResource,
         request: Request,
     ) -> Result<Option<End>> {
-        let Holding { thing, type_name, identifier } = holding;
-        let mut holders = self.other_holders(thing, own);
-        let Some(wanted) = last_written(holders.iter().map(|it| &it.row).chain(after), thing) else {
+        let PhysicalResource { identity, type_name, identifier } = physical;
+        let mut sharers = self.other_users(identity, own);
+        let Some(wanted) = last_written(sharers.iter().map(|it| &it.state).chain(after), identity) else {
             return Ok(None);
         };
-        holders
-            .extend(self.current(own).filter(|it| identity::things(&it.logical_id, &it.row).contains(thing)));
-        if holders.is_empty() {
+        sharers.extend(
+            self.current(own).filter(|it| identity::identities(&it.logical_id, &it.state).contains(identity)),
+        );
+        if sharers.is_empty() {
             return Ok(None);
         }
-        if is_written(&holders, holding, &wanted) {
+        if is_written(&sharers, physical, &wanted) {
             return self.change(request.then).await.map(Some);
         }
         let (properties, placeholders) = with_placeholders(&wanted)?;
@@ -271,8 +299,8 @@ impl Engine<'_> {
             .collect();
         let is_unset = |name: &str| is_setting(name) && properties.get(name).is_none();
         if schema.attribute_names().into_iter().any(is_unset) {
-            // Another row may have set what this one leaves out.
-            let Some(live) = self.read(&own.row, type_name, identifier).await? else { return Ok(None) };
+            // Another resource state may have set what this one leaves out.
+            let Some(live) = self.read(&own.state, type_name, identifier).await? else { return Ok(None) };
             let unset = live.as_object().into_iter().flatten().filter(|(name, _)| is_unset(name));
             patch.extend(unset.map(|(name, _)| json!({ "op": "remove", "path": format!("/{name}") })));
         }
@@ -297,34 +325,37 @@ impl Engine<'_> {
     }
 
     /// Prepares the update of a resource that has attachments in a list, such as a role. A new item must not overwrite what the
-    /// stack does not own, and an item for which other rows stand gets the properties that count, even if this row drops it.
+    /// stack does not own, and an item for which other resource states stand gets the properties that count, even if
+    /// this resource state drops it.
     pub(super) async fn share_embedded(
         &self,
         sent: &mut Target<'_>,
-        row: &mut Row,
-        after: &mut Row,
+        state: &mut ResourceState,
+        after: &mut ResourceState,
     ) -> Result<()> {
         let Some(embedded) = &facts(sent.type_name()).embedded else { return Ok(()) };
-        let own = Holder::live(sent.logical_id, row);
-        let (mut things, wanted) =
-            (identity::things(sent.logical_id, row), identity::embedded(row, &sent.desired));
+        let own = RecordedResource::live(sent.logical_id, state);
+        let (mut identities, wanted) =
+            (identity::identities(sent.logical_id, state), identity::embedded(state, &sent.desired));
         for item in &wanted {
-            if things.insert(item.thing.clone()) && self.other_holders(&item.thing, &own).is_empty() {
-                self.is_vacant(sent.logical_id, item, ProviderKind::Service, row).await?;
+            if identities.insert(item.identity.clone()) && self.other_users(&item.identity, &own).is_empty() {
+                self.is_vacant(sent.logical_id, item, ProviderKind::Service, state).await?;
             }
         }
-        things.retain(|thing| thing.is_attachment() && !self.other_holders(thing, &own).is_empty());
-        if things.is_empty() {
+        identities
+            .retain(|identity| identity.is_attachment() && !self.other_users(identity, &own).is_empty());
+        if identities.is_empty() {
             return Ok(());
         }
-        self.outrank(sent, after, &things);
-        let all: Vec<&Thing> = things
+        self.outrank(sent, after, &identities);
+        let all: Vec<&ResourceIdentity> = identities
             .iter()
-            .chain(wanted.iter().map(|it| &it.thing).filter(|it| !things.contains(it)))
+            .chain(wanted.iter().map(|it| &it.identity).filter(|it| !identities.contains(it)))
             .collect();
-        let item = |thing: &Thing| {
-            let others = self.other_holders(thing, &own);
-            let Node::Map(mut item) = last_written(others.iter().map(|it| &it.row).chain([&*after]), thing)?
+        let item = |identity: &ResourceIdentity| {
+            let others = self.other_users(identity, &own);
+            let Node::Map(mut item) =
+                last_written(others.iter().map(|it| &it.state).chain([&*after]), identity)?
             else {
                 return None;
             };
@@ -336,7 +367,7 @@ impl Engine<'_> {
         (sent.body, sent.placeholders) = with_placeholders(&Node::Map(properties))?;
         sent.desired = sent.placeholders.stored(&sent.body);
         // The record does not tell what the list has in AWS, neither now nor if the update fails.
-        row.add_changed_by_hand([embedded.list]);
-        self.change(vec![put(sent.logical_id, row.clone())]).await.map(drop)
+        state.add_changed_by_hand([embedded.list]);
+        self.change(vec![put(sent.logical_id, state.clone())]).await.map(drop)
     }
 }

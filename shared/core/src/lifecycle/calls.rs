@@ -4,34 +4,35 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::engine::{Engine, Holder, Locked, concerned, finish};
+use super::engine::{Engine, Locked, RecordedResource, concerned, finish};
 use super::host::Pending;
 use crate::error::Result;
 use crate::plan;
-use crate::plan::identity::Thing;
-use crate::protocol::call::{Call, End, Recover, Request, Slice};
+use crate::plan::identity::ResourceIdentity;
+use crate::protocol::call::{Call, End, Recover, Request, TimeBudget};
 use crate::protocol::journal::{Entry, Journal};
 use crate::protocol::migration::provider_of_open_call;
-use crate::protocol::stabilization::{Settled, settled};
+use crate::protocol::stabilization::{Stabilization, stabilization_of};
 use crate::protocol::step::{Effect, Machine, Next, Reply, out_of_step};
 use crate::provider::{
-    Address, Answer, Fault, Intent, Progress, ProviderCall, ProviderKind, Sent, Status, Subject, choose, mark,
+    Address, Fault, Intent, Progress, ProviderCall, ProviderKind, ProviderResult, Sent, Status, Subject,
+    choose, mark,
 };
 use crate::safeguard::Safeguard;
 use crate::schedule::backoff;
 use crate::services::{self, Operation};
-use crate::state::{Change, Row};
+use crate::state::{Change, ResourceState};
 
 /// How often a read is repeated if it is throttled or not answered.
 const READS: u32 = 8;
 /// The time between two questions whether AWS has finished a resource, in milliseconds.
-const NEXT_LOOK: u64 = 2000;
+const NEXT_POLL: u64 = 2000;
 
 /// A call while its machine runs.
 struct Running {
     provider: ProviderKind,
-    /// See [`Sent::row`].
-    row: Option<Row>,
+    /// See [`Sent::resource`].
+    state: Option<ResourceState>,
     /// The entries of this call, which say whether it is open.
     journal: Journal,
     /// The id of the intent that was sent last.
@@ -39,12 +40,12 @@ struct Running {
 }
 
 impl Engine<'_> {
-    fn slice(&self) -> Slice {
-        Slice { in_use_until: self.in_use_until.get(), ..self.settings.slice.clone() }
+    fn budget(&self) -> TimeBudget {
+        TimeBudget { in_use_until: self.in_use_until.get(), ..self.settings.budget.clone() }
     }
 
-    /// Returns the provider for a call about the resource of a row.
-    pub(super) fn provider_for(&self, request: &Request, row: Option<&Row>) -> ProviderKind {
+    /// Returns the provider for a call about the resource of a resource state.
+    pub(super) fn provider_for(&self, request: &Request, state: Option<&ResourceState>) -> ProviderKind {
         choose(Subject::Call(
             &self.settings.routing,
             ProviderCall {
@@ -52,29 +53,34 @@ impl Engine<'_> {
                 type_name: &request.type_name,
                 identifier: request.identifier.as_deref().unwrap_or_default(),
                 body: &request.placeholders.node(&request.body),
-                row,
+                state,
             },
         ))
     }
 
-    /// Makes a call and follows it until it ends or the time of the slice is over. `row` is that of [`Sent::row`].
-    pub(super) fn call<'a>(&'a self, mut request: Request, row: Option<&'a Row>) -> Pending<'a, Result<End>> {
+    /// Makes a call and follows it until it ends or the time of the slice is over. `resource` is that of [`Sent::resource`].
+    pub(super) fn call<'a>(
+        &'a self,
+        mut request: Request,
+        state: Option<&'a ResourceState>,
+    ) -> Pending<'a, Result<End>> {
         Box::pin(async move {
-            if let Some(token) = row.and_then(Row::settling) {
+            if let Some(token) = state.and_then(ResourceState::stabilizing) {
                 // AWS refuses calls until it has finished the resource. If it does not tell, the call says what is wrong.
-                while self.is_settled(token).await? == Settled::No {
+                while self.stabilization(token).await? == Stabilization::No {
                     if self.is_late() {
                         return Ok(End::Later);
                     }
-                    self.pause(NEXT_LOOK, false).await;
+                    self.pause(NEXT_POLL, false).await;
                 }
             }
-            let provider = self.provider_for(&request, row);
+            let provider = self.provider_for(&request, state);
             request.provider = provider;
             request.versions = self.host.read_secrets(&request).await?;
             let gives_permissions = plan::gives_permissions(&request.type_name);
-            let running = Running { provider, row: row.cloned(), journal: Journal::default(), sent: None };
-            let end = self.drive(Call::new(self.slice(), request), running).await;
+            let running =
+                Running { provider, state: state.cloned(), journal: Journal::default(), sent: None };
+            let end = self.drive(Call::new(self.budget(), request), running).await;
             if gives_permissions {
                 self.permissions_changed.set(self.host.now());
             }
@@ -83,63 +89,67 @@ impl Engine<'_> {
     }
 
     /// Asks for a create on which AWS still worked when its run ended (rule P31).
-    pub(super) async fn is_settled(&self, request_token: &str) -> Result<Settled> {
-        Ok(settled(&self.host.provider(ProviderKind::CloudControl).poll(request_token).await?))
+    pub(super) async fn stabilization(&self, request_token: &str) -> Result<Stabilization> {
+        Ok(stabilization_of(&self.host.provider(ProviderKind::CloudControl).poll(request_token).await?))
     }
 
     /// Settles the calls that an earlier slice or run left open for a logical id. With `may_fail`, it fails if one of them has
     /// failed for good.
-    pub(super) async fn settle(&self, logical_id: &str, may_fail: bool) -> Result<End> {
+    pub(super) async fn recover_calls(&self, logical_id: &str, may_fail: bool) -> Result<End> {
         let is_own = |intent: &Intent| intent.logical_id == logical_id;
-        let things = self
+        let identities = self
             .open
             .borrow()
             .iter()
             .filter(|open| is_own(&open.intent))
             .flat_map(|open| self.touched(&open.intent))
             .collect();
-        let _locked = self.lock(&things).await;
-        self.settle_all(&is_own, may_fail).await
+        let _locked = self.lock(&identities).await;
+        self.recover_calls_where(&is_own, may_fail).await
     }
 
     /// Takes things for a step, once no call is open that could change them. Returns `None` if the slice ends before.
-    pub(super) async fn take(&self, things: &BTreeSet<Thing>) -> Result<Option<Locked>> {
-        let (mut things, mut locked) = (things.clone(), Locked::new());
-        while !things.is_empty() {
-            locked = self.lock(&things).await;
+    pub(super) async fn take(&self, identities: &BTreeSet<ResourceIdentity>) -> Result<Option<Locked>> {
+        let (mut identities, mut locked) = (identities.clone(), Locked::new());
+        while !identities.is_empty() {
+            locked = self.lock(&identities).await;
             // An open call may also change other things, and whoever settles it needs them all.
             let touched: Vec<_> = self
                 .open
                 .borrow()
                 .iter()
                 .map(|open| self.touched(&open.intent))
-                .filter(|it| !it.is_disjoint(&things))
+                .filter(|it| !it.is_disjoint(&identities))
                 .collect();
-            if touched.iter().all(|it| it.is_subset(&things)) {
+            if touched.iter().all(|it| it.is_subset(&identities)) {
                 break;
             }
-            things.extend(touched.into_iter().flatten());
+            identities.extend(touched.into_iter().flatten());
             locked.clear();
         }
         let end = self
-            .settle_all(&|intent| !things.is_empty() && !self.touched(intent).is_disjoint(&things), false)
+            .recover_calls_where(
+                &|intent| !identities.is_empty() && !self.touched(intent).is_disjoint(&identities),
+                false,
+            )
             .await?;
         Ok((end == End::Done).then_some(locked))
     }
 
     /// Returns the things that a call may change.
-    fn touched(&self, intent: &Intent) -> BTreeSet<Thing> {
-        let rows = intent.then.iter().filter_map(Change::row).flat_map(|(id, row)| concerned(id, row));
-        rows.chain(self.things_of(&intent.logical_id)).collect()
+    fn touched(&self, intent: &Intent) -> BTreeSet<ResourceIdentity> {
+        let states =
+            intent.then.iter().filter_map(Change::resource).flat_map(|(id, state)| concerned(id, state));
+        states.chain(self.identities_of(&intent.logical_id)).collect()
     }
 
-    async fn settle_all(&self, is_meant: &dyn Fn(&Intent) -> bool, may_fail: bool) -> Result<End> {
+    async fn recover_calls_where(&self, is_meant: &dyn Fn(&Intent) -> bool, may_fail: bool) -> Result<End> {
         loop {
             let position = self.open.borrow().iter().position(|open| is_meant(&open.intent));
             let Some(position) = position else { return Ok(End::Done) };
             let mut open = self.open.borrow_mut().remove(position);
-            let row = self.subject(&open.intent);
-            let provider = provider_of_open_call(&self.settings.routing, &mut open, row.as_ref());
+            let state = self.subject(&open.intent);
+            let provider = provider_of_open_call(&self.settings.routing, &mut open, state.as_ref());
             if let Err(error) = self.host.recall_secrets(&open.intent).await {
                 // The rollback has to know the call.
                 self.open.borrow_mut().push(open);
@@ -147,21 +157,21 @@ impl Engine<'_> {
             }
             self.host.provider(provider).resume(&open).await;
             let journal = Journal { open: vec![open.clone()], ..Journal::default() };
-            let running = Running { provider, row, journal, sent: Some(open.intent.id.clone()) };
+            let running = Running { provider, state, journal, sent: Some(open.intent.id.clone()) };
             let recover = if may_fail { Recover::of_same_run } else { Recover::new };
-            finish!(Box::pin(self.drive(recover(self.slice(), open), running)).await?);
+            finish!(Box::pin(self.drive(recover(self.budget(), open), running)).await?);
         }
     }
 
-    /// Returns the [row](Sent::row) of a call that an earlier invocation has made.
-    fn subject(&self, intent: &Intent) -> Option<Row> {
+    /// Returns the [resource state](Sent::resource) of a call that an earlier invocation has made.
+    fn subject(&self, intent: &Intent) -> Option<ResourceState> {
         let named = intent.then.iter().find_map(|change| match change {
-            Change::Put { row, .. } if intent.operation == Operation::Create => Some(row.clone()),
-            Change::Forget(pending) => Some(pending.row.clone()),
+            Change::Put { state, .. } if intent.operation == Operation::Create => Some(state.clone()),
+            Change::Forget(pending) => Some(pending.state.clone()),
             _ => None,
         });
-        let row = named.or_else(|| self.row(&intent.logical_id));
-        row.filter(|row| intent.part.is_empty() && row.resource_type() == intent.type_name)
+        let state = named.or_else(|| self.resource(&intent.logical_id));
+        state.filter(|state| intent.part.is_empty() && state.resource_type() == intent.type_name)
     }
 
     async fn drive(&self, machine: impl Machine<Output = End>, mut running: Running) -> Result<End> {
@@ -184,7 +194,7 @@ impl Engine<'_> {
     }
 
     async fn carry_out(&self, effect: Effect, running: &mut Running) -> Result<Reply> {
-        let (provider, row) = (self.host.provider(running.provider), running.row.as_ref());
+        let (provider, state) = (self.host.provider(running.provider), running.state.as_ref());
         match effect {
             Effect::Number => {
                 self.intents.set(self.intents.get() + 1);
@@ -193,21 +203,24 @@ impl Engine<'_> {
             Effect::Send(intent) => {
                 let again = running.sent.replace(intent.id.clone()).as_ref() == Some(&intent.id);
                 return self
-                    .send(running.provider, Sent { intent: &intent, row, again })
+                    .send(running.provider, Sent { intent: &intent, state, again })
                     .await
-                    .map(Reply::Answer);
+                    .map(Reply::ProviderResult);
             }
-            Effect::Poll { request_token } => return provider.poll(&request_token).await.map(Reply::Answer),
+            Effect::Poll { request_token } => {
+                return provider.poll(&request_token).await.map(Reply::ProviderResult);
+            }
             Effect::FindDelete { ref type_name, ref identifier, since } => {
                 return Ok(Reply::Found(
-                    provider.find_delete(Address { type_name, identifier, row }, since).await,
+                    provider.find_delete(Address { type_name, identifier, state }, since).await,
                 ));
             }
             Effect::ReadModel { ref type_name, ref identifier } => {
-                return Ok(Reply::Model(provider.read(Address { type_name, identifier, row }).await));
+                return Ok(Reply::Model(provider.read(Address { type_name, identifier, state }).await));
             }
             Effect::Discard(left) => {
-                let end = Box::pin(self.discard(&Holder::pending(&left.logical_id, &left.row))).await?;
+                let end =
+                    Box::pin(self.discard(&RecordedResource::pending(&left.logical_id, &left.state))).await?;
                 return Ok(Reply::Is(end.is_some()));
             }
             Effect::Append(entries) => self.store(entries, running).await?,
@@ -219,9 +232,9 @@ impl Engine<'_> {
         Ok(Reply::Done)
     }
 
-    /// Sends a call. If a service refuses to repeat a create whose identifier only the lost answer had, this looks for what the first
-    /// try has made.
-    async fn send(&self, provider: ProviderKind, call: Sent<'_>) -> Result<Answer<Progress>> {
+    /// Sends a call. If a service refuses to repeat a create whose identifier only the lost response had, this looks
+    /// for what the first try has made.
+    async fn send(&self, provider: ProviderKind, call: Sent<'_>) -> Result<ProviderResult<Progress>> {
         let Intent { logical_id, operation, type_name, identifier, .. } = call.intent;
         let is_nameless = call.again
             && !provider.has_client_tokens()
@@ -235,14 +248,14 @@ impl Engine<'_> {
             {
                 refused
             }
-            answer => return Ok(answer),
+            response => return Ok(response),
         };
-        if !services::looks(type_name) {
+        if !services::has_existence_check(type_name) {
             let mark = mark(&call.intent.client_token);
             self.log.warn(logical_id, format!("an unconfirmed create of `{logical_id}` may have left a resource with the tag `cdkd:token={mark}`"));
             return Ok(Err(refused));
         }
-        let identifier = self.look(type_name, &call.states()?.desired).await?;
+        let identifier = self.find_existing(type_name, &call.states()?.desired).await?;
         let status = Status::Failed { code: refused.code, message: refused.message };
         Ok(Ok(Progress { request_token: String::new(), status, identifier, model: None, retry_after: None }))
     }
@@ -252,7 +265,7 @@ impl Engine<'_> {
             entries.retain(|entry| !matches!(entry, Entry::Change(Change::FailedUpdate { .. })));
         }
         // Nobody has to wait until it is stored that a call was accepted. Without that, the call is sent again under its token, and
-        // gets the same answer. Only a handler would be asked to answer elsewhere.
+        // gets the same response. Only a handler would be asked to answer elsewhere.
         if matches!(entries[..], [Entry::Accepted { .. }]) && !running.provider.responds_by_callback() {
             self.host.append_later(entries.clone());
         } else {
@@ -268,26 +281,35 @@ impl Engine<'_> {
     }
 
     /// Asks a question that changes nothing, and repeats it while it is throttled or not answered.
-    pub(super) async fn ask<'a, T>(&self, question: impl Fn() -> Pending<'a, Answer<T>>) -> Result<T> {
+    pub(super) async fn ask<'a, T>(
+        &self,
+        question: impl Fn() -> Pending<'a, ProviderResult<T>>,
+    ) -> Result<T> {
         let mut tries = 0;
         loop {
             tries += 1;
             match question().await {
                 Err(refused) if refused.may_pass() && tries < READS => self.pause(backoff(tries), true).await,
-                answer => return answer.map_err(|refused| refused.error),
+                response => return response.map_err(|refused| refused.error),
             }
         }
     }
 
-    /// Reads the resource of a row, or a part of it. The model may have secrets of the row, so it is neither kept nor told.
-    pub(super) async fn read(&self, row: &Row, type_name: &str, identifier: &str) -> Result<Option<Value>> {
-        let provider = self.host.provider(choose(Subject::Existing(row)));
-        self.ask(|| provider.read(Address { type_name, identifier, row: Some(row) })).await
+    /// Reads the resource of a resource state, or a part of it. The model may have secrets of the resource state, so it
+    /// is neither kept nor told.
+    pub(super) async fn read(
+        &self,
+        state: &ResourceState,
+        type_name: &str,
+        identifier: &str,
+    ) -> Result<Option<Value>> {
+        let provider = self.host.provider(choose(Subject::Existing(state)));
+        self.ask(|| provider.read(Address { type_name, identifier, state: Some(state) })).await
     }
 
-    /// Reads the resource of a row, and masks its secrets. Returns `None` if it does not exist.
-    pub(super) async fn live_model(&self, row: &Row, identifier: &str) -> Result<Option<Value>> {
-        self.host.recognize_secrets(row).await;
-        self.read(row, row.resource_type(), identifier).await
+    /// Reads the resource of a resource state, and masks its secrets. Returns `None` if it does not exist.
+    pub(super) async fn live_model(&self, state: &ResourceState, identifier: &str) -> Result<Option<Value>> {
+        self.host.recognize_secrets(state).await;
+        self.read(state, state.resource_type(), identifier).await
     }
 }

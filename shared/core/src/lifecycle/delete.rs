@@ -3,12 +3,12 @@
 
 use serde_json::Value;
 
-use super::engine::{Engine, Holder, concerned, finish};
+use super::engine::{Engine, RecordedResource, concerned, finish};
 use super::host::Reach;
 use super::steps::StepEnd;
 use super::target::with_placeholders;
 use crate::error::Result;
-use crate::plan::identity::Holding;
+use crate::plan::identity::PhysicalResource;
 use crate::plan::ownership::{self, Ownership, Remnant, can_be_marked, has_generated_id};
 use crate::plan::{self, Step};
 use crate::protocol::call::{End, Request};
@@ -18,38 +18,40 @@ use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::services::{self, Operation, deletes};
 use crate::state::tree::{NESTED, is_inside};
-use crate::state::{Change, Row};
+use crate::state::{Change, ResourceState};
 use crate::template::DeletionPolicy;
 
-impl Holder {
+impl RecordedResource {
     /// Returns what is known of a resource that no deploy has ever put to use.
     pub fn remnant(&self) -> Option<Remnant> {
-        Remnant::of(&self.row).filter(|_| self.is_pending)
+        Remnant::of(&self.state).filter(|_| self.is_pending)
     }
 }
 
 impl Engine<'_> {
     /// Carries out one step of a clean-up or a destroy.
     pub(super) async fn delete(&self, step: &Step) -> Result<StepEnd> {
-        let (id, Some(row)) = (step.logical_id.as_str(), &step.before) else { return Ok(StepEnd::Unchanged) };
-        finish!(self.settle(id, true).await?);
-        let planned = Holder { is_pending: step.id != id, ..Holder::live(id, row) };
-        let Some(_locked) = self.take(&concerned(id, row)).await? else {
+        let (id, Some(state)) = (step.logical_id.as_str(), &step.before) else {
+            return Ok(StepEnd::Unchanged);
+        };
+        finish!(self.recover_calls(id, true).await?);
+        let planned = RecordedResource { is_pending: step.id != id, ..RecordedResource::live(id, state) };
+        let Some(_locked) = self.take(&concerned(id, state)).await? else {
             return Ok(StepEnd::Later);
         };
-        let Some(holder) = self.current(&planned) else { return Ok(StepEnd::Unchanged) };
-        if let Some(to) = holder.row.destination().filter(|_| holder.is_pending) {
+        let Some(recorded) = self.current(&planned) else { return Ok(StepEnd::Unchanged) };
+        if let Some(to) = recorded.state.destination().filter(|_| recorded.is_pending) {
             return match step.operation {
-                plan::Operation::Retain => Ok(self.change(holder.leaves()).await?.did(Work::Retain)),
-                _ => Box::pin(self.let_go(&holder, &to)).await,
+                plan::Operation::Retain => Ok(self.change(recorded.leaves()).await?.did(Work::Retain)),
+                _ => Box::pin(self.let_go(&recorded, &to)).await,
             };
         }
         match step.operation {
-            plan::Operation::Note => Ok(self.change(holder.leaves()).await?.did(Work::Note)),
-            plan::Operation::Retain => self.dispose(&holder, DeletionPolicy::Retain).await,
-            // The row stays, because the resources in the nested stack are found through it (rule E8).
-            _ if row.resource_type() == NESTED && self.is_filled(id) => Ok(StepEnd::Unchanged),
-            _ => self.dispose(&holder, step.policy.unwrap_or(DeletionPolicy::Retain)).await,
+            plan::Operation::Note => Ok(self.change(recorded.leaves()).await?.did(Work::Note)),
+            plan::Operation::Retain => self.dispose(&recorded, DeletionPolicy::Retain).await,
+            // The resource state stays, because the resources in the nested stack are found through it (rule E8).
+            _ if state.resource_type() == NESTED && self.is_filled(id) => Ok(StepEnd::Unchanged),
+            _ => self.dispose(&recorded, step.policy.unwrap_or(DeletionPolicy::Retain)).await,
         }
     }
 
@@ -60,18 +62,18 @@ impl Engine<'_> {
     }
 
     /// Deletes what a failed create has left. Returns `None` if AWS refuses that. It then stays on record for a later clean-up.
-    pub(super) async fn discard(&self, left: &Holder) -> Result<Option<End>> {
+    pub(super) async fn discard(&self, left: &RecordedResource) -> Result<Option<End>> {
         match self.throw_away(left).await {
             Err(error) if !is_raised(&error) => {
                 self.host.log_failure(&left.logical_id, &error);
                 self.log.warn(&left.logical_id, error.message().to_owned());
                 self.undeletable.borrow_mut().insert(left.logical_id.clone());
                 if let Some(mut left) =
-                    self.current(left).filter(|it| !choose(Subject::Existing(&it.row)).is_opaque())
+                    self.current(left).filter(|it| !choose(Subject::Existing(&it.state)).is_opaque())
                 {
                     // Until a later run comes to it, somebody else may take its name.
-                    left.row.set_doubtful(true);
-                    self.change(left.becomes(left.row.clone())).await?;
+                    left.state.set_doubtful(true);
+                    self.change(left.becomes(left.state.clone())).await?;
                 }
                 Ok(None)
             }
@@ -80,27 +82,27 @@ impl Engine<'_> {
     }
 
     /// Deletes a remnant. One without a proof stays on record as retained, so that a result names it even if this invocation dies.
-    pub(super) async fn throw_away(&self, left: &Holder) -> Result<End> {
+    pub(super) async fn throw_away(&self, left: &RecordedResource) -> Result<End> {
         let mut left = left.clone();
-        let holding = self.holdings(&left.logical_id, &left.row).pop();
-        if let Some(holding) = holding.filter(|_| left.remnant() == Some(Remnant::Unproven)) {
-            match self.ownership(&left, &holding).await? {
+        let physical = self.physical_resources(&left.logical_id, &left.state).pop();
+        if let Some(physical) = physical.filter(|_| left.remnant() == Some(Remnant::Unproven)) {
+            match self.ownership(&left, &physical).await? {
                 Ownership::Gone => return self.change(left.leaves()).await,
-                Ownership::Own => Remnant::Proven.note(&mut left.row),
+                Ownership::Own => Remnant::Proven.note(&mut left.state),
                 Ownership::Foreign(why) => {
-                    self.warn_that_it_stays(&left, &holding, &why);
-                    left.row.set_deletion_policy(Some(DeletionPolicy::Retain));
-                    return self.change(left.becomes(left.row.clone())).await;
+                    self.warn_that_it_stays(&left, &physical, &why);
+                    left.state.set_deletion_policy(Some(DeletionPolicy::Retain));
+                    return self.change(left.becomes(left.state.clone())).await;
                 }
             }
         }
-        Ok(self.dispose(&left, plan::policy_of(&left.row)).await?.end())
+        Ok(self.dispose(&left, plan::policy_of(&left.state)).await?.end())
     }
 
     pub(super) fn warn_that_it_stays(
         &self,
-        Holder { logical_id, .. }: &Holder,
-        Holding { type_name, identifier, .. }: &Holding,
+        RecordedResource { logical_id, .. }: &RecordedResource,
+        PhysicalResource { type_name, identifier, .. }: &PhysicalResource,
         why: &str,
     ) {
         self.log.warn(
@@ -109,102 +111,112 @@ impl Engine<'_> {
         );
     }
 
-    /// Takes a row off the record, and does with its things what a deletion policy says.
-    pub(super) async fn dispose(&self, holder: &Holder, policy: DeletionPolicy) -> Result<StepEnd> {
-        let mut holder = holder.clone();
-        let is_deleted = plan::is_deleting(policy, holder.row.resource_type());
-        // Without the row, no later run would know a single-resource stack.
+    /// Takes a resource state off the record, and does with its things what a deletion policy says.
+    pub(super) async fn dispose(
+        &self,
+        recorded: &RecordedResource,
+        policy: DeletionPolicy,
+    ) -> Result<StepEnd> {
+        let mut recorded = recorded.clone();
+        let is_deleted = plan::is_deleting(policy, recorded.state.resource_type());
+        // Without the resource state, no later run would know a single-resource stack.
         if !is_deleted
-            && !self.host.provider(choose(Subject::Existing(&holder.row))).retain(&holder.row).await
+            && !self.host.provider(choose(Subject::Existing(&recorded.state))).retain(&recorded.state).await
         {
             return Ok(StepEnd::Later);
         }
-        let mut holdings = self.holdings(&holder.logical_id, &holder.row);
+        let mut physical_resources = self.physical_resources(&recorded.logical_id, &recorded.state);
         // Shared parts go first, so that the last part says what the step has done, also if it takes several slices.
-        holdings.sort_by_cached_key(|it| self.other_holders(&it.thing, &holder).is_empty());
-        let Some(last) = holdings.pop().filter(|_| holder.row.resource_type() != NESTED) else {
-            return Ok(self.change(holder.leaves()).await?.did(if is_deleted {
+        physical_resources.sort_by_cached_key(|it| self.other_users(&it.identity, &recorded).is_empty());
+        let Some(last) = physical_resources.pop().filter(|_| recorded.state.resource_type() != NESTED) else {
+            return Ok(self.change(recorded.leaves()).await?.did(if is_deleted {
                 Work::Delete
             } else {
                 Work::Retain
             }));
         };
-        for holding in holdings {
-            let mut rest = holder.row.clone();
+        for physical in physical_resources {
+            let mut rest = recorded.state.clone();
             if schema::is_expanded(rest.resource_type()) {
-                rest.remove_part(&holding.identifier, &holding.type_name);
+                rest.remove_part(&physical.identifier, &physical.type_name);
                 rest.set_incomplete(true);
             }
-            finish!(self.give_up(&holder, &holding, policy, holder.becomes(rest.clone())).await?.end());
-            holder.row = rest;
+            finish!(self.give_up(&recorded, &physical, policy, recorded.becomes(rest.clone())).await?.end());
+            recorded.state = rest;
         }
-        self.give_up(&holder, &last, policy, holder.leaves()).await
+        self.give_up(&recorded, &last, policy, recorded.leaves()).await
     }
 
-    /// Ends a row's claim to a thing, and then makes the changes `then`. The thing is deleted only if the policy says so, no other
-    /// row stands for it (rule P11), and it is the stack's own (rule P2).
+    /// Ends a resource state's claim to a thing, and then makes the changes `then`. The thing is deleted only if the
+    /// policy says so, no other resource state stands for it (rule P11), and it is the stack's own (rule P2).
     pub(super) async fn give_up(
         &self,
-        holder: &Holder,
-        holding: &Holding,
+        recorded: &RecordedResource,
+        physical: &PhysicalResource,
         policy: DeletionPolicy,
         then: Vec<Change>,
     ) -> Result<StepEnd> {
-        let Holder { logical_id, row, .. } = holder;
-        let is_doubted = Safeguard::DoubtFailedDeletes.is_on() && choose(Subject::Existing(row)).can_read();
+        let RecordedResource { logical_id, state, .. } = recorded;
+        let is_doubted = Safeguard::DoubtFailedDeletes.is_on() && choose(Subject::Existing(state)).can_read();
         let request = Request {
-            identifier: Some(holding.identifier.clone()),
+            identifier: Some(physical.identifier.clone()),
             otherwise: if is_doubted {
-                holder.becomes(ownership::after_failed_delete(row, holding))
+                recorded.becomes(ownership::after_failed_delete(state, physical))
             } else {
                 Vec::new()
             },
-            ..Request::new(Operation::Delete, logical_id, &holding.type_name, then)
+            ..Request::new(Operation::Delete, logical_id, &physical.type_name, then)
         };
-        if Safeguard::KeepSharedThings.is_on() && !self.other_holders(&holding.thing, holder).is_empty() {
-            return Ok(Box::pin(self.hand_over(holder, holding, request)).await?.did(Work::Note));
+        if Safeguard::KeepSharedResources.is_on()
+            && !self.other_users(&physical.identity, recorded).is_empty()
+        {
+            return Ok(Box::pin(self.hand_over(recorded, physical, request)).await?.did(Work::Note));
         }
-        if !plan::is_deleting(policy, row.resource_type()) {
-            if row.is_incomplete() {
-                // The physical id of the row may not name this part.
-                self.warn_that_it_stays(holder, holding, "its policy retains it");
+        if !plan::is_deleting(policy, state.resource_type()) {
+            if state.is_incomplete() {
+                // The physical id of the resource state may not name this part.
+                self.warn_that_it_stays(recorded, physical, "its policy retains it");
             }
             return Ok(self.change(request.then).await?.did(Work::Retain));
         }
-        if Box::pin(self.would_empty_what_stays(row)).await? {
+        if Box::pin(self.would_empty_what_stays(state)).await? {
             return Ok(self.change(request.then).await?.did(Work::Note));
         }
-        Box::pin(self.check_former_stack(holder)).await?;
-        match self.ownership(holder, holding).await? {
+        Box::pin(self.check_former_stack(recorded)).await?;
+        match self.ownership(recorded, physical).await? {
             Ownership::Own => {
-                Ok(Box::pin(self.send_delete(row, request, policy == DeletionPolicy::Snapshot))
+                Ok(Box::pin(self.send_delete(state, request, policy == DeletionPolicy::Snapshot))
                     .await?
                     .did(Work::Delete))
             }
             Ownership::Gone => Ok(self.change(request.then).await?.did(Work::Delete)),
             Ownership::Foreign(why) => {
-                self.warn_that_it_stays(holder, holding, &why);
+                self.warn_that_it_stays(recorded, physical, &why);
                 Ok(self.change(request.then).await?.did(Work::Retain))
             }
         }
     }
 
     /// Finds out whether a thing on record is the stack's own. A name from a template may be somebody else's by now.
-    pub(super) async fn ownership(&self, holder: &Holder, holding: &Holding) -> Result<Ownership> {
-        let (row, remnant) = (&holder.row, holder.remnant());
-        if choose(Subject::Existing(row)).is_opaque() || !Safeguard::ProveOwnership.is_on() {
+    pub(super) async fn ownership(
+        &self,
+        recorded: &RecordedResource,
+        physical: &PhysicalResource,
+    ) -> Result<Ownership> {
+        let (state, remnant) = (&recorded.state, recorded.remnant());
+        if choose(Subject::Existing(state)).is_opaque() || !Safeguard::ProveOwnership.is_on() {
             return Ok(Ownership::Own);
         }
-        let schema = schema::lookup(&holding.type_name).unwrap_or_default();
-        let is_unique = has_generated_id(row);
+        let schema = schema::lookup(&physical.type_name).unwrap_or_default();
+        let is_unique = has_generated_id(state);
         let is_unsure =
-            remnant == Some(Remnant::Unproven) || !is_unique && (remnant.is_some() || row.is_doubtful());
-        let has_marks = can_be_marked(&schema) && row.token().is_some();
+            remnant == Some(Remnant::Unproven) || !is_unique && (remnant.is_some() || state.is_doubtful());
+        let has_marks = can_be_marked(&schema) && state.token().is_some();
         if schema.provisionable() && (is_unsure || has_marks && !is_unique) {
-            match self.read(row, &holding.type_name, &holding.identifier).await {
+            match self.read(state, &physical.type_name, &physical.identifier).await {
                 Ok(Some(live)) => {
                     if let Some(ownership) =
-                        ownership::by_marks(&schema, (row, remnant), &live, &self.key().stack)
+                        ownership::by_marks(&schema, (state, remnant), &live, &self.key().stack)
                     {
                         return Ok(ownership);
                     }
@@ -229,30 +241,36 @@ impl Engine<'_> {
             return Ok(Ownership::Own);
         }
         // Two runs at the same moment may both have written a setting of something that is outside of both stacks.
-        let is_parent = |id: &str| self.rows_of(id).iter().any(|it| holding.thing.belongs_to(&it.row));
-        let is_exposed = holding.thing.is_attachment()
-            && services::looks(&holding.type_name)
-            && !row.dependency_ids().any(is_parent);
-        let reach = if is_exposed || row.is_doubtful() { Reach::Estate } else { Reach::Run };
-        let owner = self.other_owner(&holding.thing, reach).await?;
+        let is_parent =
+            |id: &str| self.resources_of(id).iter().any(|it| physical.identity.belongs_to(&it.state));
+        let is_exposed = physical.identity.is_attachment()
+            && services::has_existence_check(&physical.type_name)
+            && !state.dependency_ids().any(is_parent);
+        let reach = if is_exposed || state.is_doubtful() { Reach::Estate } else { Reach::Run };
+        let owner = self.other_owner(&physical.identity, reach).await?;
         Ok(owner.map_or(Ownership::Own, |owner| Ownership::Foreign(format!("{owner} has it in its state"))))
     }
 
-    async fn send_delete(&self, row: &Row, request: Request, takes_snapshot: bool) -> Result<End> {
-        let provider = choose(Subject::Existing(row));
+    async fn send_delete(
+        &self,
+        state: &ResourceState,
+        request: Request,
+        takes_snapshot: bool,
+    ) -> Result<End> {
+        let provider = choose(Subject::Existing(state));
         if provider.takes_all_properties() {
-            let properties = self.host.readable(custom::written(&row.lifted())).await?;
+            let properties = self.host.readable(custom::written(&state.lifted())).await?;
             let (body, placeholders) = with_placeholders(&custom::body(&properties, None))?;
-            return self.call(Request { body, placeholders, ..request }, Some(row)).await;
+            return self.call(Request { body, placeholders, ..request }, Some(state)).await;
         }
-        let body = delete_options(row, takes_snapshot);
+        let body = delete_options(state, takes_snapshot);
         let direct = |operation: Operation, body: Value| Request {
-            identifier: Some(row.physical_id().to_owned()),
+            identifier: Some(state.physical_id().to_owned()),
             body,
-            ..Request::new(operation, &request.logical_id, row.resource_type(), Vec::new())
+            ..Request::new(operation, &request.logical_id, state.resource_type(), Vec::new())
         };
         if body.is_object()
-            && let Some(patch) = deletes::preparation(row.resource_type(), row.properties())
+            && let Some(patch) = deletes::preparation(state.resource_type(), state.properties())
         {
             match self.call(direct(Operation::Update, patch), None).await {
                 // An earlier try has made the update, or the resource is gone.
@@ -263,9 +281,9 @@ impl Engine<'_> {
         if takes_snapshot && provider.has_own_stack() {
             finish!(self.call(direct(Operation::Delete, body), None).await?);
             // CloudFormation deletes the stack, and accepts that its resource is gone.
-            return self.call(request, Some(row)).await;
+            return self.call(request, Some(state)).await;
         }
-        let is_whole = request.type_name == row.resource_type();
-        self.call(Request { body, ..request }, is_whole.then_some(row)).await
+        let is_whole = request.type_name == state.resource_type();
+        self.call(Request { body, ..request }, is_whole.then_some(state)).await
     }
 }

@@ -13,8 +13,8 @@ use super::step_log::StepLog;
 use crate::error::Result;
 use crate::name::RecordKey;
 use crate::plan::identity;
-use crate::plan::identity::{Holding, Thing};
-use crate::protocol::call::{End, Slice};
+use crate::plan::identity::{PhysicalResource, ResourceIdentity};
+use crate::protocol::call::{End, TimeBudget};
 use crate::protocol::journal::{Entry, Journal};
 use crate::protocol::rollback::pending;
 use crate::provider::Open;
@@ -22,12 +22,12 @@ use crate::provider::Routing;
 use crate::resource_types::facts;
 use crate::safeguard::Safeguard;
 use crate::state::Change;
-use crate::state::{Record, Row};
+use crate::state::{Record, ResourceState};
 
 /// What stays the same during an invocation.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    pub slice: Slice,
+    pub budget: TimeBudget,
     pub routing: Routing,
     /// How long it takes until all services know a changed role or policy, in milliseconds (rule P25).
     pub permission_delay: i64,
@@ -41,7 +41,7 @@ pub struct Engine<'h> {
     /// The calls without an outcome that no step follows at the moment.
     pub(super) open: RefCell<Vec<Open>>,
     pub(super) intents: Cell<u64>,
-    /// See [`Slice::in_use_until`].
+    /// See [`TimeBudget::in_use_until`].
     pub(super) in_use_until: Cell<i64>,
     /// When this run has last changed a role or policy, in milliseconds since 1970.
     pub(super) permissions_changed: Cell<i64>,
@@ -50,76 +50,86 @@ pub struct Engine<'h> {
     /// The logical ids whose remnants this invocation has failed to delete.
     pub(super) undeletable: RefCell<BTreeSet<String>>,
     /// The resources that the clean-up, destroy or rollback of this invocation deletes.
-    pub(super) to_delete: RefCell<Vec<Holder>>,
-    /// The logical ids whose rows stand or stood for each thing. It is made when it is first needed.
-    index: RefCell<Option<HashMap<Thing, BTreeSet<String>>>>,
-    locks: RefCell<HashMap<Thing, Arc<Mutex<()>>>>,
+    pub(super) to_delete: RefCell<Vec<RecordedResource>>,
+    /// The logical ids whose states stand or stood for each thing. It is made when it is first needed.
+    index: RefCell<Option<HashMap<ResourceIdentity, BTreeSet<String>>>>,
+    locks: RefCell<HashMap<ResourceIdentity, Arc<Mutex<()>>>>,
     /// The things of other stacks, as far as they were needed.
-    elsewhere: Mutex<HashMap<Reach, BTreeMap<Thing, RecordKey>>>,
+    elsewhere: Mutex<HashMap<Reach, BTreeMap<ResourceIdentity, RecordKey>>>,
 }
 
-/// A row of the record, or one that waits for its delete.
+/// A resource state of the record, or one that waits for its delete.
 #[derive(Clone, Debug)]
-pub(super) struct Holder {
+pub(super) struct RecordedResource {
     pub logical_id: String,
-    pub row: Row,
+    pub state: ResourceState,
     pub is_pending: bool,
 }
 
-impl Holder {
-    pub fn live(logical_id: &str, row: &Row) -> Self {
-        Self { logical_id: logical_id.to_owned(), row: row.clone(), is_pending: false }
+impl RecordedResource {
+    pub fn live(logical_id: &str, state: &ResourceState) -> Self {
+        Self { logical_id: logical_id.to_owned(), state: state.clone(), is_pending: false }
     }
 
-    pub fn pending(logical_id: &str, row: &Row) -> Self {
-        Self { is_pending: true, ..Self::live(logical_id, row) }
+    pub fn pending(logical_id: &str, state: &ResourceState) -> Self {
+        Self { is_pending: true, ..Self::live(logical_id, state) }
     }
 
     pub fn is(&self, other: &Self) -> bool {
         (&self.logical_id, self.is_pending) == (&other.logical_id, other.is_pending)
-            && self.row.is_same_resource(&other.row)
+            && self.state.is_same_resource(&other.state)
     }
 
-    /// Returns the changes that put another version of the row in its place.
-    pub fn becomes(&self, row: Row) -> Vec<Change> {
+    /// Returns the changes that put another version of the resource state in its place.
+    pub fn becomes(&self, state: ResourceState) -> Vec<Change> {
         if self.is_pending {
-            [self.leaves(), vec![Change::Later(pending(&self.logical_id, &row))]].concat()
+            [self.leaves(), vec![Change::Later(pending(&self.logical_id, &state))]].concat()
         } else {
-            vec![put(&self.logical_id, row)]
+            vec![put(&self.logical_id, state)]
         }
     }
 
-    /// Returns the changes that take the row off the record.
+    /// Returns the changes that take the resource state off the record.
     pub fn leaves(&self) -> Vec<Change> {
         let logical_id = self.logical_id.clone();
         vec![if self.is_pending {
-            Change::Forget(pending(&logical_id, &self.row))
+            Change::Forget(pending(&logical_id, &self.state))
         } else {
             Change::Remove { logical_id }
         }]
     }
 }
 
-pub(super) fn put(logical_id: &str, row: Row) -> Change {
-    Change::Put { logical_id: logical_id.to_owned(), row }
+pub(super) fn put(logical_id: &str, state: ResourceState) -> Change {
+    Change::Put { logical_id: logical_id.to_owned(), state }
 }
 
-/// Returns the rows of a record and its pending deletes.
-pub(super) fn all_holders(record: &Record) -> Vec<Holder> {
-    let waiting = record.pending_deletes().into_iter().map(|it| Holder::pending(&it.logical_id, &it.row));
+/// Returns the resource states of a record and its pending deletes.
+pub(super) fn all_recorded(record: &Record) -> Vec<RecordedResource> {
+    let waiting =
+        record.pending_deletes().into_iter().map(|it| RecordedResource::pending(&it.logical_id, &it.state));
     record
-        .rows()
-        .map(|(id, row)| Holder { logical_id: id.to_owned(), row: row.clone(), is_pending: false })
+        .resources()
+        .map(|(id, state)| RecordedResource {
+            logical_id: id.to_owned(),
+            state: state.clone(),
+            is_pending: false,
+        })
         .chain(waiting)
         .collect()
 }
 
-/// Returns the things that a row has, or is about to have.
-pub(super) fn concerned(logical_id: &str, row: &Row) -> BTreeSet<Thing> {
-    let mut things =
-        if row.physical_id().is_empty() { BTreeSet::new() } else { identity::things(logical_id, row) };
-    things.extend(identity::described(row.resource_type(), row.properties()).into_iter().map(|it| it.thing));
-    things
+/// Returns the things that a resource state has, or is about to have.
+pub(super) fn concerned(logical_id: &str, state: &ResourceState) -> BTreeSet<ResourceIdentity> {
+    let mut identities = if state.physical_id().is_empty() {
+        BTreeSet::new()
+    } else {
+        identity::identities(logical_id, state)
+    };
+    identities.extend(
+        identity::described(state.resource_type(), state.properties()).into_iter().map(|it| it.identity),
+    );
+    identities
 }
 
 /// The right to work on some things. It ends when it is dropped.
@@ -147,54 +157,66 @@ impl<'h> Engine<'h> {
     }
 
     pub(super) fn key(&self) -> &RecordKey {
-        &self.settings.slice.key
+        &self.settings.budget.key
     }
 
     pub(super) fn record(&self) -> Ref<'_, Record> {
         self.host.record().borrow()
     }
 
-    pub(super) fn row(&self, logical_id: &str) -> Option<Row> {
-        self.record().row(logical_id)
+    pub(super) fn resource(&self, logical_id: &str) -> Option<ResourceState> {
+        self.record().resource(logical_id)
     }
 
     /// Returns the pending deletes.
-    pub(super) fn waiting(&self) -> Vec<Holder> {
-        self.record().pending_deletes().iter().map(|it| Holder::pending(&it.logical_id, &it.row)).collect()
+    pub(super) fn waiting(&self) -> Vec<RecordedResource> {
+        self.record()
+            .pending_deletes()
+            .iter()
+            .map(|it| RecordedResource::pending(&it.logical_id, &it.state))
+            .collect()
     }
 
-    /// Returns the row of a logical id and its pending deletes.
-    pub(super) fn rows_of(&self, logical_id: &str) -> Vec<Holder> {
+    /// Returns the resource state of a logical id and its pending deletes.
+    pub(super) fn resources_of(&self, logical_id: &str) -> Vec<RecordedResource> {
         let waiting = self.waiting().into_iter().filter(|it| it.logical_id == logical_id);
-        self.row(logical_id).map(|row| Holder::live(logical_id, &row)).into_iter().chain(waiting).collect()
+        self.resource(logical_id)
+            .map(|state| RecordedResource::live(logical_id, &state))
+            .into_iter()
+            .chain(waiting)
+            .collect()
     }
 
-    /// Returns a row as the record has it by now.
-    pub(super) fn current(&self, holder: &Holder) -> Option<Holder> {
-        self.rows_of(&holder.logical_id).into_iter().find(|it| it.is(holder))
+    /// Returns a resource state as the record has it by now.
+    pub(super) fn current(&self, recorded: &RecordedResource) -> Option<RecordedResource> {
+        self.resources_of(&recorded.logical_id).into_iter().find(|it| it.is(recorded))
     }
 
-    pub(super) fn holdings(&self, logical_id: &str, row: &Row) -> Vec<Holding> {
-        let locate = |it: Holding| Holding {
+    pub(super) fn physical_resources(
+        &self,
+        logical_id: &str,
+        state: &ResourceState,
+    ) -> Vec<PhysicalResource> {
+        let locate = |it: PhysicalResource| PhysicalResource {
             identifier: provider::located(&it.identifier, self.settings.routing.place()),
             ..it
         };
-        identity::holdings(logical_id, row).into_iter().map(locate).collect()
+        identity::physical_resources(logical_id, state).into_iter().map(locate).collect()
     }
 
-    /// Returns the identifier of the resource of a row.
-    pub(super) fn identifier(&self, row: &Row) -> String {
-        self.holdings("", row).into_iter().next().map(|it| it.identifier).unwrap_or_default()
+    /// Returns the identifier of the resource of a resource state.
+    pub(super) fn identifier(&self, state: &ResourceState) -> String {
+        self.physical_resources("", state).into_iter().next().map(|it| it.identifier).unwrap_or_default()
     }
 
     /// Whether the time of this slice is over. Then no new step starts, and calls that still run are left to the next slice.
     pub(super) fn is_late(&self) -> bool {
-        self.host.now() >= self.settings.slice.ends
+        self.host.now() >= self.settings.budget.ends
     }
 
     /// Waits, but not past the end of the slice.
     pub(super) async fn pause(&self, millis: u64, jitter: bool) {
-        let left = u64::try_from(self.settings.slice.ends - self.host.now()).unwrap_or(0);
+        let left = u64::try_from(self.settings.budget.ends - self.host.now()).unwrap_or(0);
         self.host.sleep(millis.min(left), jitter && millis <= left).await;
     }
 
@@ -209,12 +231,12 @@ impl<'h> Engine<'h> {
         for entry in &entries {
             let Entry::Change(change) = entry else { continue };
             change.apply(&mut self.host.record().borrow_mut());
-            let Some((logical_id, row)) = change.row() else { continue };
+            let Some((logical_id, state)) = change.resource() else { continue };
             if let Some(index) = &mut *self.index.borrow_mut() {
-                note(index, logical_id, row);
+                note(index, logical_id, state);
             }
             if let (Change::Put { .. }, true, Some(usable)) =
-                (change, row.is_unfinished(), &*self.usable.borrow())
+                (change, state.is_unfinished(), &*self.usable.borrow())
             {
                 // Nobody listens between two schedules.
                 let _ = usable.unbounded_send(logical_id.to_owned());
@@ -223,88 +245,97 @@ impl<'h> Engine<'h> {
         Ok(())
     }
 
-    fn index(&self) -> RefMut<'_, HashMap<Thing, BTreeSet<String>>> {
+    fn index(&self) -> RefMut<'_, HashMap<ResourceIdentity, BTreeSet<String>>> {
         RefMut::map(self.index.borrow_mut(), |index| {
             index.get_or_insert_with(|| {
                 let mut index = HashMap::new();
-                for holder in all_holders(&self.record()) {
-                    note(&mut index, &holder.logical_id, &holder.row);
+                for recorded in all_recorded(&self.record()) {
+                    note(&mut index, &recorded.logical_id, &recorded.state);
                 }
                 index
             })
         })
     }
 
-    /// Notes that a row may come back on record.
-    pub(super) fn expect(&self, logical_id: &str, row: &Row) {
-        note(&mut self.index(), logical_id, row);
+    /// Notes that a resource state may come back on record.
+    pub(super) fn expect(&self, logical_id: &str, state: &ResourceState) {
+        note(&mut self.index(), logical_id, state);
     }
 
-    /// Returns the rows that stand for a thing, except `own`. What is only to be thrown away, or has left for another stack, does
-    /// not count.
-    pub(super) fn other_holders(&self, thing: &Thing, own: &Holder) -> Vec<Holder> {
+    /// Returns the resource states that stand for a thing, except `own`. What is only to be thrown away, or has left
+    /// for another stack, does not count.
+    pub(super) fn other_users(
+        &self,
+        identity: &ResourceIdentity,
+        own: &RecordedResource,
+    ) -> Vec<RecordedResource> {
         let index = self.index();
-        let holds = |it: &Holder| {
+        let holds = |it: &RecordedResource| {
             !it.is(own)
                 && it.remnant().is_none()
-                && it.row.destination().is_none()
-                && identity::things(&it.logical_id, &it.row).contains(thing)
+                && it.state.destination().is_none()
+                && identity::identities(&it.logical_id, &it.state).contains(identity)
         };
-        index.get(thing).into_iter().flatten().flat_map(|id| self.rows_of(id)).filter(holds).collect()
+        index.get(identity).into_iter().flatten().flat_map(|id| self.resources_of(id)).filter(holds).collect()
     }
 
     /// Returns another stack that has a thing on record.
-    pub(super) async fn other_owner(&self, thing: &Thing, reach: Reach) -> Result<Option<RecordKey>> {
+    pub(super) async fn other_owner(
+        &self,
+        identity: &ResourceIdentity,
+        reach: Reach,
+    ) -> Result<Option<RecordKey>> {
         let mut known = self.elsewhere.lock().await;
-        if let Some(things) = known.get(&reach) {
-            return Ok(things.get(thing).cloned());
+        if let Some(identities) = known.get(&reach) {
+            return Ok(identities.get(identity).cloned());
         }
-        let mut things = BTreeMap::new();
+        let mut identities = BTreeMap::new();
         let mut visit = |key: &RecordKey, record: &Record| {
-            let sure =
-                all_holders(record).into_iter().filter(|it| !it.row.is_doubtful() && it.remnant().is_none());
-            let held = sure.flat_map(|it| identity::things(&it.logical_id, &it.row));
-            things.extend(
+            let sure = all_recorded(record)
+                .into_iter()
+                .filter(|it| !it.state.is_doubtful() && it.remnant().is_none());
+            let held = sure.flat_map(|it| identity::identities(&it.logical_id, &it.state));
+            identities.extend(
                 held.filter(|it| it.is_global() || key.region == self.key().region)
                     .map(|it| (it, key.clone())),
             );
         };
         self.host.other_stacks(reach, &mut visit).await?;
-        Ok(known.entry(reach).or_insert(things).get(thing).cloned())
+        Ok(known.entry(reach).or_insert(identities).get(identity).cloned())
     }
 
     /// Waits until no other step works on these things. They are taken in their order, so two steps never wait for each other.
-    pub(super) async fn lock(&self, things: &BTreeSet<Thing>) -> Locked {
+    pub(super) async fn lock(&self, identities: &BTreeSet<ResourceIdentity>) -> Locked {
         let mut locked = Vec::new();
-        for thing in things.iter().filter(|_| Safeguard::LockThings.is_on()) {
-            let lock = Arc::clone(self.locks.borrow_mut().entry(thing.clone()).or_default());
+        for identity in identities.iter().filter(|_| Safeguard::LockIdentities.is_on()) {
+            let lock = Arc::clone(self.locks.borrow_mut().entry(identity.clone()).or_default());
             locked.push(lock.lock_owned().await);
         }
         locked
     }
 
     /// Returns the things that a step for a logical id may write. An update of a role writes all of its policies back as it has read
-    /// them, also those of other rows.
-    pub(super) fn things_of(&self, logical_id: &str) -> BTreeSet<Thing> {
-        let mut things = BTreeSet::new();
-        for Holder { row, .. } in self.rows_of(logical_id) {
-            things.extend(concerned(logical_id, &row));
-            if let Some(embedded) = &facts(row.resource_type()).embedded {
-                things.extend(
+    /// them, also those of other resource states.
+    pub(super) fn identities_of(&self, logical_id: &str) -> BTreeSet<ResourceIdentity> {
+        let mut identities = BTreeSet::new();
+        for RecordedResource { state, .. } in self.resources_of(logical_id) {
+            identities.extend(concerned(logical_id, &state));
+            if let Some(embedded) = &facts(state.resource_type()).embedded {
+                identities.extend(
                     self.index()
                         .keys()
-                        .filter(|it| it.kind == embedded.type_name && it.belongs_to(&row))
+                        .filter(|it| it.kind == embedded.type_name && it.belongs_to(&state))
                         .cloned(),
                 );
             }
         }
-        things
+        identities
     }
 }
 
-fn note(index: &mut HashMap<Thing, BTreeSet<String>>, logical_id: &str, row: &Row) {
-    for thing in identity::things(logical_id, row) {
-        index.entry(thing).or_default().insert(logical_id.to_owned());
+fn note(index: &mut HashMap<ResourceIdentity, BTreeSet<String>>, logical_id: &str, state: &ResourceState) {
+    for identity in identity::identities(logical_id, state) {
+        index.entry(identity).or_default().insert(logical_id.to_owned());
     }
 }
 

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use crate::error::{Error, Result};
 use crate::name::RecordKey;
 use crate::plan::Step;
-use crate::plan::identity::Thing;
+use crate::plan::identity::ResourceIdentity;
 use crate::protocol::call::Request;
 use crate::protocol::journal::Entry;
 use crate::provider::{Intent, Provider, ProviderKind};
-use crate::state::{Record, Row};
+use crate::state::{Record, ResourceState};
 use crate::template::Lookups;
 use crate::value::Node;
 
@@ -57,8 +57,8 @@ pub trait Host {
     /// Reads the secrets of a call that an earlier invocation has made.
     fn recall_secrets<'a>(&'a self, intent: &'a Intent) -> Pending<'a, Result<()>>;
 
-    /// Reads the secrets of a row as far as possible, so that they are masked when AWS repeats them.
-    fn recognize_secrets<'a>(&'a self, row: &'a Row) -> Pending<'a, ()>;
+    /// Reads the secrets of a resource state as far as possible, so that they are masked when AWS repeats them.
+    fn recognize_secrets<'a>(&'a self, state: &'a ResourceState) -> Pending<'a, ()>;
 
     /// Returns the properties whose secrets can still be read.
     fn readable(&self, properties: Node) -> Pending<'_, Result<Node>>;
@@ -71,7 +71,7 @@ pub trait Host {
 
     /// Reserves a thing for this stack. Returns `false` if another stack was first. `overwrites` says whether its create
     /// succeeds although the thing exists.
-    fn claim<'a>(&'a self, thing: &'a Thing, overwrites: bool) -> Pending<'a, Result<bool>>;
+    fn claim<'a>(&'a self, identity: &'a ResourceIdentity, overwrites: bool) -> Pending<'a, Result<bool>>;
 
     /// Shows the records of other stacks to `visit`, except of those that the same run destroys.
     fn other_stacks<'a>(

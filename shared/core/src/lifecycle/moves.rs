@@ -1,29 +1,30 @@
 //! Keeps a resource safe while two stacks know of it: the one that it has left, and the one that has it now (rule P33).
 
-use super::engine::{Engine, Holder};
+use super::engine::{Engine, RecordedResource};
 use super::steps::StepEnd;
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, StackName};
 use crate::resource_types::facts;
 use crate::run::planning::moves::old_id_in_use;
 use crate::run::steps::apply::Work;
-use crate::state::{Place, Record, Row};
+use crate::state::{Record, ResourceLocation, ResourceState};
 
 impl Engine<'_> {
     /// Takes a resource off the record that has left for another stack. What it was built on here is deleted only afterwards, so
     /// this fails until that stack has recorded what the resource needs.
-    pub(super) async fn let_go(&self, left: &Holder, to: &Place) -> Result<StepEnd> {
-        let Holder { logical_id, row, .. } = left;
-        let Some(there) = self.partner(&to.stack).await?.filter(|there| there.owns(row)) else {
-            let (type_name, id) = (row.resource_type(), row.physical_id());
+    pub(super) async fn let_go(&self, left: &RecordedResource, to: &ResourceLocation) -> Result<StepEnd> {
+        let RecordedResource { logical_id, state, .. } = left;
+        let Some(there) = self.partner(&to.stack).await?.filter(|there| there.owns(state)) else {
+            let (type_name, id) = (state.resource_type(), state.physical_id());
             let warning = format!(
                 "the {type_name} `{id}` of `{logical_id}` is not deleted here, because it was to become `{to}`"
             );
             self.log.warn(logical_id, warning);
             return Ok(self.change(left.leaves()).await?.did(Work::Retain));
         };
-        let is_waiting = |own: &Row| own.has_same_id(row) && own.arrival().is_some_and(|it| !it.published);
-        if there.rows().any(|(_, own)| is_waiting(own)) {
+        let is_waiting =
+            |own: &ResourceState| own.has_same_id(state) && own.arrival().is_some_and(|it| !it.published);
+        if there.resources().any(|(_, own)| is_waiting(own)) {
             let message =
                 format!("`{logical_id}` has moved to `{to}`, and that stack has not been deployed since");
             let hint = format!(
@@ -40,10 +41,11 @@ impl Engine<'_> {
 
     /// Refuses to create a resource again that has left for another stack. Its data is there.
     pub(super) async fn check_departures(&self, logical_id: &str) -> Result<()> {
-        for Holder { row, .. } in self.rows_of(logical_id) {
-            let Some(to) = row.destination() else { continue };
-            if self.partner(&to.stack).await?.is_some_and(|there| there.owns(&row)) {
-                let from = Place { stack: self.key().stack.clone(), logical_id: logical_id.to_owned() };
+        for RecordedResource { state, .. } in self.resources_of(logical_id) {
+            let Some(to) = state.destination() else { continue };
+            if self.partner(&to.stack).await?.is_some_and(|there| there.owns(&state)) {
+                let from =
+                    ResourceLocation { stack: self.key().stack.clone(), logical_id: logical_id.to_owned() };
                 return Err(old_id_in_use(&from, &to).detail("logicalId", logical_id));
             }
         }
@@ -51,10 +53,13 @@ impl Engine<'_> {
     }
 
     /// Refuses to delete a resource while its former stack has not let go of it. Resources and exports there may still name it.
-    pub(super) async fn check_former_stack(&self, Holder { logical_id, row, .. }: &Holder) -> Result<()> {
-        let former = row.former_stack().filter(|_| !facts(row.resource_type()).is_attachment);
+    pub(super) async fn check_former_stack(
+        &self,
+        RecordedResource { logical_id, state, .. }: &RecordedResource,
+    ) -> Result<()> {
+        let former = state.former_stack().filter(|_| !facts(state.resource_type()).is_attachment);
         let Some(former) = former else { return Ok(()) };
-        if self.partner(&former).await?.is_some_and(|there| there.has_departure_of(row)) {
+        if self.partner(&former).await?.is_some_and(|there| there.has_departure_of(state)) {
             let message = format!("`{logical_id}` has come from `{former}`, which may still use it");
             let hint = format!(
                 "deploy `{former}`, or destroy it if the app no longer has it; then start this run again"

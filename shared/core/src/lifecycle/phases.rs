@@ -20,7 +20,7 @@ use crate::template::{StackTree, exported_resources};
 
 /// How long after the beginning of a run its deletes are repeated while AWS has not released a resource, in milliseconds. Lambda
 /// deletes network interfaces within 20 minutes (AWS knowledge center, "How do I delete a VPC that is attached to a Lambda function").
-const PATIENCE: i64 = 45 * 60 * 1000;
+const DELETE_RETRY_TIMEOUT: i64 = 45 * 60 * 1000;
 
 /// How an invocation ended. `deletes` is the number of steps of the clean-up, or 0 until it is known.
 #[derive(Debug)]
@@ -108,11 +108,11 @@ impl Engine<'_> {
     ) -> Result<End> {
         self.log.plan(plan.applies.iter().map(|step| (step.id.clone(), step)));
         let early_needs = plan::early_needs(&plan.applies, |id| tree.depends_on(id));
-        let settle_later = if options.wait == Wait::Settled {
+        let stabilize_later = if options.wait == Wait::Settled {
             BTreeSet::new()
         } else {
             let root = tree.stack("")?;
-            plan::settle_later(
+            plan::stabilize_later(
                 &plan.applies,
                 &early_needs,
                 &exported_resources(&root.template, &root.conditions),
@@ -125,7 +125,7 @@ impl Engine<'_> {
             plan,
             new_permissions: plan::with_new_permissions(&plan.applies, &needs, options.reads_from_run),
             new_dependencies: plan::with_new_dependencies(&plan.applies, &needs, options.reads_from_run),
-            settle_later,
+            stabilize_later,
             needs,
             existing: options.existing,
         };
@@ -153,7 +153,7 @@ impl Engine<'_> {
     /// Lets deletes be repeated while something still uses their resources, if AWS releases one of these late (rule P27).
     pub(super) async fn allow_late_release(&self, steps: &[Step]) -> Result<()> {
         if steps.iter().any(|step| facts(&step.type_name).is_released_late) {
-            self.in_use_until.set(self.host.locked_since().await? + PATIENCE);
+            self.in_use_until.set(self.host.locked_since().await? + DELETE_RETRY_TIMEOUT);
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::engine::{Engine, Holder, all_holders, finish, put};
+use super::engine::{Engine, RecordedResource, all_recorded, finish, put};
 use super::host::Reach;
 use super::phases::Worked;
 use super::steps::StepEnd;
@@ -13,27 +13,27 @@ use crate::plan::ownership::{Ownership, Remnant};
 use crate::protocol::call::End;
 use crate::protocol::journal::{Entry, Outcome};
 use crate::protocol::rollback::pending;
-use crate::protocol::stabilization::Settled;
+use crate::protocol::stabilization::Stabilization;
 use crate::provider::{Intent, ProviderKind, Subject, choose};
 use crate::run::steps::apply::{OtherSteps, PlannedStep, Work, is_raised};
 use crate::schema;
 use crate::services::{self, Operation};
 use crate::state::tree::NESTED;
-use crate::state::{Change, Record, Row};
+use crate::state::{Change, Record, ResourceState};
 use crate::value::Node;
 
-/// Whether a record has rows that may not be true, so that [`Engine::recover`] has to come before the plan.
+/// Whether a record has resource states that may not be true, so that [`Engine::recover`] has to come before the plan.
 pub fn needs_recovery(record: &Record) -> bool {
     !unsure(record).is_empty()
 }
 
 fn unsure(record: &Record) -> BTreeSet<String> {
-    let is_unsure = |Holder { row, is_pending, .. }: &Holder| {
-        row.is_doubtful()
+    let is_unsure = |RecordedResource { state, is_pending, .. }: &RecordedResource| {
+        state.is_doubtful()
             || !is_pending
-                && (row.settling().is_some() || row.is_unfinished() && row.resource_type() != NESTED)
+                && (state.stabilizing().is_some() || state.is_unfinished() && state.resource_type() != NESTED)
     };
-    all_holders(record).into_iter().filter(is_unsure).map(|it| it.logical_id).collect()
+    all_recorded(record).into_iter().filter(is_unsure).map(|it| it.logical_id).collect()
 }
 
 impl Engine<'_> {
@@ -42,7 +42,7 @@ impl Engine<'_> {
         let calls: Vec<Intent> = self.open.borrow().iter().map(|open| open.intent.clone()).collect();
         let planned = |it: &Intent| PlannedStep {
             type_name: it.type_name.clone(),
-            operation: Work::Settle,
+            operation: Work::Recover,
             physical_id: None,
         };
         self.log.plan(calls.iter().map(|intent| (intent.logical_id.clone(), planned(intent))));
@@ -53,14 +53,14 @@ impl Engine<'_> {
         ids.extend(calls.iter().map(|intent| intent.logical_id.clone()));
         let steps = ids.into_iter().map(|id| (id, Vec::new(), 1));
         let end = self.run(OtherSteps::Stop, steps, async |id| {
-            finish!(self.settle(id, false).await?);
-            let Some(_locked) = self.take(&self.things_of(id)).await? else { return Ok(StepEnd::Later) };
-            self.record_settled(id).await?;
+            finish!(self.recover_calls(id, false).await?);
+            let Some(_locked) = self.take(&self.identities_of(id)).await? else { return Ok(StepEnd::Later) };
+            self.record_stabilization(id).await?;
             self.confirm_all(id).await?;
             let has_work = calls.iter().any(|intent| intent.logical_id == id)
-                || self.row(id).is_some_and(|row| row.is_unfinished());
+                || self.resource(id).is_some_and(|state| state.is_unfinished());
             Ok(if has_work {
-                self.discard_unfinished(id).await?.did(Work::Settle)
+                self.discard_unfinished(id).await?.did(Work::Recover)
             } else {
                 StepEnd::Unchanged
             })
@@ -72,24 +72,27 @@ impl Engine<'_> {
     async fn drop_if_taken(&self, intent: &Intent) -> Result<()> {
         if intent.operation != Operation::Create
             || intent.provider.is_some_and(ProviderKind::refuses_duplicates)
-            || !services::looks(&intent.type_name)
+            || !services::has_existence_check(&intent.type_name)
         {
             return Ok(());
         }
         let wanted =
             Described::of(&intent.type_name, Node::from_document(&intent.body)?.stored().unwrap_or_default());
         let Some(wanted) = wanted else { return Ok(()) };
-        let Some(identifier) = self.look(&wanted.type_name, &wanted.properties).await? else { return Ok(()) };
+        let Some(identifier) = self.find_existing(&wanted.type_name, &wanted.properties).await? else {
+            return Ok(());
+        };
         // One call writes an attachment, so this create has not made one with other properties.
-        let live = if wanted.thing.is_attachment() {
-            self.read(&Row::new(&wanted.type_name, &identifier), &wanted.type_name, &identifier).await?
+        let live = if wanted.identity.is_attachment() {
+            self.read(&ResourceState::new(&wanted.type_name, &identifier), &wanted.type_name, &identifier)
+                .await?
         } else {
             None
         };
         let differs = live.zip(schema::lookup(&wanted.type_name)).is_some_and(|(live, schema)| {
             !compare(&schema, &wanted.properties, None, &live).deployed.is_empty()
         });
-        if differs || self.other_owner(&wanted.thing, Reach::Estate).await?.is_some() {
+        if differs || self.other_owner(&wanted.identity, Reach::Estate).await?.is_some() {
             let outcome = Outcome::Failed { code: "AlreadyExists".to_owned(), message: String::new() };
             self.append(vec![Entry::Outcome { id: intent.id.clone(), outcome }]).await?;
             self.open.borrow_mut().retain(|open| open.intent.id != intent.id);
@@ -97,10 +100,11 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// [Confirms](Self::confirm) the rows of a logical id as far as AWS answers. Whoever needs one of the others asks again.
+    /// [Confirms](Self::confirm) the resource states of a logical id as far as AWS answers. Whoever needs one of the
+    /// others asks again.
     pub(super) async fn confirm_all(&self, logical_id: &str) -> Result<()> {
-        for holder in self.rows_of(logical_id) {
-            match self.confirm(&holder).await {
+        for recorded in self.resources_of(logical_id) {
+            match self.confirm(&recorded).await {
                 Err(error) if is_raised(&error) => return Err(error),
                 Err(error) => self.host.log_failure(logical_id, &error),
                 Ok(_) => {}
@@ -109,58 +113,61 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// Takes off the record what a [doubtful](crate::state::Row::is_doubtful) row does not have any more. Returns what is left.
-    pub(super) async fn confirm(&self, holder: &Holder) -> Result<Option<Row>> {
-        let mut row = holder.row.clone();
-        if !row.is_doubtful() {
-            return Ok(Some(row));
+    /// Takes off the record what a [doubtful](crate::state::ResourceState::is_doubtful) resource state does not have
+    /// any more. Returns what is left.
+    pub(super) async fn confirm(&self, recorded: &RecordedResource) -> Result<Option<ResourceState>> {
+        let mut state = recorded.state.clone();
+        if !state.is_doubtful() {
+            return Ok(Some(state));
         }
-        for holding in self.holdings(&holder.logical_id, &holder.row) {
-            let is_readable = choose(Subject::Existing(&row)).can_read_type(&holding.type_name);
+        for physical in self.physical_resources(&recorded.logical_id, &recorded.state) {
+            let is_readable = choose(Subject::Existing(&state)).can_read_type(&physical.type_name);
             let exists =
-                !is_readable || self.read(&row, &holding.type_name, &holding.identifier).await?.is_some();
+                !is_readable || self.read(&state, &physical.type_name, &physical.identifier).await?.is_some();
             // The delete of a remnant without a proof looks for one, and names what it leaves.
-            let is_unproven = holder.remnant() == Some(Remnant::Unproven);
-            if exists && (is_unproven || self.ownership(holder, &holding).await? == Ownership::Own) {
+            let is_unproven = recorded.remnant() == Some(Remnant::Unproven);
+            if exists && (is_unproven || self.ownership(recorded, &physical).await? == Ownership::Own) {
                 continue;
             }
-            if !schema::is_expanded(row.resource_type()) {
-                return self.change(holder.leaves()).await.map(|_| None);
+            if !schema::is_expanded(state.resource_type()) {
+                return self.change(recorded.leaves()).await.map(|_| None);
             }
-            row.remove_part(&holding.identifier, &holding.type_name);
-            row.set_incomplete(true);
+            state.remove_part(&physical.identifier, &physical.type_name);
+            state.set_incomplete(true);
         }
-        row.set_doubtful(false);
-        self.change(holder.becomes(row.clone())).await?;
-        Ok(Some(row))
+        state.set_doubtful(false);
+        self.change(recorded.becomes(state.clone())).await?;
+        Ok(Some(state))
     }
 
     /// Puts on record what has become of a resource on which AWS still worked when its run ended (rule P31). If its create has
     /// failed, the resource counts as unfinished, so this run deletes it and creates it again.
-    async fn record_settled(&self, logical_id: &str) -> Result<()> {
-        let Some(mut row) = self.row(logical_id) else { return Ok(()) };
-        let Some(token) = row.settling() else { return Ok(()) };
-        match self.is_settled(token).await? {
-            Settled::No | Settled::Unknown => return Ok(()),
-            Settled::Yes => {}
-            Settled::Failed => row.set_unfinished(),
+    async fn record_stabilization(&self, logical_id: &str) -> Result<()> {
+        let Some(mut state) = self.resource(logical_id) else { return Ok(()) };
+        let Some(token) = state.stabilizing() else { return Ok(()) };
+        match self.stabilization(token).await? {
+            Stabilization::No | Stabilization::Unknown => return Ok(()),
+            Stabilization::Yes => {}
+            Stabilization::Failed => state.set_unfinished(),
         }
-        row.set_settling(None);
-        self.change(vec![put(logical_id, row)]).await.map(drop)
+        state.set_stabilizing(None);
+        self.change(vec![put(logical_id, state)]).await.map(drop)
     }
 
     /// Takes a resource off the record whose create has failed after others could use it (rule P30), and deletes it. If AWS refuses
     /// that because others still use it, a later clean-up deletes it after them.
     pub(super) async fn discard_unfinished(&self, logical_id: &str) -> Result<End> {
-        let row = self.row(logical_id).filter(|row| row.is_unfinished() && row.resource_type() != NESTED);
+        let state = self
+            .resource(logical_id)
+            .filter(|state| state.is_unfinished() && state.resource_type() != NESTED);
         let is_open = self.open.borrow().iter().any(|open| open.intent.logical_id == logical_id);
-        let Some(mut row) = row.filter(|_| !is_open) else { return Ok(End::Done) };
-        Remnant::Proven.note(&mut row);
+        let Some(mut state) = state.filter(|_| !is_open) else { return Ok(End::Done) };
+        Remnant::Proven.note(&mut state);
         self.change(vec![
             Change::Remove { logical_id: logical_id.to_owned() },
-            Change::Later(pending(logical_id, &row)),
+            Change::Later(pending(logical_id, &state)),
         ])
         .await?;
-        Ok(self.discard(&Holder::pending(logical_id, &row)).await?.unwrap_or(End::Done))
+        Ok(self.discard(&RecordedResource::pending(logical_id, &state)).await?.unwrap_or(End::Done))
     }
 }

@@ -13,15 +13,15 @@ use crate::provider::Fault;
 use crate::resource_types::snapshot;
 use crate::run::planning::retirement;
 use crate::run::steps::apply::Work;
-use crate::state::Row;
+use crate::state::ResourceState;
 use crate::state::tree::parts;
 use crate::template::{StackTree, exported_resources};
 
 impl Deploy<'_> {
-    /// Notes in the row of a snapshot what it captures now. Other rows stay as they are.
-    pub(super) fn note_sources(&self, target: &Target<'_>, row: &mut Row) {
-        if let Some(capture) = Capture::of(row, &target.dependencies) {
-            capture.note(row, &self.engine.record(), &|id| plan::is_wanted_in(self.tree, id));
+    /// Notes in the resource state of a snapshot what it captures now. Other resource states stay as they are.
+    pub(super) fn note_sources(&self, target: &Target<'_>, state: &mut ResourceState) {
+        if let Some(capture) = Capture::of(state, &target.dependencies) {
+            capture.note(state, &self.engine.record(), &|id| plan::is_wanted_in(self.tree, id));
         }
     }
 
@@ -30,28 +30,29 @@ impl Deploy<'_> {
         &self,
         step: &Step,
         target: &Target<'_>,
-        row: &Row,
+        state: &ResourceState,
     ) -> Result<Option<StepEnd>> {
         let is_planned = (step.operation == Operation::Replace || step.may_replace)
             && tracks_sources(&step.id, &step.type_name)
-            && step.before.as_ref().is_some_and(|old| old.is_same_resource(row));
+            && step.before.as_ref().is_some_and(|old| old.is_same_resource(state));
         let differs = |capture: Capture<'_>| {
-            capture.differs(row, (&self.engine.record(), &self.plan.applies), &|id| {
+            capture.differs(state, (&self.engine.record(), &self.plan.applies), &|id| {
                 plan::is_wanted_in(self.tree, id)
             })
         };
-        if !is_planned || !step.is_forced() && !Capture::of(row, &target.dependencies).is_some_and(differs) {
+        if !is_planned || !step.is_forced() && !Capture::of(state, &target.dependencies).is_some_and(differs)
+        {
             return Ok(None);
         }
-        match self.replace(step, target, row).await {
+        match self.replace(step, target, state).await {
             // Lambda sees no difference from the last version.
             Err(error)
                 if Fault::of(&error) == Fault::AlreadyExists
-                    && target.required_change(row) == plan::RequiredChange::Same =>
+                    && target.required_change(state) == plan::RequiredChange::Same =>
             {
-                let mut row = target.noted(row);
-                self.note_sources(target, &mut row);
-                Ok(Some(self.engine.change(vec![put(target.logical_id, row)]).await?.did(Work::Note)))
+                let mut state = target.noted(state);
+                self.note_sources(target, &mut state);
+                Ok(Some(self.engine.change(vec![put(target.logical_id, state)]).await?.did(Work::Note)))
             }
             end => end.map(Some),
         }
@@ -73,16 +74,18 @@ impl Engine<'_> {
             Ok::<_, crate::Error>(deletes)
         };
         // An earlier slice may have made the deployment, and not yet given it to the stage.
-        let is_of_api = |row: &Row| snapshot(row.resource_type()).is_some_and(|it| it.parent.is_some());
-        if self.waiting().iter().any(|it| is_of_api(&it.row))
+        let is_of_api =
+            |state: &ResourceState| snapshot(state.resource_type()).is_some_and(|it| it.parent.is_some());
+        if self.waiting().iter().any(|it| is_of_api(&it.state))
             && self.renew_snapshots(tree, plan, options).await? == End::Later
         {
             return Ok(Worked::More { deletes: 0 });
         }
         let worked = self.delete_all(deletes()?).await?;
-        let is_outdated =
-            |(id, row): (&str, &Row)| has_leftovers(row) && tracks_sources(id, row.resource_type());
-        if !matches!(worked, Worked::Done { .. }) || !self.record().rows().any(is_outdated) {
+        let is_outdated = |(id, state): (&str, &ResourceState)| {
+            has_leftovers(state) && tracks_sources(id, state.resource_type())
+        };
+        if !matches!(worked, Worked::Done { .. }) || !self.record().resources().any(is_outdated) {
             return Ok(worked);
         }
         match self.renew_snapshots(tree, plan, options).await? {

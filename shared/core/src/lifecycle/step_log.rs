@@ -19,7 +19,7 @@ pub struct StepLog {
     pub(super) schedule: RefCell<Schedule>,
     /// What these steps are to do, by their ids.
     planned: RefCell<BTreeMap<String, PlannedStep>>,
-    /// When the steps at work have started, by their ids.
+    /// When the steps running have started, by their ids.
     running: RefCell<BTreeMap<String, i64>>,
     /// What people should know about the steps, by logical id.
     warnings: RefCell<BTreeMap<String, String>>,
@@ -34,10 +34,10 @@ impl StepLog {
     /// Notes that a step starts. If an earlier slice of this run has begun its call, the step has started
     /// then.
     pub(super) fn start(&self, engine: &Engine<'_>, id: &str) {
-        let settles = self.planned.borrow().get(id).is_some_and(|step| step.operation == Work::Settle);
+        let recovers = self.planned.borrow().get(id).is_some_and(|step| step.operation == Work::Recover);
         let open = engine.open.borrow();
         // A call to be settled is that of another run.
-        let calls = open.iter().filter(|open| !settles && open.intent.logical_id == logical_id(id));
+        let calls = open.iter().filter(|open| !recovers && open.intent.logical_id == logical_id(id));
         let since = calls.map(|open| open.intent.at).min().unwrap_or_else(|| engine.host.now());
         self.running.borrow_mut().insert(id.to_owned(), since);
     }
@@ -47,15 +47,16 @@ impl StepLog {
         let now = engine.host.now();
         let started = self.running.borrow_mut().remove(id).unwrap_or(now);
         let planned = self.planned.borrow().get(id).cloned();
-        let row = engine.row(logical_id(id)).filter(|_| !matches!(did, Some(Work::Delete | Work::Retain)));
+        let state =
+            engine.resource(logical_id(id)).filter(|_| !matches!(did, Some(Work::Delete | Work::Retain)));
         let retained =
             planned.as_ref().filter(|_| did == Some(Work::Retain)).and_then(|step| step.physical_id.clone());
-        let type_name = row.as_ref().map(|row| row.resource_type().to_owned());
+        let type_name = state.as_ref().map(|state| state.resource_type().to_owned());
         let step = DoneStep {
             logical_id: logical_id(id).to_owned(),
-            operation: did.or(planned.as_ref().map(|step| step.operation)).unwrap_or(Work::Settle),
+            operation: did.or(planned.as_ref().map(|step| step.operation)).unwrap_or(Work::Recover),
             type_name: type_name.or(planned.map(|step| step.type_name)),
-            physical_id: row.as_ref().map(|row| row.physical_id().to_owned()).or(retained),
+            physical_id: state.as_ref().map(|state| state.physical_id().to_owned()).or(retained),
             started,
             milliseconds: now - started,
             waited_for: self.schedule.borrow().waited_for(id).map(|id| logical_id(id).to_owned()),

@@ -10,7 +10,7 @@ use crate::provider::{ProviderKind, Subject, choose, schema_of};
 use crate::schema::TypeSchema;
 use crate::secrets::placeholders::SecretPlaceholders;
 use crate::services::Operation;
-use crate::state::{Change, ProvisionedBy, Row};
+use crate::state::{Change, ProvisionedBy, ResourceState};
 use crate::template::DeletionPolicy;
 use crate::value::{Node, Reason};
 
@@ -40,8 +40,8 @@ pub(super) struct Target<'a> {
     pub wait: Wait,
     /// Whether other stacks may still import what names the resource.
     pub may_be_imported: bool,
-    /// The row to which a rollback returns.
-    pub restores: Option<&'a Row>,
+    /// The resource state to which a rollback returns.
+    pub restores: Option<&'a ResourceState>,
 }
 
 /// Returns a value with placeholders for its secrets.
@@ -57,27 +57,28 @@ pub(super) fn not_known(reason: &Reason) -> Error {
 }
 
 impl<'a> Target<'a> {
-    /// Returns the state that a row had before the run.
-    pub fn of_row(logical_id: &'a str, row: &'a Row) -> Result<Self> {
-        let (by_type, schema) = (choose(Subject::Type(row.resource_type())), schema_of(row.resource_type())?);
-        let (body, placeholders) = with_placeholders(&row.lifted())?;
+    /// Returns the state that a resource state had before the run.
+    pub fn of_state(logical_id: &'a str, state: &'a ResourceState) -> Result<Self> {
+        let (by_type, schema) =
+            (choose(Subject::Type(state.resource_type())), schema_of(state.resource_type())?);
+        let (body, placeholders) = with_placeholders(&state.lifted())?;
         Ok(Self {
             logical_id,
             by_type,
             schema,
-            desired: row.properties().clone(),
+            desired: state.properties().clone(),
             body,
             placeholders,
-            dependencies: row.dependencies(),
-            deletion_policy: row.deletion_policy(),
-            update_replace_policy: row.update_replace_policy(),
+            dependencies: state.dependencies(),
+            deletion_policy: state.deletion_policy(),
+            update_replace_policy: state.update_replace_policy(),
             // The rollback may have changed roles and policies back just before, and services learn of that late.
             has_new_permissions: true,
             has_new_dependencies: false,
             new_ids: Vec::new(),
             wait: Wait::Settled,
             may_be_imported: true,
-            restores: Some(row),
+            restores: Some(state),
         })
     }
 
@@ -89,17 +90,17 @@ impl<'a> Target<'a> {
         self.placeholders.node(&self.body)
     }
 
-    /// Returns the properties of a row, as they are compared with the desired ones.
-    pub fn before(&self, row: &Row) -> Value {
-        plan::comparable(row, &self.node()).into_owned()
+    /// Returns the properties of a resource state, as they are compared with the desired ones.
+    pub fn before(&self, state: &ResourceState) -> Value {
+        plan::comparable(state, &self.node()).into_owned()
     }
 
-    /// Decides what has to be done with the resource of a row.
-    pub fn required_change(&self, row: &Row) -> RequiredChange {
+    /// Decides what has to be done with the resource of a resource state.
+    pub fn required_change(&self, state: &ResourceState) -> RequiredChange {
         let (type_name, desired) = (self.type_name(), &self.desired);
-        let provider = choose(Subject::Planned { type_name, properties: desired, row: Some(row) });
-        PropertyChange { provider, schema: &self.schema, before: &self.before(row), desired }
-            .required_for(row)
+        let provider = choose(Subject::Planned { type_name, properties: desired, state: Some(state) });
+        PropertyChange { provider, schema: &self.schema, before: &self.before(state), desired }
+            .required_for(state)
     }
 
     pub fn request(&self, operation: Operation, body: Value, then: Vec<Change>) -> Request {
@@ -112,38 +113,38 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Returns the row with the dependencies and policies of the target.
-    pub fn noted(&self, before: &Row) -> Row {
-        let mut row = before.clone();
-        row.cancel_departure();
-        row.set_dependencies(&self.dependencies);
-        row.set_deletion_policy(self.deletion_policy);
-        row.set_update_replace_policy(self.update_replace_policy);
-        row
+    /// Returns the resource state with the dependencies and policies of the target.
+    pub fn noted(&self, before: &ResourceState) -> ResourceState {
+        let mut state = before.clone();
+        state.cancel_departure();
+        state.set_dependencies(&self.dependencies);
+        state.set_deletion_policy(self.deletion_policy);
+        state.set_update_replace_policy(self.update_replace_policy);
+        state
     }
 
-    /// Returns the row as it will be once the resource has the desired properties.
-    pub fn after(&self, before: &Row) -> Row {
-        let mut row = self.noted(before);
-        row.clear_deviations();
-        row.set_marked(&self.body, &self.placeholders);
-        if row.provisioned_by().is_none() {
-            // This says in which form the physical id is on record, so it does not change with later calls. A row that exists
-            // without it is one of the command line tool, from before version 7.
-            row.set_provisioned_by(if before.physical_id().is_empty() {
+    /// Returns the resource state as it will be once the resource has the desired properties.
+    pub fn after(&self, before: &ResourceState) -> ResourceState {
+        let mut state = self.noted(before);
+        state.clear_deviations();
+        state.set_marked(&self.body, &self.placeholders);
+        if state.provisioned_by().is_none() {
+            // This says in which form the physical id is on record, so it does not change with later calls. A resource
+            // state that exists without it is one of the command line tool, from before version 7.
+            state.set_provisioned_by(if before.physical_id().is_empty() {
                 ProvisionedBy::CloudControl
             } else {
                 ProvisionedBy::Sdk
             });
         }
-        row.change_own(|own| own.residue.set(None));
+        state.change_own(|own| own.residue.set(None));
         if let Some(restored) = self.restores {
-            row.set_rank(restored.rank());
+            state.set_rank(restored.rank());
             let kept = plan::kept_by_aws(&self.schema, before.properties(), &self.desired);
             if before.stack().is_none() {
-                row.change_own(|own| own.residue.set_items(kept));
+                state.change_own(|own| own.residue.set_items(kept));
             }
         }
-        row
+        state
     }
 }

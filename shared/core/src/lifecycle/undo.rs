@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use super::create::Name;
-use super::engine::{Engine, Holder, concerned, finish, put};
+use super::engine::{Engine, RecordedResource, concerned, finish, put};
 use super::steps::StepEnd;
 use super::target::Target;
 use crate::error::{Code, Error, Result};
@@ -17,11 +17,12 @@ use crate::run::steps::apply::{OtherSteps, PlannedStep, Work, is_raised};
 use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::state::tree::NESTED;
-use crate::state::{self, Change, Record, Row};
+use crate::state::{self, Change, Record, ResourceState};
 use crate::template::DeletionPolicy;
 
 impl Engine<'_> {
-    /// Brings the stack back to the rows that it had before this run. `goes_on` says whether an earlier slice has begun with it.
+    /// Brings the stack back to the resource states that it had before this run. `goes_on` says whether an earlier
+    /// slice has begun with it.
     pub(super) async fn undo(&self, plan: &Plan, goes_on: bool) -> Result<End> {
         self.stop_waiting().await;
         self.allow_late_release(&plan.applies).await?;
@@ -29,9 +30,9 @@ impl Engine<'_> {
         let failed = RefCell::new(BTreeMap::new());
         // Calls that are still open decide what there is to undo, so they are settled first.
         let steps = plan.applies.iter().map(|step| (step.id.clone(), Vec::new(), 1));
-        let settled = self.run(OtherSteps::Stop, steps, async |id| {
+        let recovered = self.run(OtherSteps::Stop, steps, async |id| {
             let is_undoing = goes_on && self.is_undoing(plan.step(id)?);
-            match self.settle(id, is_undoing).await {
+            match self.recover_calls(id, is_undoing).await {
                 Err(error) if is_undoing && !is_raised(&error) => {
                     failed.borrow_mut().insert(id.to_owned(), error);
                 }
@@ -42,7 +43,7 @@ impl Engine<'_> {
             }
             Ok(StepEnd::Unchanged)
         });
-        finish!(settled.await?);
+        finish!(recovered.await?);
         self.expect_rollback(plan);
         let undone = self.undo_steps(plan, &failed).await;
         if undone.as_ref().map_or_else(is_raised, |end| *end == End::Later) {
@@ -77,7 +78,7 @@ impl Engine<'_> {
 
     /// Whether an open call deletes the resource of a step, or makes it what it was before the run.
     fn is_undoing(&self, step: &Step) -> bool {
-        let is_before = |change: &Change| matches!(change, Change::Put { row, .. } if step.before.as_ref().is_some_and(|it| it.properties() == row.properties()));
+        let is_before = |change: &Change| matches!(change, Change::Put { state, .. } if step.before.as_ref().is_some_and(|it| it.properties() == state.properties()));
         let open = self.open.borrow();
         let mut intents =
             open.iter().map(|open| &open.intent).filter(|intent| intent.logical_id == step.logical_id);
@@ -87,26 +88,26 @@ impl Engine<'_> {
     }
 
     /// Returns the pending deletes that this run has added for a logical id.
-    fn added_deletes(&self, plan: &Plan, id: &str) -> Vec<Holder> {
-        self.rows_of(id)
+    fn added_deletes(&self, plan: &Plan, id: &str) -> Vec<RecordedResource> {
+        self.resources_of(id)
             .into_iter()
-            .filter(|it| it.is_pending && earlier_delete(plan, id, &it.row).is_none())
+            .filter(|it| it.is_pending && earlier_delete(plan, id, &it.state).is_none())
             .collect()
     }
 
     /// Finds out what failed deletes of this run have left, and deletes what its failed creates have left.
     async fn sweep(&self, plan: &Plan, id: &str) -> Result<End> {
-        let Some(_locked) = self.take(&self.things_of(id)).await? else { return Ok(End::Later) };
+        let Some(_locked) = self.take(&self.identities_of(id)).await? else { return Ok(End::Later) };
         self.confirm_all(id).await?;
         // An earlier invocation may have retained a replacement, and died before it said so.
         let before = plan.step(id)?.before.as_ref();
         for left in self
             .added_deletes(plan, id)
             .iter()
-            .filter(|it| it.remnant().is_none() && before.is_some_and(|old| !old.is_same_resource(&it.row)))
+            .filter(|it| it.remnant().is_none() && before.is_some_and(|old| !old.is_same_resource(&it.state)))
         {
-            for holding in self.holdings(id, &left.row) {
-                self.warn_that_it_stays(left, &holding, "its policy retains it");
+            for physical in self.physical_resources(id, &left.state) {
+                self.warn_that_it_stays(left, &physical, "its policy retains it");
             }
         }
         let is_tried = self.undeletable.borrow().contains(id);
@@ -120,19 +121,19 @@ impl Engine<'_> {
     async fn undo_steps(&self, plan: &Plan, failed: &RefCell<BTreeMap<String, Error>>) -> Result<End> {
         let mut before = Record::new(&plan.key);
         for step in &plan.applies {
-            let Some(mut row) = step.before.clone() else { continue };
+            let Some(mut state) = step.before.clone() else { continue };
             // CloudFormation may have replaced the resource in a stack into which only this run has imported it.
-            if let Some(now) = self.row(&step.id).filter(|now| {
-                (now.resource_type(), now.generation()) == (row.resource_type(), row.generation())
+            if let Some(now) = self.resource(&step.id).filter(|now| {
+                (now.resource_type(), now.generation()) == (state.resource_type(), state.generation())
             }) {
-                keep_stack(&mut row, &now);
-                if now.token() != row.token() && !schema::is_expanded(row.resource_type()) {
+                keep_stack(&mut state, &now);
+                if now.token() != state.token() && !schema::is_expanded(state.resource_type()) {
                     // An earlier slice of the rollback has created it again.
-                    row = now;
+                    state = now;
                 }
             }
-            self.expect(&step.id, &row);
-            before.put_row(&step.id, row);
+            self.expect(&step.id, &state);
+            before.put_resource(&step.id, state);
         }
         let order: Vec<String> = plan.applies.iter().map(|step| step.id.clone()).collect();
         let back = rollback::undo(&before, &self.record(), &order);
@@ -142,24 +143,28 @@ impl Engine<'_> {
             (step.logical_id().to_owned(), needs, (back.len() - position) as u64)
         });
         self.log.plan(back.iter().map(|step| (step.logical_id().to_owned(), step)));
-        // What failed was only to undo an earlier run, if the row is as it was.
+        // What failed was only to undo an earlier run, if the resource state is as it was.
         failed.borrow_mut().retain(|id, _| match back.iter().find(|step| step.logical_id() == id) {
             Some(step) => !matches!(step, Undo::Note { .. }),
-            None => before.row(id).is_some() && self.row(id).is_none(),
+            None => before.resource(id).is_some() && self.resource(id).is_none(),
         });
         let undone = self.run(OtherSteps::GoOn, steps, async |id| {
             failed.borrow_mut().remove(id).map_or(Ok(()), Err)?;
-            let things =
-                before.row(id).iter().flat_map(|row| concerned(id, row)).chain(self.things_of(id)).collect();
-            let Some(_locked) = self.take(&things).await? else { return Ok(StepEnd::Later) };
+            let identities = before
+                .resource(id)
+                .iter()
+                .flat_map(|state| concerned(id, state))
+                .chain(self.identities_of(id))
+                .collect();
+            let Some(_locked) = self.take(&identities).await? else { return Ok(StepEnd::Later) };
             match back.iter().find(|step| step.logical_id() == id) {
-                Some(Undo::Delete { row, .. }) => self.undo_create(plan, id, row).await,
+                Some(Undo::Delete { state, .. }) => self.undo_create(plan, id, state).await,
                 Some(Undo::Restore { before, .. }) => self.restore(id, before).await,
                 Some(Undo::Return { before, replacement, .. }) => {
                     self.undo_replacement(plan, id, before, replacement).await
                 }
                 Some(Undo::Note { before, .. }) => {
-                    self.restore_row(id, before).await.map(|_| StepEnd::Unchanged)
+                    self.restore_state(id, before).await.map(|_| StepEnd::Unchanged)
                 }
                 None => Ok(StepEnd::Unchanged),
             }
@@ -167,41 +172,46 @@ impl Engine<'_> {
         undone.await
     }
 
-    async fn undo_create(&self, plan: &Plan, id: &str, row: &Row) -> Result<StepEnd> {
-        let own = Holder::live(id, row);
+    async fn undo_create(&self, plan: &Plan, id: &str, state: &ResourceState) -> Result<StepEnd> {
+        let own = RecordedResource::live(id, state);
         if plan.step(id)?.operation == Operation::Adopt {
             // The run has not created it.
             return Ok(self.change(own.leaves()).await?.did(Work::Retain));
         }
-        if let Some(earlier) = earlier_delete(plan, id, row) {
+        if let Some(earlier) = earlier_delete(plan, id, state) {
             return self.undo_revival(id, earlier, own.leaves()).await;
         }
         if self.is_filled(id) {
-            // Some resources in the nested stack stay, and they are found through this row.
+            // Some resources in the nested stack stay, and they are found through this resource state.
             return Ok(StepEnd::Unchanged);
         }
         // `RetainExceptOnCreate` does not keep what a failed deploy has created (rule P12).
-        if row.deletion_policy() == Some(DeletionPolicy::Retain)
-            && !row.is_unfinished()
+        if state.deletion_policy() == Some(DeletionPolicy::Retain)
+            && !state.is_unfinished()
             && !self.is_shared(&own)
         {
-            // The row stays too, so that the next deploy continues with it.
-            return Ok(self.change(own.becomes(orphaned(row))).await?.did(Work::Retain));
+            // The resource state stays too, so that the next deploy continues with it.
+            return Ok(self.change(own.becomes(orphaned(state))).await?.did(Work::Retain));
         }
         self.dispose(&own, DeletionPolicy::Delete).await
     }
 
-    /// Whether another row stands for a thing of this one.
-    fn is_shared(&self, own: &Holder) -> bool {
-        self.holdings(&own.logical_id, &own.row)
+    /// Whether another resource state stands for a thing of this one.
+    fn is_shared(&self, own: &RecordedResource) -> bool {
+        self.physical_resources(&own.logical_id, &own.state)
             .iter()
-            .any(|it| !self.other_holders(&it.thing, own).is_empty())
+            .any(|it| !self.other_users(&it.identity, own).is_empty())
     }
 
     /// Lets a resource wait for its delete again, which this run has taken back into use.
-    async fn undo_revival(&self, id: &str, earlier: &Row, mut changes: Vec<Change>) -> Result<StepEnd> {
+    async fn undo_revival(
+        &self,
+        id: &str,
+        earlier: &ResourceState,
+        mut changes: Vec<Change>,
+    ) -> Result<StepEnd> {
         finish!(self.restore(id, earlier).await?.end());
-        changes.extend(self.row(id).map(|row| Change::Later(pending(id, &row))));
+        changes.extend(self.resource(id).map(|state| Change::Later(pending(id, &state))));
         Ok(self.change(changes).await?.did(Work::Restore))
     }
 
@@ -209,10 +219,11 @@ impl Engine<'_> {
         &self,
         plan: &Plan,
         id: &str,
-        before: &Row,
-        replacement: &Row,
+        before: &ResourceState,
+        replacement: &ResourceState,
     ) -> Result<StepEnd> {
-        let (new, waiting) = (Holder::live(id, replacement), self.current(&Holder::pending(id, before)));
+        let (new, waiting) =
+            (RecordedResource::live(id, replacement), self.current(&RecordedResource::pending(id, before)));
         let replace_policy = replacement.update_replace_policy();
         let is_gone = waiting.is_none()
             && (before.is_doubtful()
@@ -223,7 +234,9 @@ impl Engine<'_> {
         }
         let mut changes = match &waiting {
             // An update may have failed half way before the resource was replaced.
-            Some(old) => [old.leaves(), vec![put(id, Target::of_row(id, before)?.noted(&old.row))]].concat(),
+            Some(old) => {
+                [old.leaves(), vec![put(id, Target::of_state(id, before)?.noted(&old.state))]].concat()
+            }
             None if is_gone => new.leaves(),
             None => vec![put(id, before.clone())],
         };
@@ -235,66 +248,67 @@ impl Engine<'_> {
             && Safeguard::RetainOnRollback.is_on()
         {
             // The next deploy takes it into use, or names it and forgets it.
-            let mut row = orphaned(replacement);
-            row.set_deletion_policy(Some(DeletionPolicy::Retain));
-            changes.push(Change::Later(pending(id, &row)));
+            let mut state = orphaned(replacement);
+            state.set_deletion_policy(Some(DeletionPolicy::Retain));
+            changes.push(Change::Later(pending(id, &state)));
             self.change(changes).await?.did(Work::Retain)
         } else {
-            let mut row = replacement.clone();
-            Remnant::Proven.note(&mut row);
+            let mut state = replacement.clone();
+            Remnant::Proven.note(&mut state);
             if replace_policy == Some(DeletionPolicy::Snapshot) {
-                row.set_deletion_policy(replace_policy);
+                state.set_deletion_policy(replace_policy);
             }
-            changes.push(Change::Later(pending(id, &row)));
+            changes.push(Change::Later(pending(id, &state)));
             self.change(changes).await?;
-            self.dispose(&Holder::pending(id, &row), plan::policy_of(&row)).await?
+            self.dispose(&RecordedResource::pending(id, &state), plan::policy_of(&state)).await?
         };
         finish!(did.end());
-        if self.row(id).is_some_and(|now| rollback::has_changed(before, &now)) {
+        if self.resource(id).is_some_and(|now| rollback::has_changed(before, &now)) {
             finish!(self.restore(id, before).await?.end());
         }
         Ok(did)
     }
 
-    /// Updates a resource to what its row said before the run.
-    async fn restore(&self, id: &str, before: &Row) -> Result<StepEnd> {
-        let Some(now) = self.row(id) else { return Ok(StepEnd::Unchanged) };
+    /// Updates a resource to what its state said before the run.
+    async fn restore(&self, id: &str, before: &ResourceState) -> Result<StepEnd> {
+        let Some(now) = self.resource(id) else { return Ok(StepEnd::Unchanged) };
         // The resources in a nested stack have been rolled back by now, so its outputs are what they were.
         if before.resource_type() != NESTED {
-            let Some(now) = self.confirm(&Holder::live(id, &now)).await? else {
+            let Some(now) = self.confirm(&RecordedResource::live(id, &now)).await? else {
                 return Ok(StepEnd::Unchanged);
             };
-            finish!(self.update(&Target::of_row(id, before)?, &now).await?);
+            finish!(self.update(&Target::of_state(id, before)?, &now).await?);
         }
-        Ok(self.restore_row(id, before).await?.did(Work::Restore))
+        Ok(self.restore_state(id, before).await?.did(Work::Restore))
     }
 
-    /// Puts the row from before the run on record, with what only AWS decides as it is now.
-    async fn restore_row(&self, id: &str, before: &Row) -> Result<End> {
-        let mut row = before.clone();
-        if let Some(now) = self.row(id).filter(|now| now.resource_type() != NESTED) {
+    /// Puts the resource state from before the run on record, with what only AWS decides as it is now.
+    async fn restore_state(&self, id: &str, before: &ResourceState) -> Result<End> {
+        let mut state = before.clone();
+        if let Some(now) = self.resource(id).filter(|now| now.resource_type() != NESTED) {
             if !now.may_deviate() {
-                row.clear_deviations();
+                state.clear_deviations();
             }
-            row.set_attributes(now.attributes());
-            row.set_answered_as(&now);
-            row.change_own(|own| {
+            state.set_attributes(now.attributes());
+            state.set_answered_as(&now);
+            state.change_own(|own| {
                 own.parts.clone_from(&now.own().parts);
                 own.residue.clone_from(&now.own().residue);
                 own.stack.clone_from(&now.own().stack);
             });
             if choose(Subject::Existing(&now)).is_opaque() {
                 // The handler or CloudFormation may have returned another physical id during the rollback.
-                row.set_physical_id(now.physical_id());
+                state.set_physical_id(now.physical_id());
             }
         }
-        self.change(vec![put(id, row)]).await
+        self.change(vec![put(id, state)]).await
     }
 
     /// Creates again what was deleted to make room for a replacement, dependencies first.
     async fn recreate_all(&self, plan: &Plan, failed: &RefCell<BTreeMap<String, Error>>) -> Result<End> {
         let is_lost = |step: &&Step| {
-            step.before.as_ref().is_some_and(|row| !row.is_doubtful()) && self.row(&step.id).is_none()
+            step.before.as_ref().is_some_and(|state| !state.is_doubtful())
+                && self.resource(&step.id).is_none()
         };
         let lost: Vec<&Step> = plan.applies.iter().filter(is_lost).collect();
         if lost.is_empty() {
@@ -308,9 +322,9 @@ impl Engine<'_> {
             failed.borrow_mut().remove(id).map_or(Ok(()), Err)?;
             let Some(before) = &plan.step(id)?.before else { return Ok(StepEnd::Unchanged) };
             let Some(_locked) = self.take(&concerned(id, before)).await? else { return Ok(StepEnd::Later) };
-            let target = Target::of_row(id, before)?;
-            let mut row = target.after(&Row::new(before.resource_type(), ""));
-            row.set_generation(before.generation());
+            let target = Target::of_state(id, before)?;
+            let mut state = target.after(&ResourceState::new(before.resource_type(), ""));
+            state.set_generation(before.generation());
             self.log.warn(
                 id,
                 format!(
@@ -318,7 +332,7 @@ impl Engine<'_> {
                 ),
             );
             Ok(self
-                .create(&target, row, before.generated_name().map(Name::Former), Vec::new())
+                .create(&target, state, before.generated_name().map(Name::Former), Vec::new())
                 .await?
                 .did(Work::Restore))
         });
@@ -328,18 +342,20 @@ impl Engine<'_> {
     /// Returns what is not as before about the resource of a step, although all calls of the rollback have been made.
     fn difference(&self, plan: &Plan, step: &Step) -> Option<Error> {
         let id = step.id.as_str();
-        let what = if let Some(left) =
-            self.added_deletes(plan, id).iter().find(|it| it.remnant().is_some() && plan::is_deleted(&it.row))
+        let what = if let Some(left) = self
+            .added_deletes(plan, id)
+            .iter()
+            .find(|it| it.remnant().is_some() && plan::is_deleted(&it.state))
         {
-            format!("has left `{}` in AWS", left.row.physical_id())
+            format!("has left `{}` in AWS", left.state.physical_id())
         } else if self.open.borrow().iter().any(|open| open.intent.logical_id == id) {
             "has a call whose outcome is not known".to_owned()
-        } else if let Some(before) = step.before.as_ref().filter(|_| self.row(id).is_none()) {
+        } else if let Some(before) = step.before.as_ref().filter(|_| self.resource(id).is_none()) {
             format!("was `{}`, which is gone", before.physical_id())
         } else {
-            let (before, now) = (step.before.as_ref()?, self.row(id)?);
+            let (before, now) = (step.before.as_ref()?, self.resource(id)?);
             let is_other = before.generation() == now.generation()
-                && self.holdings(id, before) != self.holdings(id, &now);
+                && self.physical_resources(id, before) != self.physical_resources(id, &now);
             if let Some(kept) =
                 now.own().residue.get().filter(|kept| before.own().residue.get() != Some(kept))
             {
@@ -362,30 +378,30 @@ impl Engine<'_> {
     }
 }
 
-/// Returns the row with which a resource waited for its delete before the run.
-fn earlier_delete<'p>(plan: &'p Plan, id: &str, row: &Row) -> Option<&'p Row> {
+/// Returns the resource state with which a resource waited for its delete before the run.
+fn earlier_delete<'p>(plan: &'p Plan, id: &str, state: &ResourceState) -> Option<&'p ResourceState> {
     let steps = plan.deletes.iter().filter(|step| step.logical_id == id);
-    steps.filter_map(|step| step.before.as_ref()).find(|earlier| earlier.is_same_resource(row))
+    steps.filter_map(|step| step.before.as_ref()).find(|earlier| earlier.is_same_resource(state))
 }
 
-/// Returns the row of a resource that a rollback retains. AWS may delete it together with what it is built on.
-fn orphaned(row: &Row) -> Row {
-    let mut row = row.clone();
-    if !row.dependencies().is_empty()
-        && !choose(Subject::Existing(&row)).is_opaque()
-        && row.resource_type() != NESTED
+/// Returns the state of a resource that a rollback retains. AWS may delete it together with what it is built on.
+fn orphaned(state: &ResourceState) -> ResourceState {
+    let mut state = state.clone();
+    if !state.dependencies().is_empty()
+        && !choose(Subject::Existing(&state)).is_opaque()
+        && state.resource_type() != NESTED
     {
-        row.set_doubtful(true);
+        state.set_doubtful(true);
     }
-    row
+    state
 }
 
 /// Notes the single-resource stack in a row that goes back to an earlier state. CloudFormation may have imported the resource only
 /// in the failed run, and keeps it there. It may also have replaced it.
-fn keep_stack(row: &mut Row, now: &Row) {
+fn keep_stack(state: &mut ResourceState, now: &ResourceState) {
     if let Some(stack) = now.stack() {
-        row.set_stack(stack);
-        row.set_physical_id(now.physical_id());
-        row.set_attributes(now.attributes());
+        state.set_stack(stack);
+        state.set_physical_id(now.physical_id());
+        state.set_attributes(now.attributes());
     }
 }

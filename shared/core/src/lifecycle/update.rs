@@ -10,14 +10,14 @@ use crate::protocol::call::{End, Request};
 use crate::provider::{Fault, ProviderKind, custom};
 use crate::safeguard::Safeguard;
 use crate::services::Operation;
-use crate::state::{Change, Row};
+use crate::state::{Change, ResourceState};
 use crate::value::GeneratedSecret;
 use crate::{plan, schema};
 
 impl Target<'_> {
-    /// Returns the patch for the resource of a row, with placeholders for secrets.
-    pub(super) fn patch(&self, row: &Row) -> Vec<Value> {
-        let mut before = self.before(row);
+    /// Returns the patch for the resource of a resource state, with placeholders for secrets.
+    pub(super) fn patch(&self, state: &ResourceState) -> Vec<Value> {
+        let mut before = self.before(state);
         schema::coerce(&self.schema, &mut before);
         let mut patch = plan::patch(&self.schema, &before, &self.desired);
         for operation in patch.iter_mut().filter(|operation| operation["op"] == "add") {
@@ -26,14 +26,14 @@ impl Target<'_> {
                 operation["value"] = plan::updatable(&self.schema, &name, value);
             }
         }
-        self.drop_unknown_secrets(row, &mut patch);
+        self.drop_unknown_secrets(state, &mut patch);
         patch
     }
 
     /// Drops operations that only repeat an unchanged property with a secret that nobody but the handler of a custom resource
     /// knows. The resource has it already (rule S18).
-    fn drop_unknown_secrets(&self, row: &Row, patch: &mut Vec<Value>) {
-        let changed = schema::changed(&self.before(row), &self.desired);
+    fn drop_unknown_secrets(&self, state: &ResourceState, patch: &mut Vec<Value>) {
+        let changed = schema::changed(&self.before(state), &self.desired);
         let is_of_handler = |minted: &GeneratedSecret| schema::is_custom(&minted.type_name);
         patch.retain(|operation| {
             changed.contains(&schema::patched(operation).unwrap_or_default())
@@ -48,57 +48,68 @@ impl Target<'_> {
 }
 
 impl Engine<'_> {
-    /// Brings the resource of a row to the desired state.
-    pub(super) async fn update(&self, target: &Target<'_>, row: &Row) -> Result<End> {
+    /// Brings the resource of a resource state to the desired state.
+    pub(super) async fn update(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
         if target.by_type.has_parts() {
-            Box::pin(self.write_parts(target, row, Vec::new())).await
+            Box::pin(self.write_parts(target, state, Vec::new())).await
         } else if target.by_type.takes_all_properties() {
-            self.update_custom(target, row).await
-        } else if let Some(shared) = self.shared(target, row) {
-            Box::pin(self.write_whole(target, row, &shared, Vec::new())).await
+            self.update_custom(target, state).await
+        } else if let Some(shared) = self.shared(target, state) {
+            Box::pin(self.write_whole(target, state, &shared, Vec::new())).await
         } else {
-            Box::pin(self.send_patch(target, row)).await
+            Box::pin(self.send_patch(target, state)).await
         }
     }
 
-    fn patch_request(&self, target: &Target<'_>, row: &Row, patch: &[Value], then: &[Change]) -> Request {
+    fn patch_request(
+        &self,
+        target: &Target<'_>,
+        state: &ResourceState,
+        patch: &[Value],
+        then: &[Change],
+    ) -> Request {
         Request {
-            identifier: Some(self.identifier(row)),
+            identifier: Some(self.identifier(state)),
             // A rollback may undo a replacement by another one, because consumers were looked for before the first.
             denies_replacement: target.may_be_imported
-                && target.restores.is_none_or(|before| before.has_same_id(row)),
+                && target.restores.is_none_or(|before| before.has_same_id(state)),
             ..target.request(Operation::Update, patch.into(), then.to_vec())
         }
     }
 
     /// Returns the provider that applies a patch.
-    pub(super) fn updater(&self, target: &Target<'_>, row: &Row, patch: &[Value]) -> ProviderKind {
-        self.provider_for(&self.patch_request(target, row, patch, &[]), Some(row))
+    pub(super) fn updater(
+        &self,
+        target: &Target<'_>,
+        state: &ResourceState,
+        patch: &[Value],
+    ) -> ProviderKind {
+        self.provider_for(&self.patch_request(target, state, patch, &[]), Some(state))
     }
 
-    async fn send_patch(&self, target: &Target<'_>, row: &Row) -> Result<End> {
-        let (mut sent, mut row, mut after) = (target.clone(), row.clone(), target.after(row));
-        self.share_embedded(&mut sent, &mut row, &mut after).await?;
-        let (target, row) = (&sent, &row);
-        let own = target.patch(row);
+    async fn send_patch(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
+        let (mut sent, mut state, mut after) = (target.clone(), state.clone(), target.after(state));
+        self.share_embedded(&mut sent, &mut state, &mut after).await?;
+        let (target, state) = (&sent, &state);
+        let own = target.patch(state);
         if own.is_empty() {
             return self.change(vec![put(target.logical_id, after)]).await;
         }
         // The call waits until AWS has finished the resource.
-        after.set_settling(None);
+        after.set_stabilizing(None);
         let then = [put(target.logical_id, after)];
-        let (provider, identifier) = (self.updater(target, row, &own), self.identifier(row));
+        let (provider, identifier) = (self.updater(target, state, &own), self.identifier(state));
         let mut patch = own.clone();
         // Cloud Control sets lists as a whole. The others change only the items that differ from those on record.
         let sets_list =
             plan::changes_shared_list(target.type_name(), &own) || plan::changes_tags(&target.schema, &own);
         if provider.patches_live_model()
             && (sets_list || plan::has_refused_echoes(target.type_name()))
-            && let Some(live) = self.live_model(row, &identifier).await?
+            && let Some(live) = self.live_model(state, &identifier).await?
         {
-            self.fit_to_model(target, row, &live, &mut patch)?;
+            self.fit_to_model(target, state, &live, &mut patch)?;
         }
-        let error = match self.call(self.patch_request(target, row, &patch, &then), Some(row)).await {
+        let error = match self.call(self.patch_request(target, state, &patch, &then), Some(state)).await {
             // The reason may be the model to which AWS has applied the patch (rules P21, P24).
             Err(error)
                 if provider.patches_live_model()
@@ -108,47 +119,47 @@ impl Engine<'_> {
             }
             end => return end,
         };
-        let Some(live) = self.live_model(row, &identifier).await? else { return Err(error) };
+        let Some(live) = self.live_model(state, &identifier).await? else { return Err(error) };
         let mut complete = plan::complete_patch(&target.schema, &live, &target.body, &own);
-        target.drop_unknown_secrets(row, &mut complete);
-        self.fit_to_model(target, row, &live, &mut complete)?;
+        target.drop_unknown_secrets(state, &mut complete);
+        self.fit_to_model(target, state, &live, &mut complete)?;
         if complete == patch {
             return Err(error);
         }
         if complete.is_empty() {
             return self.change(then.to_vec()).await;
         }
-        // The row counts as changed, so that this patch also goes to Cloud Control.
-        let mut row = row.clone();
-        row.set_incomplete(true);
-        self.call(self.patch_request(target, &row, &complete, &then), Some(&row)).await
+        // The resource state counts as changed, so that this patch also goes to Cloud Control.
+        let mut state = state.clone();
+        state.set_incomplete(true);
+        self.call(self.patch_request(target, &state, &complete, &then), Some(&state)).await
     }
 
     /// Keeps in a patch the tags and list items that the template has not set, and drops the values that AWS would refuse.
     fn fit_to_model(
         &self,
         target: &Target<'_>,
-        row: &Row,
+        state: &ResourceState,
         live: &Value,
         patch: &mut Vec<Value>,
     ) -> Result<()> {
         plan::drop_refused_echoes(target.type_name(), live, &target.body, patch);
         if Safeguard::KeepForeignTags.is_on() {
-            plan::keep_tags_of_others(&target.schema, (&self.record(), row), live, patch)?;
+            plan::keep_tags_of_others(&target.schema, (&self.record(), state), live, patch)?;
         }
-        plan::keep_items_of_others((&self.record(), row), live, patch)
+        plan::keep_items_of_others((&self.record(), state), live, patch)
     }
 
-    async fn update_custom(&self, target: &Target<'_>, row: &Row) -> Result<End> {
-        let after = target.after(row);
+    async fn update_custom(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
+        let after = target.after(state);
         // Another handler or a longer time limit is no change of the resource. Some handlers would answer with another physical id,
         // and then delete the resource that is still in use.
         let is_of_request = |name: &String| ["ServiceTimeout", "ServiceToken"].contains(&name.as_str());
-        if schema::changed(&target.before(row), &target.desired).iter().all(is_of_request) {
+        if schema::changed(&target.before(state), &target.desired).iter().all(is_of_request) {
             return self.change(vec![put(target.logical_id, after)]).await;
         }
         // If the handler returns another physical id, the clean-up deletes the old resource.
-        self.ask_handler(target, Some(row), after, vec![superseded(target, row)]).await
+        self.ask_handler(target, Some(state), after, vec![superseded(target, state)]).await
     }
 
     /// Waits until all of AWS knows the roles and policies that this run has changed.
@@ -157,12 +168,12 @@ impl Engine<'_> {
         self.pause(u64::try_from(left).unwrap_or(0), false).await;
     }
 
-    /// Asks the handler of a custom resource to create it, or to update it if there is a row `before`.
+    /// Asks the handler of a custom resource to create it, or to update it if there is a resource state `before`.
     pub(super) async fn ask_handler(
         &self,
         target: &Target<'_>,
-        before: Option<&Row>,
-        after: Row,
+        before: Option<&ResourceState>,
+        after: ResourceState,
         later: Vec<Change>,
     ) -> Result<End> {
         if target.has_new_permissions {

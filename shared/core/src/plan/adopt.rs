@@ -140,8 +140,8 @@ pub fn adopt_existing(
     let errors = existing.iter().filter_map(|(logical_id, physical_id)| {
         let refused = |message: String| Some(Error::new(Code::CannotAdopt, message));
         let place = TemplateLocation::stack(plan.key.stack.as_str()).at(logical_id);
-        if let Some(row) = record.view(logical_id) {
-            let known = row.physical_id();
+        if let Some(state) = record.view(logical_id) {
+            let known = state.physical_id();
             // An earlier run may have taken it over.
             return (known != physical_id).then(|| {
                 let message = format!("`{logical_id}` is already in the state, as `{known}`");

@@ -7,7 +7,7 @@ use crate::json;
 use crate::resource_types::{facts, is_table_stream};
 use crate::safeguard::Safeguard;
 use crate::schema::{self, PropertyPath, TypeSchema};
-use crate::state::Row;
+use crate::state::ResourceState;
 use crate::template::Doubt;
 use crate::value::{MASK, Node, same};
 
@@ -72,10 +72,10 @@ impl Update {
         if self.changed.is_empty() { self.doubt.unwrap_or(Doubt::Remote) } else { Doubt::Likely }
     }
 
-    pub fn attribute(&self, row: &Row, name: &str) -> Outlook {
-        let (type_name, before) = (row.resource_type(), row.properties());
+    pub fn attribute(&self, state: &ResourceState, name: &str) -> Outlook {
+        let (type_name, before) = (state.resource_type(), state.properties());
         let value =
-            row.stored_attributes().and_then(|attributes| schema::attribute(type_name, attributes, name));
+            state.stored_attributes().and_then(|attributes| schema::attribute(type_name, attributes, name));
         let text = value.and_then(json::scalar).unwrap_or_default();
         let is_unpredictable = schema::is_custom(type_name)
             || is_table_stream(type_name, name)
@@ -147,10 +147,10 @@ fn is_plain(desired: &Value) -> bool {
 
 /// Whether an update changes a part of the ARN, such as the path of a user or the name of a repository.
 fn changes_arn(step: &Step) -> bool {
-    let Some(row) = step.before.as_ref().filter(|_| step.operation == Operation::Update) else {
+    let Some(state) = step.before.as_ref().filter(|_| step.operation == Operation::Update) else {
         return false;
     };
-    let (before, attributes) = (row.properties(), row.attributes());
+    let (before, attributes) = (state.properties(), state.attributes());
     let arns = attributes.values().filter_map(|value| value.as_str()?.strip_prefix("arn:"));
     let parts: Vec<&str> = arns.flat_map(|arn| arn.split([':', '/']).skip(4)).collect();
     step.why
@@ -201,28 +201,28 @@ mod tests {
             ("Custom::Any", "Answer", None, Possible, Doubted(Possible)),
         ];
         for (type_name, name, change, doubt, expected) in table {
-            let (mut row, mut desired) = (Row::new(type_name, "id"), before.clone());
-            row.set_properties(before.clone());
-            row.set_attributes(attributes.as_object().unwrap().clone());
+            let (mut state, mut desired) = (ResourceState::new(type_name, "id"), before.clone());
+            state.set_properties(before.clone());
+            state.set_attributes(attributes.as_object().unwrap().clone());
             let mut changed = Vec::new();
             if let Some((property, value)) = change {
                 desired[property] = json!(value);
                 changed.push(property.to_owned());
             }
             let found =
-                Update { desired, changed, doubt: Some(doubt), changes_arn: false }.attribute(&row, name);
+                Update { desired, changed, doubt: Some(doubt), changes_arn: false }.attribute(&state, name);
             assert_eq!(found, expected, "{type_name}.{name} after {change:?}");
         }
     }
 
     #[test]
     fn e47_an_attribute_that_repeats_a_certain_property_stays() {
-        let mut row = Row::new("AWS::SSM::Parameter", "id");
-        row.set_properties(json!({"Value": "one", "Description": "a"}));
+        let mut state = ResourceState::new("AWS::SSM::Parameter", "id");
+        state.set_properties(json!({"Value": "one", "Description": "a"}));
         let (desired, changed) =
             (json!({"Value": "one", "Description": "b"}), vec!["Description".to_owned()]);
         assert_eq!(
-            Update { desired, changed, doubt: None, changes_arn: false }.attribute(&row, "Value"),
+            Update { desired, changed, doubt: None, changes_arn: false }.attribute(&state, "Value"),
             Stays
         );
     }

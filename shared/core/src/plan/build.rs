@@ -9,7 +9,7 @@ use indexmap::IndexMap;
 use serde_json::Value;
 
 use super::deletes::{deletes_in, deletion_policy};
-use super::foresight::{Fate, PlannedResources};
+use super::planned_values::{PlannedChange, PlannedResources};
 use super::recorded::can_be_read;
 use super::snapshots::{Capture, Freshness, tracks_sources};
 use super::validation::{check_length, check_missing_stack, check_names, check_service_only, place};
@@ -24,12 +24,12 @@ use crate::schedule::reachable;
 use crate::schema::{self, TypeSchema};
 use crate::services;
 use crate::state::tree::{is_inside, parts};
-use crate::state::{Record, Row};
+use crate::state::{Record, ResourceState};
 use crate::template::{Doubt, Imports, Resource, StackTree, Template, ValueSources};
 use crate::value::{Node, Reason};
 
-/// Plans a stack together with its nested stacks, as one graph and one list of steps. `record` has the rows of the whole tree. The
-/// resources with the ids in `recreate` are replaced, whether or not they have changed.
+/// Plans a stack together with its nested stacks, as one graph and one list of steps. `record` has the resource states
+/// of the whole tree. The resources with the ids in `recreate` are replaced, whether or not they have changed.
 ///
 /// # Errors
 /// Returns the errors of all resources at once: unsupported types, replacements of resources with a fixed name (rule P11), and the
@@ -46,10 +46,16 @@ pub fn build(
     let weights = weights(&needs, &order, |id| {
         tree.resource(id).map_or(1, |(_, resource)| typical_seconds(&resource.type_name))
     });
-    let foresight = PlannedResources::nothing(record);
-    let imports = &foresight.with_imports(imports);
-    let planner =
-        Planner { tree, record, foresight: &foresight, imports, recreate, schemas: RefCell::default() };
+    let planned_values = PlannedResources::nothing(record);
+    let imports = &planned_values.with_imports(imports);
+    let planner = Planner {
+        tree,
+        record,
+        planned_values: &planned_values,
+        imports,
+        recreate,
+        schemas: RefCell::default(),
+    };
     let key = &tree.stack("")?.key;
     let mut applies: Vec<Step> = Vec::new();
     let (mut unchanged, mut doubts) = (0, BTreeMap::new());
@@ -71,8 +77,8 @@ pub fn build(
             Ok(Some(mut step)) => {
                 step.weight = weights.get(id).copied().unwrap_or(1);
                 step.needs = needs.get(id).cloned().unwrap_or_default();
-                foresight.note(&step, foresight.met.get());
-                doubts.extend(foresight.met.get().map(|doubt| (id.clone(), doubt)));
+                planned_values.note(&step, planned_values.met.get());
+                doubts.extend(planned_values.met.get().map(|doubt| (id.clone(), doubt)));
                 warnings.extend(warning_of_type(&step));
                 warnings.extend(warning_about_kept_values(&step));
                 applies.push(step);
@@ -97,7 +103,7 @@ pub fn build(
     let deletes = deletes_in(tree, record)?;
     warnings.extend(deletes.iter().filter_map(|left| warning_about_revival(left, &applies)));
     let mut plan = Plan {
-        parameters: tree.parameters("", ValueSources { resources: &foresight, imports })?,
+        parameters: tree.parameters("", ValueSources { resources: &planned_values, imports })?,
         nested: nested::stack_ids(tree),
         applies,
         deletes,
@@ -116,7 +122,7 @@ pub fn build(
 pub(super) struct Planner<'p> {
     pub tree: &'p StackTree<'p>,
     pub record: &'p Record,
-    pub foresight: &'p PlannedResources<'p>,
+    pub planned_values: &'p PlannedResources<'p>,
     pub imports: &'p dyn Imports,
     recreate: &'p [String],
     schemas: RefCell<HashMap<String, Rc<TypeSchema>>>,
@@ -155,14 +161,14 @@ fn warning_of_type(step: &Step) -> Option<String> {
 
 /// Says that a resource which an earlier deploy has left may be taken into use again, instead of a new one.
 fn warning_about_revival(left: &Step, applies: &[Step]) -> Option<String> {
-    let row = left
+    let state = left
         .before
         .as_ref()
-        .filter(|row| left.id != left.logical_id && crate::plan::ownership::Remnant::of(row).is_none())?;
+        .filter(|state| left.id != left.logical_id && crate::plan::ownership::Remnant::of(state).is_none())?;
     let step = applies.iter().find(|step| step.id == left.logical_id && step.type_name == left.type_name)?;
     let is_new = step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace);
     (is_new && step.provisioner.can_import()).then(|| {
-        format!("`{}` gets `{}` back, which an earlier deploy has left, if an update can make that fit the template", step.id, row.physical_id())
+        format!("`{}` gets `{}` back, which an earlier deploy has left, if an update can make that fit the template", step.id, state.physical_id())
     })
 }
 
@@ -184,7 +190,7 @@ fn warning_about_kept_values(step: &Step) -> Option<String> {
 
 impl Planner<'_> {
     pub fn known(&self) -> ValueSources<'_> {
-        ValueSources { resources: self.foresight, imports: self.imports }
+        ValueSources { resources: self.planned_values, imports: self.imports }
     }
 
     /// Looks up the schema of each type only once.
@@ -202,18 +208,18 @@ impl Planner<'_> {
     fn step(&self, id: &str, resource: &Resource, own: &[String], earlier: &[Step]) -> Result<Option<Step>> {
         let (type_name, properties) = (resource.type_name.as_str(), &resource.properties);
         let schema = &*self.schema(type_name)?;
-        let same_type = self.record.view(id).filter(|row| row.resource_type() == type_name);
-        let provider = choose(Subject::Planned { type_name, properties, row: same_type });
-        self.foresight.met.set(None);
+        let same_type = self.record.view(id).filter(|state| state.resource_type() == type_name);
+        let provider = choose(Subject::Planned { type_name, properties, state: same_type });
+        self.planned_values.met.set(None);
 
         let desired = self.tree.properties(id, self.known())?;
         check_names(schema, &desired)?;
         check_service_only(&resource.type_name, &desired)?;
-        let met_change = self.foresight.met.get().is_some();
+        let met_change = self.planned_values.met.get().is_some();
         let tags = self.tree.tags(parts(id).0, self.known())?;
-        let row = self.record.view(id);
+        let state = self.record.view(id);
         let unread = self.unread(&desired);
-        let before = row.map_or(Cow::Owned(Value::Null), |row| comparable(row, &desired));
+        let before = state.map_or(Cow::Owned(Value::Null), |state| comparable(state, &desired));
         let mut desired = with_stack_tags(schema, desired.into_preview(), &tags);
         schema::coerce(schema, &mut desired);
         for name in unread {
@@ -223,26 +229,26 @@ impl Planner<'_> {
         }
 
         let change = PropertyChange { provider, schema, before: &before, desired: &desired };
-        let repoints = row.is_some()
+        let repoints = state.is_some()
             && self.tree.assets().repointed(&before).is_some_and(|moved| {
                 PropertyChange { before: &moved, ..change }.required() == RequiredChange::Same
             });
         let freshness = match same_type {
-            Some(row) if tracks_sources(id, type_name) => {
-                Capture::of(row, own).and_then(|capture| capture.freshness(row, self.record, earlier))
+            Some(state) if tracks_sources(id, type_name) => {
+                Capture::of(state, own).and_then(|capture| capture.freshness(state, self.record, earlier))
             }
             _ => None,
         };
         let is_doubtful = matches!(freshness, Some(Freshness::Doubtful(_)));
         let outdated_by = if let Some(Freshness::Outdated(source)) = freshness { Some(source) } else { None };
-        let (operation, why) = match row {
+        let (operation, why) = match state {
             None => (Operation::Create, Vec::new()),
-            Some(row) => {
-                match change.plan(row, self.recreate.iter().any(|forced| forced == id), outdated_by)? {
+            Some(state) => {
+                match change.plan(state, self.recreate.iter().any(|forced| forced == id), outdated_by)? {
                     RequiredChange::Update { changed } => (Operation::Update, changed),
                     RequiredChange::Replace { because } => (Operation::Replace, because),
                     RequiredChange::Same if met_change || is_doubtful => (Operation::Check, Vec::new()),
-                    RequiredChange::Same if differs_on_record(row, resource, own) => {
+                    RequiredChange::Same if differs_on_record(state, resource, own) => {
                         (Operation::Note, Vec::new())
                     }
                     RequiredChange::Same => return Ok(None),
@@ -251,11 +257,12 @@ impl Planner<'_> {
         };
         let is_in_place = matches!(operation, Operation::Update | Operation::Check);
         let may_replace = is_in_place
-            && row.is_some_and(|row| {
-                let needs_new = |desired: &Value| PropertyChange { desired, ..change }.may_replace(row);
+            && state.is_some_and(|state| {
+                let needs_new = |desired: &Value| PropertyChange { desired, ..change }.may_replace(state);
                 let at_worst = || {
-                    let Ok(worst) =
-                        self.foresight.doubting(Doubt::Remote, || self.tree.properties(id, self.known()))
+                    let Ok(worst) = self
+                        .planned_values
+                        .doubting(Doubt::Remote, || self.tree.properties(id, self.known()))
                     else {
                         return true;
                     };
@@ -265,8 +272,13 @@ impl Planner<'_> {
                 };
                 is_doubtful || needs_new(&desired) || met_change && at_worst()
             });
-        let mut step =
-            self.step_of(id, resource, Action { provider, operation, why }, desired, self.record.row(id))?;
+        let mut step = self.step_of(
+            id,
+            resource,
+            Action { provider, operation, why },
+            desired,
+            self.record.resource(id),
+        )?;
         if may_replace && let Some(old) = &step.before {
             let given = resource.update_replace_policy;
             step.policy = Some(replacement_policy(given, old, &resource.type_name));
@@ -280,9 +292,11 @@ impl Planner<'_> {
         let Node::Map(properties) = desired else { return Vec::new() };
         let is_unread = |reason: &Reason| match reason {
             Reason::Pending { logical_id, attribute: Some(name) } => {
-                let row =
-                    self.record.view(logical_id).filter(|_| self.foresight.fate(logical_id) != Fate::New);
-                row.is_some_and(|row| can_be_read(row, name))
+                let state = self
+                    .record
+                    .view(logical_id)
+                    .filter(|_| self.planned_values.planned_change(logical_id) != PlannedChange::New);
+                state.is_some_and(|state| can_be_read(state, name))
             }
             _ => false,
         };
@@ -297,10 +311,10 @@ impl Planner<'_> {
         resource: &Resource,
         Action { provider, operation, why }: Action,
         desired: Value,
-        row: Option<Row>,
+        state: Option<ResourceState>,
     ) -> Result<Step> {
-        if let Some(row) = &row {
-            check_missing_stack(row, operation, &desired)?;
+        if let Some(state) = &state {
+            check_missing_stack(state, operation, &desired)?;
         }
         if provider.has_own_stack() {
             single_resource_stack::check_limits(&resource.type_name, &desired)?;
@@ -308,16 +322,16 @@ impl Planner<'_> {
         // Types that cdkd creates through their services have no such limit.
         if provider.patches_live_model() && !services::knows(&resource.type_name) {
             let schema = &*self.schema(&resource.type_name)?;
-            let length = match (&row, operation) {
+            let length = match (&state, operation) {
                 (_, Operation::Create | Operation::Replace) => desired.to_string().chars().count(),
-                (Some(row), Operation::Update) => {
-                    Value::from(patch(schema, row.properties(), &desired)).to_string().chars().count()
+                (Some(state), Operation::Update) => {
+                    Value::from(patch(schema, state.properties(), &desired)).to_string().chars().count()
                 }
                 _ => 0,
             };
             check_length(&resource.type_name, length)?;
         }
-        let policy = match &row {
+        let policy = match &state {
             Some(old) if operation == Operation::Replace => {
                 replacement_policy(resource.update_replace_policy, old, &resource.type_name)
             }
@@ -331,10 +345,10 @@ impl Planner<'_> {
             operation,
             type_name: resource.type_name.clone(),
             provisioner: provider,
-            identifier: row.as_ref().map(|row| row.physical_id().to_owned()),
+            identifier: state.as_ref().map(|state| state.physical_id().to_owned()),
             policy: Some(policy),
             desired,
-            before: row,
+            before: state,
             why,
             needs: Vec::new(),
             weight: 1,
@@ -348,8 +362,8 @@ impl Planner<'_> {
 }
 
 /// Whether the dependencies or policies on record differ from those in the template.
-pub fn differs_on_record(row: &Row, resource: &Resource, needs: &[String]) -> bool {
-    !row.dependency_ids().eq(needs.iter().map(String::as_str))
-        || row.deletion_policy() != resource.deletion_policy
-        || row.update_replace_policy() != resource.update_replace_policy
+pub fn differs_on_record(state: &ResourceState, resource: &Resource, needs: &[String]) -> bool {
+    !state.dependency_ids().eq(needs.iter().map(String::as_str))
+        || state.deletion_policy() != resource.deletion_policy
+        || state.update_replace_policy() != resource.update_replace_policy
 }

@@ -17,7 +17,7 @@ impl Plan {
 }
 
 fn provider_of(step: &Step, routing: &Routing) -> Option<ProviderKind> {
-    let (row, type_name) = (step.before.as_ref(), step.type_name.as_str());
+    let (state, type_name) = (step.before.as_ref(), step.type_name.as_str());
     let (operation, body, properties) = match step.operation {
         _ if type_name == NESTED => return None,
         Operation::Create | Operation::Replace => {
@@ -25,23 +25,23 @@ fn provider_of(step: &Step, routing: &Routing) -> Option<ProviderKind> {
         }
         Operation::Update | Operation::Check => {
             let patch =
-                patch(&schema::lookup(type_name).unwrap_or_default(), row?.properties(), &step.desired);
+                patch(&schema::lookup(type_name).unwrap_or_default(), state?.properties(), &step.desired);
             (services::Operation::Update, patch.into(), &step.desired)
         }
         Operation::Delete => {
-            let options = delete_options(row?, step.policy == Some(DeletionPolicy::Snapshot));
-            (services::Operation::Delete, options, row?.properties())
+            let options = delete_options(state?, step.policy == Some(DeletionPolicy::Snapshot));
+            (services::Operation::Delete, options, state?.properties())
         }
         Operation::Adopt | Operation::Note | Operation::Retain => return None,
     };
-    let (_, identifier) = row.and_then(|row| identifiers(row).pop()).unwrap_or_default();
-    let (operation, type_name, identifier, body, row) = match schema::expand(type_name, properties) {
+    let (_, identifier) = state.and_then(|state| identifiers(state).pop()).unwrap_or_default();
+    let (operation, type_name, identifier, body, state) = match schema::expand(type_name, properties) {
         Some(parts) => {
             let part = parts.into_iter().next()?;
             (services::Operation::Create, part.type_name, "", part.desired, None)
         }
-        None => (operation, type_name, identifier.as_str(), body, row),
+        None => (operation, type_name, identifier.as_str(), body, state),
     };
     let body = &placeholders::lift(&body, None);
-    Some(choose(Subject::Call(routing, ProviderCall { operation, type_name, identifier, body, row })))
+    Some(choose(Subject::Call(routing, ProviderCall { operation, type_name, identifier, body, state })))
 }

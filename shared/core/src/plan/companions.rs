@@ -3,24 +3,24 @@
 use super::{Operation, Step};
 use crate::resource_types::{OnDelete, companion};
 use crate::state::tree::is_inside;
-use crate::state::{Record, Row};
+use crate::state::{Record, ResourceState};
 
-/// Returns what the delete of a row does to the data of another resource.
-pub fn on_delete(row: &Row) -> OnDelete {
-    companion(row.resource_type()).map_or(OnDelete::KeepsData, |it| (it.on_delete)(row.properties()))
+/// Returns what the delete of a resource state does to the data of another resource.
+pub fn on_delete(state: &ResourceState) -> OnDelete {
+    companion(state.resource_type()).map_or(OnDelete::KeepsData, |it| (it.on_delete)(state.properties()))
 }
 
-/// Whether `row` is a companion whose handler works on the resource of `target`.
-pub fn works_on(row: &Row, target: &Row) -> bool {
-    companion(row.resource_type()).is_some_and(|it| {
-        it.target_type == target.resource_type() && row.properties()[it.target] == target.physical_id()
+/// Whether `resource` is a companion whose handler works on the resource of `target`.
+pub fn works_on(state: &ResourceState, target: &ResourceState) -> bool {
+    companion(state.resource_type()).is_some_and(|it| {
+        it.target_type == target.resource_type() && state.properties()[it.target] == target.physical_id()
     })
 }
 
 /// Takes companions off the record without a call, if their handlers would remove the data of a resource that stays.
 pub(super) fn spare_what_stays(deletes: &mut [Step], record: &Record) {
-    let is_spared = |row: &Row| {
-        let of_target = |step: &&Step| step.before.as_ref().is_some_and(|target| works_on(row, target));
+    let is_spared = |state: &ResourceState| {
+        let of_target = |step: &&Step| step.before.as_ref().is_some_and(|target| works_on(state, target));
         let is_deleted = || deletes.iter().filter(of_target).any(|step| step.operation == Operation::Delete);
         // The resources of a retained nested stack have no steps.
         let is_retained = |id: &str| {
@@ -28,9 +28,9 @@ pub(super) fn spare_what_stays(deletes: &mut [Step], record: &Record) {
         };
         let leaves_stack = || {
             deletes.iter().any(|step| of_target(&step))
-                || record.rows().any(|(id, target)| works_on(row, target) && is_retained(id))
+                || record.resources().any(|(id, target)| works_on(state, target) && is_retained(id))
         };
-        match on_delete(row) {
+        match on_delete(state) {
             OnDelete::KeepsData => false,
             OnDelete::EmptiesForDelete => !is_deleted(),
             OnDelete::DeletesData => leaves_stack() && !is_deleted(),
@@ -57,16 +57,16 @@ mod tests {
 
     /// Returns the operation of each delete, with `!` if it loses data.
     fn planned(policy: &str, wanted: &[&str], retained: &[&str]) -> String {
-        let row = |type_name: &str, properties: Value| json!({ "resourceType": type_name, "physicalId": "id", "properties": properties, "dependencies": ["Files"] });
-        let rows = json!({
+        let resource_state = |type_name: &str, properties: Value| json!({ "resourceType": type_name, "physicalId": "id", "properties": properties, "dependencies": ["Files"] });
+        let states = json!({
             "Files": { "resourceType": "AWS::S3::Bucket", "physicalId": "files", "deletionPolicy": policy },
-            "Emptier": row("Custom::S3AutoDeleteObjects", json!({ "BucketName": "files" })),
-            "Site": row("Custom::CDKBucketDeployment", json!({ "DestinationBucketName": "files", "RetainOnDelete": false })),
-            "Upload": row("Custom::CDKBucketDeployment", json!({ "DestinationBucketName": "files" })),
+            "Emptier": resource_state("Custom::S3AutoDeleteObjects", json!({ "BucketName": "files" })),
+            "Site": resource_state("Custom::CDKBucketDeployment", json!({ "DestinationBucketName": "files", "RetainOnDelete": false })),
+            "Upload": resource_state("Custom::CDKBucketDeployment", json!({ "DestinationBucketName": "files" })),
         });
         let listed: Vec<LogicalId> = retained.iter().map(|id| id.parse().unwrap()).collect();
         let (record, retained) =
-            (record("P", json!({ "resources": rows })), Retained { listed: &listed, all: false });
+            (record("P", json!({ "resources": states })), Retained { listed: &listed, all: false });
         let told =
             |it: &Step| format!("{} {}{}", it.id, it.operation.name(), if loses_data(it) { "!" } else { "" });
         let steps = deletes_but(&key("P"), &record, |id| wanted.contains(&id), &retained).unwrap();

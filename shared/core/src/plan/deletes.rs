@@ -15,10 +15,10 @@ use crate::resource_types::facts;
 use crate::schema;
 use crate::services::deletes::takes_snapshot;
 use crate::state::tree::{key_of, parts};
-use crate::state::{Record, Row};
+use crate::state::{Record, ResourceState};
 use crate::template::{DeletionPolicy, StackTree};
 
-/// Plans the deletes of rows that are not `wanted` any more, and all pending deletes. Dependents go first.
+/// Plans the deletes of resource states that are not `wanted` any more, and all pending deletes. Dependents go first.
 pub fn deletes(key: &RecordKey, record: &Record, wanted: impl Fn(&str) -> bool) -> Result<Vec<Step>> {
     deletes_but(key, record, wanted, &Retained::default())
 }
@@ -52,26 +52,26 @@ pub(super) fn deletes_but(
     wanted: impl Fn(&str) -> bool,
     retained: &Retained<'_>,
 ) -> Result<Vec<Step>> {
-    let mut gone: IndexMap<String, (String, Row)> = record
+    let mut gone: IndexMap<String, (String, ResourceState)> = record
         .ids()
         .filter(|logical_id| !wanted(logical_id))
         .filter_map(|logical_id| {
-            Some((logical_id.to_owned(), (logical_id.to_owned(), record.row(logical_id)?)))
+            Some((logical_id.to_owned(), (logical_id.to_owned(), record.resource(logical_id)?)))
         })
         .collect();
     let mut held = HashSet::new();
     for (number, pending) in record.pending_deletes().into_iter().enumerate() {
-        // If a row has the physical resource again, it is in use (rules P8, P11).
-        if record.rows().any(|(id, row)| pending.is_held_by(id, row)) {
+        // If a resource state has the physical resource again, it is in use (rules P8, P11).
+        if record.resources().any(|(id, state)| pending.is_held_by(id, state)) {
             held.insert(format!("{}#{number}", pending.logical_id));
         }
-        gone.insert(format!("{}#{number}", pending.logical_id), (pending.logical_id, pending.row));
+        gone.insert(format!("{}#{number}", pending.logical_id), (pending.logical_id, pending.state));
     }
     let is_kept = |logical_id: &str| {
         retained.all || retained.listed.iter().any(|kept| kept.as_str() == parts(logical_id).1)
     };
     if !retained.all {
-        nested::keep_retained(&mut gone, |id, row| is_kept(id) || !is_deleted(row));
+        nested::keep_retained(&mut gone, |id, state| is_kept(id) || !is_deleted(state));
     }
     let needs = Some(nested::before_delete(record, &gone, true));
     let needs = needs.filter(|needs| dependencies_first(needs).is_ok());
@@ -82,33 +82,33 @@ pub(super) fn deletes_but(
     let weights = weights(&needs, &order, |_| 1);
     let mut steps = Vec::new();
     for id in order.iter().rev() {
-        let Some((logical_id, row)) = gone.get(id) else { continue };
+        let Some((logical_id, state)) = gone.get(id) else { continue };
         let kept = is_kept(logical_id);
-        let policy = if kept { DeletionPolicy::Retain } else { policy_of(row) };
-        let has_left = id != logical_id && row.destination().is_some();
+        let policy = if kept { DeletionPolicy::Retain } else { policy_of(state) };
+        let has_left = id != logical_id && state.destination().is_some();
         let operation = if held.contains(id) || has_left && !kept {
             Operation::Note
-        } else if kept || !is_deleted(row) {
+        } else if kept || !is_deleted(state) {
             Operation::Retain
         } else {
             Operation::Delete
         };
-        let (type_name, properties) = (row.resource_type(), &Value::Null);
+        let (type_name, properties) = (state.resource_type(), &Value::Null);
         schema_of(type_name)
-            .and_then(|_| check_missing_stack(row, operation, properties))
+            .and_then(|_| check_missing_stack(state, operation, properties))
             .map_err(|error| error.place(&place(key, logical_id)))?;
-        let provisioner = choose(Subject::Planned { type_name, properties, row: Some(row) });
+        let provisioner = choose(Subject::Planned { type_name, properties, state: Some(state) });
         steps.push(Step {
             id: id.clone(),
             stack: key_of(key, parts(logical_id).0).stack.to_string(),
             logical_id: logical_id.clone(),
             phase: Phase::CleanUp,
             operation,
-            type_name: row.resource_type().to_owned(),
+            type_name: state.resource_type().to_owned(),
             provisioner,
-            identifier: Some(row.physical_id().to_owned()),
+            identifier: Some(state.physical_id().to_owned()),
             desired: Value::Null,
-            before: Some(row.clone()),
+            before: Some(state.clone()),
             why: Vec::new(),
             repoints: false,
             may_replace: false,
@@ -148,13 +148,13 @@ pub(super) fn deletion_policy(
     if policy == DeletionPolicy::Snapshot && has_none { DeletionPolicy::Delete } else { policy }
 }
 
-/// Returns the deletion policy that applies to a row.
-pub fn policy_of(row: &Row) -> DeletionPolicy {
-    if row.is_unfinished() && row.deletion_policy() == Some(DeletionPolicy::RetainExceptOnCreate) {
+/// Returns the deletion policy that applies to a resource state.
+pub fn policy_of(state: &ResourceState) -> DeletionPolicy {
+    if state.is_unfinished() && state.deletion_policy() == Some(DeletionPolicy::RetainExceptOnCreate) {
         // The deploy that creates the resource has failed.
         return DeletionPolicy::Delete;
     }
-    deletion_policy(row.deletion_policy(), row.resource_type(), row.properties())
+    deletion_policy(state.deletion_policy(), state.resource_type(), state.properties())
 }
 
 /// Whether a policy deletes a resource of this type. The data may stay in a last snapshot (rule P12).
@@ -162,7 +162,7 @@ pub fn is_deleting(policy: DeletionPolicy, type_name: &str) -> bool {
     policy == DeletionPolicy::Delete || policy == DeletionPolicy::Snapshot && takes_snapshot(type_name)
 }
 
-/// Whether the policy of a row deletes its resource.
-pub fn is_deleted(row: &Row) -> bool {
-    is_deleting(policy_of(row), row.resource_type())
+/// Whether the policy of a resource state deletes its resource.
+pub fn is_deleted(state: &ResourceState) -> bool {
+    is_deleting(policy_of(state), state.resource_type())
 }

@@ -30,9 +30,9 @@ pub fn check_properties(plan: &Plan) -> PropertyFindings {
             continue;
         }
         let (type_name, id) = (&step.type_name, &step.logical_id);
-        let before = step.before.as_ref().filter(|row| row.resource_type() == type_name);
+        let before = step.before.as_ref().filter(|state| state.resource_type() == type_name);
         // AWS has accepted what is on record.
-        let accepted = before.map(|row| mistakes(type_name, row.properties())).unwrap_or_default();
+        let accepted = before.map(|state| mistakes(type_name, state.properties())).unwrap_or_default();
         let found = mistakes(type_name, &without_attributes(type_name, step.desired.clone()));
         for mistake in found.into_iter().filter(|mistake| !accepted.contains(mistake)) {
             let (message, hint, is_certain) = match mistake {
@@ -84,8 +84,8 @@ pub fn fixed_names<'p>(plan: &'p Plan, record: &Record, account: &Account) -> Ve
         // A setting of an account or of another resource can always be read, and so is never known to be free.
         let is_name =
             schema.name.is_some() || property.ends_with("Name") && schema.primary_identifier.len() == 1;
-        let is_kept = |row: &crate::state::Row| {
-            !changed(row.properties(), &step.desired).iter().any(|it| it == property)
+        let is_kept = |state: &crate::state::ResourceState| {
+            !changed(state.properties(), &step.desired).iter().any(|it| it == property)
         };
         let is_unscoped = facts.name_scope.iter().all(|scope| step.desired[scope].is_null());
         let identifier = match facts.identifier_of_name {

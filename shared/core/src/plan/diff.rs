@@ -10,26 +10,26 @@ use crate::error::{Code, Error, Result};
 use crate::resource_types::facts;
 use crate::schema::{PropertyPath, Reset, TypeSchema, changed, does_harm_again, patched, reset};
 use crate::services;
-use crate::state::{Record, Row};
+use crate::state::{Record, ResourceState};
 use crate::value::{MASK, Node};
 
 /// Returns the properties on record that the desired ones are compared with. Properties that were changed by hand, or maybe by a
 /// failed update, count as changed, and so do those in which the same stored text now stands for another secret.
-pub fn comparable<'r>(row: &'r Row, desired: &Node) -> Cow<'r, Value> {
-    let before = row.properties();
-    let has_notes = row.own().texts.is_some();
+pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value> {
+    let before = state.properties();
+    let has_notes = state.own().texts.is_some();
     let may_differ = desired.secrets().iter().any(|secret| has_notes || secret.minted.is_some());
-    if !may_differ && !row.may_deviate() {
+    if !may_differ && !state.may_deviate() {
         return Cow::Borrowed(before);
     }
-    let anew = if may_differ { other_secrets(&row.lifted(), desired) } else { Vec::new() };
+    let anew = if may_differ { other_secrets(&state.lifted(), desired) } else { Vec::new() };
     let mut before = before.clone();
     if let Some(properties) = before.as_object_mut() {
         properties.retain(|name, _| !anew.contains(name));
-        for name in row.changed_by_hand() {
+        for name in state.changed_by_hand() {
             properties.entry(name).and_modify(set_apart);
         }
-        for (name, attempted) in row.attempted() {
+        for (name, attempted) in state.attempted() {
             let known = if attempted.is_null() { properties.get(name) } else { Some(attempted) };
             let mut value = known.cloned().unwrap_or_default();
             set_apart(&mut value);
@@ -214,15 +214,19 @@ pub fn changes_shared_list(type_name: &str, patch: &[Value]) -> bool {
 }
 
 /// Keeps in a patch what other resources have added to lists: the items of the `live` model that were not deployed with the
-/// resource of this row. A failed update may have deployed some, too. Of the rules of a security group that were changed by hand, only
-/// those stay that are other resources on record, because the rest is what has to be undone.
+/// resource of this resource state. A failed update may have deployed some, too. Of the rules of a security group that
+/// were changed by hand, only those stay that are other resources on record, because the rest is what has to be undone.
 ///
 /// # Errors
 /// Fails if they contain a secret, whose text the model does not have.
-pub fn keep_items_of_others((record, row): (&Record, &Row), live: &Value, patch: &mut [Value]) -> Result<()> {
-    let before = row.properties();
+pub fn keep_items_of_others(
+    (record, state): (&Record, &ResourceState),
+    live: &Value,
+    patch: &mut [Value],
+) -> Result<()> {
+    let before = state.properties();
     let items = |model: &Value, name: &str| model[name].as_array().cloned().unwrap_or_default();
-    let is_group = facts(row.resource_type()).has_traffic_rules();
+    let is_group = facts(state.resource_type()).has_traffic_rules();
     let same = |one: &Value, other: &Value| match one.get("PolicyName") {
         Some(name) => other.get("PolicyName") == Some(name),
         None if is_group => services::is_same_rule(one, other),
@@ -230,13 +234,13 @@ pub fn keep_items_of_others((record, row): (&Record, &Row), live: &Value, patch:
     };
     for operation in patch {
         let name =
-            patched(operation).filter(|name| shared_lists(row.resource_type()).contains(&name.as_str()));
+            patched(operation).filter(|name| shared_lists(state.resource_type()).contains(&name.as_str()));
         let Some(name) = name else { continue };
         let (mut deployed, mut wanted) = (items(before, &name), items(operation, "value"));
-        let attempted = row.attempted().filter(|(property, _)| *property == name);
+        let attempted = state.attempted().filter(|(property, _)| *property == name);
         deployed.extend(attempted.filter_map(|(_, value)| value.as_array()).flatten().cloned());
-        if is_group && is_reverted(record, row, &name) {
-            deployed.extend(items(&without_recorded(record, row, live), &name));
+        if is_group && is_reverted(record, state, &name) {
+            deployed.extend(items(&without_recorded(record, state, live), &name));
         }
         if is_group && name == "SecurityGroupEgress" && deployed.is_empty() {
             // Without rules in its template, a group lets everything out.
@@ -261,9 +265,9 @@ pub fn keep_items_of_others((record, row): (&Record, &Row), live: &Value, patch:
 }
 
 /// Whether somebody has asked to undo what was changed by hand in a property, so that additions go too.
-pub(super) fn is_reverted(record: &Record, row: &Row, name: &str) -> bool {
+pub(super) fn is_reverted(record: &Record, state: &ResourceState, name: &str) -> bool {
     record.deploy().is_some_and(|deploy| deploy.has_accepted_changes)
-        && row.changed_by_hand().any(|changed| changed == name)
+        && state.changed_by_hand().any(|changed| changed == name)
 }
 
 /// Copies the value at a path from one model to another that has the object around it, but not the value.
@@ -288,7 +292,7 @@ mod tests {
     use super::*;
     use crate::name::RecordKey;
     use crate::schema::lookup;
-    use crate::state::Row;
+    use crate::state::ResourceState;
 
     fn schema(type_name: &str) -> TypeSchema {
         lookup(type_name).unwrap()
@@ -378,7 +382,7 @@ mod tests {
             changes_shared_list("AWS::IAM::Role", &patch)
                 && !changes_shared_list("AWS::IAM::Role", &patch[2..])
         );
-        let mut role = Row::new("AWS::IAM::Role", "r");
+        let mut role = ResourceState::new("AWS::IAM::Role", "r");
         role.set_properties(before);
         let record = Record::new(&RecordKey::parse("S", "us-east-1").unwrap());
         keep_items_of_others((&record, &role), &live, &mut patch).unwrap();
@@ -420,41 +424,41 @@ mod tests {
                 "HealthCheckConfig",
             ),
         ] {
-            let mut row = Row::new(type_name, "id");
-            row.set_properties(properties.clone());
-            row.add_changed_by_hand([changed]);
+            let mut state = ResourceState::new(type_name, "id");
+            state.set_properties(properties.clone());
+            state.add_changed_by_hand([changed]);
             let desired = desired.unwrap_or(properties);
             let node = Node::from_document(&desired).unwrap();
-            let before = comparable(&row, &node);
+            let before = comparable(&state, &node);
             let update = RequiredChange::Update { changed: vec![changed.to_owned()] };
             assert_eq!(compare_property(&schema(type_name), &before, &desired), update, "{type_name}");
-            row.clear_deviations();
-            assert_eq!(*comparable(&row, &node), *row.properties());
+            state.clear_deviations();
+            assert_eq!(*comparable(&state, &node), *state.properties());
         }
     }
 
     #[test]
     fn what_a_failed_update_may_have_changed_is_set_again() {
-        let mut row = Row::new("AWS::SQS::Queue", "id");
-        row.set_properties(json!({"VisibilityTimeout": 30, "DelaySeconds": 1}));
-        let mut attempted = row.clone();
+        let mut state = ResourceState::new("AWS::SQS::Queue", "id");
+        state.set_properties(json!({"VisibilityTimeout": 30, "DelaySeconds": 1}));
+        let mut attempted = state.clone();
         attempted.set_properties(json!({"VisibilityTimeout": 60, "MaximumMessageSize": 1024}));
-        row.note_failed_update(&attempted, "t");
+        state.note_failed_update(&attempted, "t");
         for (desired, changed) in [
             (
-                row.properties().clone(),
+                state.properties().clone(),
                 ["VisibilityTimeout", "DelaySeconds", "MaximumMessageSize"].as_slice(),
             ),
             (attempted.properties().clone(), &["VisibilityTimeout", "MaximumMessageSize", "DelaySeconds"]),
             (json!({}), &["VisibilityTimeout", "DelaySeconds", "MaximumMessageSize"]),
         ] {
-            let before = comparable(&row, &Node::from_document(&desired).unwrap()).into_owned();
+            let before = comparable(&state, &Node::from_document(&desired).unwrap()).into_owned();
             let changed = changed.iter().map(|name| (*name).to_owned()).collect();
             let verdict = compare_property(&schema("AWS::SQS::Queue"), &before, &desired);
             assert_eq!(verdict, RequiredChange::Update { changed });
         }
-        row.clear_deviations();
-        assert!(!row.may_deviate());
+        state.clear_deviations();
+        assert!(!state.may_deviate());
     }
 
     #[test]
@@ -487,20 +491,20 @@ mod tests {
     fn an_update_of_a_security_group_keeps_the_rules_of_other_resources() {
         let rule = |port: u16| json!({"IpProtocol": "tcp", "FromPort": port, "ToPort": port, "CidrIp": "10.0.0.0/8"});
         let mut record = Record::new(&RecordKey::parse("S", "us-east-1").unwrap());
-        let mut other = Row::new("AWS::EC2::SecurityGroupEgress", "sgr");
+        let mut other = ResourceState::new("AWS::EC2::SecurityGroupEgress", "sgr");
         other.set_properties(json!({"GroupId": "sg", "IpProtocol": "tcp", "FromPort": 443, "ToPort": 443, "CidrIp": "10.0.0.0/8"}));
-        record.put_row("Rule", other);
+        record.put_resource("Rule", other);
         record.set_deploy(&crate::state::Deploy { has_accepted_changes: true, ..Default::default() });
         let ports = |before: &[u16], live: &[Value], wanted: &[u16], is_by_hand: bool| -> Vec<Value> {
             let rules = |ports: &[u16]| ports.iter().map(|port| rule(*port)).collect::<Vec<_>>();
-            let mut row = Row::new("AWS::EC2::SecurityGroup", "sg");
-            row.set_properties(json!({"SecurityGroupEgress": rules(before)}));
+            let mut state = ResourceState::new("AWS::EC2::SecurityGroup", "sg");
+            state.set_properties(json!({"SecurityGroupEgress": rules(before)}));
             if is_by_hand {
-                row.add_changed_by_hand(["SecurityGroupEgress"]);
+                state.add_changed_by_hand(["SecurityGroupEgress"]);
             }
             let mut patch = [json!({"op": "add", "path": "/SecurityGroupEgress", "value": rules(wanted)})];
             let live = json!({"SecurityGroupEgress": live});
-            keep_items_of_others((&record, &row), &live, &mut patch).unwrap();
+            keep_items_of_others((&record, &state), &live, &mut patch).unwrap();
             patch[0]["value"].as_array().unwrap().iter().map(|rule| rule["FromPort"].clone()).collect()
         };
         let mut described = rule(80);

@@ -65,10 +65,10 @@ pub fn early_needs(applies: &[Step], depends_on: impl Fn(&str) -> Vec<String>) -
 /// Returns the logical ids of the new resources on which AWS may still work when the run ends. `needs` says what
 /// each step waits for, and `exported` which resources the exports of the stack name. An exported resource is
 /// awaited, because other stacks must not build on one whose create may still fail.
-pub fn settle_later(applies: &[Step], needs: &[Needs], exported: &BTreeSet<&str>) -> BTreeSet<String> {
+pub fn stabilize_later(applies: &[Step], needs: &[Needs], exported: &BTreeSet<&str>) -> BTreeSet<String> {
     let awaited: HashSet<&str> = needs.iter().flat_map(|needs| &needs.done).map(String::as_str).collect();
     let ids = applies.iter().filter(|step| {
-        facts(&step.type_name).settles_later
+        facts(&step.type_name).stabilizes_later
             && !awaited.contains(step.id.as_str())
             && !exported.contains(step.logical_id.as_str())
     });
@@ -175,7 +175,7 @@ mod tests {
                 "Dependent" => vec![named.to_owned()],
                 _ => Vec::new(),
             });
-            let later = settle_later(&applies, &needs, &BTreeSet::from([exported]));
+            let later = stabilize_later(&applies, &needs, &BTreeSet::from([exported]));
             let expected: &[&str] = if expected { &["Site"] } else { &[] };
             assert_eq!(later.iter().collect::<Vec<_>>(), expected, "{dependent:?}, {named}, {exported}");
         }

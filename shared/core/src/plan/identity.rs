@@ -1,4 +1,4 @@
-//! Says which things in AWS a row stands for, whatever its type and logical id.
+//! Says which things in AWS a resource state stands for, whatever its type and logical id.
 //!
 //! An `AWS::IAM::Policy`, an `AWS::IAM::RolePolicy` and an item in the `Policies` of a role may all be the same inline policy.
 
@@ -9,18 +9,18 @@ use std::fmt;
 use serde_json::{Value, json};
 
 use crate::resource_types::{facts, is_of_iam};
-use crate::state::Row;
+use crate::state::ResourceState;
 use crate::value::MASK;
 use crate::{json, schema};
 
 /// A thing in AWS. Equal values are the same thing, within an account and a region.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Thing {
+pub struct ResourceIdentity {
     pub kind: String,
     pub name: String,
 }
 
-impl Thing {
+impl ResourceIdentity {
     /// Returns the thing that a resource is. Returns `None` if only its create will tell.
     pub fn of(type_name: &str, identifier: Option<&str>, properties: &Value) -> Option<Self> {
         let facts = facts(type_name);
@@ -36,13 +36,17 @@ impl Thing {
             name = format!("{scope}|{name}");
         }
         let kind = facts.same_as.unwrap_or(type_name).to_owned();
-        let thing = Self { kind, name };
+        let identity = Self { kind, name };
         // IAM does not tell names apart by their case.
-        Some(if thing.is_global() { Self { name: thing.name.to_lowercase(), ..thing } } else { thing })
+        Some(if identity.is_global() {
+            Self { name: identity.name.to_lowercase(), ..identity }
+        } else {
+            identity
+        })
     }
 
-    /// Whether the thing is named after the resource of a row, as a policy is after its role.
-    pub fn belongs_to(&self, parent: &Row) -> bool {
+    /// Whether the thing is named after the resource of a resource state, as a policy is after its role.
+    pub fn belongs_to(&self, parent: &ResourceState) -> bool {
         self.name.split('|').any(|part| part.eq_ignore_ascii_case(parent.physical_id()))
     }
 
@@ -57,39 +61,43 @@ impl Thing {
     }
 }
 
-impl fmt::Display for Thing {
+impl fmt::Display for ResourceIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the {} `{}`", self.kind, self.name)
     }
 }
 
-/// A thing that exists, and that a call deletes when its row goes.
+/// A thing that exists, and that a call deletes when its state goes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Holding {
-    pub thing: Thing,
+pub struct PhysicalResource {
+    pub identity: ResourceIdentity,
     pub type_name: String,
     pub identifier: String,
 }
 
-/// Returns the resource of a row, or its parts.
-pub fn holdings(logical_id: &str, row: &Row) -> Vec<Holding> {
-    let properties = row.properties();
-    let holding = |(type_name, identifier): (String, String)| {
+/// Returns the resource of a resource state, or its parts.
+pub fn physical_resources(logical_id: &str, state: &ResourceState) -> Vec<PhysicalResource> {
+    let properties = state.properties();
+    let physical = |(type_name, identifier): (String, String)| {
         // Handlers may give several custom resources the same physical id, and delete each of them.
         let name = if schema::is_custom(&type_name) {
             format!("{logical_id}|{identifier}")
         } else {
             identifier.clone()
         };
-        Some(Holding { thing: Thing::of(&type_name, Some(&name), properties)?, type_name, identifier })
+        Some(PhysicalResource {
+            identity: ResourceIdentity::of(&type_name, Some(&name), properties)?,
+            type_name,
+            identifier,
+        })
     };
-    provider::identifiers(row).into_iter().filter_map(holding).collect()
+    provider::identifiers(state).into_iter().filter_map(physical).collect()
 }
 
 /// A thing that properties describe, with its own properties.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Described {
-    pub thing: Thing,
+    pub identity: ResourceIdentity,
     pub type_name: String,
     pub identifier: Option<String>,
     pub properties: Value,
@@ -98,8 +106,8 @@ pub struct Described {
 impl Described {
     pub(crate) fn of(type_name: &str, properties: Value) -> Option<Self> {
         let identifier = schema::identifier(&schema::lookup(type_name)?, &properties);
-        let thing = Thing::of(type_name, identifier.as_deref(), &properties)?;
-        Some(Self { thing, type_name: type_name.to_owned(), identifier, properties })
+        let identity = ResourceIdentity::of(type_name, identifier.as_deref(), &properties)?;
+        Some(Self { identity, type_name: type_name.to_owned(), identifier, properties })
     }
 }
 
@@ -113,23 +121,29 @@ pub fn described(type_name: &str, properties: &Value) -> Vec<Described> {
     }
 }
 
-/// Returns the things that the resource of a row has in a list if it has these properties, such as the policies of a role.
-pub fn embedded(row: &Row, properties: &Value) -> Vec<Described> {
-    let Some(embedded) = &facts(row.resource_type()).embedded else { return Vec::new() };
+/// Returns the things that the resource of a resource state has in a list if it has these properties, such as the
+/// policies of a role.
+pub fn embedded(state: &ResourceState, properties: &Value) -> Vec<Described> {
+    let Some(embedded) = &facts(state.resource_type()).embedded else { return Vec::new() };
     let items = properties[embedded.list].as_array().into_iter().flatten().filter(|item| item.is_object());
     let describe = |item: &Value| {
         let mut item = item.clone();
-        item[embedded.parent] = json!(row.physical_id());
+        item[embedded.parent] = json!(state.physical_id());
         Described::of(embedded.type_name, item)
     };
     items.filter_map(describe).collect()
 }
 
-/// Returns all things that a row stands for, also those that a failed update may have added.
-pub fn things(logical_id: &str, row: &Row) -> BTreeSet<Thing> {
-    let attempted: Value = row.attempted().map(|(name, value)| (name, value.clone())).collect();
-    let lists = [row.properties(), &attempted].into_iter().flat_map(|properties| embedded(row, properties));
-    holdings(logical_id, row).into_iter().map(|it| it.thing).chain(lists.map(|it| it.thing)).collect()
+/// Returns all things that a resource state stands for, also those that a failed update may have added.
+pub fn identities(logical_id: &str, state: &ResourceState) -> BTreeSet<ResourceIdentity> {
+    let attempted: Value = state.attempted().map(|(name, value)| (name, value.clone())).collect();
+    let lists =
+        [state.properties(), &attempted].into_iter().flat_map(|properties| embedded(state, properties));
+    physical_resources(logical_id, state)
+        .into_iter()
+        .map(|it| it.identity)
+        .chain(lists.map(|it| it.identity))
+        .collect()
 }
 
 /// Whether a text in some properties is a physical id, or an ARN that ends with it.
@@ -148,10 +162,10 @@ pub fn names(properties: &Value, physical_id: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn of(type_name: &str, id: &str, properties: Value) -> BTreeSet<Thing> {
-        let mut row = Row::new(type_name, id);
-        row.set_properties(properties);
-        things("Any", &row)
+    fn of(type_name: &str, id: &str, properties: Value) -> BTreeSet<ResourceIdentity> {
+        let mut state = ResourceState::new(type_name, id);
+        state.set_properties(properties);
+        identities("Any", &state)
     }
 
     #[test]

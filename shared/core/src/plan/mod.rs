@@ -11,7 +11,6 @@ pub mod diagnostics;
 mod diff;
 mod early;
 mod echoes;
-mod foresight;
 pub mod identity;
 pub mod live;
 pub mod losses;
@@ -19,6 +18,7 @@ mod nested;
 mod order;
 pub mod ownership;
 mod permissions;
+mod planned_values;
 pub mod provenance;
 mod recorded;
 mod releasable;
@@ -42,13 +42,13 @@ pub use diff::{
     changes_shared_list, comparable, complete_patch, keep_items_of_others, kept_by_aws, patch, shared_lists,
     updatable,
 };
-pub use early::{can_use_early, early_needs, is_usable_early, settle_later};
+pub use early::{can_use_early, early_needs, is_usable_early, stabilize_later};
 pub use echoes::{drop_refused_echoes, has_refused_echoes};
-pub use foresight::{PlannedResources, has_to_be_read};
 use indexmap::IndexMap;
 pub use nested::{dependents_to_undo, new_stack_id};
 pub use order::{dependencies_first, typical_seconds, weights};
 pub use permissions::{gives_permissions, with_new_dependencies, with_new_permissions};
+pub use planned_values::{PlannedResources, has_to_be_read};
 pub use recorded::{Recorded, unread_attributes};
 pub use releasable::check_current_imports;
 pub use release::{
@@ -66,14 +66,14 @@ pub use validation::{check_service_only, check_types};
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::provider::ProviderKind;
-use crate::references::holders::UntracedValue;
+use crate::references::dependents::UntracedValue;
 use crate::references::imported::Imported;
 use crate::references::proxy::ProxyPlan;
-use crate::state::{PendingDelete, Provenances, Record, RetiredExports, Row};
-use crate::template::{Answers, BoundParameters, DeletionPolicy, Doubt};
+use crate::state::{PendingDelete, Provenances, Record, ResourceState, RetiredExports};
+use crate::template::{BoundParameters, DeletionPolicy, Doubt, LookupResults};
 
 /// The largest number of resources that a warning names.
-const TOLD: usize = 10;
+const MAX_NAMED: usize = 10;
 
 /// What [`Step::why`] says of a replacement that the input has asked for.
 const FORCED: &str = "--recreate";
@@ -143,8 +143,8 @@ pub struct Step {
     pub identifier: Option<String>,
     /// The desired properties in stored form. Unknown parts are replaced by their reason in parentheses.
     pub desired: Value,
-    /// The row on record before the step.
-    pub before: Option<Row>,
+    /// The resource state on record before the step.
+    pub before: Option<ResourceState>,
     /// The paths of the properties that differ. For a replacement, these are the ones that force it.
     pub why: Vec<String>,
     /// The ids of the steps that come before this one.
@@ -226,7 +226,7 @@ pub struct Plan {
     /// What the stack reads from other stacks, with the values.
     pub imports: Imported,
     /// The facts about the account that were looked up.
-    pub lookups: Answers,
+    pub lookups: LookupResults,
     /// Whether outputs or exports differ from those on record and have to be published.
     pub publishes: bool,
     /// The paths of the templates that the stored revision of the stack has already. There are none if that revision is lost.
@@ -260,7 +260,7 @@ impl Plan {
             unchanged: 0,
             doubts: BTreeMap::new(),
             imports: Imported::default(),
-            lookups: Answers::default(),
+            lookups: LookupResults::default(),
             publishes: false,
             kept: Vec::new(),
             held: Vec::new(),
@@ -320,7 +320,7 @@ impl Plan {
             steps.map(|step| format!("`{}`", step.id)).collect::<Vec<_>>()
         };
         let told = |list: Vec<String>, how: &str| {
-            let (shown, more) = list.split_at(list.len().min(TOLD));
+            let (shown, more) = list.split_at(list.len().min(MAX_NAMED));
             let more = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
             (!shown.is_empty()).then(|| format!("{how}: {}{more}", shown.join(", ")))
         };
@@ -337,11 +337,12 @@ impl Plan {
 }
 
 impl Step {
-    /// Whether the resource from before the step is among the rows of a record, or among its pending deletes `waiting`.
+    /// Whether the resource from before the step is among the resource states of a record, or among its pending deletes
+    /// `waiting`.
     pub(crate) fn is_on_record(&self, record: &Record, waiting: &[PendingDelete]) -> bool {
         self.pending().is_some_and(|it| {
             waiting.iter().any(|known| known.is_same_resource(&it))
-                || record.row(&it.logical_id).is_some_and(|row| row.is_same_resource(&it.row))
+                || record.resource(&it.logical_id).is_some_and(|state| state.is_same_resource(&it.state))
         })
     }
 
@@ -363,12 +364,13 @@ impl Step {
 
     /// Whether the step takes a resource off the record that has left for another stack.
     pub fn lets_go(&self) -> bool {
-        self.phase == Phase::CleanUp && self.before.as_ref().is_some_and(|row| row.destination().is_some())
+        self.phase == Phase::CleanUp
+            && self.before.as_ref().is_some_and(|state| state.destination().is_some())
     }
 
     /// Whether the resource of the step has come from another stack in a deploy that has not succeeded.
     pub fn has_moved_here(&self) -> bool {
-        self.before.as_ref().is_some_and(|row| row.former_stack().is_some() && row.arrival().is_some())
+        self.before.as_ref().is_some_and(|state| state.former_stack().is_some() && state.arrival().is_some())
     }
 
     /// Whether the policy of the step leaves the old resource in AWS.
@@ -378,6 +380,6 @@ impl Step {
 
     /// Returns the physical resource that a delete step deletes.
     pub fn pending(&self) -> Option<PendingDelete> {
-        Some(PendingDelete { logical_id: self.logical_id.clone(), row: self.before.clone()? })
+        Some(PendingDelete { logical_id: self.logical_id.clone(), state: self.before.clone()? })
     }
 }

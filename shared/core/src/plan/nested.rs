@@ -1,9 +1,9 @@
-//! Plans nested stacks: where their steps are in the graph of the whole tree, and what their own rows need.
+//! Plans nested stacks: where their steps are in the graph of the whole tree, and what their own resource states need.
 //!
 //! Everything in a nested stack waits for what its parent passes to it. The step of the nested stack itself
 //! comes last and writes the outputs, and whatever reads these outputs waits for that step. Deletes go the
-//! other way, and the row of the nested stack is deleted last: as long as anything of a nested stack is on
-//! record, its parent has a row for it (rule E8).
+//! other way, and the resource state of the nested stack is deleted last: as long as anything of a nested stack is on
+//! record, its parent has a resource state for it (rule E8).
 
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
@@ -16,7 +16,7 @@ use crate::name::{Account, RecordKey};
 use crate::provider::ProviderKind;
 use crate::schema::changed;
 use crate::state::tree::{NESTED, ancestors, is_inside, parts};
-use crate::state::{Record, Row};
+use crate::state::{Record, ResourceState};
 use crate::template::{Resource, StackTree};
 
 /// Returns the dependencies of each resource in the whole tree. `own` has those within its own stack.
@@ -74,7 +74,7 @@ fn compared(properties: &Value) -> Value {
 }
 
 impl Planner<'_> {
-    /// Plans the step for the row of a nested stack itself. `inside` says whether there are steps for
+    /// Plans the step for the resource state of a nested stack itself. `inside` says whether there are steps for
     /// resources in it.
     pub fn nested(
         &self,
@@ -83,54 +83,57 @@ impl Planner<'_> {
         own: &[String],
         inside: bool,
     ) -> Result<Option<Step>> {
-        self.foresight.met.set(None);
+        self.planned_values.met.set(None);
         let desired = self.tree.properties(id, self.known())?.preview();
         let outputs = self.tree.attributes(id, self.known())?;
         let known: Option<Map<String, Value>> =
             outputs.into_iter().map(|(name, value)| Some((name, value.stored().ok()?))).collect();
-        let may_change = inside || known.is_none() || self.foresight.met.get().is_some();
+        let may_change = inside || known.is_none() || self.planned_values.met.get().is_some();
         // A nested stack that an earlier run began and did not finish still has to be created.
-        let row = self.record.row(id).filter(|row| !row.is_unfinished());
-        let (operation, why) = match &row {
+        let state = self.record.resource(id).filter(|state| !state.is_unfinished());
+        let (operation, why) = match &state {
             None => (Operation::Create, Vec::new()),
-            Some(row) => {
-                check_type(row.resource_type(), &resource.type_name)?;
-                let mut why = changed(&compared(row.properties()), &compared(&desired));
-                if known.is_some_and(|known| known != row.attributes()) {
+            Some(state) => {
+                check_type(state.resource_type(), &resource.type_name)?;
+                let mut why = changed(&compared(state.properties()), &compared(&desired));
+                if known.is_some_and(|known| known != state.attributes()) {
                     why.push("Outputs".to_owned());
                 }
                 match why.is_empty() {
                     false => (Operation::Update, why),
                     true if may_change => (Operation::Check, why),
-                    true if differs_on_record(row, resource, own) => (Operation::Note, why),
+                    true if differs_on_record(state, resource, own) => (Operation::Note, why),
                     true => return Ok(None),
                 }
             }
         };
-        self.step_of(id, resource, Action { provider: ProviderKind::Nested, operation, why }, desired, row)
+        self.step_of(id, resource, Action { provider: ProviderKind::Nested, operation, why }, desired, state)
             .map(Some)
     }
 }
 
 /// Removes the resources of retained nested stacks from `gone`, because such a stack keeps its own record.
-pub(super) fn keep_retained(gone: &mut IndexMap<String, (String, Row)>, stays: impl Fn(&str, &Row) -> bool) {
+pub(super) fn keep_retained(
+    gone: &mut IndexMap<String, (String, ResourceState)>,
+    stays: impl Fn(&str, &ResourceState) -> bool,
+) {
     let kept: Vec<String> = gone
         .iter()
-        .filter(|(id, (_, row))| row.resource_type() == NESTED && stays(id, row))
+        .filter(|(id, (_, state))| state.resource_type() == NESTED && stays(id, state))
         .map(|(id, _)| id.clone())
         .collect();
     gone.retain(|_, (id, _)| !kept.iter().any(|path| is_inside(id, path)));
 }
 
 /// Returns for each resource in `gone` those that are deleted after it, because it was built on them. The
-/// resources in a nested stack are deleted before its row. What was built on the nested stack is deleted
+/// resources in a nested stack are deleted before its state. What was built on the nested stack is deleted
 /// before all of these, and what the nested stack was built on is deleted after all of them.
 ///
 /// With `replaced`, the resources that were replaced have their places too. The dependencies of an earlier template may be the
 /// other way round, and then there are circles.
 pub(super) fn before_delete(
     record: &Record,
-    gone: &IndexMap<String, (String, Row)>,
+    gone: &IndexMap<String, (String, ResourceState)>,
     replaced: bool,
 ) -> IndexMap<String, Vec<String>> {
     let whole = |id: String, list: &mut Vec<String>| {
@@ -139,14 +142,14 @@ pub(super) fn before_delete(
         list.push(id);
     };
     gone.iter()
-        .map(|(id, (logical_id, row))| {
+        .map(|(id, (logical_id, state))| {
             let mut list = Vec::new();
-            for need in row.dependencies() {
+            for need in state.dependencies() {
                 whole(need, &mut list);
             }
             for path in ancestors(logical_id) {
                 list.push(path.to_owned());
-                let needs = record.row(path).map(|row| row.dependencies()).unwrap_or_default();
+                let needs = record.resource(path).map(|state| state.dependencies()).unwrap_or_default();
                 for need in needs {
                     whole(need, &mut list);
                 }
@@ -158,7 +161,7 @@ pub(super) fn before_delete(
 }
 
 /// Returns the ids of the steps that are undone before that of `id`, because they are built on it. Everything
-/// in a nested stack is undone before its row.
+/// in a nested stack is undone before its state.
 pub fn dependents_to_undo(steps: &[Step], id: &str) -> Vec<String> {
     let built_on = |step: &Step, id: &str| step.needs.iter().any(|need| need == id);
     steps
@@ -317,13 +320,13 @@ mod tests {
             let plan = self.plan().unwrap();
             for step in &plan.applies {
                 let last = parts(&step.id).1.to_lowercase();
-                let mut row = Row::new(&step.type_name, &format!("arn:{}", step.id));
+                let mut state = ResourceState::new(&step.type_name, &format!("arn:{}", step.id));
                 let attributes = json!({"Arn": format!("arn:{last}"), "QueueName": last});
-                row.set_attributes(attributes.as_object().cloned().unwrap_or_default());
-                self.record.put_row(&step.id, row);
+                state.set_attributes(attributes.as_object().cloned().unwrap_or_default());
+                self.record.put_resource(&step.id, state);
             }
             for step in &plan.applies {
-                let mut row = self.record.row(&step.id).unwrap();
+                let mut state = self.record.resource(&step.id).unwrap();
                 let (desired, attributes, own) = self.with(|tree| {
                     let recorded = Recorded(&self.record);
                     let known = ValueSources { resources: &recorded, imports: &NoImports };
@@ -332,14 +335,14 @@ mod tests {
                     let own = tree.dependencies().unwrap()[&step.id].clone();
                     (tree.properties(&step.id, known).unwrap().stored().unwrap(), attributes, own)
                 });
-                row.set_properties(desired);
-                row.set_dependencies(&own);
+                state.set_properties(desired);
+                state.set_dependencies(&own);
                 if let Some(attributes) = attributes {
-                    row.set_attributes(
+                    state.set_attributes(
                         attributes.into_iter().map(|(k, v)| (k, v.stored().unwrap())).collect(),
                     );
                 }
-                self.record.put_row(&step.id, row);
+                self.record.put_resource(&step.id, state);
             }
             self
         }
@@ -461,16 +464,16 @@ mod tests {
             "{kept:?}"
         );
         let mut record = case.record.clone();
-        let mut row = record.row("Child~Grand").unwrap();
-        row.set_deletion_policy(Some(DeletionPolicy::Retain));
-        record.put_row("Child~Grand", row);
+        let mut state = record.resource("Child~Grand").unwrap();
+        state.set_deletion_policy(Some(DeletionPolicy::Retain));
+        record.put_resource("Child~Grand", state);
         let kept = ids(&[], &record);
         assert!(kept.contains(&"retain Child~Grand".to_owned()), "{kept:?}");
         assert!(!kept.iter().any(|id| id.ends_with("Topic")), "{kept:?}");
         // Pending deletes in a nested stack are planned as well.
         record.add_pending_delete(&PendingDelete {
             logical_id: "Child~Queue".into(),
-            row: Row::new("AWS::SQS::Queue", "old"),
+            state: ResourceState::new("AWS::SQS::Queue", "old"),
         });
         assert!(ids(&[], &record).contains(&"delete Child~Queue#0".to_owned()));
     }
@@ -496,7 +499,7 @@ mod tests {
     #[test]
     fn a_nested_stack_takes_no_other_things_place() {
         let mut case = Case::new().deployed();
-        case.record.put_row("Child", Row::new("AWS::SQS::Queue", "q"));
+        case.record.put_resource("Child", ResourceState::new("AWS::SQS::Queue", "q"));
         assert_eq!(case.plan().unwrap_err().code(), Code::UnsupportedResourceType);
         let mut case = Case::new().deployed();
         case.root["Resources"]["Child"] = json!({"Type": "AWS::SQS::Queue"});

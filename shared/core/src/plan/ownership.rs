@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use super::identity::Holding;
+use super::identity::PhysicalResource;
 use crate::name::StackName;
 use crate::plan;
 use crate::provider::{Subject, choose};
@@ -11,7 +11,7 @@ use crate::resource_types::facts;
 use crate::schema::{self, PropertyPath, TypeSchema};
 use crate::services::MARK;
 pub use crate::state::Remnant;
-use crate::state::Row;
+use crate::state::ResourceState;
 use crate::template::DeletionPolicy;
 
 /// Whose a thing on record is.
@@ -25,23 +25,24 @@ pub enum Ownership {
 }
 
 impl Remnant {
-    /// Reads the row of a pending delete. Releases that noted no proof gave a remnant no attributes, and a part no properties.
-    pub fn of(row: &Row) -> Option<Self> {
-        let type_name = row.resource_type();
-        let is_bare = row.is_by_cloud_control()
-            && row.stored_attributes().is_none()
+    /// Reads the resource state of a pending delete. Releases that noted no proof gave a remnant no attributes, and a
+    /// part no properties.
+    pub fn of(state: &ResourceState) -> Option<Self> {
+        let type_name = state.resource_type();
+        let is_bare = state.is_by_cloud_control()
+            && state.stored_attributes().is_none()
             && !schema::is_expanded(type_name)
-            && (row.token().is_some()
+            && (state.token().is_some()
                 || facts(type_name).is_attachment
-                    && *row.properties() == Value::Object(serde_json::Map::new()));
-        let noted = &row.own().remnant;
+                    && *state.properties() == Value::Object(serde_json::Map::new()));
+        let noted = &state.own().remnant;
         noted.get().copied().or((!noted.is_absent() || is_bare).then_some(Self::Unproven))
     }
 
-    /// Makes a row that of a remnant. No deploy has put it to use, so its deletion policy does not count.
-    pub fn note(self, row: &mut Row) {
-        row.change_own(|own| own.remnant.set(Some(self)));
-        row.set_deletion_policy(Some(DeletionPolicy::Delete));
+    /// Makes a resource state that of a remnant. No deploy has put it to use, so its deletion policy does not count.
+    pub fn note(self, state: &mut ResourceState) {
+        state.change_own(|own| own.remnant.set(Some(self)));
+        state.set_deletion_policy(Some(DeletionPolicy::Delete));
     }
 }
 
@@ -77,12 +78,12 @@ fn echoes(text: &str, properties: &Value) -> bool {
 }
 
 /// Whether cdkd or AWS has generated the identifier of a resource, so that nobody else would take it.
-pub fn has_generated_id(row: &Row) -> bool {
+pub fn has_generated_id(state: &ResourceState) -> bool {
     let is_random = |schema: TypeSchema| {
-        schema.provisionable() && is_generated(&schema, row.physical_id(), row.properties())
+        schema.provisionable() && is_generated(&schema, state.physical_id(), state.properties())
     };
-    row.generated_name().is_some_and(|name| row.physical_id().contains(&name))
-        || schema::lookup(row.resource_type()).is_some_and(is_random)
+    state.generated_name().is_some_and(|name| state.physical_id().contains(&name))
+        || schema::lookup(state.resource_type()).is_some_and(is_random)
 }
 
 /// Whether a create gives resources of a type their [marks](plan::mark).
@@ -95,30 +96,30 @@ pub fn can_be_marked(schema: &TypeSchema) -> bool {
 /// Says whose a resource is, if its tags tell. Those of a resource that cdkd has not created may name an earlier owner.
 pub fn by_marks(
     schema: &TypeSchema,
-    (row, remnant): (&Row, Option<Remnant>),
+    (state, remnant): (&ResourceState, Option<Remnant>),
     live: &Value,
     stack: &StackName,
 ) -> Option<Ownership> {
-    let (token, tag) = (row.token()?, |key: &str| plan::tag(schema, live, key));
+    let (token, tag) = (state.token()?, |key: &str| plan::tag(schema, live, key));
     if tag(MARK) == Some(token) {
         return Some(Ownership::Own);
     }
-    let is_unsure = remnant.is_some() || row.is_doubtful();
+    let is_unsure = remnant.is_some() || state.is_doubtful();
     let owner = tag("cdkd:stack")
         .filter(|owner| is_unsure || *owner != stack.as_str())
         .or(tag("aws:cloudformation:stack-name"))?;
     Some(Ownership::Foreign(format!("its tags say that another create has made it, in the stack {owner}")))
 }
 
-/// Returns the row of a resource whose delete has failed. The resource may be gone, or have lost some settings.
-pub fn after_failed_delete(row: &Row, holding: &Holding) -> Row {
-    let mut after = row.clone();
+/// Returns the state of a resource whose delete has failed. The resource may be gone, or have lost some settings.
+pub fn after_failed_delete(state: &ResourceState, physical: &PhysicalResource) -> ResourceState {
+    let mut after = state.clone();
     after.set_doubtful(true);
-    if holding.thing.is_attachment() {
-        after.set_stale(&holding.identifier);
+    if physical.identity.is_attachment() {
+        after.set_stale(&physical.identifier);
         after.set_incomplete(true);
-    } else if let Some(schema) = schema::lookup(row.resource_type())
-        .filter(|it| it.mutable() && !choose(Subject::Existing(row)).is_opaque())
+    } else if let Some(schema) = schema::lookup(state.resource_type())
+        .filter(|it| it.mutable() && !choose(Subject::Existing(state)).is_opaque())
     {
         let can_be_set_again = |name: &&str| {
             let path = PropertyPath::new([*name]);
@@ -126,7 +127,7 @@ pub fn after_failed_delete(row: &Row, holding: &Holding) -> Row {
                 schema.create_only.iter().chain(&schema.conditional_create_only).chain(&schema.write_only);
             !delicate.any(|it| it.touches(&path))
         };
-        let properties = row.properties();
+        let properties = state.properties();
         after.add_changed_by_hand(
             properties
                 .as_object()
@@ -147,24 +148,24 @@ mod tests {
 
     #[test]
     fn p2_a_remnant_that_was_noted_without_a_proof_needs_its_mark() {
-        let mut row = Row::from_value(&json!({
+        let mut state = ResourceState::from_value(&json!({
         "physicalId": "orders", "resourceType": "AWS::DynamoDB::Table", "properties": {"TableName": "orders"},
         "provisionedBy": "cc-api", "metadata": {"cdkd": {"generation": 0, "token": "t"}},
     })).unwrap();
-        assert_eq!(Remnant::of(&row), Some(Remnant::Unproven));
-        let schema = schema::lookup(row.resource_type()).unwrap();
+        assert_eq!(Remnant::of(&state), Some(Remnant::Unproven));
+        let schema = schema::lookup(state.resource_type()).unwrap();
         let owner = |key: &str, value: &str| {
             by_marks(
                 &schema,
-                (&row, None),
+                (&state, None),
                 &json!({"Tags": [{"Key": key, "Value": value}]}),
                 &"Web".parse().unwrap(),
             )
         };
         assert_eq!([owner(MARK, "t"), owner("team", "a")], [Some(Ownership::Own), None]);
         assert!(matches!(owner("cdkd:stack", "Other"), Some(Ownership::Foreign(_))));
-        row.set_attributes(row.properties().as_object().cloned().unwrap());
-        assert_eq!(Remnant::of(&row), None, "a resource that was replaced");
+        state.set_attributes(state.properties().as_object().cloned().unwrap());
+        assert_eq!(Remnant::of(&state), None, "a resource that was replaced");
     }
 
     #[test]

@@ -107,8 +107,9 @@ mod tests {
     #[test]
     fn p18_a_resource_uses_the_permissions_of_all_on_which_it_depends() {
         let needs = |text: &str| -> IndexMap<String, Vec<String>> {
-            let rows = text.split("; ").map(|row| row.split_once(':').unwrap());
-            rows.map(|(id, needs)| (id.to_owned(), needs.split_whitespace().map(str::to_owned).collect()))
+            let states = text.split("; ").map(|state| state.split_once(':').unwrap());
+            states
+                .map(|(id, needs)| (id.to_owned(), needs.split_whitespace().map(str::to_owned).collect()))
                 .collect()
         };
         let template = "Role:; Policy: Role; Function: Role Policy; Mapping: Function Queue; Queue:; \

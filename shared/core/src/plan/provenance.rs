@@ -5,33 +5,35 @@ use std::cell::RefCell;
 use serde_json::{Value, json};
 
 use super::Recorded;
-use super::identity::holdings;
+use super::identity::physical_resources;
 use super::recorded::pending;
 use crate::error::Result;
 use crate::references::contains_name;
-use crate::references::exports::OutputRows;
+use crate::references::exports::OutputEntries;
 use crate::references::extract::digest;
 use crate::references::imported::Imported;
 use crate::safeguard::Safeguard;
 use crate::schema;
-use crate::state::{Provenance, Provenances, Record, Row};
+use crate::state::{Provenance, Provenances, Record, ResourceState};
 use crate::template::{Imports, OutputRead, Resources, StackTree, ValueSources};
 use crate::value::Node;
 
 /// Returns what tells a physical resource from all others of its region. It stays the same when the resource moves.
-pub fn fingerprint(row: &Row) -> String {
-    let own = [row.resource_type(), row.physical_id()];
-    digest(&if schema::is_custom(row.resource_type()) {
+pub fn fingerprint(state: &ResourceState) -> String {
+    let own = [state.resource_type(), state.physical_id()];
+    digest(&if schema::is_custom(state.resource_type()) {
         // Many handlers give all their resources the same physical id.
-        json!([own, row.properties()["ServiceToken"]])
+        json!([own, state.properties()["ServiceToken"]])
     } else {
-        holdings("", row).first().map_or_else(|| json!(own), |it| json!([it.thing.kind, it.thing.name]))
+        physical_resources("", state)
+            .first()
+            .map_or_else(|| json!(own), |it| json!([it.identity.kind, it.identity.name]))
     })
 }
 
 /// Something from which an expression gets a value. Reads with `Fn::GetStackOutput` are weak, and so are not traced.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Source {
+enum ValueOrigin {
     Resource(String),
     Import(String),
 }
@@ -46,16 +48,16 @@ pub struct Tracer<'d> {
 
 impl Tracer<'_> {
     /// Returns where the exports of the stack at a path come from.
-    pub fn origins(self, path: &str, listing: &OutputRows) -> Provenances {
-        let exports = listing.rows.iter().filter(|(_, row)| row.export);
-        let traced = exports.filter_map(|(name, row)| {
+    pub fn origins(self, path: &str, listing: &OutputEntries) -> Provenances {
+        let exports = listing.entries.iter().filter(|(_, state)| state.export);
+        let traced = exports.filter_map(|(name, state)| {
             let mut provenance =
-                Provenance { value: Some(digest(&row.value.stored().ok()?)), ..Provenance::default() };
-            let (used, value) = self.watch(None, |known| self.tree.output_value(path, &row.output, known));
+                Provenance { value: Some(digest(&state.value.stored().ok()?)), ..Provenance::default() };
+            let (used, value) = self.watch(None, |known| self.tree.output_value(path, &state.output, known));
             // A nested stack is evaluated with all of its parameters, also with those that the output does not use.
-            let matters = |source: &Source| {
+            let matters = |source: &ValueOrigin| {
                 self.tree.stacks().nth(1).is_none()
-                    || self.watch(Some(source), |known| self.tree.output_value(path, &row.output, known)).1
+                    || self.watch(Some(source), |known| self.tree.output_value(path, &state.output, known)).1
                         != value
             };
             for (source, given) in used.iter().filter(|(source, _)| matters(source)) {
@@ -67,19 +69,20 @@ impl Tracer<'_> {
     }
 
     /// Adds a source of a value. An attribute that repeats what its resource was given also comes from there.
-    fn add(self, source: &Source, value: &Value, provenance: &mut Provenance) {
+    fn add(self, source: &ValueOrigin, value: &Value, provenance: &mut Provenance) {
         match source {
-            Source::Import(_) if !Safeguard::TraceImports.is_on() => {}
-            Source::Import(export) => {
+            ValueOrigin::Import(_) if !Safeguard::TraceImports.is_on() => {}
+            ValueOrigin::Import(export) => {
                 let passed = self.imports.provenance(export).unwrap_or_else(|| Provenance::unknown(None));
                 provenance.is_partial |= passed.is_partial;
                 provenance.resources.extend(passed.resources);
             }
-            Source::Resource(id) => {
-                let Some(row) = self.record.view(id) else { return };
-                provenance.resources.insert(fingerprint(row), Vec::new());
-                let is_own_name =
-                    |text: &str| !schema::is_custom(row.resource_type()) && row.physical_id().contains(text);
+            ValueOrigin::Resource(id) => {
+                let Some(state) = self.record.view(id) else { return };
+                provenance.resources.insert(fingerprint(state), Vec::new());
+                let is_own_name = |text: &str| {
+                    !schema::is_custom(state.resource_type()) && state.physical_id().contains(text)
+                };
                 let repeats = |given: &Value| {
                     texts(given).any(|given| {
                         !is_own_name(given) && texts(value).any(|text| contains_name(text, given))
@@ -97,9 +100,9 @@ impl Tracer<'_> {
     /// Evaluates something without a hidden source. Returns the sources that it has used with their values, and the result.
     fn watch(
         self,
-        hidden: Option<&Source>,
+        hidden: Option<&ValueOrigin>,
         evaluate: impl FnOnce(ValueSources<'_>) -> Result<Node>,
-    ) -> (Vec<(Source, Value)>, Option<Node>) {
+    ) -> (Vec<(ValueOrigin, Value)>, Option<Node>) {
         let watcher = Watcher { tracer: self, hidden, used: RefCell::default() };
         let result = evaluate(ValueSources { resources: &watcher, imports: &watcher }).ok();
         (watcher.used.into_inner(), result)
@@ -113,12 +116,12 @@ fn texts(value: &Value) -> impl Iterator<Item = &str> {
 
 struct Watcher<'w> {
     tracer: Tracer<'w>,
-    hidden: Option<&'w Source>,
-    used: RefCell<Vec<(Source, Value)>>,
+    hidden: Option<&'w ValueOrigin>,
+    used: RefCell<Vec<(ValueOrigin, Value)>>,
 }
 
 impl Watcher<'_> {
-    fn pass(&self, source: Source, value: Node) -> Node {
+    fn pass(&self, source: ValueOrigin, value: Node) -> Node {
         if self.hidden == Some(&source) {
             return pending("", None);
         }
@@ -132,18 +135,21 @@ impl Watcher<'_> {
 
 impl Resources for Watcher<'_> {
     fn reference(&self, logical_id: &str) -> Node {
-        self.pass(Source::Resource(logical_id.to_owned()), Recorded(self.tracer.record).reference(logical_id))
+        self.pass(
+            ValueOrigin::Resource(logical_id.to_owned()),
+            Recorded(self.tracer.record).reference(logical_id),
+        )
     }
 
     fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
         let value = Recorded(self.tracer.record).attribute(logical_id, name)?;
-        Ok(self.pass(Source::Resource(logical_id.to_owned()), value))
+        Ok(self.pass(ValueOrigin::Resource(logical_id.to_owned()), value))
     }
 }
 
 impl Imports for Watcher<'_> {
     fn import(&self, export: &str) -> Result<Node> {
-        Ok(self.pass(Source::Import(export.to_owned()), self.tracer.imports.import(export)?))
+        Ok(self.pass(ValueOrigin::Import(export.to_owned()), self.tracer.imports.import(export)?))
     }
 
     fn output(&self, read: &OutputRead) -> Result<Node> {

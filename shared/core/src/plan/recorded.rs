@@ -1,4 +1,4 @@
-//! Evaluates `Ref` and `Fn::GetAtt` with the rows of a record.
+//! Evaluates `Ref` and `Fn::GetAtt` with the resource states of a record.
 
 use serde_json::Value;
 
@@ -8,7 +8,7 @@ use crate::provider::tool_identifier;
 use crate::resource_types::facts;
 use crate::schema::{self, ADDED_LATER, names_of_attributes};
 use crate::secrets::placeholders::{self};
-use crate::state::{Record, Row};
+use crate::state::{Record, ResourceState};
 use crate::template::Resources;
 use crate::value::{GeneratedSecret, MASK, Node, Piece, Reason, Secret, Text};
 
@@ -18,14 +18,14 @@ pub struct Recorded<'r>(pub &'r Record);
 impl Resources for Recorded<'_> {
     fn reference(&self, logical_id: &str) -> Node {
         match self.0.view(logical_id) {
-            Some(row) => reference(row),
+            Some(state) => reference(state),
             None => pending(logical_id, None),
         }
     }
 
     fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
         match self.0.view(logical_id) {
-            Some(row) => attribute(logical_id, row, name),
+            Some(state) => attribute(logical_id, state, name),
             None => Ok(pending(logical_id, Some(name))),
         }
     }
@@ -40,63 +40,63 @@ pub(super) fn pending(logical_id: &str, attribute: Option<&str>) -> Node {
 
 /// Returns the value of `Ref`. If the resource was not created through Cloud Control, the physical id on record is that value
 /// already, unless the command line tool has another form of it.
-pub(super) fn reference(row: &Row) -> Node {
-    let type_name = row.resource_type();
+pub(super) fn reference(state: &ResourceState) -> Node {
+    let type_name = state.resource_type();
     if schema::is_expanded(type_name) {
-        return Node::text(row.physical_id());
+        return Node::text(state.physical_id());
     }
     // `Ref` is as secret as the attribute that it returns.
     if let Some(name) =
         facts(type_name).reference.filter(|name| schema::minted_secrets(type_name).contains(name))
-        && let Ok(secret) = attribute("", row, name)
+        && let Ok(secret) = attribute("", state, name)
     {
         return secret;
     }
     let model = || {
-        let mut model = if schema::refers_by_property(type_name) { row.model() } else { Value::Null };
+        let mut model = if schema::refers_by_property(type_name) { state.model() } else { Value::Null };
         // It counts whether the template sets the property, and not whether it was read as an attribute.
         if let (Some((name, _)), Some(model)) = (facts(type_name).reference_without, model.as_object_mut()) {
-            model.retain(|known, _| known != name || row.properties().get(name).is_some());
+            model.retain(|known, _| known != name || state.properties().get(name).is_some());
         }
         model
     };
-    if !row.is_by_cloud_control() {
-        let identifier = tool_identifier(row);
+    if !state.is_by_cloud_control() {
+        let identifier = tool_identifier(state);
         let referred = identifier.map(|identifier| schema::reference(type_name, &identifier, &model()));
-        return Node::text(referred.unwrap_or_else(|| row.physical_id().to_owned()));
+        return Node::text(referred.unwrap_or_else(|| state.physical_id().to_owned()));
     }
-    Node::text(schema::reference(type_name, row.physical_id(), &model()))
+    Node::text(schema::reference(type_name, state.physical_id(), &model()))
 }
 
 /// Returns the value of `Fn::GetAtt`. A value that comes from AWS is plain text (rule S15). If a secret is
 /// masked in it, the secret is read from the resource when it is needed (rule S16). A value that comes from
 /// the template keeps its references to secrets.
-pub(super) fn attribute(logical_id: &str, row: &Row, name: &str) -> Result<Node> {
-    if let Some(secret) = single_resource_stack::secret_attribute(row, name) {
+pub(super) fn attribute(logical_id: &str, state: &ResourceState, name: &str) -> Result<Node> {
+    if let Some(secret) = single_resource_stack::secret_attribute(state, name) {
         let mut text = Text::default();
         text.push(Piece::Secret(secret));
         return Ok(Node::Text(text));
     }
-    let type_name = row.resource_type();
+    let type_name = state.resource_type();
     let of =
         |model: Option<&'_ Value>| model.and_then(|model| schema::attribute(type_name, model, name)).cloned();
     // A custom resource has only the attributes that its handler returned.
     let custom = schema::is_custom(type_name);
-    let (told, sent) = (of(row.stored_attributes()), of((!custom).then(|| row.properties())));
+    let (told, sent) = (of(state.stored_attributes()), of((!custom).then(|| state.properties())));
     match (told, sent) {
         (Some(told), sent) if sent.as_ref() != Some(&told) => {
-            let answered = row.own().answered.as_str().unwrap_or_default();
-            let identifier = if custom { answered } else { row.identifier() };
+            let answered = state.own().answered.as_str().unwrap_or_default();
+            let identifier = if custom { answered } else { state.identifier() };
             return Ok(seen(&told, type_name, identifier, name));
         }
-        (_, Some(sent)) => return Ok(placeholders::lift_part(&sent, row.own().texts.as_ref())),
+        (_, Some(sent)) => return Ok(placeholders::lift_part(&sent, state.own().texts.as_ref())),
         _ => {}
     }
-    if row.is_unfinished() {
+    if state.is_unfinished() {
         // The resource is still being created, and AWS does not return this attribute yet.
         return Ok(pending(logical_id, Some(name)));
     }
-    let model = if custom { row.stored_attributes().cloned().unwrap_or_default() } else { row.model() };
+    let model = if custom { state.stored_attributes().cloned().unwrap_or_default() } else { state.model() };
     let known: Vec<&str> =
         model.as_object().into_iter().flat_map(|map| map.keys()).map(String::as_str).collect();
     let mut error = Error::new(
@@ -111,19 +111,19 @@ pub(super) fn attribute(logical_id: &str, row: &Row, name: &str) -> Result<Node>
     Err(error)
 }
 
-/// Whether AWS can tell an attribute that a row lacks. The command line tool does not record all of them, and cdkd reads those
-/// that are also properties only when a template asks for them.
-pub(super) fn can_be_read(row: &Row, name: &str) -> bool {
+/// Whether AWS can tell an attribute that a resource state lacks. The command line tool does not record all of them,
+/// and cdkd reads those that are also properties only when a template asks for them.
+pub(super) fn can_be_read(state: &ResourceState, name: &str) -> bool {
     let top = name.split('.').next().unwrap_or_default();
-    let may_be_missing = !row.is_by_cloud_control() || name == ADDED_LATER;
+    let may_be_missing = !state.is_by_cloud_control() || name == ADDED_LATER;
     let is_listed = |schema: schema::TypeSchema| {
         let is_kept = names_of_attributes(&schema).any(|known| known == top);
         schema.provisionable()
             && (is_kept && may_be_missing || schema.more_attributes.iter().any(|known| known == top))
     };
-    row.stack().is_none()
-        && !row.is_unfinished()
-        && schema::lookup(row.resource_type()).is_some_and(is_listed)
+    state.stack().is_none()
+        && !state.is_unfinished()
+        && schema::lookup(state.resource_type()).is_some_and(is_listed)
 }
 
 /// Returns the attributes for which an evaluation has asked in vain although AWS can tell them, with the ids of their resources.
@@ -172,29 +172,29 @@ mod tests {
 
     #[test]
     fn references_and_attributes_of_rows() {
-        let mut row = Row::new("AWS::ApiGateway::Resource", "api|res");
-        row.set_properties(json!({"PathPart": "items"}));
+        let mut state = ResourceState::new("AWS::ApiGateway::Resource", "api|res");
+        state.set_properties(json!({"PathPart": "items"}));
         let Value::Object(attributes) = json!({"ResourceId": "res"}) else { return };
-        row.set_attributes(attributes);
-        assert_eq!(reference(&row), Node::text("res"));
-        assert_eq!(attribute("R", &row, "PathPart").unwrap(), Node::text("items"));
-        let error = attribute("R", &row, "PathPrt").unwrap_err();
+        state.set_attributes(attributes);
+        assert_eq!(reference(&state), Node::text("res"));
+        assert_eq!(attribute("R", &state, "PathPart").unwrap(), Node::text("items"));
+        let error = attribute("R", &state, "PathPrt").unwrap_err();
         assert_eq!(error.hint_text(), Some("did you mean `PathPart`?"));
     }
 
-    fn row(document: &Value) -> Row {
-        Row::from_value(document).unwrap()
+    fn resource_state(document: &Value) -> ResourceState {
+        ResourceState::from_value(document).unwrap()
     }
 
     #[test]
     fn s18_what_a_handler_said_in_confidence_is_another_secret_with_each_answer() {
         let of = |answered: &str| {
-            let mut thing = row(&json!({
+            let mut identity = resource_state(&json!({
                 "physicalId": "thing", "resourceType": "Custom::Thing", "properties": {"Password": "no attribute"},
                 "attributes": {"Password": "***", "a.b": "c"},
             }));
-            thing.change_own(|own| own.answered.set(Some(answered.to_owned())));
-            attribute("T", &thing, "Password").unwrap()
+            identity.change_own(|own| own.answered.set(Some(answered.to_owned())));
+            attribute("T", &identity, "Password").unwrap()
         };
         let node = of("call-1");
         let [secret] = node.secrets()[..] else { panic!("one secret") };
@@ -208,7 +208,7 @@ mod tests {
 
     #[test]
     fn s16_a_masked_attribute_is_a_secret_that_its_resource_knows() {
-        let client = row(&json!({
+        let client = resource_state(&json!({
             "physicalId": "pool|client", "resourceType": "AWS::Cognito::UserPoolClient", "properties": {"ClientName": "n"},
             "attributes": {"ClientSecret": "***", "ClientId": "client", "Nested": {"List": ["a", "x ***"]}},
         }));
@@ -229,7 +229,7 @@ mod tests {
     #[test]
     fn s15_text_of_aws_stays_text_and_what_the_template_wrote_keeps_its_secrets() {
         const TOKEN: &str = "{{resolve:secretsmanager:s}}";
-        let parameter = row(&json!({
+        let parameter = resource_state(&json!({
             "physicalId": "p", "resourceType": "AWS::SSM::Parameter", "properties": {"Value": TOKEN, "Description": "d"},
             "attributes": {"Echo": TOKEN},
         }));
@@ -237,14 +237,14 @@ mod tests {
         assert_eq!(attribute("P", &parameter, "Echo").unwrap(), Node::text(TOKEN));
 
         // A text that only looks like a dynamic reference gets a note.
-        let mut row = parameter.clone();
+        let mut state = parameter.clone();
         let node = Node::Map([("Value".to_owned(), Node::text(TOKEN))].into_iter().collect());
         let (marked, placeholders) = SecretPlaceholders::of(&node).unwrap();
-        row.set_marked(&marked, &placeholders);
-        assert_eq!((row.properties(), row.lifted()), (&json!({ "Value": TOKEN }), node));
-        assert_eq!(attribute("P", &row, "Value").unwrap(), Node::text(TOKEN));
-        row.set_marked(&json!({"Value": "plain"}), &SecretPlaceholders::default());
-        assert_eq!(row.own().texts, None);
+        state.set_marked(&marked, &placeholders);
+        assert_eq!((state.properties(), state.lifted()), (&json!({ "Value": TOKEN }), node));
+        assert_eq!(attribute("P", &state, "Value").unwrap(), Node::text(TOKEN));
+        state.set_marked(&json!({"Value": "plain"}), &SecretPlaceholders::default());
+        assert_eq!(state.own().texts, None);
     }
 
     #[test]
@@ -296,15 +296,15 @@ mod tests {
                 "site|1a2b|REGIONAL",
             ),
         ] {
-            // Rows before version 7 do not say that the tool has created the resource.
+            // Resource states before version 7 do not say that the tool has created the resource.
             for by in [None, Some("sdk")] {
-                let mut row = Row::new(type_name, id);
-                row.set_properties(properties.clone());
+                let mut state = ResourceState::new(type_name, id);
+                state.set_properties(properties.clone());
                 if let Some(by) = by {
-                    row.set_provisioned_by(serde_json::from_value(json!(by)).unwrap());
+                    state.set_provisioned_by(serde_json::from_value(json!(by)).unwrap());
                 }
-                assert_eq!(identifiers(&row), [(type_name.to_owned(), identifier.to_owned())]);
-                assert_eq!(reference(&row), Node::text(referred), "{type_name}");
+                assert_eq!(identifiers(&state), [(type_name.to_owned(), identifier.to_owned())]);
+                assert_eq!(reference(&state), Node::text(referred), "{type_name}");
             }
         }
     }
@@ -312,9 +312,9 @@ mod tests {
     #[test]
     fn what_the_command_line_tool_does_not_name_is_found_by_its_properties() {
         let identifier = |type_name: &str, id: &str, properties: Value| {
-            let mut row = Row::new(type_name, id);
-            row.set_properties(properties);
-            let identifier = identifiers(&row).remove(0).1;
+            let mut state = ResourceState::new(type_name, id);
+            state.set_properties(properties);
+            let identifier = identifiers(&state).remove(0).1;
             located(&identifier, (&"123456789012".parse().unwrap(), &"eu-west-1".parse().unwrap()))
         };
         let rule = json!({"GroupId": "sg-1", "IpProtocol": "tcp", "FromPort": 443, "ToPort": 443, "CidrIp": "10.0.0.0/8"});
@@ -336,10 +336,10 @@ mod tests {
 
     #[test]
     fn a_row_of_the_command_line_tool_has_its_reference_as_physical_id() {
-        let row = Row::from_value(&json!({
+        let state = ResourceState::from_value(&json!({
             "physicalId": "res", "resourceType": "AWS::ApiGateway::Resource", "provisionedBy": "sdk", "properties": {},
         }))
         .unwrap();
-        assert_eq!(reference(&row), Node::text("res"));
+        assert_eq!(reference(&state), Node::text("res"));
     }
 }

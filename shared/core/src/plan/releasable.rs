@@ -76,13 +76,13 @@ pub fn check_current_imports(key: &RecordKey, record: &Record, exports: &Map<Str
 fn difference(record: &Record, template: &Value, is_left_over: impl Fn(&str) -> bool) -> Option<String> {
     let (resources, has_transform) = (&template["Resources"], template.get("Transform").is_some());
     let is_declared = |logical_id: &str, type_name: &str| resources[logical_id]["Type"] == type_name;
-    let mut rows = record.rows().filter(|(logical_id, _)| !has_transform && !is_left_over(logical_id));
+    let mut states = record.resources().filter(|(logical_id, _)| !has_transform && !is_left_over(logical_id));
     if let Some((logical_id, _)) =
-        rows.find(|(logical_id, row)| !is_declared(logical_id, row.resource_type()))
+        states.find(|(logical_id, state)| !is_declared(logical_id, state.resource_type()))
     {
         return Some(format!("its last successful deploy did not have `{logical_id}`"));
     }
-    let mut replaced = record.pending_rows().filter(|(logical_id, old)| {
+    let mut replaced = record.pending_states().filter(|(logical_id, old)| {
         record.view(logical_id).is_some()
             && Remnant::of(old).is_none()
             && !is_left_over(&Deploy::pending_id(logical_id))

@@ -26,7 +26,7 @@ use crate::resource_types::facts;
 use crate::revision::Revision;
 use crate::services::deletes::is_rule;
 use crate::state::tree::{NESTED, key_of};
-use crate::state::{Import, OutputRead, Record, Row};
+use crate::state::{Import, OutputRead, Record, ResourceState};
 use crate::template::cloudformation_only::{TRANSFORM, WAIT_CONDITION};
 use crate::{json, schema, services};
 
@@ -130,14 +130,14 @@ pub fn copied_policies(template: &Value) -> Vec<InlinePolicy> {
 }
 
 /// Returns the inline policies in a row.
-fn inline_policies(row: &Row) -> Vec<InlinePolicy> {
-    let policies = identifiers(row).into_iter().filter_map(|(type_name, identifier)| {
+fn inline_policies(state: &ResourceState) -> Vec<InlinePolicy> {
+    let policies = identifiers(state).into_iter().filter_map(|(type_name, identifier)| {
         let of = facts(&type_name).inline_policy_of?.to_owned();
         let (name, owner) = identifier.split_once('|')?;
-        let document = row.properties()["PolicyDocument"].clone();
+        let document = state.properties()["PolicyDocument"].clone();
         Some(InlinePolicy { of, owner: owner.to_owned(), name: name.to_owned(), document })
     });
-    if schema::is_expanded(row.resource_type()) { policies.collect() } else { Vec::new() }
+    if schema::is_expanded(state.resource_type()) { policies.collect() } else { Vec::new() }
 }
 
 /// What was deployed, for the update after the import.
@@ -182,7 +182,7 @@ fn hand_back_all(
     let plans = records.iter().rev().map(|(path, record)| {
         let settings = match path.as_str() {
             "" => of_root(root, revision, needs(root, records)?),
-            path => of_nested(records.get("").and_then(|parent| parent.row(path)).as_ref())
+            path => of_nested(records.get("").and_then(|parent| parent.resource(path)).as_ref())
                 .ok_or_else(|| too_deep(&key_of(root, path)))?,
         };
         let template = revision.templates.get(path).unwrap_or(&Value::Null);
@@ -211,9 +211,9 @@ fn of_root(key: &RecordKey, revision: &Revision, needs: Vec<RecordKey>) -> Setti
     }
 }
 
-/// Returns what the row of a nested stack says about it.
-fn of_nested(row: Option<&Row>) -> Option<Settings> {
-    let (name, properties) = (name_of(row?.physical_id()), row?.properties());
+/// Returns what the resource state of a nested stack says about it.
+fn of_nested(state: Option<&ResourceState>) -> Option<Settings> {
+    let (name, properties) = (name_of(state?.physical_id()), state?.properties());
     let tags = properties["Tags"].as_array().into_iter().flatten();
     let tags = tags.filter_map(|tag| Some((tag["Key"].as_str()?.to_owned(), tag["Value"].clone()))).collect();
     let parameters = properties["Parameters"].as_object().cloned().unwrap_or_default();
@@ -241,26 +241,26 @@ enum Way {
     Anew,
 }
 
-fn way(key: &RecordKey, logical_id: &str, row: &Row) -> Result<Way> {
+fn way(key: &RecordKey, logical_id: &str, state: &ResourceState) -> Result<Way> {
     let refused = |message: String, hint: &str| Err(Error::new(Code::CannotRelease, message).hint(hint));
-    let type_name = row.resource_type();
+    let type_name = state.resource_type();
     let import = |identifier: IndexMap<String, String>| ImportedResource {
         logical_id: logical_id.to_owned(),
         type_name: type_name.to_owned(),
         identifier,
     };
     let moved = |identifier, stack: String| {
-        Ok(Way::Move(MovedResource { resource: import(identifier), definition: definition(row), stack }))
+        Ok(Way::Move(MovedResource { resource: import(identifier), definition: definition(state), stack }))
     };
-    let stack = row.stack();
-    if row.is_unfinished() {
+    let stack = state.stack();
+    if state.is_unfinished() {
         return refused(
             format!("`{logical_id}` of {key} is not complete, because a deploy was interrupted"),
             "deploy the app once more with cdkd",
         );
     }
     if type_name == NESTED {
-        return moved(IndexMap::new(), name_of(row.physical_id()));
+        return moved(IndexMap::new(), name_of(state.physical_id()));
     }
     if type_name == WAIT_CONDITION {
         return refused(
@@ -268,8 +268,8 @@ fn way(key: &RecordKey, logical_id: &str, row: &Row) -> Result<Way> {
             "remove the wait condition from the app, and deploy it once more with cdkd",
         );
     }
-    if is_made_by_cloudformation(type_name) || row.properties().get(TRANSFORM).is_some() {
-        if is_only_a_note(type_name, row.physical_id(), row.properties()) {
+    if is_made_by_cloudformation(type_name) || state.properties().get(TRANSFORM).is_some() {
+        if is_only_a_note(type_name, state.physical_id(), state.properties()) {
             return Ok(Way::Anew);
         }
         return refused(
@@ -283,10 +283,11 @@ fn way(key: &RecordKey, logical_id: &str, row: &Row) -> Result<Way> {
         // `Ref` returns the identifier of all types that may be in such a stack although Cloud Control supports them.
         let schema = schema::lookup(type_name).unwrap_or_default();
         let name = schema.primary_identifier.first().map(ToString::to_string).unwrap_or_default();
-        return moved(IndexMap::from([(name, row.physical_id().to_owned())]), stack.to_owned());
+        return moved(IndexMap::from([(name, state.physical_id().to_owned())]), stack.to_owned());
     }
-    let has_name = facts(type_name).coexists_without.is_none_or(|name| row.properties().get(name).is_some());
-    let is_found = identifiers(row).iter().all(|(name, identifier)| !is_rule(name, identifier));
+    let has_name =
+        facts(type_name).coexists_without.is_none_or(|name| state.properties().get(name).is_some());
+    let is_found = identifiers(state).iter().all(|(name, identifier)| !is_rule(name, identifier));
     if services::is_only_way(type_name) && has_name || facts(type_name).is_created_once || !is_found {
         return refused(
             format!(
@@ -298,11 +299,11 @@ fn way(key: &RecordKey, logical_id: &str, row: &Row) -> Result<Way> {
             ),
         );
     }
-    Ok(identifier_by_name(row).map_or(Way::Anew, |identifier| Way::Import(import(identifier))))
+    Ok(identifier_by_name(state).map_or(Way::Anew, |identifier| Way::Import(import(identifier))))
 }
 
-fn definition(row: &Row) -> Value {
-    let mut definition = imported_resource(row);
+fn definition(state: &ResourceState) -> Value {
+    let mut definition = imported_resource(state);
     definition["Metadata"] = json!({ IMPORTED: true });
     definition
 }
@@ -316,20 +317,20 @@ fn hand_back(
 ) -> Result<HandBack> {
     let (mut resources, mut imported, mut anew) = (Map::new(), Vec::new(), Vec::new());
     let (mut moved, mut unused, mut policies) = (IndexMap::new(), Vec::new(), Vec::new());
-    for (logical_id, row) in record.rows() {
-        match way(key, logical_id, row)? {
+    for (logical_id, state) in record.resources() {
+        match way(key, logical_id, state)? {
             Way::Import(mut resource) => {
                 for value in resource.identifier.values_mut() {
                     *value = located(value, (account, &key.region));
                 }
-                resources.insert(logical_id.to_owned(), definition(row));
+                resources.insert(logical_id.to_owned(), definition(state));
                 imported.push(resource);
             }
             Way::Move(resource) => drop(moved.insert(logical_id.to_owned(), resource)),
             Way::Anew => {
-                policies.extend(inline_policies(row));
-                unused.extend(row.stack().map(str::to_owned));
-                anew.push((logical_id.to_owned(), row.resource_type().to_owned()));
+                policies.extend(inline_policies(state));
+                unused.extend(state.stack().map(str::to_owned));
+                anew.push((logical_id.to_owned(), state.resource_type().to_owned()));
             }
         }
     }
@@ -338,7 +339,7 @@ fn hand_back(
         resources.insert("CdkdRelease".to_owned(), nothing);
     }
     let needs_of =
-        |id: &String| (id.clone(), record.row(id).map(|row| row.dependencies()).unwrap_or_default());
+        |id: &String| (id.clone(), record.resource(id).map(|state| state.dependencies()).unwrap_or_default());
     let order = dependencies_first(&moved.keys().map(needs_of).collect())?;
     let Settings { name, parameters, tags, termination_protection, needs } = settings;
     let moved = order.iter().filter_map(|id| moved.shift_remove(id)).collect();
@@ -456,14 +457,14 @@ mod tests {
         hand_back_all(account, root, &records, &Revision { templates, ..Revision::default() })
     }
     use crate::references::testing::key;
-    use crate::state::Row;
+    use crate::state::ResourceState;
 
-    fn record(rows: &[(&str, &str, &str, Value)]) -> Record {
+    fn record(states: &[(&str, &str, &str, Value)]) -> Record {
         let mut record = Record::new(&key("Web"));
-        for (logical_id, type_name, physical_id, properties) in rows {
-            let mut row = Row::new(type_name, physical_id);
-            row.set_properties(properties.clone());
-            record.put_row(logical_id, row);
+        for (logical_id, type_name, physical_id, properties) in states {
+            let mut state = ResourceState::new(type_name, physical_id);
+            state.set_properties(properties.clone());
+            record.put_resource(logical_id, state);
         }
         record
     }
@@ -473,16 +474,16 @@ mod tests {
     }
 
     /// Returns the plan for a stack without nested ones.
-    fn plan(rows: &[(&str, &str, &str, Value)], template: &Value) -> Result<HandBack> {
-        let deployed = BTreeMap::from([(String::new(), (record(rows), template.clone()))]);
+    fn plan(states: &[(&str, &str, &str, Value)], template: &Value) -> Result<HandBack> {
+        let deployed = BTreeMap::from([(String::new(), (record(states), template.clone()))]);
         Ok(release(&account(), &key("Web"), &deployed)?.remove(0))
     }
 
     #[test]
     fn many_resources_are_imported_in_several_steps() {
         let names: Vec<String> = (0..450).map(|number| format!("Q{number}")).collect();
-        let rows = names.iter().map(|name| (name.as_str(), "AWS::SQS::Queue", name.as_str(), json!({})));
-        let plan = plan(&rows.collect::<Vec<_>>(), &json!({})).unwrap();
+        let states = names.iter().map(|name| (name.as_str(), "AWS::SQS::Queue", name.as_str(), json!({})));
+        let plan = plan(&states.collect::<Vec<_>>(), &json!({})).unwrap();
         let sizes = plan.imports().into_iter().map(|(template, added)| {
             let resources = template["Resources"].as_object().unwrap();
             assert!(added.iter().all(|resource| resources.contains_key(&resource.logical_id)));
@@ -561,20 +562,20 @@ mod tests {
 
     #[test]
     fn what_cloudformation_has_in_other_stacks_is_moved_later() {
-        let mut group = Row::new("AWS::AutoScaling::AutoScalingGroup", "group");
+        let mut group = ResourceState::new("AWS::AutoScaling::AutoScalingGroup", "group");
         group.set_properties(
             json!({"MinSize": 1, "UpdatePolicy": {}, "StackName": "cdkd-resource-Web-Group"}),
         );
         group.set_stack("cdkd-resource-Web-Group");
-        let mut handle = Row::new("AWS::CloudFormation::WaitConditionHandle", "https://signals");
+        let mut handle = ResourceState::new("AWS::CloudFormation::WaitConditionHandle", "https://signals");
         handle.set_stack("cdkd-resource-Web-Handle");
-        let mut nested = Row::new(NESTED, "arn:aws:cloudformation:eu-west-1:1:stack/Web-Child/1");
+        let mut nested = ResourceState::new(NESTED, "arn:aws:cloudformation:eu-west-1:1:stack/Web-Child/1");
         nested.set_properties(json!({
             "Parameters": {"Size": "2"}, "Tags": [{"Key": "a", "Value": "b"}], "TemplateURL": "https://old",
         }));
         let mut root = Record::new(&key("Web"));
-        for (logical_id, row) in [("Group", group), ("Handle", handle), ("Child", nested)] {
-            root.put_row(logical_id, row);
+        for (logical_id, state) in [("Group", group), ("Handle", handle), ("Child", nested)] {
+            root.put_resource(logical_id, state);
         }
         let child = record(&[("Q", "AWS::SQS::Queue", "https://q", json!({}))]);
         let mut deployed = BTreeMap::from([

@@ -8,7 +8,7 @@ use crate::references::exports::References;
 use crate::references::origins;
 use crate::references::removed::RemovedResources;
 use crate::safeguard::Safeguard;
-use crate::state::{Record, Row};
+use crate::state::{Record, ResourceState};
 
 /// The resources of a stack tree that others may hold. No other stack has to be looked at before the rest goes (rule E38).
 #[derive(Clone, Debug, Default)]
@@ -33,17 +33,17 @@ impl Exposure {
         exposure
     }
 
-    pub fn covers(&self, row: &Row) -> bool {
+    pub fn covers(&self, state: &ResourceState) -> bool {
         self.is_unknown
-            || row.former_stack().is_some() && Safeguard::ProtectMovedResources.is_on()
-            || !self.fingerprints.is_empty() && self.fingerprints.contains(&fingerprint(row))
+            || state.former_stack().is_some() && Safeguard::ProtectMovedResources.is_on()
+            || !self.fingerprints.is_empty() && self.fingerprints.contains(&fingerprint(state))
     }
 
     /// Sets [`Step::is_exposed`].
     pub fn mark<'s>(&self, steps: impl IntoIterator<Item = &'s mut Step>) {
         for step in steps {
             let may_delete = deletes(step) || step.may_replace && !step.retains();
-            step.is_exposed = may_delete && step.before.as_ref().is_some_and(|row| self.covers(row));
+            step.is_exposed = may_delete && step.before.as_ref().is_some_and(|state| self.covers(state));
         }
     }
 
@@ -58,7 +58,7 @@ impl Exposure {
 
 /// Returns the fingerprints of all resources on record, also of those that are to be deleted.
 pub fn fingerprints(record: &Record) -> impl Iterator<Item = String> {
-    record.rows().chain(record.pending_rows()).map(|(_, row)| fingerprint(row))
+    record.resources().chain(record.pending_states()).map(|(_, state)| fingerprint(state))
 }
 
 /// Whether a step is certain to delete the resource that it has found. Values that name a retained one stay valid.
@@ -81,37 +81,41 @@ impl RemovedResources {
     pub fn of_steps<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
         let (mut ids, mut removed) = (BTreeSet::new(), Vec::new());
         for step in steps {
-            let Some(row) = &step.before else { continue };
-            // If an earlier resource still has to be deleted, its row may belong to a newer one by now.
-            if record.view(&step.logical_id).is_some_and(|current| !row.is_replaced_by(current)) {
+            let Some(state) = &step.before else { continue };
+            // If an earlier resource still has to be deleted, its state may belong to a newer one by now.
+            if record.view(&step.logical_id).is_some_and(|current| !state.is_replaced_by(current)) {
                 ids.insert(step.logical_id.clone());
             }
-            removed.push((step.logical_id.as_str(), fingerprint(row), row));
+            removed.push((step.logical_id.as_str(), fingerprint(state), state));
         }
-        // What another row stands for too is handed over to it, and stays.
-        let types: BTreeSet<&str> = removed.iter().map(|(.., row)| row.resource_type()).collect();
-        let staying =
-            record.rows().filter(|(id, row)| !ids.contains(*id) && types.contains(row.resource_type()));
-        let staying: BTreeSet<String> = staying.map(|(_, row)| fingerprint(row)).collect();
+        // What another resource state stands for too is handed over to it, and stays.
+        let types: BTreeSet<&str> = removed.iter().map(|(.., state)| state.resource_type()).collect();
+        let staying = record
+            .resources()
+            .filter(|(id, state)| !ids.contains(*id) && types.contains(state.resource_type()));
+        let staying: BTreeSet<String> = staying.map(|(_, state)| fingerprint(state)).collect();
         removed.retain(|(_, fingerprint, _)| !staying.contains(fingerprint));
         Self::new(record, ids, &removed)
     }
 
     /// Collects all resources of a record.
     pub fn all(record: &Record) -> Self {
-        let all: Vec<_> =
-            record.rows().chain(record.pending_rows()).map(|(id, row)| (id, fingerprint(row), row)).collect();
+        let all: Vec<_> = record
+            .resources()
+            .chain(record.pending_states())
+            .map(|(id, state)| (id, fingerprint(state), state))
+            .collect();
         Self::new(record, record.ids().map(str::to_owned).collect(), &all)
     }
 
     /// Returns the exports on record that would be lost if the step of a resource replaced it.
     pub fn exports_at_risk(step: &Step, before: &Record, references: &References) -> Vec<String> {
-        let Some(row) = step.before.as_ref().filter(|_| step.may_replace && !step.retains()) else {
+        let Some(state) = step.before.as_ref().filter(|_| step.may_replace && !step.retains()) else {
             return Vec::new();
         };
         let id = step.logical_id.as_str();
         let (doomed, known) =
-            (Self::new(before, [id.to_owned()].into(), &[(id, fingerprint(row), row)]), before.origins());
+            (Self::new(before, [id.to_owned()].into(), &[(id, fingerprint(state), state)]), before.origins());
         let named = before.importable().into_iter().filter(|(name, value)| {
             doomed.named((value, origins::find(known, name, value)), references.of(name)).is_some()
         });

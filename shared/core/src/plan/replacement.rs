@@ -8,7 +8,7 @@ use crate::provider::ProviderKind;
 use crate::provider::single_resource_stack::{is_only_a_note, known_name};
 use crate::resource_types::facts;
 use crate::schema::{self, PropertyPath, TypeSchema, changed, same};
-use crate::state::Row;
+use crate::state::ResourceState;
 use crate::template::DeletionPolicy;
 use crate::template::cloudformation_only::{TRANSFORM, WAIT_CONDITION};
 
@@ -69,16 +69,16 @@ impl PropertyChange<'_> {
         }
     }
 
-    /// Decides for a resource on record, whose row may show that an update is needed or impossible.
-    pub fn required_for(self, row: &Row) -> RequiredChange {
-        let (type_name, properties) = (row.resource_type(), row.properties());
+    /// Decides for a resource on record, whose state may show that an update is needed or impossible.
+    pub fn required_for(self, state: &ResourceState) -> RequiredChange {
+        let (type_name, properties) = (state.resource_type(), state.properties());
         // Cloud Control would update another resource of this name (rule P23).
         let is_hidden = || facts(type_name).hidden_scope(properties).is_some();
         // What another tool has created gets a single-resource stack only by a replacement.
         let lacks_stack =
-            || row.stack().is_none() && is_only_a_note(type_name, row.physical_id(), properties);
+            || state.stack().is_none() && is_only_a_note(type_name, state.physical_id(), properties);
         match self.required() {
-            RequiredChange::Same if row.is_incomplete() || row.is_doubtful() => {
+            RequiredChange::Same if state.is_incomplete() || state.is_doubtful() => {
                 RequiredChange::Update { changed: Vec::new() }
             }
             RequiredChange::Update { changed } if is_hidden() || lacks_stack() => {
@@ -89,13 +89,13 @@ impl PropertyChange<'_> {
     }
 
     /// Whether the change may need a new resource, also if only AWS or a handler can tell.
-    pub(super) fn may_replace(self, row: &Row) -> bool {
-        match self.required_for(row) {
+    pub(super) fn may_replace(self, state: &ResourceState) -> bool {
+        match self.required_for(state) {
             RequiredChange::Same => false,
             RequiredChange::Replace { .. } => true,
             RequiredChange::Update { .. } => {
                 self.provider.is_opaque()
-                    || row.is_doubtful()
+                    || state.is_doubtful()
                     || self.schema.may_replace(self.before, self.desired)
             }
         }
@@ -105,30 +105,35 @@ impl PropertyChange<'_> {
     /// `is_forced` stands for `--recreate`, and `outdated_by` names a resource of which this one is an outdated snapshot.
     pub(super) fn plan(
         self,
-        row: &Row,
+        state: &ResourceState,
         is_forced: bool,
         outdated_by: Option<String>,
     ) -> Result<RequiredChange> {
-        let change = if row.resource_type() != self.schema.type_name {
-            super::nested::check_type(row.resource_type(), &self.schema.type_name)?;
+        let change = if state.resource_type() != self.schema.type_name {
+            super::nested::check_type(state.resource_type(), &self.schema.type_name)?;
             return Ok(RequiredChange::Replace { because: vec!["Type".to_owned()] });
         } else if is_forced {
             RequiredChange::Replace { because: vec![super::FORCED.to_owned()] }
         } else if let Some(source) = outdated_by {
             return Ok(RequiredChange::Replace { because: vec![source] });
         } else {
-            self.required_for(row)
+            self.required_for(state)
         };
         if let RequiredChange::Replace { because } = &change {
-            check_identity(self.schema, row, self.desired, because)?;
+            check_identity(self.schema, state, self.desired, because)?;
         }
         Ok(change)
     }
 }
 
 /// Refuses a replacement whose fixed name does not change (rule P11).
-pub fn check_identity(schema: &TypeSchema, row: &Row, desired: &Value, because: &[String]) -> Result<()> {
-    let fixed = fixed_identity(schema, row.properties(), desired);
+pub fn check_identity(
+    schema: &TypeSchema,
+    state: &ResourceState,
+    desired: &Value,
+    because: &[String],
+) -> Result<()> {
+    let fixed = fixed_identity(schema, state.properties(), desired);
     if fixed.is_empty() {
         return Ok(());
     }
@@ -187,7 +192,11 @@ pub fn fixed_identity(schema: &TypeSchema, before: &Value, desired: &Value) -> V
 /// template. Without it, the one on record applies, or else CloudFormation's default.
 ///
 /// The policy is that of another resource if the type has changed. CloudFormation refuses that, and so loses nothing.
-pub fn replacement_policy(given: Option<DeletionPolicy>, old: &Row, new_type: &str) -> DeletionPolicy {
+pub fn replacement_policy(
+    given: Option<DeletionPolicy>,
+    old: &ResourceState,
+    new_type: &str,
+) -> DeletionPolicy {
     if old.resource_type() != new_type {
         return policy_of(old);
     }
@@ -197,7 +206,7 @@ pub fn replacement_policy(given: Option<DeletionPolicy>, old: &Row, new_type: &s
 /// Whether the old resource of a replacement is deleted before the new one is created, because the two cannot
 /// exist side by side. `given` is the `UpdateReplacePolicy` in the template. A resource that it keeps is never
 /// deleted, so AWS may refuse the new one.
-pub fn is_deleted_first(given: Option<DeletionPolicy>, old: &Row, new_type: &str) -> bool {
+pub fn is_deleted_first(given: Option<DeletionPolicy>, old: &ResourceState, new_type: &str) -> bool {
     old.resource_type() == new_type
         && schema::lookup(new_type).is_some_and(|schema| schema.goes_first(old.properties()))
         && is_deleting(replacement_policy(given, old, new_type), new_type)
@@ -217,9 +226,9 @@ mod tests {
             ("AWS::DocDB::DBCluster", None, false),
             ("AWS::SQS::Queue", None, false),
         ] {
-            let mut row = Row::new(type_name, "r");
+            let mut state = ResourceState::new(type_name, "r");
             if let Some(stack) = stack {
-                row.set_stack(stack);
+                state.set_stack(stack);
             }
             let change = PropertyChange {
                 provider: ProviderKind::Custom,
@@ -227,7 +236,7 @@ mod tests {
                 before: &json!({}),
                 desired: &json!({ "Definition": 1 }),
             }
-            .required_for(&row);
+            .required_for(&state);
             assert_eq!(matches!(change, RequiredChange::Replace { .. }), is_replaced, "{type_name}");
         }
     }

@@ -39,14 +39,14 @@ impl Change {
     }
 }
 
-/// Returns a row `{id, change, who, what}` for each right that the plan widens. `who` are the identities to which a policy
-/// belongs. `what` is the whole statement or rule, or the ARN of a policy.
+/// Returns a resource state `{id, change, who, what}` for each right that the plan widens. `who` are the identities to
+/// which a policy belongs. `what` is the whole statement or rule, or the ARN of a policy.
 pub(super) fn widened(plan: &Plan) -> Vec<Value> {
     plan.steps().flat_map(of_step).collect()
 }
 
 fn of_step(step: &Step) -> Vec<Value> {
-    let before = step.before.as_ref().map(|row| row.properties().clone()).unwrap_or_default();
+    let before = step.before.as_ref().map(|state| state.properties().clone()).unwrap_or_default();
     let nothing = Value::Null;
     // The right goes with the resource, and its policy no longer denies anything.
     let after = if step.operation == Operation::Delete { &nothing } else { &step.desired };
@@ -67,8 +67,8 @@ fn of_step(step: &Step) -> Vec<Value> {
         .filter_map(|field| after[field].as_array())
         .flatten()
         .collect();
-    let row = |(change, what): (Change, Value)| json!({ "id": step.logical_id, "change": change.name(), "who": who, "what": what });
-    found.into_iter().map(row).collect()
+    let entry = |(change, what): (Change, Value)| json!({ "id": step.logical_id, "change": change.name(), "who": who, "what": what });
+    found.into_iter().map(entry).collect()
 }
 
 /// Compares the statements of all policies in the properties of a resource.
@@ -86,21 +86,22 @@ fn of_statements(before: &Value, after: &Value) -> Vec<(Change, Value)> {
     allows.chain(denied_no_longer.map(|statement| (Change::NoLongerDeny, statement))).collect()
 }
 
-/// Returns a row `{property, before}` for each statement that an update removes, and `{property, after}` for each that it adds.
+/// Returns a resource state `{property, before}` for each statement that an update removes, and `{property, after}` for
+/// each that it adds.
 pub(super) fn changed_statements(before: &Value, after: &Value) -> Vec<Value> {
     let properties: indexmap::IndexSet<&String> =
         [after, before].into_iter().filter_map(Value::as_object).flat_map(|it| it.keys()).collect();
-    let mut rows = Vec::new();
+    let mut states = Vec::new();
     for property in properties {
         let (mut old, mut new) = (Vec::new(), Vec::new());
         collect_statements(&before[property], &mut old);
         collect_statements(&after[property], &mut new);
         for (field, own, others) in [("before", &old, &new), ("after", &new, &old)] {
             let only = own.iter().filter(|statement| !others.iter().any(|other| same(other, statement)));
-            rows.extend(only.map(|statement| json!({ "property": property, field: statement })));
+            states.extend(only.map(|statement| json!({ "property": property, field: statement })));
         }
     }
-    rows
+    states
 }
 
 /// Finds the statements of policies, which may be objects or their JSON as text.

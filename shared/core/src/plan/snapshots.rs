@@ -7,7 +7,7 @@ use super::{Operation, Step};
 use crate::digest::Digest;
 use crate::resource_types::{Snapshot, snapshot};
 use crate::schema::same;
-use crate::state::{Record, Row};
+use crate::state::{Record, ResourceState};
 
 /// Stands in the place of the digest if the snapshot has also captured something that the clean-up deletes.
 const WITH_LEFTOVERS: &str = "withLeftovers";
@@ -31,12 +31,12 @@ pub fn tracks_sources(logical_id: &str, type_name: &str) -> bool {
 }
 
 /// Whether a snapshot says what it has captured. One that cdkd has adopted, or that an earlier release has made, does not.
-pub fn knows_sources(row: &Row) -> bool {
-    !row.own().source_digest.is_absent()
+pub fn knows_sources(state: &ResourceState) -> bool {
+    !state.own().source_digest.is_absent()
 }
 
-pub fn has_leftovers(row: &Row) -> bool {
-    row.own().source_digest.as_str() == Some(WITH_LEFTOVERS)
+pub fn has_leftovers(state: &ResourceState) -> bool {
+    state.own().source_digest.as_str() == Some(WITH_LEFTOVERS)
 }
 
 /// A snapshot, with the resources on which its template makes it depend.
@@ -47,23 +47,24 @@ pub struct Capture<'c> {
 }
 
 impl<'c> Capture<'c> {
-    /// Returns `None` for a row whose sources are not known.
-    pub fn of(row: &Row, needs: &'c [String]) -> Option<Self> {
-        let facts = snapshot(row.resource_type()).filter(|it| !it.sources.is_empty())?;
-        Some(Self { facts, properties: row.properties().clone(), needs })
+    /// Returns `None` for a resource state whose sources are not known.
+    pub fn of(state: &ResourceState, needs: &'c [String]) -> Option<Self> {
+        let facts = snapshot(state.resource_type()).filter(|it| !it.sources.is_empty())?;
+        Some(Self { facts, properties: state.properties().clone(), needs })
     }
 
-    /// Whether a row is a part of what is captured, as a method is of its API.
-    fn is_part(&self, row: &Row) -> bool {
-        let has_parent = |name: &str| row.properties()[name] == self.properties[name];
-        self.facts.sources.contains(&row.resource_type()) && self.facts.parent.is_some_and(has_parent)
+    /// Whether a resource state is a part of what is captured, as a method is of its API.
+    fn is_part(&self, state: &ResourceState) -> bool {
+        let has_parent = |name: &str| state.properties()[name] == self.properties[name];
+        self.facts.sources.contains(&state.resource_type()) && self.facts.parent.is_some_and(has_parent)
     }
 
-    fn sources<'r>(&self, record: &'r Record) -> Vec<(&'r str, &'r Row)> {
-        let candidates = record.rows().filter(|(_, row)| self.facts.sources.contains(&row.resource_type()));
-        let is_source = |(id, row): &(&str, &Row)| {
-            names(&self.properties, row.physical_id())
-                || self.needs.iter().any(|need| need == id) && self.is_part(row)
+    fn sources<'r>(&self, record: &'r Record) -> Vec<(&'r str, &'r ResourceState)> {
+        let candidates =
+            record.resources().filter(|(_, state)| self.facts.sources.contains(&state.resource_type()));
+        let is_source = |(id, state): &(&str, &ResourceState)| {
+            names(&self.properties, state.physical_id())
+                || self.needs.iter().any(|need| need == id) && self.is_part(state)
         };
         candidates.filter(is_source).collect()
     }
@@ -83,32 +84,33 @@ impl<'c> Capture<'c> {
         let mut texts: Vec<String> = self
             .sources(record)
             .iter()
-            .map(|(_, row)| self.captured(row.properties().clone()).to_string())
+            .map(|(_, state)| self.captured(state.properties().clone()).to_string())
             .collect();
         texts.sort();
         (!texts.is_empty()).then(|| Digest::of(texts.concat().as_bytes()).to_string())
     }
 
-    /// Returns what the row of a snapshot says that is made now. `is_wanted` says whether the templates have a resource.
+    /// Returns what the resource state of a snapshot says that is made now. `is_wanted` says whether the templates have
+    /// a resource.
     fn state(&self, record: &Record, is_wanted: &dyn Fn(&str) -> bool) -> Option<String> {
         let has_leftovers = self.facts.parent.is_some()
-            && (record.rows().any(|(id, row)| self.is_part(row) && !is_wanted(id))
+            && (record.resources().any(|(id, state)| self.is_part(state) && !is_wanted(id))
                 || record
                     .pending_deletes()
                     .iter()
-                    .any(|it| self.is_part(&it.row) && it.row.destination().is_none()));
+                    .any(|it| self.is_part(&it.state) && it.state.destination().is_none()));
         if has_leftovers { Some(WITH_LEFTOVERS.to_owned()) } else { self.digest(record) }
     }
 
     /// Notes in a row that its snapshot shows the sources as they are now.
-    pub fn note(&self, row: &mut Row, record: &Record, is_wanted: &dyn Fn(&str) -> bool) {
-        row.change_own(|own| own.source_digest.set(self.state(record, is_wanted)));
+    pub fn note(&self, state: &mut ResourceState, record: &Record, is_wanted: &dyn Fn(&str) -> bool) {
+        state.change_own(|own| own.source_digest.set(self.state(record, is_wanted)));
     }
 
-    /// Whether a new snapshot would differ from that of a row, after the steps that have changed the sources.
+    /// Whether a new snapshot would differ from that of a resource state, after the steps that have changed the sources.
     pub fn differs(
         &self,
-        row: &Row,
+        state: &ResourceState,
         (record, steps): (&Record, &[Step]),
         is_wanted: &dyn Fn(&str) -> bool,
     ) -> bool {
@@ -117,15 +119,15 @@ impl<'c> Capture<'c> {
             steps
                 .iter()
                 .filter_map(|it| Some((&it.id, it.before.clone()?)))
-                .for_each(|(id, row)| before.put_row(id, row));
+                .for_each(|(id, state)| before.put_resource(id, state));
             self.digest(&before)
         };
-        row.own().source_digest.get().cloned().or_else(before_steps) != self.state(record, is_wanted)
+        state.own().source_digest.get().cloned().or_else(before_steps) != self.state(record, is_wanted)
     }
 
-    /// Says whether the snapshot of a row shows its sources after some steps. `record` is the one from which these were planned.
-    /// Returns `None` if it has no source.
-    pub fn freshness(&self, row: &Row, record: &Record, steps: &[Step]) -> Option<Freshness> {
+    /// Says whether the snapshot of a resource state shows its sources after some steps. `record` is the one from which
+    /// these were planned. Returns `None` if it has no source.
+    pub fn freshness(&self, state: &ResourceState, record: &Record, steps: &[Step]) -> Option<Freshness> {
         let sources = self.sources(record);
         let (first, _) = sources.first()?;
         let is_source = |step: &&Step| {
@@ -136,7 +138,7 @@ impl<'c> Capture<'c> {
         };
         let mut freshness = Freshness::Current;
         for step in steps.iter().filter(is_source) {
-            let is_same = |old: &Row| {
+            let is_same = |old: &ResourceState| {
                 same(&self.captured(old.properties().clone()), &self.captured(step.desired.clone()))
             };
             match step.operation {
@@ -150,7 +152,7 @@ impl<'c> Capture<'c> {
             }
         }
         let has_changed =
-            row.own().source_digest.get().is_some_and(|known| Some(known) != self.digest(record).as_ref());
+            state.own().source_digest.get().is_some_and(|known| Some(known) != self.digest(record).as_ref());
         Some(if has_changed { Freshness::Outdated((*first).to_owned()) } else { freshness })
     }
 }

@@ -8,7 +8,7 @@ use super::ownership::can_be_marked;
 use crate::error::{Code, Error, Result};
 use crate::schema::{TagShape, TypeSchema, patched};
 use crate::services::MARK;
-use crate::state::{Record, Row};
+use crate::state::{Record, ResourceState};
 use crate::value::MASK;
 
 /// Adds the tags of the stack. The resource's own tags take precedence. Types without tags, or with tags
@@ -63,13 +63,14 @@ pub fn changes_tags(schema: &TypeSchema, patch: &[Value]) -> bool {
         .is_some_and(|tagging| patch.iter().filter_map(patched).any(|name| name == tagging.property.top()))
 }
 
-/// Keeps in a patch the tags of the `live` model that no template of this row has set: the marks, and those of other tools.
+/// Keeps in a patch the tags of the `live` model that no template of this resource state has set: the marks, and those
+/// of other tools.
 ///
 /// # Errors
 /// Fails if the tags change and one of those is masked as a secret.
 pub fn keep_tags_of_others(
     schema: &TypeSchema,
-    (record, row): (&Record, &Row),
+    (record, state): (&Record, &ResourceState),
     live: &Value,
     patch: &mut Vec<Value>,
 ) -> Result<()> {
@@ -80,8 +81,8 @@ pub fn keep_tags_of_others(
     else {
         return Ok(());
     };
-    let (before, mut wanted) = (row.properties(), json!({ top: patch[position]["value"] }));
-    let attempted: Value = row.attempted().map(|(name, value)| (name, value.clone())).collect();
+    let (before, mut wanted) = (state.properties(), json!({ top: patch[position]["value"] }));
+    let attempted: Value = state.attempted().map(|(name, value)| (name, value.clone())).collect();
     let own: Vec<_> = [before, &attempted, &wanted]
         .into_iter()
         .filter_map(|it| place.first(it))
@@ -91,10 +92,10 @@ pub fn keep_tags_of_others(
     let mut others = entries(found);
     others.retain(|(key, _)| {
         own.iter().all(|(known, _)| known != key)
-            && (key.starts_with("cdkd:") || key.starts_with("aws:") || !is_reverted(record, row, top))
+            && (key.starts_with("cdkd:") || key.starts_with("aws:") || !is_reverted(record, state, top))
     });
     if live[top] == MASK || others.iter().any(|(_, tag)| tag.to_string().contains(MASK)) {
-        if wanted[top] == before[top] && !row.may_deviate() {
+        if wanted[top] == before[top] && !state.may_deviate() {
             patch.remove(position);
             return Ok(());
         }

@@ -24,17 +24,17 @@ fn key() -> RecordKey {
     RecordKey::parse("Web", "us-east-1").unwrap()
 }
 
-/// Returns a row as a deploy leaves it.
-fn row(type_name: &str, id: &str, properties: Value, attributes: &Value) -> Row {
-    let mut row = Row::new(type_name, id);
-    row.set_properties(properties);
-    row.set_attributes(attributes.as_object().cloned().unwrap_or_default());
-    row.set_provisioned_by(ProvisionedBy::CloudControl);
-    row
+/// Returns a resource state as a deploy leaves it.
+fn resource_state(type_name: &str, id: &str, properties: Value, attributes: &Value) -> ResourceState {
+    let mut state = ResourceState::new(type_name, id);
+    state.set_properties(properties);
+    state.set_attributes(attributes.as_object().cloned().unwrap_or_default());
+    state.set_provisioned_by(ProvisionedBy::CloudControl);
+    state
 }
 
-fn queue(id: &str, properties: Value) -> Row {
-    row(
+fn queue(id: &str, properties: Value) -> ResourceState {
+    resource_state(
         "AWS::SQS::Queue",
         id,
         properties,
@@ -53,8 +53,8 @@ impl Case {
         }
     }
 
-    fn on_record(mut self, logical_id: &str, row: Row) -> Self {
-        self.record.put_row(logical_id, row);
+    fn on_record(mut self, logical_id: &str, state: ResourceState) -> Self {
+        self.record.put_resource(logical_id, state);
         self
     }
 
@@ -181,9 +181,13 @@ fn an_adoption_loses_no_resource_and_knows_all_values() {
     assert!(error.code() == Code::CannotAdopt && error.message().contains("`Left`"), "{error}");
 }
 
-fn deployed(topic_name: &str) -> (Row, Row) {
-    let mut topic =
-        row("AWS::SNS::Topic", "arn:t", json!({ "DisplayName": topic_name }), &json!({"TopicArn": "arn:t"}));
+fn deployed(topic_name: &str) -> (ResourceState, ResourceState) {
+    let mut topic = resource_state(
+        "AWS::SNS::Topic",
+        "arn:t",
+        json!({ "DisplayName": topic_name }),
+        &json!({"TopicArn": "arn:t"}),
+    );
     topic.set_dependencies(&["Queue".into()]);
     (queue("q", json!({})), topic)
 }
@@ -210,7 +214,7 @@ fn p6_a_replacement_reaches_what_refers_to_it_and_an_update_makes_it_look_again(
     // It may change another attribute. The topic is then checked again when the value is known.
     let mut queue = queue;
     queue.set_attributes([("KmsMasterKeyId".to_owned(), json!("q"))].into_iter().collect());
-    updated.record.put_row("Queue", queue);
+    updated.record.put_resource("Queue", queue);
     updated.template["Resources"]["Topic"]["Properties"]["DisplayName"] =
         json!({"Fn::GetAtt": ["Queue", "KmsMasterKeyId"]});
     assert_eq!(updated.steps(), ["update Queue (DelaySeconds)", "check Topic"]);
@@ -271,7 +275,7 @@ fn t13_a_dependency_on_what_does_not_exist_is_dropped_and_all_others_are_on_reco
     let plan = case.plan().unwrap();
     assert_eq!(plan.applies.iter().map(|step| step.id.as_str()).collect::<Vec<_>>(), ["First", "Queue"]);
     assert_eq!(plan.applies[1].needs, ["First"]);
-    // The row on record lacks the dependency, so only the record changes.
+    // The resource state on record lacks the dependency, so only the record changes.
     let case = case.on_record("First", queue("f", json!({}))).on_record("Queue", queue("q", json!({})));
     assert_eq!(case.steps(), ["note Queue"]);
 }
@@ -296,10 +300,10 @@ fn p11_a_replacement_whose_fixed_name_does_not_change_is_refused() {
 fn p11_a_physical_id_that_another_row_holds_is_never_deleted() {
     let template = json!({"Resources": {"New": {"Type": "AWS::SQS::Queue"}}});
     let mut case = Case::new(template).on_record("New", queue("q", json!({})));
-    case.record.add_pending_delete(&PendingDelete { logical_id: "Old".into(), row: queue("q", json!({})) });
+    case.record.add_pending_delete(&PendingDelete { logical_id: "Old".into(), state: queue("q", json!({})) });
     assert_eq!(case.steps(), ["note Old#0"]);
     case.record
-        .add_pending_delete(&PendingDelete { logical_id: "New".into(), row: queue("before", json!({})) });
+        .add_pending_delete(&PendingDelete { logical_id: "New".into(), state: queue("before", json!({})) });
     assert_eq!(case.steps(), ["delete New#1", "note Old#0"]);
 }
 
@@ -334,7 +338,7 @@ fn a_replacement_shows_what_happens_to_the_old_resource() {
 
 #[test]
 fn what_is_gone_from_the_template_goes_dependents_first_by_its_policy() {
-    let mut topic = row("AWS::SNS::Topic", "t", json!({}), &json!({}));
+    let mut topic = resource_state("AWS::SNS::Topic", "t", json!({}), &json!({}));
     topic.set_dependencies(&["Queue".into()]);
     let mut kept = queue("k", json!({}));
     kept.set_deletion_policy(Some(DeletionPolicy::Retain));
@@ -403,7 +407,7 @@ fn what_only_a_service_can_create_is_updated_in_place_if_its_properties_are_know
         json!({"Resources": {"Entry": {"Type": "AWS::EC2::NetworkAclEntry", "Properties": entry}}})
     };
     let before = template(json!({}))["Resources"]["Entry"]["Properties"].clone();
-    let before = row("AWS::EC2::NetworkAclEntry", "acl-1|100|false", before, &json!({}));
+    let before = resource_state("AWS::EC2::NetworkAclEntry", "acl-1|100|false", before, &json!({}));
     let of = |changes: Value| Case::new(template(changes)).on_record("Entry", before.clone());
     assert_eq!(of(json!({"RuleAction": "deny"})).steps(), ["update Entry (RuleAction)"]);
     assert_eq!(of(json!({"RuleNumber": 99})).steps(), ["replace Entry (RuleNumber)"]);
@@ -433,17 +437,17 @@ fn a_custom_resource_changes_in_place_and_all_of_it_may_change() {
             "ByArn": {"Type": "AWS::SQS::Queue", "Properties": {"QueueName": {"Fn::GetAtt": ["Thing", "Arn"]}}},
         }})
     };
-    let thing = || {
+    let identity = || {
         let properties = json!({"ServiceToken": "arn:aws:lambda:::f", "Size": 1});
-        row("Custom::Thing", "thing", properties, &json!({"Arn": "arn"}))
+        resource_state("Custom::Thing", "thing", properties, &json!({"Arn": "arn"}))
     };
     let of = |size: u32| {
-        let depends = |mut row: Row| {
-            row.set_dependencies(&["Thing".into()]);
-            row
+        let depends = |mut state: ResourceState| {
+            state.set_dependencies(&["Thing".into()]);
+            state
         };
         Case::new(template(size))
-            .on_record("Thing", thing())
+            .on_record("Thing", identity())
             .on_record("ByRef", depends(queue("r", json!({"QueueName": "thing"}))))
             .on_record("ByArn", depends(queue("a", json!({"QueueName": "arn"}))))
     };
@@ -454,7 +458,7 @@ fn a_custom_resource_changes_in_place_and_all_of_it_may_change() {
     // Only what the handler returned is an attribute, not the properties in the template.
     let mut document = template(1);
     document["Resources"]["ByArn"]["Properties"]["QueueName"] = json!({"Fn::GetAtt": ["Thing", "Size"]});
-    let error = Case::new(document).on_record("Thing", thing()).plan().unwrap_err();
+    let error = Case::new(document).on_record("Thing", identity()).plan().unwrap_err();
     assert_eq!(error.code(), Code::UnresolvedReference);
 }
 
@@ -465,7 +469,7 @@ fn an_expanded_policy_changes_in_place() {
             "PolicyName": "p", "PolicyDocument": {"Statement": []}, "Roles": roles,
         }}}})
     };
-    let before = row(
+    let before = resource_state(
         "AWS::IAM::Policy",
         "p",
         json!({"PolicyName": "p", "PolicyDocument": {"Statement": []}, "Roles": ["a"]}),
@@ -497,9 +501,9 @@ fn a19_a29_what_moves_to_another_storage_alone_is_an_update_and_told_apart() {
         "Setting": {"Type": "AWS::SSM::Parameter", "Properties": moved_setting},
         "Both": {"Type": "AWS::SSM::Parameter", "Properties": moved_both},
     }}))
-    .on_record("Layer", row("AWS::Lambda::LayerVersion", "layer", layer, &json!({})))
-    .on_record("Setting", row("AWS::SSM::Parameter", "setting", setting, &json!({})))
-    .on_record("Both", row("AWS::SSM::Parameter", "both", both, &json!({})));
+    .on_record("Layer", resource_state("AWS::Lambda::LayerVersion", "layer", layer, &json!({})))
+    .on_record("Setting", resource_state("AWS::SSM::Parameter", "setting", setting, &json!({})))
+    .on_record("Both", resource_state("AWS::SSM::Parameter", "both", both, &json!({})));
     case.assets = testing::table();
     let plan = case.plan().unwrap();
     let told: Vec<(&str, Operation, bool)> =
@@ -540,9 +544,10 @@ fn cloudformation_may_replace_what_has_a_stack_of_its_own() {
             "Topic": {"Type": "AWS::SNS::Topic", "Properties": {"DisplayName": {"Ref": "Db"}}},
         }})
     };
-    let mut db = row("AWS::DocDB::DBCluster", "db", json!({"BackupRetentionPeriod": 1}), &json!({}));
-    let topic = row("AWS::SNS::Topic", "topic", json!({"DisplayName": "db"}), &json!({}));
-    let of = |db: &Row, days: u32| {
+    let mut db =
+        resource_state("AWS::DocDB::DBCluster", "db", json!({"BackupRetentionPeriod": 1}), &json!({}));
+    let topic = resource_state("AWS::SNS::Topic", "topic", json!({"DisplayName": "db"}), &json!({}));
+    let of = |db: &ResourceState, days: u32| {
         Case::new(template(days)).on_record("Db", db.clone()).on_record("Topic", topic.clone()).plan()
     };
     assert!(of(&db, 7).unwrap_err().message().contains("another tool"));
@@ -563,13 +568,14 @@ fn what_refers_to_a_table_looks_again_if_the_table_may_be_replaced_or_gets_anoth
         }})
     };
     let old = template("a", "KEYS_ONLY", "Arn")["Resources"]["Table"]["Properties"].clone();
-    let table = row("AWS::DynamoDB::Table", "t", old, &json!({"Arn": "arn:t", "StreamArn": "arn:s"}));
+    let table =
+        resource_state("AWS::DynamoDB::Table", "t", old, &json!({"Arn": "arn:t", "StreamArn": "arn:s"}));
     for (key, view, attribute, told, looks) in [
         ("b", "KEYS_ONLY", "Arn", "arn:t", true),
         ("a", "NEW_IMAGE", "Arn", "arn:t", false),
         ("a", "NEW_IMAGE", "StreamArn", "arn:s", true),
     ] {
-        let topic = row("AWS::SNS::Topic", "topic", json!({"DisplayName": told}), &json!({}));
+        let topic = resource_state("AWS::SNS::Topic", "topic", json!({"DisplayName": told}), &json!({}));
         let case = Case::new(template(key, view, attribute));
         let plan = case.on_record("Table", table.clone()).on_record("Topic", topic).plan().unwrap();
         // Otherwise only its dependencies are put on record.
@@ -586,7 +592,10 @@ fn an_attribute_may_come_with_an_update() {
             "R": {"Type": type_name, "Properties": after}, "Topic": {"Type": "AWS::SNS::Topic", "Properties": topic},
         }});
         let plan = Case::new(template)
-            .on_record("R", row(type_name, "r", before, &json!({"Arn": "arn:r", "MasterUserSecret": {}})))
+            .on_record(
+                "R",
+                resource_state(type_name, "r", before, &json!({"Arn": "arn:r", "MasterUserSecret": {}})),
+            )
             .plan();
         plan.map(|plan| plan.applies.len()).map_err(|error| error.code())
     };
@@ -625,8 +634,9 @@ fn what_refers_to_a_version_looks_again_after_an_update() {
         }})
     };
     let job = template(60)["Resources"]["Job"]["Properties"].clone();
-    let job = row("AWS::Batch::JobDefinition", "job", job, &json!({"JobDefinitionArn": "arn:job:1"}));
-    let topic = row("AWS::SNS::Topic", "t", json!({"DisplayName": "arn:job:1"}), &json!({}));
+    let job =
+        resource_state("AWS::Batch::JobDefinition", "job", job, &json!({"JobDefinitionArn": "arn:job:1"}));
+    let topic = resource_state("AWS::SNS::Topic", "t", json!({"DisplayName": "arn:job:1"}), &json!({}));
     let plan = Case::new(template(90)).on_record("Job", job).on_record("Topic", topic).plan().unwrap();
     assert_eq!(plan.applies[1].operation, Operation::Check);
 
@@ -641,16 +651,20 @@ fn what_refers_to_a_version_looks_again_after_an_update() {
         }})
     };
     let before = template("a")["Resources"]["Machine"]["Properties"].clone();
-    let machine = row(
+    let machine = resource_state(
         "AWS::StepFunctions::StateMachine",
         "arn:m",
         before,
         &json!({"Arn": "arn:m", "StateMachineRevisionId": "1"}),
     );
     let published = json!({"StateMachineArn": "arn:m", "StateMachineRevisionId": "1"});
-    let published =
-        row("AWS::StepFunctions::StateMachineVersion", "arn:m:1", published, &json!({"Arn": "arn:m:1"}));
-    let topic = row("AWS::SNS::Topic", "t", json!({"DisplayName": "arn:m:1"}), &json!({}));
+    let published = resource_state(
+        "AWS::StepFunctions::StateMachineVersion",
+        "arn:m:1",
+        published,
+        &json!({"Arn": "arn:m:1"}),
+    );
+    let topic = resource_state("AWS::SNS::Topic", "t", json!({"DisplayName": "arn:m:1"}), &json!({}));
     let case = Case::new(template("b")).on_record("Machine", machine).on_record("Published", published);
     let plan = case.on_record("Topic", topic).plan().unwrap();
     let operations: Vec<Operation> = plan.applies.iter().map(|step| step.operation).collect();
@@ -689,13 +703,18 @@ fn a_custom_resource_waits_for_the_code_behind_its_handler() {
     let arn = |name: &str| format!("arn:aws:lambda:us-east-1:123456789012:function:{name}");
     let function = |name: &str, calls: &str| {
         let properties = json!({"Timeout": 1, "Environment": {"Variables": {"CALLS": calls}}});
-        row("AWS::Lambda::Function", name, properties, &json!({"Arn": arn(name)}))
+        resource_state("AWS::Lambda::Function", name, properties, &json!({"Arn": arn(name)}))
     };
     let mut framework = function("framework", &arn("code"));
     framework.set_dependencies(&["Code".into()]);
-    let thing = row("Custom::Thing", "t", json!({"ServiceToken": arn("framework"), "Size": 1}), &json!({}));
+    let identity = resource_state(
+        "Custom::Thing",
+        "t",
+        json!({"ServiceToken": arn("framework"), "Size": 1}),
+        &json!({}),
+    );
     let case = Case::new(template(2, 2)).on_record("Code", function("code", "nobody"));
-    let plan = case.on_record("Framework", framework).on_record("Thing", thing).plan().unwrap();
+    let plan = case.on_record("Framework", framework).on_record("Thing", identity).plan().unwrap();
     let needs: Vec<_> = plan.applies.iter().map(|step| (step.id.as_str(), step.needs.as_slice())).collect();
     assert_eq!(needs, [("Code", [].as_slice()), ("Thing", &["Code".to_owned()])]);
 }
@@ -709,8 +728,8 @@ fn an_existing_resource_is_adopted_instead_of_created() {
         "C": {"Type": "Custom::Thing", "Properties": {"ServiceToken": "arn:aws:sns:us-east-1:123456789012:t"}},
         "M": {"Type": "AWS::ApiGateway::Resource", "Properties": {"RestApiId": "api", "ParentId": "p", "PathPart": "x"}},
     }});
-    let case =
-        Case::new(template).on_record("Old", row("AWS::SQS::Queue", "https://old", json!({}), &json!({})));
+    let case = Case::new(template)
+        .on_record("Old", resource_state("AWS::SQS::Queue", "https://old", json!({}), &json!({})));
     let adopted = |logical_id: &str, physical_id: &str| {
         let mut plan = case.plan().unwrap();
         let existing = IndexMap::from([(logical_id.to_owned(), physical_id.to_owned())]);
@@ -749,13 +768,13 @@ fn p14_cloudformation_reads_the_password_of_a_domain_but_no_secret_in_user_data(
 
 #[test]
 fn p12_only_the_deploy_that_creates_a_resource_may_delete_what_is_retained_otherwise() {
-    let row = |policy: &str, is_unfinished: bool| {
-        let mut row = queue("q", json!({}));
-        row.set_deletion_policy(DeletionPolicy::parse(policy));
+    let resource_state = |policy: &str, is_unfinished: bool| {
+        let mut state = queue("q", json!({}));
+        state.set_deletion_policy(DeletionPolicy::parse(policy));
         if is_unfinished {
-            row.set_unfinished();
+            state.set_unfinished();
         }
-        row
+        state
     };
     for (policy, is_unfinished, expected) in [
         ("RetainExceptOnCreate", false, "retain Gone"),
@@ -763,12 +782,13 @@ fn p12_only_the_deploy_that_creates_a_resource_may_delete_what_is_retained_other
         ("Retain", false, "retain Gone"),
         ("Delete", false, "delete Gone"),
     ] {
-        let case = Case::new(json!({"Resources": {}})).on_record("Gone", row(policy, is_unfinished));
+        let case =
+            Case::new(json!({"Resources": {}})).on_record("Gone", resource_state(policy, is_unfinished));
         assert_eq!(case.steps(), [expected], "{policy}");
     }
     // The policy of a new resource says nothing about one of another type that had the same logical id.
     let topic = json!({"Resources": {"Store": {"Type": "AWS::SNS::Topic", "UpdateReplacePolicy": "Delete"}}});
-    let plan = Case::new(topic).on_record("Store", row("Retain", false)).plan().unwrap();
+    let plan = Case::new(topic).on_record("Store", resource_state("Retain", false)).plan().unwrap();
     assert_eq!(
         (plan.applies[0].operation, plan.applies[0].policy.map(DeletionPolicy::name)),
         (Operation::Replace, Some("Retain"))
@@ -777,12 +797,12 @@ fn p12_only_the_deploy_that_creates_a_resource_may_delete_what_is_retained_other
 
 #[test]
 fn replaced_resources_are_deleted_in_their_order() {
-    let mut policy = row("AWS::S3::BucketPolicy", "old", json!({"Bucket": "old"}), &json!({}));
+    let mut policy = resource_state("AWS::S3::BucketPolicy", "old", json!({"Bucket": "old"}), &json!({}));
     policy.set_dependencies(&["Bucket".to_owned()]);
-    let bucket = row("AWS::S3::Bucket", "old", json!({"BucketName": "old"}), &json!({}));
+    let bucket = resource_state("AWS::S3::Bucket", "old", json!({"BucketName": "old"}), &json!({}));
     let mut record = Record::new(&key());
-    for (logical_id, row) in [("Bucket", bucket), ("Policy", policy)] {
-        record.add_pending_delete(&PendingDelete { logical_id: logical_id.to_owned(), row });
+    for (logical_id, state) in [("Bucket", bucket), ("Policy", policy)] {
+        record.add_pending_delete(&PendingDelete { logical_id: logical_id.to_owned(), state });
     }
     let steps = super::deletes(&key(), &record, |_| true).unwrap();
     let order: Vec<_> = steps.iter().map(|step| (step.id.as_str(), step.needs.as_slice())).collect();
@@ -792,7 +812,7 @@ fn replaced_resources_are_deleted_in_their_order() {
 #[test]
 fn p12_a_retained_resource_is_not_deleted_to_make_room_for_its_replacement() {
     const ASSOCIATION: &str = "AWS::EC2::SubnetRouteTableAssociation";
-    let mut old = row(ASSOCIATION, "a", json!({}), &json!({}));
+    let mut old = resource_state(ASSOCIATION, "a", json!({}), &json!({}));
     for (given, on_record, new_type, expected) in [
         (None, None, ASSOCIATION, true),
         (Some("Delete"), Some("Retain"), ASSOCIATION, true),
@@ -814,7 +834,7 @@ fn attributes_that_are_not_on_record_are_read_before_anything_changes() {
     queue.set_attributes(Map::new());
     queue.set_provisioned_by(ProvisionedBy::Sdk);
     let topic = |display_name: &str| {
-        row("AWS::SNS::Topic", "arn:t", json!({"DisplayName": display_name}), &json!({}))
+        resource_state("AWS::SNS::Topic", "arn:t", json!({"DisplayName": display_name}), &json!({}))
     };
     let case = |template: Value| {
         let mut topic = topic("q");
@@ -840,7 +860,7 @@ fn p32_the_plan_says_what_may_be_replaced() {
             |property: &str| json!({"Type": "AWS::SQS::Queue", "Properties": {property: {"Ref": "Table"}}});
         let resources = json!({"Table": {"Type": TABLE, "Properties": properties}, "Named": user("QueueName"), "Keyed": user("KmsMasterKeyId")});
         let case = Case::new(json!({ "Resources": resources }))
-            .on_record("Table", row(TABLE, "orders", table("id", "a"), &json!({})))
+            .on_record("Table", resource_state(TABLE, "orders", table("id", "a"), &json!({})))
             .on_record("Named", queue("orders", json!({"QueueName": "orders"})))
             .on_record("Keyed", queue("keyed", json!({"KmsMasterKeyId": "orders"})));
         case.plan().unwrap()
@@ -864,7 +884,7 @@ fn p6_an_update_that_changes_an_arn_reaches_what_refers_to_it() {
             "It": {"Type": type_name, "Properties": {property: "new"}},
             "User": {"Type": "AWS::SQS::Queue", "Properties": {"KmsMasterKeyId": {"Fn::GetAtt": ["It", "Arn"]}}},
         }}))
-        .on_record("It", row(type_name, "it", before, &json!({"Arn": arn})))
+        .on_record("It", resource_state(type_name, "it", before, &json!({"Arn": arn})))
         .on_record("User", queue("q", json!({"KmsMasterKeyId": arn})));
         assert_eq!(case.steps(), [format!("update It ({property})"), "check User".to_owned()]);
     }

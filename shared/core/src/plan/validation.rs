@@ -12,7 +12,7 @@ use crate::provider::schema_of;
 use crate::provider::single_resource_stack::{is_made_by_cloudformation, is_needed, known_name};
 use crate::schema::{self, TypeSchema};
 use crate::services::{self, deletes};
-use crate::state::Row;
+use crate::state::ResourceState;
 use crate::template::Template;
 use crate::template::cloudformation_only::{self, ATTRIBUTES};
 use crate::value::{Node, Secret};
@@ -144,9 +144,13 @@ pub(super) fn place(key: &RecordKey, logical_id: &str) -> TemplateLocation {
 ///
 /// # Errors
 /// Returns `UnsupportedResourceType`.
-pub(super) fn check_missing_stack(row: &Row, operation: Operation, desired: &Value) -> Result<()> {
-    let type_name = row.resource_type();
-    let stack = row.stack();
+pub(super) fn check_missing_stack(
+    state: &ResourceState,
+    operation: Operation,
+    desired: &Value,
+) -> Result<()> {
+    let type_name = state.resource_type();
+    let stack = state.stack();
     // Instances would send their signals to a stack that does not exist.
     let is_known = known_name(type_name, desired).is_none_or(|known| stack == Some(known));
     if !is_needed(type_name, desired) || stack.is_some() && is_known {
@@ -166,7 +170,7 @@ pub(super) fn check_missing_stack(row: &Row, operation: Operation, desired: &Val
     let (verb, hint) = match operation {
         Operation::Update => ("change", "change it with the tool that has made it"),
         Operation::Delete
-            if deletes::identifiers(type_name, row.physical_id(), row.properties()).is_none() =>
+            if deletes::identifiers(type_name, state.physical_id(), state.properties()).is_none() =>
         {
             ("delete", "let cdkd forget it with `cdkdctl release --resource`, and delete it yourself")
         }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::digest::Digest;
 use crate::format::Format;
 use crate::name::RecordKey;
-use crate::plan::identity::Thing;
+use crate::plan::identity::ResourceIdentity;
 
 /// Who is about to create a thing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,9 +22,9 @@ impl Format for Claim {
 
 impl Claim {
     /// Returns the key in the runs bucket.
-    pub fn key(&self, thing: &Thing) -> String {
-        let region = if thing.is_global() { "" } else { self.stack.region.as_str() };
-        format!("claims/{}", Digest::of(format!("{region} {thing}").as_bytes()))
+    pub fn key(&self, identity: &ResourceIdentity) -> String {
+        let region = if identity.is_global() { "" } else { self.stack.region.as_str() };
+        format!("claims/{}", Digest::of(format!("{region} {identity}").as_bytes()))
     }
 
     /// Whether this claim stands against another. `locked_by` is the execution that holds the lock of this claim's stack. Once

@@ -1,6 +1,6 @@
 //! How an invocation enters a stack, writes its journal and leaves it.
 //!
-//! An invocation that enters stores a fence, waits until no earlier invocation can still be at work, and only
+//! An invocation that enters stores a fence, waits until no earlier invocation can still be running, and only
 //! then reads the record. While it waits, its fence counts as ended, because nobody has to wait for it in turn. If another writer takes a number of the journal first, the invocation makes no
 //! further call (rules L4, L8, L11). See `docs/decisions/fence-then-check-the-lock.md` and
 //! `docs/decisions/take-over-rewrites-every-record.md`.
@@ -20,13 +20,13 @@ const TRIES: u32 = 8;
 
 /// The time that is added to the end of a fence because clocks differ (rule L9) and calls may still be on their
 /// way, in milliseconds.
-const CLOCKS: i64 = 1000;
+const CLOCK_SKEW: i64 = 1000;
 
 /// How long a fence lasts after it was stored or renewed, in milliseconds. Whoever comes after an invocation that
 /// has died waits this long.
-const LASTS: i64 = 6000;
+const FENCE_DURATION: i64 = 6000;
 
-/// How long after that an invocation at work renews its fence, in milliseconds. The rest of the time is for a
+/// How long after that an invocation running renews its fence, in milliseconds. The rest of the time is for a
 /// bucket that answers slowly.
 const RENEWED_AFTER: i64 = 2000;
 
@@ -86,7 +86,7 @@ enum Entering {
         hold: bool,
     },
     /// The journal is read together with the first look at the lock.
-    Looking(Hold),
+    ReadingLock(Hold),
     Holding(Hold),
     Reading,
     /// The journal as it was read, the end of the fence that is being stored, and that of the last fence of others.
@@ -95,7 +95,7 @@ enum Entering {
     /// The wait is over, and the fence is renewed until this time.
     Renewing(Entered, i64),
     /// The records are read together with the second look at the lock.
-    LookingAgain(Entered, Hold),
+    ReadingLockAgain(Entered, Hold),
     HoldingOn(Entered, Hold),
     /// The invocation takes its fence back and then fails with this error.
     Leaving(Error),
@@ -116,10 +116,10 @@ impl Enter {
         Next::go(self, effect)
     }
 
-    fn look(mut self, now: i64) -> Next<Self> {
+    fn read_current(mut self, now: i64) -> Next<Self> {
         match self.lease.hold().step(now, Vec::new()) {
             Next::Go(hold, effects) => {
-                self.doing = Entering::Looking(hold);
+                self.doing = Entering::ReadingLock(hold);
                 Next::Go(self, [vec![Effect::ReadJournal], effects].concat())
             }
             ended @ Next::End(_) => self.holding(ended),
@@ -149,7 +149,7 @@ impl Enter {
     }
 
     fn fence(self, now: i64, journal: Journal) -> Next<Self> {
-        let busy = journal.busy_until(&self.lease.invocation).filter(|until| until + CLOCKS > now);
+        let busy = journal.busy_until(&self.lease.invocation).filter(|until| until + CLOCK_SKEW > now);
         let until = if busy.is_some() { now } else { self.lease.lasts_from(now) };
         let fence = self.lease.fence(&journal, until);
         let write = Effect::WriteJournal { number: journal.next, entries: vec![fence] };
@@ -165,12 +165,12 @@ impl Enter {
         let entered =
             Entered { found, now: with_fence, next, until, renewed: self.renewed, has_records: false };
         let Some(deadline) = busy else { return self.hold_on(now, entered) };
-        if deadline + CLOCKS > self.lease.wait_until.max(now) {
+        if deadline + CLOCK_SKEW > self.lease.wait_until.max(now) {
             // This invocation ends its own fence, so that the next try does not wait for it as well.
             let alive = self.lease.alive(deadline);
             return self.give_back(alive, next);
         }
-        self.on(Entering::Waiting(entered), Effect::Wait { until: deadline + CLOCKS })
+        self.on(Entering::Waiting(entered), Effect::Wait { until: deadline + CLOCK_SKEW })
     }
 
     /// Renews the fence after the wait. If others have written to the journal in the meantime, this fails, and the invocation
@@ -196,14 +196,14 @@ impl Enter {
         match self.lease.hold().step(now, Vec::new()) {
             Next::Go(hold, effects) => {
                 let read = Effect::ReadRecords(Box::new(entered.found.clone()));
-                self.doing = Entering::LookingAgain(entered, hold);
+                self.doing = Entering::ReadingLockAgain(entered, hold);
                 Next::Go(self, [vec![read], effects].concat())
             }
             ended @ Next::End(_) => self.holding_on(ended, entered),
         }
     }
 
-    fn looked_again(self, now: i64, entered: Entered, hold: Hold, replies: Vec<Reply>) -> Next<Self> {
+    fn read_again(self, now: i64, entered: Entered, hold: Hold, replies: Vec<Reply>) -> Next<Self> {
         let mut replies = replies.into_iter();
         let has_records = replies.next() == Some(Reply::Done);
         self.holding_on(hold.step(now, replies.collect()), Entered { has_records, ..entered })
@@ -259,7 +259,7 @@ impl Lease {
 
     /// Returns when a fence ends that is stored or renewed at a time.
     fn lasts_from(&self, now: i64) -> i64 {
-        self.deadline.min(now + LASTS)
+        self.deadline.min(now + FENCE_DURATION)
     }
 
     /// Returns the entry that renews the fence, and when the fence then ends.
@@ -271,7 +271,7 @@ impl Lease {
     /// Returns when a fence that ends at a time has to be renewed. One that lasts until the invocation ends anyway
     /// is not renewed.
     pub fn renewal_due(&self, until: i64) -> i64 {
-        if until >= self.deadline { i64::MAX } else { until - LASTS + RENEWED_AFTER }
+        if until >= self.deadline { i64::MAX } else { until - FENCE_DURATION + RENEWED_AFTER }
     }
 
     /// Returns the error of an invocation whose fence has ended before it was renewed.
@@ -305,12 +305,12 @@ impl Machine for Enter {
         let doing = self.doing.clone();
         match doing {
             Entering::Starting { hold: true } => {
-                return self.look(now);
+                return self.read_current(now);
             }
-            Entering::Looking(hold) => return self.looked(now, hold, replies),
+            Entering::ReadingLock(hold) => return self.looked(now, hold, replies),
             Entering::Starting { hold: false } => return self.read(),
             Entering::Holding(hold) => return self.holding(hold.step(now, replies)),
-            Entering::LookingAgain(entered, hold) => return self.looked_again(now, entered, hold, replies),
+            Entering::ReadingLockAgain(entered, hold) => return self.read_again(now, entered, hold, replies),
             Entering::HoldingOn(entered, hold) => return self.holding_on(hold.step(now, replies), entered),
             _ => {}
         }
@@ -363,7 +363,7 @@ pub struct Append {
 enum Appending {
     Starting,
     Writing,
-    Looking(Hold),
+    ReadingLock(Hold),
 }
 
 impl Append {
@@ -375,7 +375,7 @@ impl Append {
         let key = self.key.clone();
         inside(
             next,
-            |hold| Self { doing: Appending::Looking(hold), ..self },
+            |hold| Self { doing: Appending::ReadingLock(hold), ..self },
             |held| {
                 // The other writer is a later invocation of this run, or one of a former holder, which
                 // checked the lock just before the lock changed hands and will check it again. The next try
@@ -402,7 +402,7 @@ impl Machine for Append {
                 let write = Effect::WriteJournal { number: self.number, entries: self.entries.clone() };
                 Next::go(self, write)
             }
-            Appending::Looking(hold) => self.looking(hold.step(now, replies)),
+            Appending::ReadingLock(hold) => self.looking(hold.step(now, replies)),
             Appending::Writing => match only(replies) {
                 Ok(Reply::Written(Some(_))) => Next::End(Ok(())),
                 Ok(Reply::Written(None)) => {
@@ -640,9 +640,11 @@ impl Close {
     }
 
     fn remove(mut self, now: i64) -> Next<Self> {
-        let Next::Go(release, look) = self.start_release(now) else { return Next::failed(out_of_step()) };
+        let Next::Go(release, read_current) = self.start_release(now) else {
+            return Next::failed(out_of_step());
+        };
         self.doing = Closing::Removing(release);
-        Next::Go(self, [look, vec![Effect::RemoveJournal]].concat())
+        Next::Go(self, [read_current, vec![Effect::RemoveJournal]].concat())
     }
 
     fn releasing(mut self, next: Next<Release>) -> Next<Self> {

@@ -7,10 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::step::{Draft, Effect, Machine, Next, Reply, Seen, all, out_of_step};
 use crate::error::{Error, Kind, Result};
 use crate::name::RecordKey;
-use crate::references::export_state::{Producer, ReleasedExports, check_producer_lock, lock_of, look};
+use crate::references::dependents::{Dependents, UntracedValue};
+use crate::references::export_state::{
+    Producer, ReleasedExports, check_producer_lock, lock_of, recheck_export,
+};
 use crate::references::exports::{Why, Withdrawal};
-use crate::references::holders::{Holders, UntracedValue};
-use crate::references::imported::Source;
+use crate::references::imported::ImportSource;
 use crate::references::removed::RemovedResources;
 use crate::references::scan::{self, Consumer, Scan, refuse_destroy};
 
@@ -19,7 +21,7 @@ use crate::references::scan::{self, Consumer, Scan, refuse_destroy};
 pub struct StackIntent {
     pub key: RecordKey,
     /// The producers that it imports from.
-    pub sources: Vec<Source>,
+    pub sources: Vec<ImportSource>,
     /// The names that the stack and those nested in it are about to export for the first time, by record.
     pub claims: Vec<(RecordKey, Vec<String>)>,
     pub takes: ExportLoss,
@@ -72,9 +74,9 @@ enum Doing {
     Starting,
     Writing,
     Indexing,
-    LookingAtLocks,
-    LookingAtRecords,
-    LookingAtOwners,
+    CheckingLocks,
+    CheckingRecords,
+    CheckingOwners,
     Scanning(Vec<(usize, Asked)>),
     TakingBack(Error),
     IndexingBack(Error),
@@ -86,7 +88,7 @@ enum Asked {
     All,
     Lost,
     Changed,
-    Holders,
+    Dependents,
 }
 
 impl Handshake {
@@ -135,15 +137,15 @@ impl Handshake {
         self.on(Doing::Indexing, effects, now)
     }
 
-    fn sources(&self) -> impl Iterator<Item = &Source> {
+    fn sources(&self) -> impl Iterator<Item = &ImportSource> {
         self.parts.iter().flat_map(|part| &part.sources)
     }
 
     /// Reads the lock of each producer before its record. Other tools do not write their intent into the
     /// record, so only the lock shows that one of them destroys the stack.
-    fn look_at_locks(self, now: i64) -> Next<Self> {
+    fn check_locks(self, now: i64) -> Next<Self> {
         let effects = self.sources().map(|source| Effect::ReadLock(lock_of(&source.key))).collect();
-        self.on(Doing::LookingAtLocks, effects, now)
+        self.on(Doing::CheckingLocks, effects, now)
     }
 
     fn locks_seen(&self, replies: Vec<Reply>) -> Result<()> {
@@ -156,11 +158,13 @@ impl Handshake {
         Ok(())
     }
 
-    fn look_at_records(self, now: i64) -> Next<Self> {
-        let read =
-            |source: &Source| Effect::ReadRecord { key: source.key.clone(), unless: source.etag.clone() };
+    fn check_records(self, now: i64) -> Next<Self> {
+        let read = |source: &ImportSource| Effect::ReadRecord {
+            key: source.key.clone(),
+            unless: source.etag.clone(),
+        };
         let effects = self.sources().map(read).collect();
-        self.on(Doing::LookingAtRecords, effects, now)
+        self.on(Doing::CheckingRecords, effects, now)
     }
 
     fn records_seen(&self, replies: Vec<Reply>) -> Result<()> {
@@ -172,21 +176,21 @@ impl Handshake {
                 Seen::Gone => Producer::Gone,
             };
             for (name, value) in &source.exports {
-                look(&source.key, name, value, producer)?;
+                recheck_export(&source.key, name, value, producer)?;
             }
         }
         Ok(())
     }
 
-    fn look_at_owners(self, now: i64) -> Next<Self> {
+    fn check_owners(self, now: i64) -> Next<Self> {
         let claims = self.parts.iter().flat_map(|part| &part.claims).filter(|(_, names)| !names.is_empty());
-        let look = |(own, names): &(RecordKey, Vec<String>)| Effect::CheckOwners {
+        let recheck_export = |(own, names): &(RecordKey, Vec<String>)| Effect::CheckOwners {
             own: own.clone(),
             names: names.clone(),
             released: self.released.clone(),
         };
-        let effects = claims.map(look).collect();
-        self.on(Doing::LookingAtOwners, effects, now)
+        let effects = claims.map(recheck_export).collect();
+        self.on(Doing::CheckingOwners, effects, now)
     }
 
     fn scan(self, now: i64) -> Next<Self> {
@@ -212,8 +216,8 @@ impl Handshake {
                 }
             }
             if changes_values || !part.removed.is_empty() {
-                asked.push((at, Asked::Holders));
-                effects.push(Effect::FindHolders {
+                asked.push((at, Asked::Dependents));
+                effects.push(Effect::FindDependents {
                     producer: part.key.clone(),
                     removed: part.removed.clone().into(),
                 });
@@ -225,14 +229,14 @@ impl Handshake {
     fn scanned(&self, asked: &[(usize, Asked)], replies: Vec<Reply>) -> Result<Vec<HandshakeResult>> {
         let mut looked = vec![HandshakeResult::default(); self.parts.len()];
         let mut destroyed: BTreeMap<RecordKey, Scan> = BTreeMap::new();
-        let mut held: Vec<(&RecordKey, Holders)> = Vec::new();
+        let mut held: Vec<(&RecordKey, Dependents)> = Vec::new();
         for ((at, what), reply) in asked.iter().zip(all(replies)?) {
             let (Some(part), Some(told)) = (self.parts.get(*at), looked.get_mut(*at)) else {
                 return Err(out_of_step());
             };
             let found = match reply {
                 Reply::Scanned(found) => found,
-                Reply::Holders(mut found) => {
+                Reply::Dependents(mut found) => {
                     let inside = found.take(|holder| self.is_inside(&holder.consumer));
                     told.replaced = inside.into_iter().map(|holder| holder.consumer.export).collect();
                     told.untraced = Some(found.untraced.iter().cloned().collect());
@@ -316,16 +320,16 @@ impl Machine for Handshake {
         let seen = match self.doing.clone() {
             Doing::Starting => return self.write(now),
             Doing::Writing => return self.index(&replies, now),
-            Doing::Indexing => return self.look_at_locks(now),
-            Doing::LookingAtLocks => match self.locks_seen(replies) {
-                Ok(()) => return self.look_at_records(now),
+            Doing::Indexing => return self.check_locks(now),
+            Doing::CheckingLocks => match self.locks_seen(replies) {
+                Ok(()) => return self.check_records(now),
                 Err(error) => error,
             },
-            Doing::LookingAtRecords => match self.records_seen(replies) {
-                Ok(()) => return self.look_at_owners(now),
+            Doing::CheckingRecords => match self.records_seen(replies) {
+                Ok(()) => return self.check_owners(now),
                 Err(error) => error,
             },
-            Doing::LookingAtOwners => match all(replies) {
+            Doing::CheckingOwners => match all(replies) {
                 Ok(_) => return self.scan(now),
                 Err(error) => error,
             },

@@ -30,7 +30,7 @@ pub enum Outcome {
     Done { identifier: String },
 }
 
-/// Returns the paths of the nested stacks that have rows in the record of a tree, before or after the changes
+/// Returns the paths of the nested stacks that have resource states in the record of a tree, before or after the changes
 /// of its journal.
 pub fn nested_paths(record: &Record, changes: &[Change]) -> BTreeSet<String> {
     let mut after = record.clone();
@@ -45,7 +45,7 @@ pub fn nested_paths(record: &Record, changes: &[Change]) -> BTreeSet<String> {
 /// before it deleted that record.
 pub fn removed_ids<'c>(record: &Record, changes: &'c [Change]) -> BTreeSet<&'c str> {
     let removed = changes.iter().filter_map(|change| match change {
-        Change::Remove { logical_id } if record.row(logical_id).is_none() => Some(logical_id.as_str()),
+        Change::Remove { logical_id } if record.resource(logical_id).is_none() => Some(logical_id.as_str()),
         _ => None,
     });
     removed.collect()
@@ -65,7 +65,7 @@ pub enum Entry {
         deadline: i64,
         stack_id: String,
     },
-    /// The invocation is still at work, so its fence lasts until this `deadline`.
+    /// The invocation is still running, so its fence lasts until this `deadline`.
     #[serde(untagged)]
     Renewal {
         #[serde(rename = "renewal")]
@@ -204,7 +204,7 @@ pub fn read(bodies: &[(u64, Vec<u8>)]) -> Result<Journal> {
 
 impl Journal {
     /// Returns the entry that stands for all entries before it. Whoever writes it has saved the record and
-    /// has waited until no earlier invocation can be at work, so earlier changes and fences no longer count.
+    /// has waited until no earlier invocation can be running, so earlier changes and fences no longer count.
     pub fn checkpoint(&self) -> Entry {
         Entry::Checkpoint(Checkpoint {
             open: self.open.clone(),
@@ -258,7 +258,7 @@ impl Journal {
         }
     }
 
-    /// Returns the latest deadline of invocations other than `own` that may still be at work.
+    /// Returns the latest deadline of invocations other than `own` that may still be running.
     pub fn busy_until(&self, own: &str) -> Option<i64> {
         self.fences.iter().filter(|(invocation, _)| invocation != own).map(|(_, deadline)| *deadline).max()
     }
@@ -279,7 +279,7 @@ pub enum RecoveryStep {
     /// A delete may or may not have arrived. It is never sent again, because the next plan may want to keep
     /// the resource. But if it arrived, its outcome has to be known, so it is looked for among the requests
     /// of Cloud Control.
-    LookFor,
+    FindRequest,
     /// The call is too old to be repeated, so only the resource can tell what became of it.
     Inspect,
 }
@@ -291,7 +291,7 @@ pub fn next_recovery_step(open: &Open, now: i64) -> RecoveryStep {
         // The handler of a custom resource is asked again under the same id, unless it has answered. Nobody
         // else knows the outcome.
         None if schema::is_custom(&open.intent.type_name) => RecoveryStep::SendAgain,
-        None if open.intent.operation == Operation::Delete => RecoveryStep::LookFor,
+        None if open.intent.operation == Operation::Delete => RecoveryStep::FindRequest,
         None if now - open.intent.at < TOKEN_LIFE => RecoveryStep::SendAgain,
         None if is_repeated_by_name(&open.intent) => RecoveryStep::SendAgain,
         None => RecoveryStep::Inspect,
@@ -329,7 +329,7 @@ pub fn client_token(
 pub(crate) mod tests {
     use crate::provider::ProviderKind;
     use crate::state::PendingDelete;
-    use crate::state::Row;
+    use crate::state::ResourceState;
     use serde_json::json;
     use std::collections::BTreeMap;
 
@@ -347,7 +347,7 @@ pub(crate) mod tests {
             identifier: None,
             body: json!({"QueueName": {"$text": ["a", {"secret": "{{resolve:ssm-secure:x}}"}]}}),
             versions: BTreeMap::from([("{{resolve:ssm-secure:x}}".into(), "3".into())]),
-            then: vec![Change::Put { logical_id: "Queue".into(), row: row("") }],
+            then: vec![Change::Put { logical_id: "Queue".into(), state: resource_state("") }],
             otherwise: Vec::new(),
             provider: Some(ProviderKind::CloudControl),
             unused_name: None,
@@ -357,12 +357,12 @@ pub(crate) mod tests {
         }
     }
 
-    pub(crate) fn row(physical_id: &str) -> Row {
-        Row::new("AWS::SQS::Queue", physical_id)
+    pub(crate) fn resource_state(physical_id: &str) -> ResourceState {
+        ResourceState::new("AWS::SQS::Queue", physical_id)
     }
 
     fn entries() -> Vec<Entry> {
-        let pending = PendingDelete { logical_id: "Queue".into(), row: row("old") };
+        let pending = PendingDelete { logical_id: "Queue".into(), state: resource_state("old") };
         vec![
             Entry::Fence {
                 invocation: "i1".into(),
@@ -374,7 +374,7 @@ pub(crate) mod tests {
             Entry::Intent(intent("1", Operation::Create)),
             Entry::Accepted { id: "1".into(), request_token: "r".into(), identifier: Some("q".into()) },
             Entry::Outcome { id: "1".into(), outcome: Outcome::Done { identifier: "q".into() } },
-            Entry::Change(Change::Put { logical_id: "Queue".into(), row: row("q") }),
+            Entry::Change(Change::Put { logical_id: "Queue".into(), state: resource_state("q") }),
             Entry::Change(Change::Later(pending.clone())),
             Entry::Change(Change::Forget(pending)),
             Entry::Change(Change::Remove { logical_id: "Queue".into() }),
@@ -385,7 +385,7 @@ pub(crate) mod tests {
             },
             Entry::Change(Change::FailedUpdate {
                 logical_id: "Queue".into(),
-                row: row("q"),
+                state: resource_state("q"),
                 call: "t".into(),
             }),
             Entry::Undo { execution: "e".into(), cause: json!({"code": "X"}) },
@@ -509,7 +509,7 @@ pub(crate) mod tests {
         assert_eq!(next_recovery_step(&open(Operation::Delete, Some("r")), 2000), poll);
         assert_eq!(next_recovery_step(&open(Operation::Create, None), 2000), RecoveryStep::SendAgain);
         assert_eq!(next_recovery_step(&open(Operation::Update, None), 2000), RecoveryStep::SendAgain);
-        assert_eq!(next_recovery_step(&open(Operation::Delete, None), 2000), RecoveryStep::LookFor);
+        assert_eq!(next_recovery_step(&open(Operation::Delete, None), 2000), RecoveryStep::FindRequest);
         assert_eq!(
             next_recovery_step(&open(Operation::Create, None), 1000 + TOKEN_LIFE),
             RecoveryStep::Inspect
@@ -532,10 +532,10 @@ pub(crate) mod tests {
     #[test]
     fn changes_replayed_twice_are_the_same() {
         let key = RecordKey::parse("Web", "us-east-1").unwrap();
-        let pending = PendingDelete { logical_id: "Queue".into(), row: row("old") };
+        let pending = PendingDelete { logical_id: "Queue".into(), state: resource_state("old") };
         let changes = [
-            Change::Put { logical_id: "Queue".into(), row: row("old") },
-            Change::Put { logical_id: "Queue".into(), row: row("new") },
+            Change::Put { logical_id: "Queue".into(), state: resource_state("old") },
+            Change::Put { logical_id: "Queue".into(), state: resource_state("new") },
             Change::Later(pending),
         ];
         let mut once = Record::new(&key);
@@ -547,21 +547,21 @@ pub(crate) mod tests {
             change.apply(&mut twice);
         }
         assert_eq!(once, twice);
-        assert_eq!(once.row("Queue").unwrap().physical_id(), "new");
+        assert_eq!(once.resource("Queue").unwrap().physical_id(), "new");
     }
 
     #[test]
     fn documents_that_a_record_and_its_journal_lead_to() {
-        let nested = |id: &str| Row::new(tree::NESTED, id);
+        let nested = |id: &str| ResourceState::new(tree::NESTED, id);
         let mut record = Record::new(&RecordKey::parse("P", "us-east-1").unwrap());
-        record.put_row("Stays", nested("s"));
-        record.put_row("Goes", nested("g"));
+        record.put_resource("Stays", nested("s"));
+        record.put_resource("Goes", nested("g"));
         let remove = |id: &str| Change::Remove { logical_id: id.into() };
-        let put = |id: &str| Change::Put { logical_id: id.into(), row: nested(id) };
+        let put = |id: &str| Change::Put { logical_id: id.into(), state: nested(id) };
         let changes = [put("New"), put("New~Inner"), remove("Goes"), remove("Gone")];
         let paths: Vec<String> = nested_paths(&record, &changes).into_iter().collect();
         assert_eq!(paths, ["Goes", "New", "New~Inner", "Stays"]);
-        // The record still has the row of `Goes`, which leads to its document.
+        // The record still has the resource state of `Goes`, which leads to its document.
         assert_eq!(removed_ids(&record, &changes).into_iter().collect::<Vec<_>>(), ["Gone"]);
     }
 }

@@ -7,10 +7,10 @@ use super::fence::FenceOff;
 use super::step::{Effect, FoundLock, Machine, Next, Reply, only, out_of_step};
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
-use crate::state::lock::{Decision, Holder, Liveness, Lock, decide};
+use crate::state::lock::{Decision, Liveness, Lock, LockOwner, decide};
 
 /// How often a lock that keeps changing hands is read.
-const LOOKS: u32 = 8;
+const MAX_READS: u32 = 8;
 
 /// A lock that was taken.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub struct Taken {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Acquire {
     key: RecordKey,
-    holder: Holder,
+    holder: LockOwner,
     looks: u32,
     asked: Option<(String, Liveness)>,
     doing: Acquiring,
@@ -36,19 +36,19 @@ pub struct Acquire {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Acquiring {
     Starting,
-    Looking,
+    ReadingLock,
     Creating,
     TakingOver,
     Asking(String),
 }
 
 impl Acquire {
-    pub fn new(key: RecordKey, holder: Holder) -> Self {
+    pub fn new(key: RecordKey, holder: LockOwner) -> Self {
         Self { key, holder, looks: 0, asked: None, doing: Acquiring::Starting }
     }
 
-    fn look(mut self) -> Next<Self> {
-        if self.looks == LOOKS {
+    fn read_current(mut self) -> Next<Self> {
+        if self.looks == MAX_READS {
             let error = Error::new(
                 Code::StackLocked,
                 format!("the lock of {} changes hands faster than it can be taken", self.key),
@@ -56,9 +56,9 @@ impl Acquire {
             return Next::failed(error.hint("start the run again once the other runs are done"));
         }
         self.looks += 1;
-        self.doing = Acquiring::Looking;
-        let look = Effect::ReadLock(self.key.clone());
-        Next::go(self, look)
+        self.doing = Acquiring::ReadingLock;
+        let read_current = Effect::ReadLock(self.key.clone());
+        Next::go(self, read_current)
     }
 
     fn taken(self, over: bool) -> Next<Self> {
@@ -108,13 +108,13 @@ impl Machine for Acquire {
             Err(error) => return Next::failed(error),
         };
         match (self.doing.clone(), reply) {
-            (Acquiring::Looking, Reply::Lock(found)) => self.decide(now, found),
+            (Acquiring::ReadingLock, Reply::Lock(found)) => self.decide(now, found),
             (Acquiring::Creating, Reply::Written(Some(_))) => self.taken(false),
             (Acquiring::TakingOver, Reply::Written(Some(_))) => self.taken(true),
-            (Acquiring::Creating | Acquiring::TakingOver, Reply::Written(None)) => self.look(),
+            (Acquiring::Creating | Acquiring::TakingOver, Reply::Written(None)) => self.read_current(),
             (Acquiring::Asking(execution), Reply::Execution(liveness)) => {
                 self.asked = Some((execution, liveness));
-                self.look()
+                self.read_current()
             }
             _ => Next::failed(out_of_step()),
         }
@@ -138,7 +138,7 @@ pub struct Hold {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Holding {
     Starting,
-    Looking,
+    ReadingLock,
     Renewing,
     Forgetting,
 }
@@ -159,13 +159,13 @@ impl Hold {
         Next::go(self, effect)
     }
 
-    fn look(mut self) -> Next<Self> {
-        if self.looks == LOOKS {
+    fn read_current(mut self) -> Next<Self> {
+        if self.looks == MAX_READS {
             return self.lost("it changes hands while it is renewed");
         }
         self.looks += 1;
-        let look = Effect::ReadLock(self.key.clone());
-        self.on(Holding::Looking, look)
+        let read_current = Effect::ReadLock(self.key.clone());
+        self.on(Holding::ReadingLock, read_current)
     }
 
     fn is_held(&self, lock: &Lock) -> bool {
@@ -196,16 +196,18 @@ impl Machine for Hold {
 
     fn step(self, now: i64, replies: Vec<Reply>) -> Next<Self> {
         if self.doing == Holding::Starting {
-            return self.look();
+            return self.read_current();
         }
         let reply = match only(replies) {
             Ok(reply) => reply,
             Err(error) => return Next::failed(error),
         };
         match (self.doing, reply) {
-            (Holding::Looking, Reply::Lock(None)) => self.lost("nobody does"),
-            (Holding::Looking, Reply::Lock(Some(FoundLock { lock: Err(error), .. }))) => Next::failed(error),
-            (Holding::Looking, Reply::Lock(Some(FoundLock { lock: Ok(lock), etag }))) => {
+            (Holding::ReadingLock, Reply::Lock(None)) => self.lost("nobody does"),
+            (Holding::ReadingLock, Reply::Lock(Some(FoundLock { lock: Err(error), .. }))) => {
+                Next::failed(error)
+            }
+            (Holding::ReadingLock, Reply::Lock(Some(FoundLock { lock: Ok(lock), etag }))) => {
                 if !self.is_held(&lock) {
                     return self
                         .lost(&format!("`{}` does", lock.execution().unwrap_or_else(|| lock.owner())));
@@ -217,7 +219,7 @@ impl Machine for Hold {
             }
             (Holding::Renewing, Reply::Written(Some(_))) => self.on(Holding::Forgetting, Effect::ForgetLocks),
             // Another step of the run may have renewed the lock just now.
-            (Holding::Renewing, Reply::Written(None)) => self.look(),
+            (Holding::Renewing, Reply::Written(None)) => self.read_current(),
             (Holding::Forgetting, Reply::Done) => Next::End(Ok(true)),
             _ => Next::failed(out_of_step()),
         }
@@ -238,7 +240,7 @@ pub struct Release {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Releasing {
     Starting,
-    Looking,
+    ReadingLock,
     Deleting,
     Forgetting,
 }
@@ -248,10 +250,10 @@ impl Release {
         Self { key, execution, nonce, looks: 0, doing: Releasing::Starting }
     }
 
-    fn look(mut self) -> Next<Self> {
+    fn read_current(mut self) -> Next<Self> {
         self.looks += 1;
-        let look = Effect::ReadLock(self.key.clone());
-        self.on(Releasing::Looking, look)
+        let read_current = Effect::ReadLock(self.key.clone());
+        self.on(Releasing::ReadingLock, read_current)
     }
 
     fn on(mut self, doing: Releasing, effect: Effect) -> Next<Self> {
@@ -265,25 +267,25 @@ impl Machine for Release {
 
     fn step(self, _now: i64, replies: Vec<Reply>) -> Next<Self> {
         if self.doing == Releasing::Starting {
-            return self.look();
+            return self.read_current();
         }
         let reply = match only(replies) {
             Ok(reply) => reply,
             Err(error) => return Next::failed(error),
         };
         match (self.doing, reply) {
-            (Releasing::Looking, Reply::Lock(Some(FoundLock { lock: Ok(lock), etag })))
+            (Releasing::ReadingLock, Reply::Lock(Some(FoundLock { lock: Ok(lock), etag })))
                 if lock.is_of(&self.execution, &self.nonce) =>
             {
                 self.on(Releasing::Deleting, Effect::DeleteLock { etag })
             }
             // Another step of the run may have renewed the lock since it was read.
-            (Releasing::Deleting, Reply::Written(None)) if self.looks < LOOKS => self.look(),
-            (Releasing::Looking, Reply::Lock(Some(_))) | (Releasing::Deleting, Reply::Written(None)) => {
+            (Releasing::Deleting, Reply::Written(None)) if self.looks < MAX_READS => self.read_current(),
+            (Releasing::ReadingLock, Reply::Lock(Some(_))) | (Releasing::Deleting, Reply::Written(None)) => {
                 Next::End(Ok(()))
             }
             // If the lock is gone, an earlier try may have died before it removed the old versions.
-            (Releasing::Looking, Reply::Lock(None)) | (Releasing::Deleting, Reply::Written(Some(_))) => {
+            (Releasing::ReadingLock, Reply::Lock(None)) | (Releasing::Deleting, Reply::Written(Some(_))) => {
                 self.on(Releasing::Forgetting, Effect::ForgetLocks)
             }
             (Releasing::Forgetting, Reply::Done) => Next::End(Ok(())),
@@ -322,7 +324,7 @@ pub struct Unlock {
 #[derive(Clone, Debug, PartialEq)]
 enum Unlocking {
     Starting,
-    Looking,
+    ReadingLock,
     Asking,
     Fencing(FenceOff),
     Deleting,
@@ -376,8 +378,8 @@ impl Machine for Unlock {
 
     fn step(mut self, now: i64, replies: Vec<Reply>) -> Next<Self> {
         if self.doing == Unlocking::Starting {
-            let look = Effect::ReadLock(self.key.clone());
-            return self.on(Unlocking::Looking, look);
+            let read_current = Effect::ReadLock(self.key.clone());
+            return self.on(Unlocking::ReadingLock, read_current);
         }
         if let Unlocking::Fencing(fence) = self.doing.clone() {
             return self.fencing(fence.step(now, replies));
@@ -387,8 +389,8 @@ impl Machine for Unlock {
             Err(error) => return Next::failed(error),
         };
         match (self.doing.clone(), reply) {
-            (Unlocking::Looking, Reply::Lock(None)) => Next::End(Ok(None)),
-            (Unlocking::Looking, Reply::Lock(Some(found))) => {
+            (Unlocking::ReadingLock, Reply::Lock(None)) => Next::End(Ok(None)),
+            (Unlocking::ReadingLock, Reply::Lock(Some(found))) => {
                 self.found = Some(found);
                 match self.lock().and_then(Lock::execution).map(str::to_owned) {
                     Some(execution) => self.on(Unlocking::Asking, Effect::AskExecution(execution)),

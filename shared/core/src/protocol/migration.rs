@@ -8,11 +8,15 @@ use crate::provider::{
 };
 use crate::schema;
 use crate::services::{self, Operation, deletes};
-use crate::state::{Change, Row};
+use crate::state::{Change, ResourceState};
 use crate::value::Node;
 
 /// Returns the provider of an open call. A journal of a release that names none gets the one that this release has used.
-pub(crate) fn provider_of_open_call(routing: &Routing, open: &mut Open, row: Option<&Row>) -> ProviderKind {
+pub(crate) fn provider_of_open_call(
+    routing: &Routing,
+    open: &mut Open,
+    state: Option<&ResourceState>,
+) -> ProviderKind {
     let intent = &mut open.intent;
     if let Some(provider) = intent.provider {
         return provider;
@@ -38,7 +42,7 @@ pub(crate) fn provider_of_open_call(routing: &Routing, open: &mut Open, row: Opt
     {
         choose(Subject::Call(
             routing,
-            ProviderCall { operation: intent.operation, type_name, identifier, body, row },
+            ProviderCall { operation: intent.operation, type_name, identifier, body, state },
         ))
     } else {
         ProviderKind::CloudControl
@@ -49,7 +53,7 @@ pub(crate) fn provider_of_open_call(routing: &Routing, open: &mut Open, row: Opt
 /// Whether the resource that a call creates or changes is in a single-resource stack.
 fn is_in_single_resource_stack(type_name: &str, then: &[Change]) -> bool {
     then.iter().any(|change| match change {
-        Change::Put { row, .. } => row.stack().is_some() || is_needed(type_name, row.properties()),
+        Change::Put { state, .. } => state.stack().is_some() || is_needed(type_name, state.properties()),
         _ => false,
     })
 }

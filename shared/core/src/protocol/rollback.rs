@@ -1,4 +1,4 @@
-//! The steps that undo a failed run: they bring the record back to the rows from before the run.
+//! The steps that undo a failed run: they bring the record back to the resource states from before the run.
 //!
 //! The steps are not stored anywhere. They follow from the difference between the two records, so a rollback
 //! that dies half way is simply computed again. A run is rolled back only before its outputs are published.
@@ -8,24 +8,24 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::plan::identity::things;
+use crate::plan::identity::identities;
 use crate::schedule::reachable;
 use crate::schema::is_expanded;
-use crate::state::{PendingDelete, Record, Row};
+use crate::state::{PendingDelete, Record, ResourceState};
 
 /// A step of a rollback.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(clippy::large_enum_variant, reason = "a rollback has only one for each changed resource")]
 pub enum Undo {
     /// The run created the resource. It is deleted, unless its deletion policy keeps it.
-    Delete { logical_id: String, row: Row },
+    Delete { logical_id: String, state: ResourceState },
     /// The run updated the resource in place. It is updated back to what it was. If the update has failed, it may have changed
     /// only a part, or nothing.
-    Restore { logical_id: String, before: Row, has_failed: bool },
+    Restore { logical_id: String, before: ResourceState, has_failed: bool },
     /// The run replaced the resource. The old one returns to the record, and the new one is deleted.
-    Return { logical_id: String, before: Row, replacement: Row },
-    /// Only the row on record differs, so AWS is not called.
-    Note { logical_id: String, before: Row },
+    Return { logical_id: String, before: ResourceState, replacement: ResourceState },
+    /// Only the resource state on record differs, so AWS is not called.
+    Note { logical_id: String, before: ResourceState },
 }
 
 impl Undo {
@@ -44,8 +44,8 @@ impl Undo {
 pub fn undo(before: &Record, now: &Record, resources: &[String]) -> Vec<Undo> {
     let mut steps = Vec::new();
     for logical_id in resources.iter().rev() {
-        let step = match (before.row(logical_id), now.row(logical_id)) {
-            (None, Some(row)) => Undo::Delete { logical_id: logical_id.clone(), row },
+        let step = match (before.resource(logical_id), now.resource(logical_id)) {
+            (None, Some(state)) => Undo::Delete { logical_id: logical_id.clone(), state },
             (Some(before), Some(now)) if !before.is_same_resource(&now) => {
                 Undo::Return { logical_id: logical_id.clone(), before, replacement: now }
             }
@@ -64,18 +64,18 @@ pub fn undo(before: &Record, now: &Record, resources: &[String]) -> Vec<Undo> {
 }
 
 /// Whether the run may have changed a resource in AWS.
-pub fn has_changed(before: &Row, now: &Row) -> bool {
+pub fn has_changed(before: &ResourceState, now: &ResourceState) -> bool {
     let is_new = |name: &str| before.changed_by_hand().all(|known| known != name);
     before.properties() != now.properties()
         || before.rank() != now.rank()
         || has_failed(before, now)
-        || is_expanded(now.resource_type()) && things("", before) != things("", now)
+        || is_expanded(now.resource_type()) && identities("", before) != identities("", now)
         || now.is_incomplete() && before != now
         || now.changed_by_hand().any(is_new)
 }
 
 /// Whether the last update of a resource in this run has failed.
-fn has_failed(before: &Row, now: &Row) -> bool {
+fn has_failed(before: &ResourceState, now: &ResourceState) -> bool {
     let call = now.failed_call();
     call.is_some() && call != before.failed_call()
 }
@@ -124,10 +124,10 @@ pub fn order(steps: &[Undo], dependents: impl Fn(&str) -> Vec<String>) -> Vec<Ve
     waits.iter().map(|others| others.iter().filter_map(name).collect()).collect()
 }
 
-/// Returns the pending delete of a row that was replaced. The same value removes it from the list if the row
-/// returns.
-pub fn pending(logical_id: &str, row: &Row) -> PendingDelete {
-    PendingDelete { logical_id: logical_id.to_owned(), row: row.clone() }
+/// Returns the pending delete of a resource state that was replaced. The same value removes it from the list if the
+/// resource state returns.
+pub fn pending(logical_id: &str, state: &ResourceState) -> PendingDelete {
+    PendingDelete { logical_id: logical_id.to_owned(), state: state.clone() }
 }
 
 #[cfg(test)]
@@ -139,27 +139,31 @@ mod tests {
     #[test]
     fn the_difference_says_what_to_undo_dependents_first() {
         let key = RecordKey::parse("Web", "us-east-1").unwrap();
-        let row = |id: &str, n: i64| {
-            let mut row = Row::new("AWS::SQS::Queue", id);
-            row.set_properties(json!({ "N": n }));
-            row
+        let resource_state = |id: &str, n: i64| {
+            let mut state = ResourceState::new("AWS::SQS::Queue", id);
+            state.set_properties(json!({ "N": n }));
+            state
         };
         let mut before = Record::new(&key);
-        for (logical_id, r) in [("Same", row("s", 1)), ("Changed", row("c", 1)), ("Replaced", row("r1", 1))] {
-            before.put_row(logical_id, r);
+        for (logical_id, r) in [
+            ("Same", resource_state("s", 1)),
+            ("Changed", resource_state("c", 1)),
+            ("Replaced", resource_state("r1", 1)),
+        ] {
+            before.put_resource(logical_id, r);
         }
-        let mut noted = row("n", 1);
-        before.put_row("Noted", noted.clone());
-        before.put_row("Tried", row("t", 1));
+        let mut noted = resource_state("n", 1);
+        before.put_resource("Noted", noted.clone());
+        before.put_resource("Tried", resource_state("t", 1));
         noted.set_dependencies(&["Same".into()]);
         let mut now = before.clone();
-        now.put_row("Changed", row("c", 2));
-        now.put_row("Replaced", row("r2", 2));
-        now.put_row("New", row("new", 1));
-        now.put_row("Noted", noted);
-        let mut tried = row("t", 1);
-        tried.note_failed_update(&row("t", 2), "call");
-        now.put_row("Tried", tried);
+        now.put_resource("Changed", resource_state("c", 2));
+        now.put_resource("Replaced", resource_state("r2", 2));
+        now.put_resource("New", resource_state("new", 1));
+        now.put_resource("Noted", noted);
+        let mut tried = resource_state("t", 1);
+        tried.note_failed_update(&resource_state("t", 2), "call");
+        now.put_resource("Tried", tried);
         let order: Vec<String> = ["Same", "Changed", "Replaced", "New", "Noted", "Tried"]
             .iter()
             .map(|id| (*id).to_owned())
@@ -167,15 +171,23 @@ mod tests {
         assert_eq!(
             undo(&before, &now, &order),
             [
-                Undo::Restore { logical_id: "Tried".into(), before: row("t", 1), has_failed: true },
-                Undo::Note { logical_id: "Noted".into(), before: row("n", 1) },
-                Undo::Delete { logical_id: "New".into(), row: row("new", 1) },
+                Undo::Restore {
+                    logical_id: "Tried".into(),
+                    before: resource_state("t", 1),
+                    has_failed: true
+                },
+                Undo::Note { logical_id: "Noted".into(), before: resource_state("n", 1) },
+                Undo::Delete { logical_id: "New".into(), state: resource_state("new", 1) },
                 Undo::Return {
                     logical_id: "Replaced".into(),
-                    before: row("r1", 1),
-                    replacement: row("r2", 2)
+                    before: resource_state("r1", 1),
+                    replacement: resource_state("r2", 2)
                 },
-                Undo::Restore { logical_id: "Changed".into(), before: row("c", 1), has_failed: false },
+                Undo::Restore {
+                    logical_id: "Changed".into(),
+                    before: resource_state("c", 1),
+                    has_failed: false
+                },
             ]
         );
         assert_eq!(undo(&before, &before, &order), []);
@@ -185,11 +197,14 @@ mod tests {
 
     #[test]
     fn what_could_not_be_updated_is_restored_after_what_it_needs() {
-        let row = || Row::new("Custom::Thing", "t");
-        let restore =
-            |id: &str, has_failed: bool| Undo::Restore { logical_id: id.into(), before: row(), has_failed };
-        let delete = |id: &str| Undo::Delete { logical_id: id.into(), row: row() };
-        // `Thing` could not be updated. It depends on all others, and `New` also on `Code`, which needs `Policy`.
+        let resource_state = || ResourceState::new("Custom::Thing", "t");
+        let restore = |id: &str, has_failed: bool| Undo::Restore {
+            logical_id: id.into(),
+            before: resource_state(),
+            has_failed,
+        };
+        let delete = |id: &str| Undo::Delete { logical_id: id.into(), state: resource_state() };
+        // `ResourceIdentity` could not be updated. It depends on all others, and `New` also on `Code`, which needs `Policy`.
         let dependents = |id: &str| -> Vec<String> {
             let all: &[&str] = match id {
                 "Thing" => &[],
@@ -207,7 +222,7 @@ mod tests {
                 vec![vec!["Code", "Policy"], vec![], vec!["Code"]],
             ),
             (vec![restore("Thing", true), delete("Other")], vec![vec![], vec!["Thing"]]),
-            // `Code` cannot be restored before `New` is deleted, which `Thing` may use.
+            // `Code` cannot be restored before `New` is deleted, which `ResourceIdentity` may use.
             (
                 vec![restore("Thing", true), delete("New"), restore("Code", false)],
                 vec![vec![], vec!["Thing"], vec!["New"]],

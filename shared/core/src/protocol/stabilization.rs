@@ -6,20 +6,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::format::Format;
 use crate::name::RecordKey;
-use crate::provider::{Answer, Progress, Status};
+use crate::provider::{Progress, ProviderResult, Status};
 use crate::state::Record;
 
 /// The resources of a stack on which AWS still worked when the run ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SettlingStack {
+pub struct StabilizingStack {
     pub stack: String,
     pub region: String,
-    pub resources: Vec<SettlingResource>,
+    pub resources: Vec<StabilizingResource>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct SettlingResource {
+pub struct StabilizingResource {
     pub logical_id: String,
     pub type_name: String,
     /// The token of the request with which Cloud Control creates the resource.
@@ -31,20 +31,20 @@ pub fn folder(prefix: &str) -> String {
     format!("cdkd-settling/{prefix}/")
 }
 
-impl Format for SettlingStack {
+impl Format for StabilizingStack {
     const VERSION: u64 = 1;
 }
 
-impl SettlingStack {
+impl StabilizingStack {
     /// Returns what a record says about such resources, or `None` if it has none.
     pub fn of(key: &RecordKey, record: &Record) -> Option<Self> {
-        let resources: Vec<SettlingResource> = record
-            .rows()
-            .filter_map(|(logical_id, row)| {
-                Some(SettlingResource {
-                    request_token: row.settling()?.to_owned(),
+        let resources: Vec<StabilizingResource> = record
+            .resources()
+            .filter_map(|(logical_id, state)| {
+                Some(StabilizingResource {
+                    request_token: state.stabilizing()?.to_owned(),
                     logical_id: logical_id.to_owned(),
-                    type_name: row.resource_type().to_owned(),
+                    type_name: state.resource_type().to_owned(),
                 })
             })
             .collect();
@@ -59,7 +59,7 @@ impl SettlingStack {
 
 /// Whether AWS has finished a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Settled {
+pub enum Stabilization {
     /// It still works on it, or does not answer at the moment.
     No,
     /// AWS refuses to tell, for example because a permission is missing.
@@ -68,16 +68,16 @@ pub enum Settled {
     Failed,
 }
 
-/// Returns what an answer about the request for a resource means.
-pub fn settled(answer: &Answer<Progress>) -> Settled {
-    match answer {
-        Ok(Progress { status: Status::InProgress, .. }) => Settled::No,
-        Ok(Progress { status: Status::Failed { .. }, .. }) => Settled::Failed,
-        Ok(_) => Settled::Yes,
+/// Returns what a response about the request for a resource means.
+pub fn stabilization_of(response: &ProviderResult<Progress>) -> Stabilization {
+    match response {
+        Ok(Progress { status: Status::InProgress, .. }) => Stabilization::No,
+        Ok(Progress { status: Status::Failed { .. }, .. }) => Stabilization::Failed,
+        Ok(_) => Stabilization::Yes,
         // Cloud Control forgets a request after seven days.
-        Err(refused) if refused.code == "RequestTokenNotFoundException" => Settled::Yes,
-        Err(refused) if refused.may_pass() => Settled::No,
-        Err(_) => Settled::Unknown,
+        Err(refused) if refused.code == "RequestTokenNotFoundException" => Stabilization::Yes,
+        Err(refused) if refused.may_pass() => Stabilization::No,
+        Err(_) => Stabilization::Unknown,
     }
 }
 
@@ -86,23 +86,23 @@ mod tests {
     use super::*;
     use crate::error::{Code, Error};
     use crate::provider::Refused;
-    use crate::state::Row;
+    use crate::state::ResourceState;
 
     #[test]
     fn p31_what_is_noted_about_resources_that_settle_later() {
         let key = RecordKey::parse("Web", "us-east-1").unwrap();
         let mut record = Record::new(&key);
-        record.put_row("Bucket", Row::new("AWS::S3::Bucket", "b"));
-        assert_eq!(SettlingStack::of(&key, &record), None);
-        let mut row = Row::new("AWS::CloudFront::Distribution", "E1");
-        row.set_settling(Some("token"));
-        record.put_row("Site", row.clone());
-        let noted = SettlingStack::of(&key, &record).unwrap();
+        record.put_resource("Bucket", ResourceState::new("AWS::S3::Bucket", "b"));
+        assert_eq!(StabilizingStack::of(&key, &record), None);
+        let mut state = ResourceState::new("AWS::CloudFront::Distribution", "E1");
+        state.set_stabilizing(Some("token"));
+        record.put_resource("Site", state.clone());
+        let noted = StabilizingStack::of(&key, &record).unwrap();
         assert_eq!(noted.key("team"), "cdkd-settling/team/us-east-1/Web.json");
         assert_eq!(noted.resources.len(), 1);
         assert_eq!((&*noted.resources[0].logical_id, &*noted.resources[0].request_token), ("Site", "token"));
-        row.set_settling(None);
-        assert_eq!(row.settling(), None);
+        state.set_stabilizing(None);
+        assert_eq!(state.stabilizing(), None);
     }
 
     #[test]
@@ -124,15 +124,15 @@ mod tests {
         };
         let failed = Status::Failed { code: "NotStabilized".into(), message: String::new() };
         let table = [
-            (event(Status::InProgress), Settled::No),
-            (event(Status::Success), Settled::Yes),
-            (event(failed), Settled::Failed),
-            (refused("RequestTokenNotFoundException"), Settled::Yes),
-            (refused("ThrottlingException"), Settled::No),
-            (refused("AccessDeniedException"), Settled::Unknown),
+            (event(Status::InProgress), Stabilization::No),
+            (event(Status::Success), Stabilization::Yes),
+            (event(failed), Stabilization::Failed),
+            (refused("RequestTokenNotFoundException"), Stabilization::Yes),
+            (refused("ThrottlingException"), Stabilization::No),
+            (refused("AccessDeniedException"), Stabilization::Unknown),
         ];
-        for (answer, expected) in table {
-            assert_eq!(settled(&answer), expected, "{answer:?}");
+        for (response, expected) in table {
+            assert_eq!(stabilization_of(&response), expected, "{response:?}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The form of the protocol: machines decide what to do next, and their callers do it.
 //!
-//! A machine is a value. [`Machine::step`] takes it with the answers to its last effects, and returns either
+//! A machine is a value. [`Machine::step`] takes it with the responses to its last effects, and returns either
 //! the machine with its next effects, or its output. Nothing else happens in between. So a caller may die
 //! after any effect, may report that one failed, and may let others act between two of them. The functions
 //! carry the effects out on AWS, and a model checker does so on a model of AWS, in every order.
@@ -10,9 +10,9 @@ use serde_json::Value;
 use super::journal::{Entry, Journal};
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
-use crate::provider::{Answer, Intent, Progress};
+use crate::provider::{Intent, Progress, ProviderResult};
+use crate::references::dependents::Dependents;
 use crate::references::export_state::ReleasedExports;
-use crate::references::holders::Holders;
 use crate::references::removed::RemovedResources;
 use crate::references::scan::Scan;
 use crate::state::lock::{Liveness, Lock};
@@ -23,7 +23,7 @@ pub trait Machine: Sized {
     /// What the machine returns at its end.
     type Output;
 
-    /// Takes the next step. `now` is in milliseconds since 1970. `replies` are the answers to the effects of
+    /// Takes the next step. `now` is in milliseconds since 1970. `replies` are the responses to the effects of
     /// the last step, in their order. The first step gets none.
     fn step(self, now: i64, replies: Vec<Reply>) -> Next<Self>;
 }
@@ -32,7 +32,7 @@ pub trait Machine: Sized {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Next<M: Machine> {
     /// The caller carries out these effects, in any order or at once. Then it calls the next step of the
-    /// machine with all their answers.
+    /// machine with all their responses.
     Go(M, Vec<Effect>),
     End(Result<M::Output>),
 }
@@ -41,78 +41,78 @@ pub enum Next<M: Machine> {
 /// stack, it is about the stack that the machine works on.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// Reads the lock of a stack. The answer is [`Reply::Lock`].
+    /// Reads the lock of a stack. The response is [`Reply::Lock`].
     ReadLock(RecordKey),
-    /// Creates the lock with `If-None-Match: *`. The answer is [`Reply::Written`].
+    /// Creates the lock with `If-None-Match: *`. The response is [`Reply::Written`].
     CreateLock(Lock),
-    /// Replaces the lock with `If-Match`. The answer is [`Reply::Written`].
+    /// Replaces the lock with `If-Match`. The response is [`Reply::Written`].
     ReplaceLock { lock: Lock, etag: String },
-    /// Deletes the lock with `If-Match`. The answer is [`Reply::Written`].
+    /// Deletes the lock with `If-Match`. The response is [`Reply::Written`].
     DeleteLock { etag: String },
-    /// Removes the old versions of the lock (rule L10). The answer is [`Reply::Done`].
+    /// Removes the old versions of the lock (rule L10). The response is [`Reply::Done`].
     ForgetLocks,
-    /// Asks for the status of an execution (`DescribeExecution`). The answer is [`Reply::Execution`].
+    /// Asks for the status of an execution (`DescribeExecution`). The response is [`Reply::Execution`].
     AskExecution(String),
-    /// Reads the journal, back to its last checkpoint. The answer is [`Reply::Journal`].
+    /// Reads the journal, back to its last checkpoint. The response is [`Reply::Journal`].
     ReadJournal,
-    /// Lists the objects of the journal. The answer is [`Reply::Last`].
+    /// Lists the objects of the journal. The response is [`Reply::Last`].
     ListJournal,
-    /// Creates an object of the journal with `If-None-Match: *`. The answer is [`Reply::Written`].
+    /// Creates an object of the journal with `If-None-Match: *`. The response is [`Reply::Written`].
     WriteJournal { number: u64, entries: Vec<Entry> },
-    /// Removes one object of the journal. The answer is [`Reply::Done`].
+    /// Removes one object of the journal. The response is [`Reply::Done`].
     RemoveEntry { number: u64 },
-    /// Removes the journal for good. The answer is [`Reply::Done`].
+    /// Removes the journal for good. The response is [`Reply::Done`].
     RemoveJournal,
-    /// Waits until a time in milliseconds since 1970. The answer is [`Reply::Done`].
+    /// Waits until a time in milliseconds since 1970. The response is [`Reply::Done`].
     Wait { until: i64 },
     /// Reads the records of the stack and of its nested stacks, and applies the changes of a journal to them.
-    /// The answer is [`Reply::Done`].
+    /// The response is [`Reply::Done`].
     ReadRecords(Box<Journal>),
     /// Writes these records with `If-Match`, even if nothing has changed. A write that an earlier holder of
-    /// the lock has sent then fails, because the `ETag` is another one. The answer is [`Reply::Done`].
+    /// the lock has sent then fails, because the `ETag` is another one. The response is [`Reply::Done`].
     Rewrite,
     /// Brings the records of a stack of the run, and of its nested stacks, to a [`Draft`]. Saves those that
-    /// this changes, also with `If-Match`. The answer is [`Reply::Saved`].
+    /// this changes, also with `If-Match`. The response is [`Reply::Saved`].
     Save { key: RecordKey, draft: Draft },
-    /// Updates the index of exports from the record. The answer is [`Reply::Done`] even if this fails,
+    /// Updates the index of exports from the record. The response is [`Reply::Done`] even if this fails,
     /// because the index is only a hint.
     Index(RecordKey),
-    /// Reads the record of another stack, with `If-None-Match` if an `ETag` is given. The answer is
+    /// Reads the record of another stack, with `If-None-Match` if an `ETag` is given. The response is
     /// [`Reply::Record`].
     ReadRecord { key: RecordKey, unless: Option<String> },
     /// Checks in all records of the region that no other stack owns one of the names
-    /// ([`crate::references::export_state::conflicts`]). The answer is [`Reply::Done`], or the refusal.
+    /// ([`crate::references::export_state::conflicts`]). The response is [`Reply::Done`], or the refusal.
     CheckOwners { own: RecordKey, names: Vec<String>, released: ReleasedExports },
     /// Looks for consumers of a stack, or of some of its exports: lists all records, then reads the locks,
     /// then the records. This does not happen at a single moment, but it sees all that was written before it
-    /// began. The answer is [`Reply::Scanned`].
+    /// began. The response is [`Reply::Scanned`].
     Scan { producer: RecordKey, exports: Option<Vec<String>> },
-    /// Looks for the stacks that hold resources, in the same way. The answer is [`Reply::Holders`].
-    FindHolders { producer: RecordKey, removed: Box<RemovedResources> },
+    /// Looks for the stacks that hold resources, in the same way. The response is [`Reply::Dependents`].
+    FindDependents { producer: RecordKey, removed: Box<RemovedResources> },
     /// Stores entries in the journal ([`super::fence::Append`]), then applies their changes to the record in
-    /// memory. The answer is [`Reply::Done`].
+    /// memory. The response is [`Reply::Done`].
     Append(Vec<Entry>),
-    /// Sends a call whose intent is stored. The answer is [`Reply::Answer`].
+    /// Sends a call whose intent is stored. The response is [`Reply::ProviderResult`].
     Send(Box<Intent>),
-    /// Asks for the status of a request. The answer is [`Reply::Answer`].
+    /// Asks for the status of a request. The response is [`Reply::ProviderResult`].
     Poll { request_token: String },
     /// Looks for the delete of a resource among the requests since a time in milliseconds since 1970. The
     /// answer is [`Reply::Found`].
     FindDelete { type_name: String, identifier: String, since: i64 },
-    /// Reads a resource. The answer is [`Reply::Model`].
+    /// Reads a resource. The response is [`Reply::Model`].
     ReadModel { type_name: String, identifier: String },
-    /// Deletes what a failed create has left, if it is proven that the create has made it. The answer is [`Reply::Is`], and says
-    /// whether the create may be tried again.
+    /// Deletes what a failed create has left, if it is proven that the create has made it. The response is
+    /// [`Reply::Is`], and says whether the create may be tried again.
     Discard(PendingDelete),
     /// Waits for a time, but not past the end of the slice. With `jitter` it waits for a random part of the
-    /// time. The answer is [`Reply::Done`].
+    /// time. The response is [`Reply::Done`].
     Pause { millis: u64, jitter: bool },
-    /// Asks for the number of the next intent, which is unique within the journal. The answer is
+    /// Asks for the number of the next intent, which is unique within the journal. The response is
     /// [`Reply::Number`].
     Number,
-    /// Warns that AWS could not delete a resource. The answer is [`Reply::Done`].
+    /// Warns that AWS could not delete a resource. The response is [`Reply::Done`].
     Warn { logical_id: String, identifier: String, error: Error },
-    /// Waits until the service of this resource type may get a further call (rule P7). The answer is
+    /// Waits until the service of this resource type may get a further call (rule P7). The response is
     /// [`Reply::Done`].
     WaitForTurn { type_name: String },
 }
@@ -126,7 +126,7 @@ pub enum Draft {
     Found,
 }
 
-/// The answer to an effect.
+/// The response to an effect.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
     Done,
@@ -145,11 +145,11 @@ pub enum Reply {
     },
     Record(Seen),
     Scanned(Scan),
-    Holders(Holders),
-    Answer(Answer<Progress>),
-    Found(Answer<Option<Progress>>),
+    Dependents(Dependents),
+    ProviderResult(ProviderResult<Progress>),
+    Found(ProviderResult<Option<Progress>>),
     /// The properties of the resource, or `None` if it does not exist.
-    Model(Answer<Option<Value>>),
+    Model(ProviderResult<Option<Value>>),
     Is(bool),
     Number(u64),
     /// The effect could not be carried out.
@@ -198,7 +198,7 @@ pub(crate) fn all(replies: Vec<Reply>) -> Result<Vec<Reply>> {
         .collect()
 }
 
-/// Returns the error for an answer that does not fit the effect. It is a defect of the caller.
+/// Returns the error for a response that does not fit the effect. It is a defect of the caller.
 pub(crate) fn out_of_step() -> Error {
     Error::new(Code::InternalError, "a step of the protocol got a response to another request")
         .hint("this is a bug in cdkd: nothing was called; start the run again")

@@ -9,7 +9,7 @@ use crate::name::{Account, Region};
 use crate::resource_types::facts;
 use crate::schema::{self, TypeSchema};
 use crate::services::{self, Next, Operation, Task};
-use crate::state::Row;
+use crate::state::ResourceState;
 use crate::state::tree::NESTED;
 use crate::value::Node;
 
@@ -18,14 +18,14 @@ use crate::value::Node;
 pub enum Subject<'a> {
     /// Resources of a type in general.
     Type(&'a str),
-    /// A resource in a plan, with its properties and its row if it has one of this type.
+    /// A resource in a plan, with its properties and its state if it has one of this type.
     Planned {
         type_name: &'a str,
         properties: &'a Value,
-        row: Option<&'a Row>,
+        state: Option<&'a ResourceState>,
     },
     /// A resource on record that is to be read or retained.
-    Existing(&'a Row),
+    Existing(&'a ResourceState),
     Call(&'a Routing, ProviderCall<'a>),
 }
 
@@ -46,18 +46,18 @@ pub struct ProviderCall<'a> {
     pub identifier: &'a str,
     /// The desired state, the patch, or the options of a delete.
     pub body: &'a Node,
-    /// The row of what is updated or deleted. A part has none.
-    pub row: Option<&'a Row>,
+    /// The resource state of what is updated or deleted. A part has none.
+    pub state: Option<&'a ResourceState>,
 }
 
 /// Returns the provider that is responsible. The first rule that applies decides.
 pub fn choose(subject: Subject<'_>) -> ProviderKind {
-    let (type_name, row) = match subject {
+    let (type_name, state) = match subject {
         Subject::Type(type_name) => (type_name, None),
-        Subject::Planned { type_name, row, .. } => (type_name, row),
-        Subject::Existing(row) => (row.resource_type(), Some(row)),
+        Subject::Planned { type_name, state, .. } => (type_name, state),
+        Subject::Existing(state) => (state.resource_type(), Some(state)),
         Subject::Call(_, call) if call.operation == Operation::Create => (call.type_name, None),
-        Subject::Call(_, call) => (call.type_name, call.row),
+        Subject::Call(_, call) => (call.type_name, call.state),
     };
     if schema::is_custom(type_name) {
         return ProviderKind::Custom;
@@ -70,12 +70,12 @@ pub fn choose(subject: Subject<'_>) -> ProviderKind {
             (is_needed(type_name, properties), for_whole_resource(type_name))
         }
         Subject::Call(routing, call) => {
-            let (call, body) = (ProviderCall { row, ..call }, call.body.stored().unwrap_or_default());
+            let (call, body) = (ProviderCall { state, ..call }, call.body.stored().unwrap_or_default());
             if call.is_special_delete(&body) {
                 return ProviderKind::Service;
             }
             let allows_service = routing.service_calls && !call.needs_live_model(&body);
-            let States { before, desired } = States::new(call.operation, body, row);
+            let States { before, desired } = States::new(call.operation, body, state);
             let read = reading(routing.place(), (type_name, call.identifier), &desired);
             let task = Task { operation: call.operation, before: &before, ..read };
             let is_direct = allows_service && services::next(&task, &[]) != Next::ByCloudControl;
@@ -85,7 +85,7 @@ pub fn choose(subject: Subject<'_>) -> ProviderKind {
             )
         }
     };
-    if needs_stack || row.is_some_and(|row| row.stack().is_some()) {
+    if needs_stack || state.is_some_and(|state| state.stack().is_some()) {
         ProviderKind::SingleResourceStack
     } else if services::is_only_way(type_name) {
         ProviderKind::Service
@@ -105,15 +105,16 @@ fn for_whole_resource(type_name: &str) -> ProviderKind {
 impl ProviderCall<'_> {
     /// Whether this is a delete that has options, or whose resource Cloud Control would confuse with another one.
     fn is_special_delete(&self, body: &Value) -> bool {
-        let is_hidden = |row: &Row| facts(self.type_name).hidden_scope(row.properties()).is_some();
+        let is_hidden =
+            |state: &ResourceState| facts(self.type_name).hidden_scope(state.properties()).is_some();
         self.operation == Operation::Delete
-            && (body[WITH_OPTIONS].is_object() || self.row.is_some_and(is_hidden))
+            && (body[WITH_OPTIONS].is_object() || self.state.is_some_and(is_hidden))
     }
 
     /// Whether the call has secrets, which the code of the services never gets, or changes something that is not on record.
     fn needs_live_model(&self, body: &Value) -> bool {
-        let is_unrecorded = || match self.row {
-            Some(row) => !row.lifted().secrets().is_empty() || row.may_deviate(),
+        let is_unrecorded = || match self.state {
+            Some(state) => !state.lifted().secrets().is_empty() || state.may_deviate(),
             None => body.as_array().is_some_and(|patch| patch.iter().any(|it| it["op"] == "remove")),
         };
         !self.body.secrets().is_empty() || self.operation == Operation::Update && is_unrecorded()

@@ -7,7 +7,7 @@ use indexmap::IndexMap;
 use serde_json::Value;
 
 use crate::error::{Code, Error, Result};
-use crate::state::Row;
+use crate::state::ResourceState;
 use crate::value::{Node, Piece, Secret, Text};
 
 /// The longest time that a handler may take, in seconds. It is also the default for `ServiceTimeout`.
@@ -83,9 +83,9 @@ pub fn service_token(properties: &Value) -> Result<&str> {
         .hint("name the function or topic that makes the resource: `ServiceToken` is its ARN"))
 }
 
-impl Row {
-    /// Copies from another row which call the attributes come from.
-    pub fn set_answered_as(&mut self, other: &Row) {
+impl ResourceState {
+    /// Copies from another resource state which call the attributes come from.
+    pub fn set_answered_as(&mut self, other: &ResourceState) {
         self.change_own(|own| own.answered.clone_from(&other.own().answered));
     }
 }

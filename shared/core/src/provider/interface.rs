@@ -1,6 +1,6 @@
 //! The one interface through which resources are created, read, updated and deleted.
 //!
-//! An answer says whether anything may have changed:
+//! A response says whether anything may have changed:
 //!
 //! | answer | changed |
 //! |---|---|
@@ -14,52 +14,60 @@ use std::future::ready;
 use futures::future::LocalBoxFuture as Pending;
 use serde_json::Value;
 
-use super::{Answer, Intent, Open, Progress, Sent, Status, refusal};
+use super::{Intent, Open, Progress, ProviderResult, Sent, Status, refusal};
 use crate::error::Result;
-use crate::services::{Next, ServiceAnswer, ServiceRequest, Task};
-use crate::state::Row;
+use crate::services::{Next, ServiceRequest, ServiceResult, Task};
+use crate::state::ResourceState;
 
 /// A resource as a provider knows it.
 #[derive(Clone, Copy)]
 pub struct Address<'a> {
     pub type_name: &'a str,
     pub identifier: &'a str,
-    /// Its row, for types whose identifier does not say everything.
-    pub row: Option<&'a Row>,
+    /// Its state, for types whose identifier does not say everything.
+    pub state: Option<&'a ResourceState>,
 }
 
-/// One way to change resources. Secrets are masked in all of its answers.
+/// One way to change resources. Secrets are masked in all of its responses.
 pub trait Provider {
     /// Begins a create, an update or a delete. Under the same client token it takes effect only once.
-    fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<Answer<Progress>>>;
+    fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>>;
 
     /// Says how far a call is that this provider has accepted.
-    fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<Answer<Progress>>>;
+    fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>>;
 
     /// Returns the model of a resource, or `None` if it does not exist.
-    fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, Answer<Option<Value>>>;
+    fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, ProviderResult<Option<Value>>>;
 
     /// Finds a delete that was sent at the time `since` or later.
     fn find_delete<'a>(
         &'a self,
         _address: Address<'a>,
         _since: i64,
-    ) -> Pending<'a, Answer<Option<Progress>>> {
+    ) -> Pending<'a, ProviderResult<Option<Progress>>> {
         Box::pin(ready(Ok(None)))
     }
 
     /// Returns the identifier of what a create with these properties would overwrite: see [`services::looks`].
-    fn look<'a>(&'a self, _type_name: &'a str, _desired: &'a Value) -> Pending<'a, Answer<Option<String>>> {
+    fn find_existing<'a>(
+        &'a self,
+        _type_name: &'a str,
+        _desired: &'a Value,
+    ) -> Pending<'a, ProviderResult<Option<String>>> {
         Box::pin(ready(Ok(None)))
     }
 
     /// Whether an update may delete the resource at once, in favour of a new one.
-    fn replaces_in_place<'a>(&'a self, _row: &'a Row, _desired: &'a Value) -> Pending<'a, Answer<bool>> {
+    fn replaces_in_place<'a>(
+        &'a self,
+        _state: &'a ResourceState,
+        _desired: &'a Value,
+    ) -> Pending<'a, ProviderResult<bool>> {
         Box::pin(ready(Ok(false)))
     }
 
     /// Gives up a resource that stays in AWS. Returns `false` if the next invocation has to go on.
-    fn retain<'a>(&'a self, _row: &'a Row) -> Pending<'a, bool> {
+    fn retain<'a>(&'a self, _state: &'a ResourceState) -> Pending<'a, bool> {
         Box::pin(ready(true))
     }
 
@@ -82,12 +90,12 @@ pub trait Provider {
 /// Makes the requests of a task one after the other. `ask` sends one, after a pause if its second argument says so.
 pub async fn call_service(
     task: &Task<'_>,
-    next: fn(&Task<'_>, &[ServiceAnswer]) -> Next,
-    ask: impl AsyncFn(&ServiceRequest, bool) -> Answer<ServiceAnswer>,
-) -> Answer<Progress> {
-    let (mut answers, mut has_changed) = (Vec::new(), false);
+    next: fn(&Task<'_>, &[ServiceResult]) -> Next,
+    ask: impl AsyncFn(&ServiceRequest, bool) -> ProviderResult<ServiceResult>,
+) -> ProviderResult<Progress> {
+    let (mut responses, mut has_changed) = (Vec::new(), false);
     let (identifier, status, model) = loop {
-        let (request, is_later) = match next(task, &answers) {
+        let (request, is_later) = match next(task, &responses) {
             Next::Ask(request) => (request, false),
             Next::AskLater(request) => (request, true),
             Next::Done { identifier, model } => break (Some(identifier), Status::Success, Some(model)),
@@ -99,10 +107,10 @@ pub async fn call_service(
             }
             Next::ByCloudControl => return Err(refusal("InvalidRequest", "only Cloud Control can do this")),
         };
-        let answer = ask(&request, is_later).await?;
-        has_changed |= answer.is_ok()
+        let response = ask(&request, is_later).await?;
+        has_changed |= response.is_ok()
             && !["Describe", "Get", "List"].iter().any(|verb| request.action.starts_with(verb));
-        answers.push(answer);
+        responses.push(response);
     };
     Ok(Progress { request_token: String::new(), status, identifier, model, retry_after: None })
 }

@@ -10,7 +10,7 @@ use super::single_resource_stack::is_made_by_cloudformation;
 use crate::error::Result;
 use crate::name::{Account, Region};
 use crate::services::{self, Operation, Task, deletes};
-use crate::state::{Change, Row};
+use crate::state::{Change, ResourceState};
 use crate::value::Node;
 
 /// A call that is about to be sent.
@@ -69,8 +69,8 @@ pub struct Open {
 #[derive(Clone, Copy)]
 pub struct Sent<'a> {
     pub intent: &'a Intent,
-    /// The row of the resource: as it is, or for a create as it will be. A part has none.
-    pub row: Option<&'a Row>,
+    /// The state of the resource: as it is, or for a create as it will be. A part has none.
+    pub state: Option<&'a ResourceState>,
     /// Whether the same call may have arrived before.
     pub again: bool,
 }
@@ -79,7 +79,7 @@ impl<'a> Sent<'a> {
     /// Returns the properties in stored form.
     pub fn states(self) -> Result<States> {
         let body = Node::from_document(&self.intent.body)?.stored().unwrap_or_default();
-        Ok(States::new(self.intent.operation, body, self.row))
+        Ok(States::new(self.intent.operation, body, self.state))
     }
 
     /// Returns the call as the code of a service takes it.
@@ -109,13 +109,13 @@ pub fn mark(client_token: &str) -> &str {
 }
 
 /// Returns the body of a delete. It is null unless only the service can delete the resource as it has to be.
-pub(crate) fn delete_options(row: &Row, takes_snapshot: bool) -> Value {
-    let (type_name, properties) = (row.resource_type(), row.properties());
+pub(crate) fn delete_options(state: &ResourceState, takes_snapshot: bool) -> Value {
+    let (type_name, properties) = (state.resource_type(), state.properties());
     let options = deletes::options(type_name, properties, takes_snapshot);
-    let lacks_id =
-        row.model().get("Id").is_none() && deletes::rule(type_name, row.physical_id(), properties).is_some();
+    let lacks_id = state.model().get("Id").is_none()
+        && deletes::rule(type_name, state.physical_id(), properties).is_some();
     let is_special = options.is_object() || lacks_id || is_made_by_cloudformation(type_name);
-    if takes_snapshot || is_special && row.stack().is_none() {
+    if takes_snapshot || is_special && state.stack().is_none() {
         json!({ WITH_SNAPSHOT: takes_snapshot, WITH_OPTIONS: options.as_object().cloned().unwrap_or_default() })
     } else {
         Value::Null
@@ -136,11 +136,14 @@ pub struct States {
 }
 
 impl States {
-    pub(crate) fn new(operation: Operation, body: Value, row: Option<&Row>) -> Self {
-        let before = row.filter(|_| operation != Operation::Create).map(Row::model).unwrap_or_default();
+    pub(crate) fn new(operation: Operation, body: Value, state: Option<&ResourceState>) -> Self {
+        let before =
+            state.filter(|_| operation != Operation::Create).map(ResourceState::model).unwrap_or_default();
         let desired = match operation {
             Operation::Create => body,
-            Operation::Update => services::patched(row.map_or(&Value::Null, Row::properties), &body),
+            Operation::Update => {
+                services::patched(state.map_or(&Value::Null, ResourceState::properties), &body)
+            }
             Operation::Delete => Value::Null,
         };
         Self { before, desired }

@@ -4,8 +4,8 @@ use serde_json::Value;
 
 use crate::error::{Code, Error};
 
-/// The answer of a provider.
-pub type Answer<T> = std::result::Result<T, Box<Refused>>;
+/// The response of a provider.
+pub type ProviderResult<T> = std::result::Result<T, Box<Refused>>;
 
 /// The status of a request to a provider.
 #[derive(Clone, Debug, PartialEq)]
@@ -14,7 +14,7 @@ pub struct Progress {
     pub status: Status,
     /// The identifier of the resource. It may be known while the request is still in progress.
     pub identifier: Option<String>,
-    /// The properties of the resource, if the answer contains them.
+    /// The properties of the resource, if the response contains them.
     pub model: Option<Value>,
     /// When to ask again, in milliseconds since 1970.
     pub retry_after: Option<i64>,
@@ -81,7 +81,7 @@ impl Fault {
     }
 }
 
-/// Returns the answer to a call that has changed nothing.
+/// Returns the response to a call that has changed nothing.
 pub fn refusal(code: &str, message: &str) -> Box<Refused> {
     let error = Error::new(Code::ProvisioningFailed, format!("{code}: {message}")).detail("awsCode", code);
     let (throttled, code, message) = (code == "Throttling", code.to_owned(), message.to_owned());

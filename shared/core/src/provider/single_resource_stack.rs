@@ -11,7 +11,7 @@ use crate::name::StackName;
 use crate::resource_types::facts;
 use crate::schema::{self, TypeSchema, patched};
 use crate::services::{self, deletes};
-use crate::state::Row;
+use crate::state::ResourceState;
 use crate::state::tree::{NESTED, parts};
 use crate::template::cloudformation_only::{
     self, APPLICATION, ATTRIBUTES, STACK_NAME, TRANSFORM, WAIT_CONDITION,
@@ -130,15 +130,15 @@ pub fn name(stack: &StackName, logical_id: &str, mark: &str) -> String {
 }
 
 /// Returns the logical id of a resource in its single-resource stack. CloudFormation would replace it under another one.
-fn id_in_stack<'a>(logical_id: &'a str, row: &'a Row) -> &'a str {
-    row.own().id_in_stack.as_str().unwrap_or(parts(logical_id).1)
+fn id_in_stack<'a>(logical_id: &'a str, state: &'a ResourceState) -> &'a str {
+    state.own().id_in_stack.as_str().unwrap_or(parts(logical_id).1)
 }
 
-/// Lets a row that is about to leave a logical id keep that id in its single-resource stack.
-pub fn keep_id_in_stack(logical_id: &str, row: &mut Row) {
-    if row.stack().is_some() {
-        let id = id_in_stack(logical_id, row).to_owned();
-        row.change_own(|own| own.id_in_stack.set(Some(id)));
+/// Lets a resource state that is about to leave a logical id keep that id in its single-resource stack.
+pub fn keep_id_in_stack(logical_id: &str, state: &mut ResourceState) {
+    if state.stack().is_some() {
+        let id = id_in_stack(logical_id, state).to_owned();
+        state.change_own(|own| own.id_in_stack.set(Some(id)));
     }
 }
 
@@ -150,10 +150,10 @@ pub fn keep_id_in_stack(logical_id: &str, row: &mut Row) {
 pub fn template(
     schema: &TypeSchema,
     stack: &StackName,
-    (logical_id, row): (&str, &Row),
+    (logical_id, state): (&str, &ResourceState),
     properties: &Value,
 ) -> Value {
-    let logical_id = id_in_stack(logical_id, row);
+    let logical_id = id_in_stack(logical_id, state);
     let mut outputs = Map::new();
     outputs.insert(reference_output(&schema.type_name).to_owned(), json!({ "Value": { "Ref": logical_id } }));
     let is_output = |attribute: &str| !schema.provisionable() && has(schema, properties, attribute);
@@ -175,11 +175,11 @@ pub fn template(
     let mut template = json!({
         "Description": format!(
             "cdkd changes and deletes this stack together with {stack}, to which `{logical_id}` belongs. {}",
-            made_by(row.token().unwrap_or_default())
+            made_by(state.token().unwrap_or_default())
         ),
     });
     let mut resource = json!({ "Type": schema.type_name, "Properties": properties });
-    if let Some(policy) = row.update_replace_policy() {
+    if let Some(policy) = state.update_replace_policy() {
         resource["UpdateReplacePolicy"] = json!(policy);
     }
     if cloudformation_only::is_needed(&schema.type_name, properties)
@@ -205,17 +205,17 @@ pub fn nested_stack<'a>(type_name: &str, attributes: &'a Value) -> Option<&'a st
 
 /// Returns the template with which CloudFormation imports an existing resource. It can neither add outputs nor do without a policy.
 /// An update then gives the stack the result of [`template`].
-pub fn template_of_import(logical_id: &str, row: &Row) -> Value {
-    let mut resource = imported_resource(row);
+pub fn template_of_import(logical_id: &str, state: &ResourceState) -> Value {
+    let mut resource = imported_resource(state);
     // The stack may stay with this template, and the resource has to go with it.
     resource["DeletionPolicy"] = json!("Delete");
-    json!({ "Resources": { id_in_stack(logical_id, row): resource } })
+    json!({ "Resources": { id_in_stack(logical_id, state): resource } })
 }
 
 /// Returns a resource as a template for an import has it.
-pub fn imported_resource(row: &Row) -> Value {
-    let type_name = row.resource_type();
-    let properties = without_attributes(type_name, row.properties().clone());
+pub fn imported_resource(state: &ResourceState) -> Value {
+    let type_name = state.resource_type();
+    let properties = without_attributes(type_name, state.properties().clone());
     json!({ "Type": type_name, "DeletionPolicy": "Retain", "Properties": properties })
 }
 
@@ -263,17 +263,17 @@ pub fn undoing(patch: &Value, live: &Value) -> Value {
 }
 
 /// Returns what tells CloudFormation which resource it shall import. Returns `None` if its identifier is not known.
-pub fn import_of(logical_id: &str, row: &Row) -> Option<Value> {
-    let identifier = identifier_by_name(row)?;
+pub fn import_of(logical_id: &str, state: &ResourceState) -> Option<Value> {
+    let identifier = identifier_by_name(state)?;
     Some(json!({
-        "ResourceType": row.resource_type(), "LogicalResourceId": id_in_stack(logical_id, row), "ResourceIdentifier": identifier,
+        "ResourceType": state.resource_type(), "LogicalResourceId": id_in_stack(logical_id, state), "ResourceIdentifier": identifier,
     }))
 }
 
 /// Returns the properties that identify a resource, with their values.
-pub fn identifier_by_name(row: &Row) -> Option<IndexMap<String, String>> {
-    let schema = schema::lookup(row.resource_type()).filter(TypeSchema::provisionable)?;
-    let [(_, identifier)] = identifiers(row).try_into().ok()?;
+pub fn identifier_by_name(state: &ResourceState) -> Option<IndexMap<String, String>> {
+    let schema = schema::lookup(state.resource_type()).filter(TypeSchema::provisionable)?;
+    let [(_, identifier)] = identifiers(state).try_into().ok()?;
     let names = schema.primary_identifier.iter().map(ToString::to_string);
     let identifier: IndexMap<String, String> = names.zip(identifier.split('|').map(str::to_owned)).collect();
     (identifier.len() == schema.primary_identifier.len()).then_some(identifier)
@@ -316,9 +316,9 @@ fn is_secret(type_name: &str, attribute: &str) -> bool {
 }
 
 /// Returns an attribute of a resource in a single-resource stack that is a secret. The record has a dynamic reference to it.
-pub fn secret_attribute(row: &Row, attribute: &str) -> Option<Secret> {
-    row.stack().filter(|_| is_secret(row.resource_type(), attribute))?;
-    Some(Secret::own(row.stored_attributes()?.get(attribute)?.as_str()?))
+pub fn secret_attribute(state: &ResourceState, attribute: &str) -> Option<Secret> {
+    state.stack().filter(|_| is_secret(state.resource_type(), attribute))?;
+    Some(Secret::own(state.stored_attributes()?.get(attribute)?.as_str()?))
 }
 
 /// Reads the outputs of the stack. Returns the attributes, and under [`REFERENCE`] what `Ref` returns.
@@ -369,11 +369,11 @@ mod tests {
         let schema = lookup("AWS::DocDB::DBCluster").unwrap();
         let stack: StackName = "Shop".parse().unwrap();
         assert_eq!(name(&stack, "Nested~Db", "0a1b"), "cdkd-resource-Shop-Db-0a1b");
-        let mut row = Row::new("AWS::DocDB::DBCluster", "");
-        row.set_token("0a1b");
-        row.set_update_replace_policy(Some(DeletionPolicy::Snapshot));
+        let mut state = ResourceState::new("AWS::DocDB::DBCluster", "");
+        state.set_token("0a1b");
+        state.set_update_replace_policy(Some(DeletionPolicy::Snapshot));
         let properties = json!({"MasterUsername": "{{resolve:secretsmanager:s}}"});
-        let template = template(&schema, &stack, ("Nested~Db", &row), &properties);
+        let template = template(&schema, &stack, ("Nested~Db", &state), &properties);
         assert_eq!(
             template["Resources"]["Db"],
             json!({"Type": "AWS::DocDB::DBCluster", "Properties": properties, "UpdateReplacePolicy": "Snapshot"})
@@ -411,8 +411,8 @@ mod tests {
         let app = Template::parse(whole.to_string().as_bytes(), "Shop").unwrap().resources["App"].clone();
         assert!(is_needed(APPLICATION, &app.properties));
         let schema = lookup(APPLICATION).unwrap();
-        let row = Row::new(APPLICATION, "");
-        let template = template(&schema, &"Shop".parse().unwrap(), ("App", &row), &app.properties);
+        let state = ResourceState::new(APPLICATION, "");
+        let template = template(&schema, &"Shop".parse().unwrap(), ("App", &state), &app.properties);
         assert_eq!(
             (&template["Transform"], &template["Resources"]),
             (&whole["Transform"], &whole["Resources"])
@@ -429,7 +429,7 @@ mod tests {
         let stack: StackName = "Shop".parse().unwrap();
         let of = |type_name: &str, logical_id: &str, properties: Value| {
             let schema = lookup(type_name).unwrap();
-            template(&schema, &stack, (logical_id, &Row::new(type_name, "")), &properties)
+            template(&schema, &stack, (logical_id, &ResourceState::new(type_name, "")), &properties)
         };
         let properties = json!({"Handle": "https://example.com/signals", "Timeout": 60});
         assert_eq!(handle(WAIT_CONDITION, &properties), Some("https://example.com/signals"));
@@ -495,18 +495,19 @@ mod tests {
     #[test]
     fn the_secret_of_an_access_key_is_in_secrets_manager_only() {
         let schema = lookup("AWS::IAM::AccessKey").unwrap();
-        let mut row = Row::new("AWS::IAM::AccessKey", "");
-        let template = template(&schema, &"Shop".parse().unwrap(), ("Key", &row), &json!({"UserName": "u"}));
+        let mut state = ResourceState::new("AWS::IAM::AccessKey", "");
+        let template =
+            template(&schema, &"Shop".parse().unwrap(), ("Key", &state), &json!({"UserName": "u"}));
         assert_eq!(
             template["Resources"]["KeySecretAccessKey"]["Properties"]["SecretString"],
             json!({"Fn::GetAtt": ["Key", "SecretAccessKey"]})
         );
         assert_eq!(template["Outputs"]["SecretAccessKey"], json!({"Value": {"Ref": "KeySecretAccessKey"}}));
         let outputs = json!({"Reference": "AKIA1", "SecretAccessKey": "arn:aws:secretsmanager:s"});
-        row.set_attributes(read_outputs(&schema, outputs.as_object().unwrap()));
-        assert_eq!(secret_attribute(&row, "SecretAccessKey"), None, "another tool has made it");
-        row.set_stack("cdkd-resource-Shop-Key-1");
+        state.set_attributes(read_outputs(&schema, outputs.as_object().unwrap()));
+        assert_eq!(secret_attribute(&state, "SecretAccessKey"), None, "another tool has made it");
+        state.set_stack("cdkd-resource-Shop-Key-1");
         let secret = Secret::own("{{resolve:secretsmanager:arn:aws:secretsmanager:s}}");
-        assert_eq!(secret_attribute(&row, "SecretAccessKey"), Some(secret));
+        assert_eq!(secret_attribute(&state, "SecretAccessKey"), Some(secret));
     }
 }

@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
+use super::dependents::UntracedValue;
 use super::exports::Published;
 use super::extract::RecordReferences;
-use super::holders::UntracedValue;
 use super::{abridged, quoted};
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, StackName};
@@ -249,7 +249,7 @@ pub fn conflicts<'r>(
     .detail("region", owner.region.as_str()))
 }
 
-/// The answer when a consumer reads the record of its producer for the second time, with the `ETag` of the
+/// The response when a consumer reads the record of its producer for the second time, with the `ETag` of the
 /// first time as `If-None-Match`.
 #[derive(Clone, Copy, Debug)]
 pub enum Producer<'r> {
@@ -266,7 +266,7 @@ pub enum Producer<'r> {
 /// # Errors
 /// Returns [`Code::ProducerBeingDestroyedError`] unless the export is still there with the same stored value
 /// (rules E22, E25).
-pub fn look(key: &RecordKey, name: &str, value: &Value, producer: Producer<'_>) -> Result<()> {
+pub fn recheck_export(key: &RecordKey, name: &str, value: &Value, producer: Producer<'_>) -> Result<()> {
     let what = match producer {
         Producer::NotModified => return Ok(()),
         Producer::Gone => "the stack has been destroyed".to_owned(),
@@ -295,7 +295,7 @@ pub fn lock_of(key: &RecordKey) -> RecordKey {
 ///
 /// Another tool writes no intent into the record, so the lock has to be read *before* the record. In the
 /// other order, a destroy could end between the two reads and go unnoticed. An expired lock still counts,
-/// because its holder may be at work.
+/// because its holder may be running.
 ///
 /// # Errors
 /// Returns [`Code::ProducerBeingDestroyedError`] while another tool destroys the producer.
@@ -530,7 +530,7 @@ mod tests {
             (Producer::Now(&plain), Some("does not export it any more")),
         ];
         for (producer, expected) in table {
-            match (look(&key("P"), "X", &value, producer), expected) {
+            match (recheck_export(&key("P"), "X", &value, producer), expected) {
                 (result, None) => assert_eq!(result, Ok(())),
                 (Ok(()), Some(part)) => panic!("{part}"),
                 (Err(error), Some(part)) => {
@@ -658,7 +658,7 @@ mod tests {
                         Some(now) => Producer::Now(now),
                         None => Producer::Gone,
                     };
-                    if look(&p, "X", &value, producer).is_ok() { 3 } else { END }
+                    if recheck_export(&p, "X", &value, producer).is_ok() { 3 } else { END }
                 }
                 (3, Some((value, _))) => {
                     self.uses = value.as_str().map(str::to_owned);
@@ -799,7 +799,7 @@ mod tests {
                     } else {
                         Producer::Now(&self.producer)
                     };
-                    if look(&p, "X", &json!("value-of-X"), producer).is_ok() { 3 } else { END }
+                    if recheck_export(&p, "X", &json!("value-of-X"), producer).is_ok() { 3 } else { END }
                 }
                 (3, _) => {
                     self.uses[1] = true;

@@ -3,7 +3,7 @@
 //! Unlike in CloudFormation, outputs and exports share one namespace: each output is stored under its own
 //! name and, if it is exported, also under its export name in the same map
 //! (`docs/decisions/outputs-and-exports-share-names.md`). [`listing`] alone decides which keys there are, so
-//! a plan shows exactly the rows that the deploy publishes (rule E3).
+//! a plan shows exactly the entries that the deploy publishes (rule E3).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,9 +20,9 @@ use crate::value::{Node, same};
 
 /// What a template publishes. Some values may not be known yet.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct OutputRows {
+pub struct OutputEntries {
     /// Each output, followed by its export name, unless that is the same or is skipped.
-    pub rows: IndexMap<String, OutputRow>,
+    pub entries: IndexMap<String, OutputEntry>,
     /// One warning for each export name that is skipped.
     pub warnings: Vec<String>,
     /// The keys whose values are those of now, although a step may change them, each with the least doubt that covers it.
@@ -31,7 +31,7 @@ pub struct OutputRows {
 
 /// What is published under one key of `outputs`.
 #[derive(Clone, Debug, PartialEq)]
-pub struct OutputRow {
+pub struct OutputEntry {
     /// The name of the output from which the value comes.
     pub output: String,
     /// Whether the key is an export.
@@ -62,11 +62,11 @@ pub struct Published {
 /// - An export name that contains a secret is skipped. One that literally spells out a dynamic reference is
 ///   used as it is spelled (rule E3).
 /// - If two export names are equal, the later output is exported, with its value and its source (rule E36).
-pub fn listing(outputs: &IndexMap<String, OutputValue>) -> OutputRows {
-    let mut listing = OutputRows::default();
+pub fn listing(outputs: &IndexMap<String, OutputValue>) -> OutputEntries {
+    let mut listing = OutputEntries::default();
     for (name, output) in outputs {
-        let line = |export| OutputRow { output: name.clone(), export, value: output.value.clone() };
-        listing.rows.insert(name.clone(), line(output.export_name.as_ref() == Some(name)));
+        let line = |export| OutputEntry { output: name.clone(), export, value: output.value.clone() };
+        listing.entries.insert(name.clone(), line(output.export_name.as_ref() == Some(name)));
         if let Some(masked) = &output.masked_export_name {
             listing.warnings.push(format!(
                 "output `{name}` is not exported as `{masked}`: that name holds a secret, which would stay in \
@@ -79,7 +79,7 @@ pub fn listing(outputs: &IndexMap<String, OutputValue>) -> OutputRows {
                 "output `{name}` is not exported as `{export}`: output `{export}` has that name; rename one of them"
             ));
         } else {
-            listing.rows.insert(export.clone(), line(true));
+            listing.entries.insert(export.clone(), line(true));
         }
     }
     listing
@@ -92,7 +92,7 @@ pub fn listing(outputs: &IndexMap<String, OutputValue>) -> OutputRows {
 pub fn publish(outputs: &IndexMap<String, OutputValue>) -> Result<Published> {
     let listing = listing(outputs);
     let mut published = Published { warnings: listing.warnings, ..Published::default() };
-    for (key, line) in listing.rows {
+    for (key, line) in listing.entries {
         let value = line.value.stored().map_err(|reason| {
             let message = format!("output `{}` is not known after the deploy: {reason}", line.output);
             Error::new(Code::InternalError, message)
@@ -108,31 +108,32 @@ pub fn publish(outputs: &IndexMap<String, OutputValue>) -> Result<Published> {
     Ok(published)
 }
 
-impl OutputRows {
+impl OutputEntries {
     /// Returns the keys that have a value here, and none in a listing that was made with a doubt.
     pub fn unknown_in<'r>(&'r self, doubting: &'r Self) -> impl Iterator<Item = &'r String> {
-        let is_known =
-            |listing: &Self, key: &str| listing.rows.get(key).is_some_and(|row| row.value.stored().is_ok());
-        self.rows.keys().filter(move |key| is_known(self, key) && !is_known(doubting, key))
+        let is_known = |listing: &Self, key: &str| {
+            listing.entries.get(key).is_some_and(|entry| entry.value.stored().is_ok())
+        };
+        self.entries.keys().filter(move |key| is_known(self, key) && !is_known(doubting, key))
     }
 
     /// Returns a value as a plan shows it.
     pub fn preview(&self, key: &str) -> Option<Value> {
-        let value = self.rows.get(key)?.value.preview();
+        let value = self.entries.get(key)?.value.preview();
         Some(if self.may_change.contains_key(key) { "(known after the deploy)".into() } else { value })
     }
 
     /// Returns the names that are exported.
     pub fn export_names(&self) -> impl Iterator<Item = &str> {
-        self.rows.iter().filter(|(_, line)| line.export).map(|(key, _)| key.as_str())
+        self.entries.iter().filter(|(_, line)| line.export).map(|(key, _)| key.as_str())
     }
 
     /// Whether the outputs or exports on record differ from these, so that they have to be published. In a
     /// record below version 9 only the outputs are compared, because others can import all of them.
     pub fn differs(&self, record: &Record) -> bool {
         let outputs = record.outputs();
-        let told = self.rows.len() == outputs.len()
-            && self.rows.iter().all(|(key, line)| {
+        let told = self.entries.len() == outputs.len()
+            && self.entries.iter().all(|(key, line)| {
                 let stored = line.value.stored().ok();
                 outputs.get(key).is_some_and(|known| stored.is_some_and(|stored| same(&stored, known)))
             });
@@ -146,7 +147,7 @@ impl OutputRows {
     pub fn references(&self, outputs: &IndexMap<&str, BTreeSet<&str>>) -> References {
         let owned = |ids: &BTreeSet<&str>| ids.iter().map(|id| (*id).to_owned()).collect();
         References(
-            self.rows
+            self.entries
                 .iter()
                 .filter_map(|(key, line)| Some((key.clone(), owned(outputs.get(line.output.as_str())?))))
                 .collect(),
@@ -269,7 +270,7 @@ impl Difference {
 /// replaces or deletes.
 pub fn difference(
     before: &Record,
-    now: &OutputRows,
+    now: &OutputEntries,
     references: &References,
     doomed: &RemovedResources,
 ) -> Difference {
@@ -290,7 +291,7 @@ pub fn difference(
     for (name, value) in &exported {
         let resource = doomed.named((value, origins::find(origins, name, value)), references.of(name));
         let why = if !names.contains(name.as_str()) {
-            let stays = !before.says_exports() && now.rows.contains_key(name) && resource.is_none();
+            let stays = !before.says_exports() && now.entries.contains_key(name) && resource.is_none();
             if stays {
                 difference.demoted.push(Withdrawal { name: name.clone(), why: Why::NotExported });
                 continue;
@@ -300,7 +301,7 @@ pub fn difference(
             Why::Names(id.to_owned())
         } else {
             let same = now
-                .rows
+                .entries
                 .get(name)
                 .and_then(|line| line.value.stored().ok())
                 .is_some_and(|stored| same(&stored, value));
@@ -326,7 +327,7 @@ mod tests {
     use crate::plan::{Operation, Phase, Recorded, Step};
     use crate::provider::ProviderKind;
     use crate::references::contains_name;
-    use crate::state::{PendingDelete, Row};
+    use crate::state::{PendingDelete, ResourceState};
     use crate::template::{
         self, DeletionPolicy, NoImports, ParameterSources, PseudoParameters, Scope, Template,
     };
@@ -431,17 +432,17 @@ mod tests {
             evaluated(&record("P", json!({"resources": {"Queue": queue}})), &template).unwrap();
         let planned = listing(&planned);
         let deployed = publish(&deployed).unwrap();
-        let rows: Vec<_> = planned
-            .rows
+        let entries: Vec<_> = planned
+            .entries
             .iter()
             .map(|(key, line)| (key.as_str(), line.output.as_str(), line.export))
             .collect();
         assert_eq!(
-            rows,
+            entries,
             [("A", "A", false), ("X", "A", true), ("B", "B", false), ("C", "C", true), ("D", "D", false)]
         );
-        assert!(planned.rows["X"].value.unknown().is_some());
-        assert_eq!(planned.rows.keys().collect::<Vec<_>>(), deployed.outputs.keys().collect::<Vec<_>>());
+        assert!(planned.entries["X"].value.unknown().is_some());
+        assert_eq!(planned.entries.keys().collect::<Vec<_>>(), deployed.outputs.keys().collect::<Vec<_>>());
         assert_eq!(planned.export_names().collect::<Vec<_>>(), deployed.export_names);
         assert_eq!(planned.warnings, deployed.warnings);
         assert_eq!(deployed.outputs["X"], "https://q");
@@ -451,7 +452,7 @@ mod tests {
     fn e7_an_output_whose_condition_is_false_is_withdrawn() {
         let never = json!({"O": {"Condition": "Never", "Value": {"Ref": "Gone"}, "Export": {"Name": "X"}}});
         let now = listing(&outputs(&never));
-        assert_eq!(now, OutputRows::default());
+        assert_eq!(now, OutputEntries::default());
         let found =
             difference(&producer("P", &["X"]), &now, &References::default(), &RemovedResources::default());
         assert_eq!(found.withdrawn, [Withdrawal { name: "X".into(), why: Why::NotExported }]);
@@ -500,7 +501,7 @@ mod tests {
         });
         let outputs = outputs(&template);
         let listing = listing(&outputs);
-        assert_eq!((listing.rows["X"].output.as_str(), listing.warnings.len()), ("B", 0));
+        assert_eq!((listing.entries["X"].output.as_str(), listing.warnings.len()), ("B", 0));
         let published = publish(&outputs).unwrap();
         assert_eq!(
             (&published.outputs["X"], published.export_names.as_slice()),
@@ -559,18 +560,18 @@ mod tests {
         assert!(found.added.contains(&"same".to_owned()) && found.claims.contains(&"same".to_owned()));
     }
 
-    fn step(operation: Operation, logical_id: &str, row: &Row) -> Step {
+    fn step(operation: Operation, logical_id: &str, entry: &ResourceState) -> Step {
         Step {
             id: logical_id.into(),
             stack: "P".into(),
             logical_id: logical_id.into(),
             phase: Phase::Apply,
             operation,
-            type_name: row.resource_type().into(),
+            type_name: entry.resource_type().into(),
             provisioner: ProviderKind::CloudControl,
             identifier: None,
             desired: Value::Null,
-            before: Some(row.clone()),
+            before: Some(entry.clone()),
             why: vec![],
             needs: vec![],
             weight: 1,
@@ -585,17 +586,17 @@ mod tests {
 
     #[test]
     fn e24_an_export_whose_value_names_what_is_replaced_or_deleted_is_withdrawn() {
-        let mut queue = Row::new("AWS::SQS::Queue", "https://sqs/jobs");
+        let mut queue = ResourceState::new("AWS::SQS::Queue", "https://sqs/jobs");
         queue.set_attributes(
             json!({"Arn": "arn:aws:sqs:r:a:jobs", "State": "ACTIVE"}).as_object().cloned().unwrap(),
         );
         let mut retained = queue.clone();
         retained.set_update_replace_policy(Some(DeletionPolicy::Retain));
-        let topic = Row::new("AWS::SNS::Topic", "arn:aws:sns:r:a:jobs");
-        let exported = |value: &str, row: &Row| {
+        let topic = ResourceState::new("AWS::SNS::Topic", "arn:aws:sns:r:a:jobs");
+        let exported = |value: &str, entry: &ResourceState| {
             let mut before = record("P", json!({"outputs": {"X": value}, "exportNames": ["X"]}));
-            before.put_row("Queue", row.clone());
-            before.put_row("Topic", topic.clone());
+            before.put_resource("Queue", entry.clone());
+            before.put_resource("Topic", topic.clone());
             before
         };
         let template = json!({"O": {"Value": {"Fn::Sub": "${Queue}!"}, "Export": {"Name": "X"}}});
@@ -635,14 +636,14 @@ mod tests {
 
     #[test]
     fn e24_a_thing_that_waits_for_its_delete_dooms_its_own_name_alone() {
-        let old = Row::new("AWS::SQS::Queue", "https://sqs/old");
-        let new = Row::new("AWS::SQS::Queue", "https://sqs/new");
+        let old = ResourceState::new("AWS::SQS::Queue", "https://sqs/old");
+        let new = ResourceState::new("AWS::SQS::Queue", "https://sqs/new");
         let mut before = record(
             "P",
             json!({"outputs": {"New": "https://sqs/new", "Old": "https://sqs/old"}, "exportNames": ["New", "Old"]}),
         );
-        before.put_row("Queue", new);
-        before.add_pending_delete(&PendingDelete { logical_id: "Queue".into(), row: old.clone() });
+        before.put_resource("Queue", new);
+        before.add_pending_delete(&PendingDelete { logical_id: "Queue".into(), state: old.clone() });
         let template = json!({
             "A": {"Value": {"Ref": "Queue"}, "Export": {"Name": "New"}},
             "B": {"Value": "https://sqs/old", "Export": {"Name": "Old"}},
@@ -686,7 +687,7 @@ mod tests {
         let (outputs, next) =
             evaluated(&before, &json!({"O": {"Value": "v", "Export": {"Name": "X"}}})).unwrap();
         let mut topic = before.clone();
-        topic.put_row("Topic", Row::new("AWS::SNS::Topic", "arn:t"));
+        topic.put_resource("Topic", ResourceState::new("AWS::SNS::Topic", "arn:t"));
         let doomed = RemovedResources::all(&topic);
         let found = difference(&before, &listing(&outputs), &next.clone().and(deployed), &doomed);
         assert_eq!(found.withdrawn, [Withdrawal { name: "X".into(), why: Why::Names("Topic".into()) }]);

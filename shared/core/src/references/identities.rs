@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::resource_types::holds_data;
 use crate::schema;
-use crate::state::{Record, Row};
+use crate::state::{Record, ResourceState};
 
 /// The physical ids and ARNs of the resources that stay, each with its logical id.
 #[derive(Debug, Default)]
@@ -17,11 +17,11 @@ impl Remaining {
     pub fn new(record: &Record, is_removed: impl Fn(&str) -> bool) -> Self {
         let mut ids = Vec::new();
         // A handler may answer with the id of any resource.
-        for (id, row) in
-            record.rows().filter(|(id, it)| !is_removed(id) && !schema::is_custom(it.resource_type()))
+        for (id, state) in
+            record.resources().filter(|(id, it)| !is_removed(id) && !schema::is_custom(it.resource_type()))
         {
-            let arn = row.stored_attributes().and_then(|attributes| attributes["Arn"].as_str());
-            let own = [row.physical_id()].into_iter().chain(arn).filter(|text| !is_given_to(row, text));
+            let arn = state.stored_attributes().and_then(|attributes| attributes["Arn"].as_str());
+            let own = [state.physical_id()].into_iter().chain(arn).filter(|text| !is_given_to(state, text));
             ids.extend(own.map(|text| (id.to_owned(), text.to_owned())));
         }
         Self(ids)
@@ -29,40 +29,40 @@ impl Remaining {
 
     /// Returns the texts that identify a removed resource and no other: its physical id, the ids of its parts, and those
     /// attributes that are neither plain numbers nor words that many resources share (`ACTIVE`, `PAY_PER_REQUEST`).
-    pub fn identities(&self, row: &Row) -> Vec<String> {
+    pub fn identities(&self, state: &ResourceState) -> Vec<String> {
         let owners = |text: &str| -> Vec<&str> {
             self.0.iter().filter(|(_, known)| known == text).map(|(id, _)| id.as_str()).collect()
         };
-        let mut found = vec![row.physical_id().to_owned()];
-        found.extend(row.cloud_control_resources().into_iter().map(|(_, identifier)| identifier));
-        if holds_data(row.resource_type())
-            || schema::lookup(row.resource_type()).is_some_and(|it| it.name.is_some())
+        let mut found = vec![state.physical_id().to_owned()];
+        found.extend(state.cloud_control_resources().into_iter().map(|(_, identifier)| identifier));
+        if holds_data(state.resource_type())
+            || schema::lookup(state.resource_type()).is_some_and(|it| it.name.is_some())
         {
             // Such a resource has a name of its own, even if another one is called the same.
-            found.retain(|text| text == row.physical_id() || !is_given_to(row, text));
+            found.retain(|text| text == state.physical_id() || !is_given_to(state, text));
         } else {
-            let is_of_parent = |text: &str| row.dependency_ids().any(|id| owners(text).contains(&id));
-            found.retain(|text| !is_given_to(row, text) && !is_of_parent(text));
+            let is_of_parent = |text: &str| state.dependency_ids().any(|id| owners(text).contains(&id));
+            found.retain(|text| !is_given_to(state, text) && !is_of_parent(text));
         }
         let is_distinctive = |text: &&str| {
             text.len() >= 8
                 && text.chars().any(|c| c.is_ascii_alphabetic())
                 && text.chars().any(|c| !c.is_ascii_alphabetic() && c != '_')
         };
-        let attributes = row.attributes();
+        let attributes = state.attributes();
         let texts = attributes.values().filter_map(Value::as_str).filter(is_distinctive);
         found.extend(
-            texts.filter(|text| !is_given_to(row, text) && owners(text).is_empty()).map(str::to_owned),
+            texts.filter(|text| !is_given_to(state, text) && owners(text).is_empty()).map(str::to_owned),
         );
         found
     }
 }
 
 /// Whether a resource has a text from a property that refers to something else, and not from one that names the resource itself.
-fn is_given_to(row: &Row, text: &str) -> bool {
-    let properties = row.properties().as_object().into_iter().flatten();
+fn is_given_to(state: &ResourceState, text: &str) -> bool {
+    let properties = state.properties().as_object().into_iter().flatten();
     let mut with_text = properties.filter(|(_, value)| has_text(value, text)).peekable();
-    with_text.peek().is_some() && with_text.all(|(property, _)| !is_own_name(row.resource_type(), property))
+    with_text.peek().is_some() && with_text.all(|(property, _)| !is_own_name(state.resource_type(), property))
 }
 
 fn has_text(value: &Value, text: &str) -> bool {
@@ -100,23 +100,23 @@ mod tests {
     #[test]
     fn e24_a_child_that_has_the_id_of_its_parent_is_not_the_parent() {
         let function = "arn:aws:lambda:us-east-1:123456789012:function:work";
-        let row = |type_name: &str, id: &str, properties: Value, attributes: Value| json!({ "resourceType": type_name, "physicalId": id, "properties": properties, "attributes": attributes });
-        let mut seed = row("Custom::AWS", "files", json!({ "Create": "{}" }), json!({}));
+        let resource_state = |type_name: &str, id: &str, properties: Value, attributes: Value| json!({ "resourceType": type_name, "physicalId": id, "properties": properties, "attributes": attributes });
+        let mut seed = resource_state("Custom::AWS", "files", json!({ "Create": "{}" }), json!({}));
         seed["dependencies"] = json!(["Files"]);
-        let rows = json!({
-            "Files": row("AWS::S3::Bucket", "files", json!({ "BucketName": "files" }), json!({})),
-            "Work": row("AWS::Lambda::Function", "work", json!({}), json!({ "Arn": function })),
-            "Policy": row("AWS::S3::BucketPolicy", "elsewhere", json!({ "Bucket": "elsewhere" }), json!({})),
-            "Emptier": row("Custom::S3AutoDeleteObjects", "files", json!({ "BucketName": "files" }), json!({})),
+        let states = json!({
+            "Files": resource_state("AWS::S3::Bucket", "files", json!({ "BucketName": "files" }), json!({})),
+            "Work": resource_state("AWS::Lambda::Function", "work", json!({}), json!({ "Arn": function })),
+            "Policy": resource_state("AWS::S3::BucketPolicy", "elsewhere", json!({ "Bucket": "elsewhere" }), json!({})),
+            "Emptier": resource_state("Custom::S3AutoDeleteObjects", "files", json!({ "BucketName": "files" }), json!({})),
             "Seed": seed,
-            "Deployment": row("AWS::ApiGateway::Deployment", "d1|a1b2c3d4e5", json!({ "RestApiId": "a1b2c3d4e5" }),
+            "Deployment": resource_state("AWS::ApiGateway::Deployment", "d1|a1b2c3d4e5", json!({ "RestApiId": "a1b2c3d4e5" }),
                 json!({ "RestApiId": "a1b2c3d4e5" })),
-            "Url": row("AWS::Lambda::Url", "u1", json!({ "TargetFunctionArn": "work" }),
+            "Url": resource_state("AWS::Lambda::Url", "u1", json!({ "TargetFunctionArn": "work" }),
                 json!({ "FunctionArn": function, "FunctionUrl": "https://u1.example" })),
-            "Domain": row("AWS::Cognito::UserPoolDomain", "login", json!({ "Domain": "login" }), json!({})),
-            "Table": row("AWS::DynamoDB::Table", "files", json!({ "TableName": "files" }), json!({})),
+            "Domain": resource_state("AWS::Cognito::UserPoolDomain", "login", json!({ "Domain": "login" }), json!({})),
+            "Table": resource_state("AWS::DynamoDB::Table", "files", json!({ "TableName": "files" }), json!({})),
         });
-        let record = record("P", json!({ "resources": rows }));
+        let record = record("P", json!({ "resources": states }));
         let remaining = Remaining::new(&record, |id| !["Files", "Work"].contains(&id));
         for (id, expected) in [
             ("Policy", ""),
@@ -127,7 +127,7 @@ mod tests {
             ("Domain", "login"),
             ("Table", "files"),
         ] {
-            let mut found = remaining.identities(&record.row(id).unwrap());
+            let mut found = remaining.identities(&record.resource(id).unwrap());
             found.dedup();
             assert_eq!(found.join(" "), expected, "{id}");
         }

@@ -100,11 +100,11 @@ impl Imported {
     }
 
     /// Returns the producers of the imported exports, each with the values that were read from its record.
-    pub fn sources(&self) -> Vec<Source> {
-        let mut sources: BTreeMap<&RecordKey, Source> = BTreeMap::new();
+    pub fn sources(&self) -> Vec<ImportSource> {
+        let mut sources: BTreeMap<&RecordKey, ImportSource> = BTreeMap::new();
         for (name, found) in &self.exports {
             let key = &found.producer;
-            let source = sources.entry(key).or_insert_with(|| Source {
+            let source = sources.entry(key).or_insert_with(|| ImportSource {
                 key: key.clone(),
                 etag: self.etags.get(key).cloned(),
                 exports: Vec::new(),
@@ -178,15 +178,15 @@ fn users(places: &[TemplateLocation]) -> Option<BTreeSet<String>> {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Document {
-    exports: IndexMap<String, FoundRow>,
-    outputs: Vec<OutputRow>,
+    exports: IndexMap<String, FoundEntry>,
+    outputs: Vec<OutputEntry>,
     /// It is omitted if no value came from CloudFormation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    cloud_formation: Vec<ForeignRow>,
+    cloud_formation: Vec<ForeignEntry>,
 }
 
 #[derive(Serialize, Deserialize)]
-struct FoundRow {
+struct FoundEntry {
     stack: StackName,
     region: Region,
     value: Value,
@@ -197,16 +197,16 @@ struct FoundRow {
 }
 
 #[derive(Serialize, Deserialize)]
-struct OutputRow {
+struct OutputEntry {
     output: String,
     /// The role with which the output was read. It is null if cdkd used its own permissions.
     role: Option<RoleArn>,
-    found: FoundRow,
+    found: FoundEntry,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
-enum ForeignRow {
+enum ForeignEntry {
     Export {
         export: String,
         region: Region,
@@ -222,36 +222,40 @@ enum ForeignRow {
     },
 }
 
-impl From<FoundValue> for FoundRow {
+impl From<FoundValue> for FoundEntry {
     fn from(found: FoundValue) -> Self {
         let RecordKey { stack, region } = found.producer;
         Self { stack, region, value: found.value, text: found.text, provenance: found.provenance }
     }
 }
 
-impl From<FoundRow> for FoundValue {
-    fn from(row: FoundRow) -> Self {
-        let producer = RecordKey::new(row.stack, row.region);
-        Self { producer, value: row.value, text: row.text, provenance: row.provenance, patch: false }
+impl From<FoundEntry> for FoundValue {
+    fn from(entry: FoundEntry) -> Self {
+        let producer = RecordKey::new(entry.stack, entry.region);
+        Self { producer, value: entry.value, text: entry.text, provenance: entry.provenance, patch: false }
     }
 }
 
 impl From<Imported> for Document {
     fn from(imported: Imported) -> Self {
         let outputs = imported.outputs.into_iter();
-        let foreign_exports = imported.foreign_exports.into_iter().map(|(name, one)| ForeignRow::Export {
+        let foreign_exports = imported.foreign_exports.into_iter().map(|(name, one)| ForeignEntry::Export {
             export: name,
             region: one.region,
             value: one.value,
         });
         let foreign_outputs = imported.foreign_outputs.into_iter().map(|(read, value)| {
             let RecordKey { stack, region } = read.source;
-            ForeignRow::Output { stack, region, output: read.output, value, role: read.role }
+            ForeignEntry::Output { stack, region, output: read.output, value, role: read.role }
         });
         Self {
             exports: imported.exports.into_iter().map(|(name, found)| (name, found.into())).collect(),
             outputs: outputs
-                .map(|(read, found)| OutputRow { output: read.output, role: read.role, found: found.into() })
+                .map(|(read, found)| OutputEntry {
+                    output: read.output,
+                    role: read.role,
+                    found: found.into(),
+                })
                 .collect(),
             cloud_formation: foreign_exports.chain(foreign_outputs).collect(),
         }
@@ -261,20 +265,20 @@ impl From<Imported> for Document {
 impl From<Document> for Imported {
     fn from(document: Document) -> Self {
         let mut imported = Self {
-            exports: document.exports.into_iter().map(|(name, row)| (name, row.into())).collect(),
+            exports: document.exports.into_iter().map(|(name, entry)| (name, entry.into())).collect(),
             ..Self::default()
         };
-        for row in document.outputs {
-            let found: FoundValue = row.found.into();
-            let read = OutputRead { source: found.producer.clone(), output: row.output, role: row.role };
+        for entry in document.outputs {
+            let found: FoundValue = entry.found.into();
+            let read = OutputRead { source: found.producer.clone(), output: entry.output, role: entry.role };
             imported.outputs.insert(read, found);
         }
-        for row in document.cloud_formation {
-            match row {
-                ForeignRow::Export { export, region, value } => {
+        for entry in document.cloud_formation {
+            match entry {
+                ForeignEntry::Export { export, region, value } => {
                     imported.foreign_exports.insert(export, Foreign { region, value });
                 }
-                ForeignRow::Output { stack, region, output, value, role } => {
+                ForeignEntry::Output { stack, region, output, value, role } => {
                     let read = OutputRead { source: RecordKey::new(stack, region), output, role };
                     imported.foreign_outputs.insert(read, value);
                 }
@@ -286,7 +290,7 @@ impl From<Document> for Imported {
 
 /// A producer and the exports that are imported from it.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Source {
+pub struct ImportSource {
     pub key: RecordKey,
     /// The `ETag` of the record that the values came from. If it is `None`, the record is read again in any
     /// case.

@@ -63,7 +63,7 @@ pub enum Save<'a> {
 
 /// What happens to the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum RecordAction {
     /// The record is saved.
     Save,
     /// The record is deleted, because the run created it and leaves nothing behind.
@@ -72,7 +72,7 @@ pub enum Fate {
 
 /// Updates what the record says about the stacks from which its stack reads. `now` is what this run reads.
 /// What earlier saves of the run recorded is already in `record`.
-pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Fate {
+pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> RecordAction {
     match save {
         Save::Undone { found: Some(found) } => {
             restore::<Import>(record, found);
@@ -80,7 +80,7 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Fate 
             restore::<CfnImport>(record, found);
             record.set_holds(found.holds());
         }
-        Save::Undone { found: None } if record.is_empty() => return Fate::Delete,
+        Save::Undone { found: None } if record.is_empty() => return RecordAction::Delete,
         // Some resources of the first deploy are left. The imports with which they were created must stay.
         Save::Undone { found: None } | Save::Midway => unite(record, now, None, false),
         Save::RolledBack if Reads::of(record).is_ok_and(|listed| listed == *now) => {}
@@ -93,11 +93,11 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Fate 
         Save::Applied { leftovers } => unite(record, now, Some(leftovers), false),
         Save::Success { wanted } => {
             let nothing_left = record.pending_deletes().is_empty()
-                && record.rows().all(|(logical_id, _)| wanted.contains(logical_id));
+                && record.resources().all(|(logical_id, _)| wanted.contains(logical_id));
             unite(record, now, nothing_left.then_some(&BTreeSet::new()), nothing_left);
         }
     }
-    Fate::Save
+    RecordAction::Save
 }
 
 fn unite(record: &mut Record, now: &Reads, leftovers: Option<&BTreeSet<String>>, replace: bool) {
@@ -141,7 +141,7 @@ mod tests {
     use super::super::scan;
     use super::super::testing::{consumer, key, record};
     use super::*;
-    use crate::state::{PendingDelete, Row};
+    use crate::state::{PendingDelete, ResourceState};
     use serde_json::json;
 
     fn import(name: &str, source: &str) -> Import {
@@ -167,8 +167,9 @@ mod tests {
 
     #[test]
     fn every_save_but_the_last_of_a_success_unites() {
-        let row = || Row::new("AWS::SQS::Queue", "q");
-        let pending = PendingDelete { logical_id: "Old".into(), row: Row::new("AWS::SQS::Queue", "old") };
+        let resource_state = || ResourceState::new("AWS::SQS::Queue", "q");
+        let pending =
+            PendingDelete { logical_id: "Old".into(), state: ResourceState::new("AWS::SQS::Queue", "old") };
         let (one, both) = (ids(&["A"]), ids(&["A", "B"]));
         let table = [
             (Save::Midway, &[][..], false, "Old<P Kept<P New<P"),
@@ -178,16 +179,19 @@ mod tests {
             (Save::Success { wanted: &one }, &["A", "B"][..], false, "Old<P Kept<P New<P"),
             (Save::Success { wanted: &one }, &["A"][..], true, "Old<P Kept<P New<P"),
         ];
-        for (save, rows, with_pending, expected) in table {
+        for (save, states, with_pending, expected) in table {
             let mut record = consumer("C", &[("Old", "P"), ("Kept", "P")]);
-            for id in rows {
-                record.put_row(id, row());
+            for id in states {
+                record.put_resource(id, resource_state());
             }
             if with_pending {
                 record.add_pending_delete(&pending);
             }
-            assert_eq!(record_imports(&mut record, &reads(&[("New", "P"), ("Kept", "P")]), save), Fate::Save);
-            assert_eq!(imports(&record), expected, "{save:?} {rows:?}");
+            assert_eq!(
+                record_imports(&mut record, &reads(&[("New", "P"), ("Kept", "P")]), save),
+                RecordAction::Save
+            );
+            assert_eq!(imports(&record), expected, "{save:?} {states:?}");
         }
     }
 
@@ -234,7 +238,7 @@ mod tests {
         assert_ne!(now, found);
         assert_eq!(
             record_imports(&mut now, &Reads::default(), Save::Undone { found: Some(&found) }),
-            Fate::Save
+            RecordAction::Save
         );
         assert_eq!(now, found);
     }
@@ -243,10 +247,10 @@ mod tests {
     fn e28_a_first_deploy_rolled_back_to_nothing_leaves_no_record() {
         let mut first = consumer("C", &[("X", "P")]);
         let undone = Save::Undone { found: None };
-        assert_eq!(record_imports(&mut first, &Reads::default(), undone), Fate::Delete);
+        assert_eq!(record_imports(&mut first, &Reads::default(), undone), RecordAction::Delete);
         // If a resource is left, the imports that it may use stay.
-        first.put_row("Q", Row::new("AWS::SQS::Queue", "q"));
-        assert_eq!(record_imports(&mut first, &reads(&[("Y", "P")]), undone), Fate::Save);
+        first.put_resource("Q", ResourceState::new("AWS::SQS::Queue", "q"));
+        assert_eq!(record_imports(&mut first, &reads(&[("Y", "P")]), undone), RecordAction::Save);
         assert_eq!(imports(&first), "X<P Y<P");
     }
 

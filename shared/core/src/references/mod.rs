@@ -14,11 +14,10 @@
 //!
 //! Nothing here reads or writes objects: functions get records, and return decisions and changed records.
 
+pub mod dependents;
 pub mod export_state;
 pub mod exports;
 pub mod extract;
-pub mod forecast;
-pub mod holders;
 pub mod holds;
 mod identities;
 pub mod imported;
@@ -26,6 +25,7 @@ pub mod imports;
 pub mod index;
 pub mod origins;
 pub mod picture;
+pub mod planned_stacks;
 pub mod proxy;
 pub mod removed;
 pub mod resolve;

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::exports::{Difference, OutputRows};
+use super::exports::{Difference, OutputEntries};
 use super::extract::digest;
 use super::scan::{self, Scan};
 use super::{abridged, quoted};
@@ -80,19 +80,19 @@ impl ProxyPlan {
         (before, settings): (ProxySettings, ProxySettings),
         exported: Vec<String>,
         difference: &Difference,
-        root: &OutputRows,
+        root: &OutputEntries,
     ) -> Self {
         let leaving = match (before.exports, settings.exports) {
             (false, _) => Vec::new(),
             (true, false) => exported,
             (true, true) => [difference.withdrawn_names(), difference.changed.clone()].concat(),
         };
-        let exports = root.rows.iter().filter(|(_, row)| row.export);
+        let exports = root.entries.iter().filter(|(_, entry)| entry.export);
         Self {
             settings,
             leaving,
             arriving: Vec::new(),
-            keys: exports.map(|(name, row)| (name.clone(), row.output.clone())).collect(),
+            keys: exports.map(|(name, entry)| (name.clone(), entry.output.clone())).collect(),
             added: settings.without(before),
             deployed: ProxySettings::default(),
         }
@@ -360,7 +360,7 @@ mod tests {
             Difference { withdrawn: vec![gone], changed: vec!["B".into()], ..Difference::default() };
         let leaving = |before, after| {
             let exported = ["A", "B", "C"].map(str::to_owned).into();
-            ProxyPlan::new((before, after), exported, &difference, &OutputRows::default()).leaving
+            ProxyPlan::new((before, after), exported, &difference, &OutputEntries::default()).leaving
         };
         assert_eq!(leaving(ALL, ALL), ["A", "B"]);
         assert_eq!(leaving(ALL, ProxySettings::default()), ["A", "B", "C"]);

@@ -7,13 +7,13 @@ use serde_json::Value;
 use super::exports::{Why, Withdrawal};
 use super::identities::{Remaining, contains_name};
 use crate::name::StackName;
-use crate::state::{Provenance, Provenances, Record, Row};
+use crate::state::{Provenance, Provenances, Record, ResourceState};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RemovedResources {
-    /// The logical ids of rows whose resource is replaced or deleted.
+    /// The logical ids of resource states whose resource is replaced or deleted.
     ids: BTreeSet<String>,
-    /// The resources of those rows, and earlier ones that still have to be deleted.
+    /// The resources of those resource states, and earlier ones that still have to be deleted.
     resources: Vec<Removed>,
     /// The stacks from which some of them have moved here.
     pub(super) former_stacks: BTreeSet<StackName>,
@@ -30,21 +30,25 @@ struct Removed {
 }
 
 impl RemovedResources {
-    /// `ids` are the rows of the record whose resources go. `removed` are all resources that go, each with its logical id and its
-    /// fingerprint.
-    pub(crate) fn new(record: &Record, ids: BTreeSet<String>, removed: &[(&str, String, &Row)]) -> Self {
+    /// `ids` are the resource states of the record whose resources go. `removed` are all resources that go, each with
+    /// its logical id and its fingerprint.
+    pub(crate) fn new(
+        record: &Record,
+        ids: BTreeSet<String>,
+        removed: &[(&str, String, &ResourceState)],
+    ) -> Self {
         if removed.is_empty() {
             return Self::default();
         }
         let remaining = Remaining::new(record, |id| ids.contains(id));
-        let describe = |(logical_id, fingerprint, row): &(&str, String, &Row)| Removed {
+        let describe = |(logical_id, fingerprint, state): &(&str, String, &ResourceState)| Removed {
             logical_id: (*logical_id).to_owned(),
             fingerprint: fingerprint.clone(),
-            texts: remaining.identities(row),
+            texts: remaining.identities(state),
         };
         Self {
             resources: removed.iter().map(describe).collect(),
-            former_stacks: removed.iter().filter_map(|(.., row)| row.former_stack()).collect(),
+            former_stacks: removed.iter().filter_map(|(.., state)| state.former_stack()).collect(),
             exports: BTreeMap::new(),
             ids,
         }

@@ -34,7 +34,7 @@ pub struct Scan {
     /// The consumers in the order of their keys.
     pub consumers: Vec<Consumer>,
     /// Records of the producer's region that do not say what their stacks import, because they are below
-    /// version 4. The answer of the run names them (rule E35).
+    /// version 4. The response of the run names them (rule E35).
     pub cannot_say: Vec<RecordKey>,
 }
 
@@ -291,12 +291,12 @@ pub fn together(mut errors: Vec<Error>) -> Result<()> {
     Err(whole.detail("errors", errors.iter().take(20).map(Error::cause).collect::<Vec<_>>()))
 }
 
-/// Checks the locks of all stacks. Another tool that is at work may be about to record an import.
+/// Checks the locks of all stacks. Another tool that is running may be about to record an import.
 ///
 /// # Errors
 /// Returns [`Code::StrongReferenceScanIncomplete`], which names a lock that another tool holds or that cannot
 /// be read. Expired locks do not count.
-pub fn look_at_locks<'r>(
+pub fn check_locks<'r>(
     producer: &RecordKey,
     locks: impl IntoIterator<Item = (&'r RecordKey, Result<&'r Lock, &'r Error>)>,
     now: i64,
@@ -372,7 +372,7 @@ mod tests {
     use super::super::testing::{consumer, key, producer, record, record_of};
     use super::*;
     use crate::state::Record;
-    use crate::state::lock::{HOLDS_FOR, Holder};
+    use crate::state::lock::{HOLDS_FOR, LockOwner};
 
     fn scanned(
         producer: &RecordKey,
@@ -623,11 +623,11 @@ mod tests {
             Lock::parse(body.as_bytes(), &key("C")).unwrap()
         };
         let ours = Lock::new(
-            &Holder { execution: "arn".into(), operation: "deploy".into(), nonce: "n".into() },
+            &LockOwner { execution: "arn".into(), operation: "deploy".into(), nonce: "n".into() },
             now,
         );
         let (p, c) = (key("P"), key("C"));
-        let check = |lock: Result<&Lock, &Error>| look_at_locks(&p, [(&c, lock)], now);
+        let check = |lock: Result<&Lock, &Error>| check_locks(&p, [(&c, lock)], now);
         assert_eq!(check(Ok(&ours)), Ok(()));
         assert_eq!(check(Ok(&tool(now - SKEW - 1))), Ok(()));
         let error = check(Ok(&tool(now + HOLDS_FOR))).unwrap_err();

@@ -1,6 +1,6 @@
 //! What is special about the types of the services for messages, events and workflows.
 
-use super::{Embedded, Expansion, Naming, ORDINARY, Properties, Stay, ToolId, TypeFacts};
+use super::{Embedded, Expansion, Naming, ORDINARY, Properties, ToleratedRefusal, ToolId, TypeFacts};
 use crate::name::{Account, Region};
 use crate::resource_types::Suffix;
 
@@ -44,7 +44,10 @@ pub(super) const TYPES: &[TypeFacts] = &[
         is_attachment: true,
         identified_by: &["TopicArn", "Protocol", "Endpoint"],
         // Rule P20. Source: Amazon SNS Developer Guide, "Deleting an Amazon SNS topic and subscription".
-        stays_by_design: Some(Stay { refusal: "pending confirmation", warning: unconfirmed_subscription }),
+        stays_by_design: Some(ToleratedRefusal {
+            refusal: "pending confirmation",
+            warning: unconfirmed_subscription,
+        }),
         ..ORDINARY
     },
     TypeFacts {

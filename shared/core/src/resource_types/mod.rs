@@ -49,8 +49,8 @@ pub use load_balancing::is_list_of_settings;
 pub use snapshots::{Snapshot, snapshot};
 pub use values::{
     Conditional, DeleteAction, DeleteOptions, Embedded, Expansion, Grant, IdentifierPart, Identifiers,
-    ListedResources, Naming, Properties, Service, ServiceDelete, Stay, Suffix, ToolId, UnrecordedArn,
-    Warning,
+    ListedResources, Naming, Properties, Service, ServiceDelete, Suffix, ToleratedRefusal, ToolId,
+    UnrecordedArn, Warning,
 };
 
 static SERVICES: &[&[TypeFacts]] = &[
@@ -90,8 +90,8 @@ pub struct TypeFacts {
     pub name_scope: &'static [&'static str],
     /// A parent that the identifier lacks, and the one value of it in which Cloud Control finds resources (rule P23).
     pub scope_outside_identifier: Option<(&'static str, &'static str)>,
-    /// Whether a resource is only a setting of another one, such as a policy, and has no data of its own. Several rows of a
-    /// stack may stand for it.
+    /// Whether a resource is only a setting of another one, such as a policy, and has no data of its own. Several
+    /// resource states of a stack may stand for it.
     pub is_attachment: bool,
     pub embedded: Option<Embedded>,
     /// Whether AWS releases a resource only some time after the delete of what has used it, such as a function with its network
@@ -162,7 +162,7 @@ pub struct TypeFacts {
     pub usable_early_by: Option<&'static [&'static str]>,
     /// Whether a resource does its work while AWS still spreads it, so that a run does not wait for the end
     /// of its create (rule P31).
-    pub settles_later: bool,
+    pub stabilizes_later: bool,
     /// Whether a resource starts instances. One that starts before EC2 knows the role of its profile gets no credentials.
     pub starts_instances: bool,
     /// The property with the name under which other stacks can read a resource from Parameter Store.
@@ -203,7 +203,7 @@ pub struct TypeFacts {
     /// Returns the patch that a resource with these properties needs before its service can delete it.
     pub before_delete: Option<fn(&Value) -> Option<Value>>,
     /// A refusal of a delete about which nothing has to be done.
-    pub stays_by_design: Option<Stay>,
+    pub stays_by_design: Option<ToleratedRefusal>,
 
     // These facts say what counts as drift.
     /// Lists to which services add items. [`Self::shared_lists`] has those to which other resources add some.
@@ -249,7 +249,7 @@ pub struct TypeFacts {
     /// The form of the physical id that only the command line tool uses. Source: `src/provisioning/providers`
     /// and `src/deployment/intrinsic-function-resolver.ts` in go-to-k/cdkd.
     pub tool_id: Option<ToolId>,
-    /// Makes the ARN that Cloud Control wants, for rows in which the command line tool has not recorded it.
+    /// Makes the ARN that Cloud Control wants, for resource states in which the command line tool has not recorded it.
     pub unrecorded_arn: Option<UnrecordedArn>,
     /// Whether only EC2 can tell the identifier for a physical id of CloudFormation, such as a public address or the name of a
     /// security group.
@@ -297,7 +297,7 @@ const ORDINARY: TypeFacts = TypeFacts {
     typical_seconds: 2,
     only_stores_names: false,
     usable_early_by: None,
-    settles_later: false,
+    stabilizes_later: false,
     starts_instances: false,
     parameter_name: None,
     changes_registry: false,

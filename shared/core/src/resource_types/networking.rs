@@ -14,7 +14,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         usable_early_by: Some(&["AWS::Route53::RecordSet", "Custom::CDKBucketDeployment"]),
         // It takes four minutes until all edge locations have a new distribution. Its domain name works
         // earlier, and requests come to edge locations that have it.
-        settles_later: true,
+        stabilizes_later: true,
         ..ORDINARY
     },
     TypeFacts {

@@ -80,13 +80,13 @@ pub struct DeleteAction {
     pub snapshot: Option<&'static str>,
     /// The parameter that declines a snapshot, if the service requires it. Cloud Control knows it for its types.
     pub no_snapshot: Option<&'static str>,
-    /// The action that describes the resource until it is gone, its parameter, and where the status stands in the answer.
+    /// The action that describes the resource until it is gone, its parameter, and where the status stands in the response.
     pub describe: Option<[&'static str; 3]>,
 }
 
 /// A refusal of a delete after which the resource counts as deleted.
 #[derive(Clone, Copy, Debug)]
-pub struct Stay {
+pub struct ToleratedRefusal {
     /// A part of the message of AWS.
     pub refusal: &'static str,
     /// Makes the warning for a logical id.

@@ -1,7 +1,7 @@
 //! A revision is all that a stack and its nested stacks were deployed from, in one document that never changes.
 //!
 //! Its key is made of its digest, and the record names that digest in the same write as the outputs. So a deploy that is rolled
-//! back or stopped before that write leaves the old revision in force. [`Source`] reads the revision of a record.
+//! back or stopped before that write leaves the old revision in force. [`RevisionSource`] reads the revision of a record.
 
 mod source;
 #[cfg(test)]
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-pub use self::source::{Source, is_lacking, is_obsolete};
+pub use self::source::{RevisionSource, is_lacking, is_obsolete};
 use crate::assembly::description::{StackDescription, TEMPLATE_FILE};
 use crate::assets::table::AssetRedirections;
 use crate::digest::Digest;

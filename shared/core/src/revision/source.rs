@@ -16,7 +16,7 @@ use crate::template::parse_document;
 /// Where the revision of a stack is. Whoever needs it fetches the [`places`](Self::places), and passes them to
 /// [`read`](Self::read).
 #[derive(Clone, Debug)]
-pub struct Source {
+pub struct RevisionSource {
     key: RecordKey,
     prefix: String,
     kind: Kind,
@@ -39,7 +39,7 @@ enum Kind {
 
 const OF_ANOTHER_TOOL: &str = "another tool has deployed it";
 
-impl Source {
+impl RevisionSource {
     /// `records` are those of the stack and its nested stacks by path, as they are stored.
     pub fn of<'r>(
         key: &RecordKey,
@@ -150,7 +150,8 @@ impl Kind {
     }
 }
 
-/// Whether an error of [`Source::read`] says that the stack has no revision which could be used. A deploy or a destroy does without.
+/// Whether an error of [`RevisionSource::read`] says that the stack has no revision which could be used. A deploy or a
+/// destroy does without.
 pub fn is_lacking(error: &Error) -> bool {
     matches!(error.code(), Code::StackNotFound | Code::RevisionMismatch)
 }

@@ -7,7 +7,7 @@ use crate::name::RecordKey;
 use crate::state::conversion::convert;
 use crate::state::stack_records::StackRecords;
 use crate::state::tree::key_of;
-use crate::state::{Deploy, Record, Row};
+use crate::state::{Deploy, Record, ResourceState};
 
 fn key() -> RecordKey {
     RecordKey::parse("Web", "eu-west-1").unwrap()
@@ -42,8 +42,8 @@ impl Bucket {
     fn of_earlier_release() -> Self {
         let mut bucket = Self::default();
         bucket.change(|records| {
-            records.record.put_row("Child", Row::new(NESTED, "arn:child"));
-            records.record.put_row("Child~Q", Row::new("AWS::SQS::Queue", "https://q"));
+            records.record.put_resource("Child", ResourceState::new(NESTED, "arn:child"));
+            records.record.put_resource("Child~Q", ResourceState::new("AWS::SQS::Queue", "https://q"));
             let role = revision().role;
             records.record.set_deploy(&Deploy { deployed: true, role, ..Deploy::default() });
         });
@@ -92,7 +92,7 @@ impl Bucket {
 
     fn read(&self) -> Result<Revision> {
         let records = self.records.iter().map(|(path, record)| (path.as_str(), record));
-        let source = Source::of(&key(), "cdkd", records);
+        let source = RevisionSource::of(&key(), "cdkd", records);
         let mut objects = self.objects.clone();
         objects.retain(|place, _| source.places().contains(place));
         source.read(&objects)
@@ -108,8 +108,8 @@ fn e50_a_revision_stays_in_force_whatever_cdkd_does_to_the_record() {
     let mut bucket = Bucket::deployed();
     assert_eq!(bucket.objects.len(), 1, "the kept templates are gone");
     bucket.change(|records| {
-        records.record.remove_row("Child~Q");
-        records.record.put_row("Later", Row::new(NESTED, "arn:later"));
+        records.record.remove_resource("Child~Q");
+        records.record.put_resource("Later", ResourceState::new(NESTED, "arn:later"));
     });
     assert_eq!(bucket.records.len(), 3);
     assert_eq!(bucket.read().unwrap().encode(), revision().encode());
@@ -134,7 +134,8 @@ fn e50_a_revision_does_not_belong_to_a_record_that_another_tool_has_changed() {
         let mut bucket = Bucket::deployed().overwrite(path, |it| *it.pointer_mut(pointer).unwrap() = value);
         assert_eq!(bucket.refusal(), Code::RevisionMismatch, "{pointer}");
         // A deploy that fails does not tie them together again.
-        let records = bucket.change(|records| records.record.put_row("New", Row::new("Custom::Thing", "c")));
+        let records = bucket
+            .change(|records| records.record.put_resource("New", ResourceState::new("Custom::Thing", "c")));
         assert_eq!(bucket.refusal(), Code::RevisionMismatch, "{pointer}");
         assert!(!is_obsolete(&records, "cdkd", &key().kept_template("cdkd")));
     }
@@ -184,9 +185,9 @@ fn e44_a_stack_does_not_follow_while_a_resource_of_its_revision_is_deleted() {
     let mut record = Record::new(&key());
     let deleted = |record: &Record| crate::run::planning::followers::deleted_resource(record, &revision());
     assert_eq!(deleted(&record).unwrap(), "Child");
-    record.put_row("Child", Row::new(NESTED, "child"));
+    record.put_resource("Child", ResourceState::new(NESTED, "child"));
     assert_eq!(deleted(&record).unwrap(), "Child~Q");
-    record.put_row("Child~Q", Row::new("AWS::SQS::Queue", "q"));
+    record.put_resource("Child~Q", ResourceState::new("AWS::SQS::Queue", "q"));
     assert_eq!(deleted(&record), None);
 }
 

@@ -249,8 +249,8 @@ mod tests {
         let mut schedule = schedule(&[("a", &[], 2), ("b", &[], 1), ("c", &["a", "b"], 1)]);
         assert_eq!(schedule.start().as_deref(), Some("a"));
         let waiting = |schedule: &Schedule| {
-            let rows = schedule.waiting().map(|(id, needs)| format!("{id}({})", needs.join(" ")));
-            rows.collect::<Vec<_>>().join(" ")
+            let states = schedule.waiting().map(|(id, needs)| format!("{id}({})", needs.join(" ")));
+            states.collect::<Vec<_>>().join(" ")
         };
         assert_eq!(waiting(&schedule), "b() c(a b)");
         assert!(schedule.has_ready());

@@ -15,7 +15,7 @@ pub struct CallRate {
     most: Option<f64>,
     /// When the service has last throttled a call, in milliseconds, and the calls a second that it got then.
     throttled: Option<(i64, f64)>,
-    /// The calls that the service has accepted within a second before now, by the times of their answers.
+    /// The calls that the service has accepted within a second before now, by the times of their responses.
     accepted: VecDeque<i64>,
     last_call: i64,
 }

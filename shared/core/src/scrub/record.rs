@@ -19,7 +19,7 @@ use crate::schema::{self, TypeSchema};
 use crate::secrets::dynamic_reference::{DynamicReference, find_all};
 use crate::secrets::placeholders::{SecretNotes, SecretPlaceholders, lift};
 use crate::secrets::redactor::Redactor;
-use crate::state::Row;
+use crate::state::ResourceState;
 use crate::value::{GeneratedSecret, MASK, Node, Secret};
 
 /// The fields that say which stack this is and in which version it was written.
@@ -37,7 +37,7 @@ const STRUCTURE: [&str; 10] = [
     "claims",
 ];
 
-/// The fields of a row that say what the resource is.
+/// The fields of a resource state that say what the resource is.
 const IDENTITY: [&str; 5] =
     ["resourceType", "dependencies", "deletionPolicy", "updateReplacePolicy", "provisionedBy"];
 
@@ -61,24 +61,26 @@ pub fn parse(body: &[u8]) -> serde_json::Result<Map<String, Value>> {
 /// Returns the secrets that AWS has generated and that a record has in plain text (rule S16), each with its plaintext.
 pub fn generated_secrets(record: &Map<String, Value>) -> Vec<(Secret, Zeroizing<String>)> {
     let mut found = Vec::new();
-    for value in rows(record) {
+    for value in resource_states(record) {
         let attributes = value["resourceType"].as_str().map(schema::minted_secrets).unwrap_or_default();
-        // Only few types have such secrets, and a row is a copy.
-        let Some(row) = (!attributes.is_empty()).then(|| Row::from_value(value)).flatten() else { continue };
-        let identifier = row.identifier();
+        // Only few types have such secrets, and a resource state is a copy.
+        let Some(state) = (!attributes.is_empty()).then(|| ResourceState::from_value(value)).flatten() else {
+            continue;
+        };
+        let identifier = state.identifier();
         if let Some(plain) =
-            SecretIdentifier::parse(row.resource_type(), identifier).and_then(SecretIdentifier::credential)
+            SecretIdentifier::parse(state.resource_type(), identifier).and_then(SecretIdentifier::credential)
         {
-            found.push((credential_in(row.resource_type(), identifier), Zeroizing::new(plain.to_owned())));
+            found.push((credential_in(state.resource_type(), identifier), Zeroizing::new(plain.to_owned())));
         }
         for attribute in attributes {
             for field in ["attributes", "observedProperties"] {
-                let told = schema::attribute(row.resource_type(), &value[field], attribute);
+                let told = schema::attribute(state.resource_type(), &value[field], attribute);
                 let Some(plain) = told.and_then(Value::as_str) else { continue };
                 if plain.is_empty() || plain.contains(MASK) || !find_all(plain).is_empty() {
                     continue;
                 }
-                let secret = generated(row.resource_type(), identifier, attribute);
+                let secret = generated(state.resource_type(), identifier, attribute);
                 found.push((secret, Zeroizing::new(plain.to_owned())));
             }
         }
@@ -113,8 +115,9 @@ pub fn references(record: &Map<String, Value>) -> BTreeSet<Secret> {
     }
     let mut found = BTreeSet::new();
     record.values().for_each(|value| visit(value, &mut found));
-    let row_notes = rows(record).filter_map(|row| row["metadata"]["cdkd"]["texts"].as_object());
-    let notes = row_notes.chain(record.get("outputTexts").and_then(Value::as_object));
+    let resource_notes =
+        resource_states(record).filter_map(|state| state["metadata"]["cdkd"]["texts"].as_object());
+    let notes = resource_notes.chain(record.get("outputTexts").and_then(Value::as_object));
     for note in notes.flat_map(Map::values) {
         if let Ok(node) = Node::from_document(note) {
             found.extend(node.secrets().into_iter().filter(|secret| secret.minted.is_none()).cloned());
@@ -133,7 +136,7 @@ pub fn producers(record: &Map<String, Value>, region: &Region) -> BTreeSet<Recor
     lists.flatten().filter_map(key).collect()
 }
 
-fn rows(record: &Map<String, Value>) -> impl Iterator<Item = &Value> {
+fn resource_states(record: &Map<String, Value>) -> impl Iterator<Item = &Value> {
     let resources = record.get("resources").and_then(Value::as_object).into_iter().flat_map(Map::values);
     resources.chain(record.get("pendingDeletes").and_then(Value::as_array).into_iter().flatten())
 }
@@ -187,15 +190,17 @@ impl Work<'_> {
     fn field(&mut self, name: &str, value: &Value, notes: &mut SecretNotes) -> Value {
         let wanted = self.wanted;
         self.at(name, |this| match (name, value) {
-            ("resources", Value::Object(rows)) => {
-                let row = |(id, row): (&String, &Value)| {
-                    (id.clone(), this.at(id, |this| this.row(row, wanted.resources.get(id))))
+            ("resources", Value::Object(states)) => {
+                let resource_state = |(id, state): (&String, &Value)| {
+                    (id.clone(), this.at(id, |this| this.resource(state, wanted.resources.get(id))))
                 };
-                Value::Object(rows.iter().map(row).collect())
+                Value::Object(states.iter().map(resource_state).collect())
             }
-            ("pendingDeletes", Value::Array(rows)) => {
-                let rows = rows.iter().enumerate();
-                rows.map(|(index, row)| this.at(&index.to_string(), |this| this.row(row, None))).collect()
+            ("pendingDeletes", Value::Array(states)) => {
+                let states = states.iter().enumerate();
+                states
+                    .map(|(index, state)| this.at(&index.to_string(), |this| this.resource(state, None)))
+                    .collect()
             }
             ("outputs" | "withdrawing", Value::Object(outputs)) => {
                 let output = |(key, value): (&String, &Value)| {
@@ -278,9 +283,9 @@ impl Work<'_> {
         cleaned.preview()
     }
 
-    fn row(&mut self, value: &Value, wanted: Option<&IndexMap<String, Node>>) -> Value {
+    fn resource(&mut self, value: &Value, wanted: Option<&IndexMap<String, Node>>) -> Value {
         let Some(fields) = value.as_object() else { return value.clone() };
-        let mut row = fields.clone();
+        let mut state = fields.clone();
         let type_name = fields.get("resourceType").and_then(Value::as_str).unwrap_or_default();
         let schema = schema::lookup(type_name)
             .unwrap_or_else(|| TypeSchema { type_name: type_name.to_owned(), ..TypeSchema::default() });
@@ -297,16 +302,17 @@ impl Work<'_> {
         if properties != sent
             && let Ok((marked, placeholders)) = SecretPlaceholders::of(&properties)
         {
-            row.insert("properties".into(), placeholders.stored(&marked));
+            state.insert("properties".into(), placeholders.stored(&marked));
             let notes = placeholders.notes(&marked);
             if value["metadata"]["cdkd"].get("texts").and_then(Value::as_object) != Some(&notes)
-                && let Some(mut noted) = Row::from_value(&Value::Object(row.clone()))
+                && let Some(mut noted) = ResourceState::from_value(&Value::Object(state.clone()))
             {
                 noted.set_notes(notes);
-                row.extend(noted.to_value().get("metadata").map(|it| ("metadata".to_owned(), it.clone())));
+                state.extend(noted.to_value().get("metadata").map(|it| ("metadata".to_owned(), it.clone())));
             }
         }
-        let attempted = row.get_mut("metadata").and_then(|own| own.pointer_mut("/cdkd/attempted/properties"));
+        let attempted =
+            state.get_mut("metadata").and_then(|own| own.pointer_mut("/cdkd/attempted/properties"));
         if let Some(properties) = attempted {
             *properties = self.at("attempted", |this| this.value(properties, None, Field::Other));
         }
@@ -336,19 +342,19 @@ impl Work<'_> {
             });
             if cleaned != *value {
                 if name == "metadata"
-                    && let (Some(now), Some(own)) = (row.get(name), cleaned.as_object())
+                    && let (Some(now), Some(own)) = (state.get(name), cleaned.as_object())
                 {
                     // The notes may have changed with the properties.
                     let cdkd = now.get("cdkd").cloned();
                     let mut own = own.clone();
                     own.extend(cdkd.map(|cdkd| ("cdkd".to_owned(), cdkd)));
-                    row.insert(name.clone(), Value::Object(own));
+                    state.insert(name.clone(), Value::Object(own));
                 } else {
-                    row.insert(name.clone(), cleaned);
+                    state.insert(name.clone(), cleaned);
                 }
             }
         }
-        Value::Object(row)
+        Value::Object(state)
     }
 
     /// Replaces the digests of plaintexts, from which a short secret could be guessed, by those of the references that the
@@ -570,8 +576,8 @@ mod tests {
             ("123456789012", false),
         ];
         for (plain, is_removed) in table {
-            let row = json!({"physicalId": "p", "resourceType": "AWS::SSM::Parameter", "properties": {"Value": plain}});
-            let (_, now) = cleaned(&[(plain, DB)], &Wanted::default(), &json!({"resources": {"P": row}}));
+            let state = json!({"physicalId": "p", "resourceType": "AWS::SSM::Parameter", "properties": {"Value": plain}});
+            let (_, now) = cleaned(&[(plain, DB)], &Wanted::default(), &json!({"resources": {"P": state}}));
             assert_eq!(now["resources"]["P"]["properties"]["Value"], if is_removed { DB } else { plain });
         }
     }
@@ -612,7 +618,7 @@ mod tests {
         assert_eq!(found.len(), 3);
         assert_eq!(now["resources"]["Client"]["attributes"]["ClientSecret"], "***");
         assert_eq!(now["outputs"]["Out"], "***");
-        let shown = Row::from_value(&now["resources"]["Shown"]).unwrap();
+        let shown = ResourceState::from_value(&now["resources"]["Shown"]).unwrap();
         assert_eq!(shown.properties()["Value"], "s=***");
         // The record still knows which secret it is, so the next deploy finds no change.
         assert_eq!(shown.lifted().secrets()[0].minted, generated[0].0.minted);

@@ -18,7 +18,7 @@ use crate::run::steps::finish::first_items;
 use crate::text::{format_time, several, wrap};
 use crate::value::Secret;
 
-/// How many secrets and stacks the answer of an execution lists. The report has all.
+/// How many secrets and stacks the response of an execution lists. The report has all.
 const LISTED: usize = 20;
 
 /// How a stack was found, and left.
@@ -47,12 +47,12 @@ pub struct FoundSecret {
     pub since: i64,
     /// Whether the secret has another value by now. It is `None` if nobody can tell.
     pub rotated: Option<bool>,
-    pub places: Vec<Place>,
+    pub places: Vec<SecretLocation>,
 }
 
 /// A place in which a secret stood.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Place {
+pub struct SecretLocation {
     /// The key of the object.
     pub object: String,
     /// The place in the object, such as `outputs.Password`.
@@ -153,14 +153,14 @@ impl Findings {
                 // One place with the value of today is enough to have to rotate.
                 known.rotated = Some(known.rotated.unwrap_or(true) && !newest);
             }
-            let same = |it: &&mut Place| it.object == object.key && it.path == *place;
+            let same = |it: &&mut SecretLocation| it.object == object.key && it.path == *place;
             let remedy = stays.map(|obstacle: Obstacle| obstacle.remedy().to_owned());
             match known.places.iter_mut().find(same) {
                 Some(known) => {
                     known.versions += 1;
                     known.remedy = known.remedy.take().or(remedy);
                 }
-                None => known.places.push(Place {
+                None => known.places.push(SecretLocation {
                     object: object.key.clone(),
                     path: place.clone(),
                     versions: 1,
@@ -292,12 +292,12 @@ impl Report {
         })
     }
 
-    /// Returns the answer of the execution. `report` and `text` are the keys of the documents in the runs bucket.
+    /// Returns the response of the execution. `report` and `text` are the keys of the documents in the runs bucket.
     ///
     /// # Errors
     /// Returns `ScrubIncomplete` if a stack could not be examined (rules S8, S12), and `PlaintextSecretsFound` if anything
     /// was found and `fail` is true.
-    pub fn answer(&self, fail: bool, report: &str, text: &str) -> Result<Value> {
+    pub fn respond(&self, fail: bool, report: &str, text: &str) -> Result<Value> {
         let secrets = self.secrets();
         let listed = secrets.iter().take(LISTED).map(|secret| {
             json!({
@@ -305,11 +305,11 @@ impl Report {
                 "rotated": secret.rotated, "places": secret.places.len(),
             })
         });
-        let answer = json!({
+        let response = json!({
             "outcome": self.outcome(), "counts": self.counts(), "secrets": listed.collect::<Vec<_>>(),
             "report": report, "text": text,
         });
-        let answer = with_warnings(answer, &first_items(&self.warnings));
+        let response = with_warnings(response, &first_items(&self.warnings));
         let unknown = self.not_examined();
         if !unknown.is_empty() {
             let reasons: Vec<String> = unknown.iter().map(|examined| explained(examined)).collect();
@@ -325,7 +325,10 @@ impl Report {
             }
             let stacks: Vec<String> =
                 unknown.iter().take(LISTED).map(|examined| named(&examined.owner)).collect();
-            return Err(error.detail("notExamined", stacks).detail("order", order).detail("answer", answer));
+            return Err(error
+                .detail("notExamined", stacks)
+                .detail("order", order)
+                .detail("answer", response));
         }
         if fail && !secrets.is_empty() {
             let references: Vec<String> =
@@ -338,9 +341,9 @@ impl Report {
             );
             return Err(Error::new(Code::PlaintextSecretsFound, message)
                 .hint("`details.answer.text` names a text in the runs bucket that says where, and which to rotate")
-                .detail("answer", answer));
+                .detail("answer", response));
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Returns the report as a text for people.
@@ -373,7 +376,7 @@ impl Report {
                 2,
                 &format!("{}, in plain text since {}, {rotated}", secret.region, format_time(secret.since)),
             );
-            for Place { object, path, versions, remedy } in &secret.places {
+            for SecretLocation { object, path, versions, remedy } in &secret.places {
                 let versions = if *versions > 1 { format!(" ({versions} versions)") } else { String::new() };
                 say(4, &format!("{object}{versions}"));
                 if !path.is_empty() {
@@ -502,15 +505,15 @@ mod tests {
     fn s10_a_search_that_is_asked_to_fails_with_any_secret() {
         for dry_run in [true, false] {
             let report = leaky(dry_run);
-            assert!(report.answer(false, "r", "t").is_ok());
-            let error = report.answer(true, "r", "t").unwrap_err();
+            assert!(report.respond(false, "r", "t").is_ok());
+            let error = report.respond(true, "r", "t").unwrap_err();
             assert_eq!(error.code(), Code::PlaintextSecretsFound);
             assert!(error.message().contains("prod/db-AbCdEf"), "{error}");
         }
         let clean = Report { examined: Vec::new(), ..leaky(true) };
-        let answer = clean.answer(true, "r", "t").unwrap();
+        let response = clean.respond(true, "r", "t").unwrap();
         assert_eq!(
-            (answer["outcome"].as_str(), answer["counts"]["clean"].as_u64()),
+            (response["outcome"].as_str(), response["counts"]["clean"].as_u64()),
             (Some("clean"), Some(3))
         );
     }
@@ -524,7 +527,7 @@ mod tests {
         let mut report = leaky(false);
         report.examined.extend([unread("C", &["A", "B"]), unread("B", &["A"]), unread("A", &["Api"])]);
         assert_eq!(report.outcome(), Outcome::NotExamined);
-        let error = report.answer(false, "r", "t").unwrap_err();
+        let error = report.respond(false, "r", "t").unwrap_err();
         assert_eq!(error.code(), Code::ScrubIncomplete);
         assert_eq!(
             error.hint_text(),

@@ -11,7 +11,7 @@
 use serde_json::{Map, Value, json};
 
 use super::ec2_security_group::permission;
-use super::{ServiceAnswer, ServiceRequest};
+use super::{ServiceRequest, ServiceResult};
 use crate::resource_types::{DeleteAction, Service, ServiceDelete, facts};
 
 /// Returns parameters of a delete that Cloud Control does not know, because they are write-only.
@@ -120,7 +120,7 @@ pub fn begin(type_name: &str, identifier: &str, snapshot: Option<&str>, options:
 }
 
 /// Returns the request that tells how far the delete is, unless [`begin`] was all. `snapshot` is that of a volume.
-pub fn look(type_name: &str, identifier: &str, snapshot: &str) -> Option<ServiceRequest> {
+pub fn poll_request(type_name: &str, identifier: &str, snapshot: &str) -> Option<ServiceRequest> {
     if is_deleted_as(type_name, ServiceDelete::Rule) {
         return None;
     }
@@ -145,7 +145,7 @@ pub fn is_missing(code: &str) -> bool {
     code.contains("NotFound") || code == "NoSuchEntity"
 }
 
-/// What the answer to [`look`] says.
+/// What the response to [`poll_request`] says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum State {
     /// The resource does not exist any more, or the snapshot of a volume is complete.
@@ -156,10 +156,10 @@ pub enum State {
     Other(String),
 }
 
-/// Reads the answer to [`look`].
-pub fn state(type_name: &str, answer: &ServiceAnswer) -> State {
-    let answer = match answer {
-        Ok(answer) => answer,
+/// Reads the response to [`poll_request`].
+pub fn state(type_name: &str, response: &ServiceResult) -> State {
+    let response = match response {
+        Ok(response) => response,
         // A missing snapshot does not mean that its volume may be deleted.
         Err(refusal) if is_missing(&refusal.code) && !is_deleted_as(type_name, ServiceDelete::Volume) => {
             return State::Done;
@@ -168,7 +168,7 @@ pub fn state(type_name: &str, answer: &ServiceAnswer) -> State {
     };
     let place =
         find(type_name).and_then(|known| known.describe).map_or("/snapshotSet/0/status", |[.., place]| place);
-    match answer.pointer(place).and_then(Value::as_str).unwrap_or("not known") {
+    match response.pointer(place).and_then(Value::as_str).unwrap_or("not known") {
         "completed" | "TERMINATED" | "TERMINATED_WITH_ERRORS" => State::Done,
         "deleting" | "DELETING" | "TERMINATING" | "final-snapshot" | "pending" | "snapshotting" => {
             State::UnderWay
@@ -206,7 +206,7 @@ mod tests {
             let identifier = if has_parts { "user|id0123456789abcdef" } else { "fs-0123456789" };
             let plain = is_made_by_cloudformation(name).then(|| begin(name, identifier, None, &Value::Null));
             let last = takes_snapshot(name).then(|| begin(name, identifier, Some("name"), &Value::Null));
-            let requests = [plain, last, look(name, identifier, "name"), end(name, identifier)];
+            let requests = [plain, last, poll_request(name, identifier, "name"), end(name, identifier)];
             let head = format!("\n# delete {name}\n");
             [head].into_iter().chain(requests.into_iter().flatten().map(asked))
         });
@@ -261,7 +261,7 @@ mod tests {
         let of_database =
             |state: &str| Ok(json!({"DBInstances": {"DBInstance": {"DBInstanceStatus": state}}}));
         let of_volume = |state: &str| Ok(json!({"snapshotSet": [{"status": state}]}));
-        for (type_name, answer, expected) in [
+        for (type_name, response, expected) in [
             (DATABASE, refused("DBInstanceNotFound"), State::Done),
             (DATABASE, refused("AccessDenied"), other("no")),
             (DATABASE, of_database("deleting"), State::UnderWay),
@@ -272,7 +272,7 @@ mod tests {
             (VOLUME, refused("InvalidSnapshot.NotFound"), other("no")),
             (VOLUME, Ok(json!({"snapshotSet": ""})), other("not known")),
         ] {
-            assert_eq!(state(type_name, &answer), expected, "{type_name} {answer:?}");
+            assert_eq!(state(type_name, &response), expected, "{type_name} {response:?}");
         }
     }
 }

@@ -15,9 +15,9 @@ use crate::resource_types::Service::Ec2;
 pub(super) struct Kind {
     pub create: &'static str,
     pub describe: &'static str,
-    /// The element of the answer to `create` that has the resource. It is empty if the answer itself does.
+    /// The element of the response to `create` that has the resource. It is empty if the response itself does.
     pub element: &'static str,
-    /// The list in the answer to `describe`.
+    /// The list in the response to `describe`.
     pub list: &'static str,
     /// The `ResourceType` of its tags.
     pub tagged_as: &'static str,

@@ -6,7 +6,7 @@
 use serde_json::{Map, Value, json};
 
 use super::{
-    Calls, Look, Refusal, ServiceOnly, ServiceType, Step, Stop, is_on, items, made_by_others, pick,
+    Calls, ExistenceCheck, Refusal, ServiceOnly, ServiceType, Step, Stop, is_on, items, made_by_others, pick,
     small_initials, text,
 };
 use crate::json::scalar;
@@ -49,7 +49,7 @@ pub(super) const ONLY: ServiceOnly = ServiceOnly {
     },
 };
 
-pub(super) const LOOK: Look = Look {
+pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck {
     name: TYPE.name,
     find: |calls, entry| {
         let identifier = identifier(entry);
@@ -103,7 +103,7 @@ fn find(calls: &mut Calls<'_>, (acl, number, egress): (&str, u64, bool)) -> Step
     let found =
         match calls.attempt(Ec2.idempotent("DescribeNetworkAcls"), json!({ "NetworkAclIds": [acl] }))? {
             Err(refusal) if refusal.code == NO_ACL => return Ok(None),
-            answer => answer.map_err(Stop::Refused)?,
+            response => response.map_err(Stop::Refused)?,
         };
     let entries = items(&found["networkAclSet"][0], "entrySet").into_iter();
     let wanted =

@@ -89,7 +89,7 @@ fn delete(calls: &mut Calls<'_>, arn: &str) -> Step<()> {
         .attempt(Events.idempotent("ListTargetsByRule"), json!({ "EventBusName": bus, "Rule": name }))?
     {
         Err(refusal) if refusal.code == GONE => return Ok(()),
-        answer => answer.map_err(Stop::Refused)?,
+        response => response.map_err(Stop::Refused)?,
     };
     let ids: Vec<Value> = items(&targets, "Targets").iter().map(|target| target["Id"].clone()).collect();
     remove_targets(calls, (bus, name), &ids)?;
@@ -134,8 +134,8 @@ fn put_targets(calls: &mut Calls<'_>, rule: &Value, targets: Vec<Value>) -> Step
     let mut input = pick(rule, &["EventBusName"]);
     input.insert("Rule".into(), rule["Name"].clone());
     input.insert("Targets".into(), Value::Array(targets));
-    let answer = calls.call(Events.idempotent("PutTargets"), Value::Object(input))?;
-    all_done(&answer)
+    let response = calls.call(Events.idempotent("PutTargets"), Value::Object(input))?;
+    all_done(&response)
 }
 
 fn remove_targets(calls: &mut Calls<'_>, (bus, name): (&str, &str), ids: &[Value]) -> Step<()> {
@@ -146,9 +146,9 @@ fn remove_targets(calls: &mut Calls<'_>, (bus, name): (&str, &str), ids: &[Value
     all_done(&calls.call(Events.idempotent("RemoveTargets"), input)?)
 }
 
-/// Fails with the first target that EventBridge has refused in an answer that looks like a success.
-fn all_done(answer: &Value) -> Step<()> {
-    match items(answer, "FailedEntries").first() {
+/// Fails with the first target that EventBridge has refused in a response that looks like a success.
+fn all_done(response: &Value) -> Step<()> {
+    match items(response, "FailedEntries").first() {
         None => Ok(()),
         Some(failed) => Err(Stop::Refused(super::Refusal {
             code: text(failed, "ErrorCode").to_owned(),

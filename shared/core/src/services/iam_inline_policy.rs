@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Calls, Change, Look, ServiceType, Step, Stop, document, text};
+use super::{Calls, Change, ExistenceCheck, ServiceType, Step, Stop, document, text};
 use crate::resource_types::Service::Iam;
 
 pub(super) const OF_ROLE: ServiceType = ServiceType {
@@ -32,12 +32,12 @@ pub(super) const OF_GROUP: ServiceType = ServiceType {
     delete: Some(|calls, identifier| delete(calls, identifier, &GROUP)),
 };
 
-pub(super) const LOOK_AT_ROLE: Look =
-    Look { name: OF_ROLE.name, find: |calls, policy| find(calls, policy, &ROLE) };
-pub(super) const LOOK_AT_USER: Look =
-    Look { name: OF_USER.name, find: |calls, policy| find(calls, policy, &USER) };
-pub(super) const LOOK_AT_GROUP: Look =
-    Look { name: OF_GROUP.name, find: |calls, policy| find(calls, policy, &GROUP) };
+pub(super) const EXISTS_ON_ROLE: ExistenceCheck =
+    ExistenceCheck { name: OF_ROLE.name, find: |calls, policy| find(calls, policy, &ROLE) };
+pub(super) const EXISTS_ON_USER: ExistenceCheck =
+    ExistenceCheck { name: OF_USER.name, find: |calls, policy| find(calls, policy, &USER) };
+pub(super) const EXISTS_ON_GROUP: ExistenceCheck =
+    ExistenceCheck { name: OF_GROUP.name, find: |calls, policy| find(calls, policy, &GROUP) };
 
 /// The names of parameters and actions for one kind of principal.
 struct Principal {

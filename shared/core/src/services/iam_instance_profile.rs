@@ -54,7 +54,7 @@ fn delete(calls: &mut Calls<'_>, name: &str) -> Step<()> {
     let there =
         match calls.attempt(Iam.idempotent("GetInstanceProfile"), json!({ "InstanceProfileName": name }))? {
             Err(refusal) if refusal.code == "NoSuchEntity" => return Ok(()),
-            answer => answer.map_err(Stop::Refused)?,
+            response => response.map_err(Stop::Refused)?,
         };
     for role in roles(&there) {
         remove(calls, name, &role)?;
@@ -70,18 +70,18 @@ fn read(calls: &mut Calls<'_>, name: &str) -> Step<Value> {
     calls.call(Iam.idempotent("GetInstanceProfile"), json!({ "InstanceProfileName": name }))
 }
 
-fn roles(answer: &Value) -> Vec<Value> {
-    items(&answer["InstanceProfile"], "Roles").iter().map(|role| role["RoleName"].clone()).collect()
+fn roles(response: &Value) -> Vec<Value> {
+    items(&response["InstanceProfile"], "Roles").iter().map(|role| role["RoleName"].clone()).collect()
 }
 
 fn add(calls: &mut Calls<'_>, name: &str, role: &Value) -> Step<()> {
     let input = json!({ "InstanceProfileName": name, "RoleName": role });
     match calls.attempt(Iam.idempotent("AddRoleToInstanceProfile"), input)? {
-        // An update whose answer was lost has added the role already.
+        // An update whose response was lost has added the role already.
         Err(refusal) if refusal.code == "LimitExceeded" && roles(&read(calls, name)?).contains(role) => {
             Ok(())
         }
-        answer => answer.map(drop).map_err(Stop::Refused),
+        response => response.map(drop).map_err(Stop::Refused),
     }
 }
 

@@ -98,7 +98,7 @@ fn delete(calls: &mut Calls<'_>, name: &str) -> Step<()> {
     let role = || json!({ "RoleName": name });
     let attached = match calls.attempt(Iam.idempotent("ListAttachedRolePolicies"), role())? {
         Err(refusal) if refusal.code == "NoSuchEntity" => return Ok(()),
-        answer => answer.map_err(Stop::Refused)?,
+        response => response.map_err(Stop::Refused)?,
     };
     let attached: Vec<Value> =
         items(&attached, "AttachedPolicies").iter().map(|policy| policy["PolicyArn"].clone()).collect();

@@ -4,7 +4,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Calls, Look, ServiceType, Step, Stop, items, made_by_others, text};
+use super::{Calls, ExistenceCheck, ServiceType, Step, Stop, items, made_by_others, text};
 use crate::resource_types::Service::Kms;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -21,7 +21,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
     }),
 };
 
-pub(super) const LOOK: Look = Look {
+pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck {
     name: TYPE.name,
     find: |calls, alias| {
         let name = text(alias, "AliasName");

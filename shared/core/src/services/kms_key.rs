@@ -66,16 +66,16 @@ fn find_own(calls: &mut Calls<'_>) -> Step<Option<Value>> {
     loop {
         let page = calls.call(Kms.idempotent("ListKeys"), input)?;
         for key in items(&page, "Keys") {
-            let answer =
+            let response =
                 calls.attempt(Kms.idempotent("ListResourceTags"), json!({ "KeyId": key["KeyId"] }))?;
-            let tags = match answer {
+            let tags = match response {
                 // The policy of another key may hide it, and a key may be gone by now.
                 Err(refusal)
                     if ["AccessDeniedException", "NotFoundException"].contains(&refusal.code.as_str()) =>
                 {
                     continue;
                 }
-                answer => items(&answer.map_err(Stop::Refused)?, "Tags"),
+                response => items(&response.map_err(Stop::Refused)?, "Tags"),
             };
             if tags.iter().any(|tag| tag["TagKey"] == MARK && tag["TagValue"] == calls.task.mark) {
                 return Ok(Some(key["KeyId"].clone()));
@@ -138,7 +138,7 @@ fn delete(calls: &mut Calls<'_>, id: &str) -> Step<()> {
         {
             Ok(())
         }
-        answer => answer.map(drop).map_err(Stop::Refused),
+        response => response.map(drop).map_err(Stop::Refused),
     }
 }
 

@@ -12,7 +12,7 @@ use crate::schema::{self, PropertyPath};
 pub(super) const NAME: &str = "AWS::Lambda::Function";
 
 /// How often Lambda is asked whether an update is live. The pauses are a tenth of a second.
-const LOOKS: usize = 1500;
+const MAX_POLLS: usize = 1500;
 
 /// The properties with which the handler does more than to replace the code.
 const NEED_THE_HANDLER: [&str; 3] =
@@ -64,9 +64,9 @@ fn send(
         }
     })?;
     // `GetFunctionConfiguration` would share a quota of 15 requests a second with all changes of functions.
-    let look = || Lambda.idempotent("GetFunction").with(json!({ "FunctionName": change.identifier }));
-    for _ in 0..LOOKS {
-        let function = match calls.answers.next().ok_or_else(|| Stop::AskLater(look()))? {
+    let poll_request = || Lambda.idempotent("GetFunction").with(json!({ "FunctionName": change.identifier }));
+    for _ in 0..MAX_POLLS {
+        let function = match calls.responses.next().ok_or_else(|| Stop::AskLater(poll_request()))? {
             Ok(function) => &function["Configuration"],
             Err(refusal) if refusal.code == "Throttling" => continue,
             Err(refusal) => return Err(Stop::Refused(refusal.clone())),

@@ -8,9 +8,9 @@
 //! Cloud Control does not support some types at all. For these, the service is the only way
 //! ([`is_only_way`]).
 //!
-//! Each type has a file, in which its calls stand in their order as plain code. [`Calls::call`] returns the answer if it is
-//! known already. Otherwise the code ends with the request, and runs again from its beginning with one more answer. So it is
-//! a pure function, and a run that died in the middle carries out the same calls again.
+//! Each type has a file, in which its calls stand in their order as plain code. [`Calls::call`] returns the response if
+//! it is known already. Otherwise the code ends with the request, and runs again from its beginning with one more
+//! answer. So it is a pure function, and a run that died in the middle carries out the same calls again.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -32,6 +32,8 @@ mod ec2_route_table;
 mod ec2_security_group;
 mod ec2_vpc;
 mod events_rule;
+#[cfg(test)]
+mod existence_tests;
 mod iam_inline_policy;
 mod iam_instance_profile;
 mod iam_role;
@@ -39,8 +41,6 @@ mod kms_alias;
 mod kms_key;
 mod lambda_function;
 mod logs_log_group;
-#[cfg(test)]
-mod look_tests;
 mod request;
 mod s3_bucket;
 mod sns_subscription;
@@ -57,7 +57,7 @@ pub struct Refusal {
 }
 
 /// The output of a request, in the form of the service's model, or a refusal.
-pub type ServiceAnswer = Result<Value, Refusal>;
+pub type ServiceResult = Result<Value, Refusal>;
 
 /// What is to be done with a resource.
 #[derive(Clone, Copy, Debug)]
@@ -165,46 +165,46 @@ struct ServiceOnly {
 const ONLY: &[ServiceOnly] = &[codebuild_project::ONLY, ec2_network_acl_entry::ONLY];
 
 /// How to find what a create would overwrite or take over, for a type whose create cannot go by the mark.
-struct Look {
+struct ExistenceCheck {
     name: &'static str,
     /// Returns the identifier of what exists in the place of a resource with these properties.
     find: fn(&mut Calls<'_>, &Value) -> Step<Option<String>>,
 }
 
-const LOOKS: &[Look] = &[
-    ec2_network_acl_entry::LOOK,
-    iam_inline_policy::LOOK_AT_GROUP,
-    iam_inline_policy::LOOK_AT_ROLE,
-    iam_inline_policy::LOOK_AT_USER,
-    kms_alias::LOOK,
-    s3_bucket::LOOK,
-    sns_subscription::LOOK,
+const EXISTENCE_CHECKS: &[ExistenceCheck] = &[
+    ec2_network_acl_entry::EXISTENCE_CHECK,
+    iam_inline_policy::EXISTS_ON_GROUP,
+    iam_inline_policy::EXISTS_ON_ROLE,
+    iam_inline_policy::EXISTS_ON_USER,
+    kms_alias::EXISTENCE_CHECK,
+    s3_bucket::EXISTENCE_CHECK,
+    sns_subscription::EXISTENCE_CHECK,
 ];
 
-/// Whether [`next_to_look`] knows a type. The creates of the other types refuse what lacks their mark.
-pub fn looks(type_name: &str) -> bool {
-    LOOKS.iter().any(|look| look.name == type_name)
+/// Whether [`next_of_existence_check`] knows a type. The creates of the other types refuse what lacks their mark.
+pub fn has_existence_check(type_name: &str) -> bool {
+    EXISTENCE_CHECKS.iter().any(|check| check.name == type_name)
 }
 
-/// Returns the region that a task for [`next_to_look`] must have, if the properties decide it. A subscription
+/// Returns the region that a task for [`next_of_existence_check`] must have, if the properties decide it. A subscription
 /// is in the region of its topic, which need not be that of its stack.
-pub fn region_to_look(type_name: &str, desired: &Value) -> Option<Region> {
+pub fn region_of_existence_check(type_name: &str, desired: &Value) -> Option<Region> {
     sns_subscription::region(desired).filter(|_| type_name == sns_subscription::TYPE.name)
 }
 
-/// Returns what follows after the answers so far, to find out whether the thing exists already that a create
-/// of `task.desired` would make. All requests only read. `task.region` must be that of [`region_to_look`], if
+/// Returns what follows after the responses so far, to find out whether the thing exists already that a create
+/// of `task.desired` would make. All requests only read. `task.region` must be that of [`region_of_existence_check`], if
 /// that names one.
 ///
 /// At the end, the model is `{}` and the identifier is that of the thing. The model is `Null` if the thing or
 /// its parent does not exist. Only the properties that name the thing count, so the look also serves a create
 /// through Cloud Control.
-pub fn next_to_look(task: &Task<'_>, answers: &[ServiceAnswer]) -> Next {
-    let Some(look) = LOOKS.iter().find(|look| look.name == task.type_name) else {
+pub fn next_of_existence_check(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
+    let Some(check) = EXISTENCE_CHECKS.iter().find(|check| check.name == task.type_name) else {
         return Next::ByCloudControl;
     };
-    let mut calls = Calls { task, answers: answers.iter(), made: None };
-    match (look.find)(&mut calls, task.desired) {
+    let mut calls = Calls { task, responses: responses.iter(), made: None };
+    match (check.find)(&mut calls, task.desired) {
         Ok(Some(identifier)) => Next::Done { identifier, model: json!({}) },
         Ok(None) => Next::Done { identifier: String::new(), model: Value::Null },
         Err(stop) => calls.stopped(stop),
@@ -267,13 +267,13 @@ impl ServiceOnly {
     }
 }
 
-/// Returns what follows after the answers so far, to find out whether a resource exists that Cloud Control
+/// Returns what follows after the responses so far, to find out whether a resource exists that Cloud Control
 /// cannot read. At the end, its model is `Null` if it does not exist.
-pub fn next_to_find(task: &Task<'_>, answers: &[ServiceAnswer]) -> Next {
+pub fn next_to_find(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
     let Some(only) = ONLY.iter().find(|only| only.name == task.type_name) else {
         return Next::ByCloudControl;
     };
-    let mut calls = Calls { task, answers: answers.iter(), made: None };
+    let mut calls = Calls { task, responses: responses.iter(), made: None };
     match (only.exists)(&mut calls, task.identifier) {
         Ok(exists) => {
             let model = if exists { json!({}) } else { Value::Null };
@@ -283,13 +283,13 @@ pub fn next_to_find(task: &Task<'_>, answers: &[ServiceAnswer]) -> Next {
     }
 }
 
-/// Returns what follows after the answers so far. [`Next::ByCloudControl`] comes only before the first request,
+/// Returns what follows after the responses so far. [`Next::ByCloudControl`] comes only before the first request,
 /// so `next(task, &[])` tells who carries out a task.
-pub fn next(task: &Task<'_>, answers: &[ServiceAnswer]) -> Next {
+pub fn next(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
     let known = TYPES.iter().find(|known| known.name == task.type_name && known.knows_all(task.desired));
     let everyday =
         EVERYDAY_UPDATES.iter().find(|(name, _)| *name == task.type_name).map(|(_, update)| *update);
-    let mut calls = Calls { task, answers: answers.iter(), made: None };
+    let mut calls = Calls { task, responses: responses.iter(), made: None };
     let done = match task.operation {
         Operation::Create => {
             known.and_then(|known| known.create).map(|create| create(&mut calls, task.desired))
@@ -321,7 +321,7 @@ pub fn next(task: &Task<'_>, answers: &[ServiceAnswer]) -> Next {
             };
             Next::Done { identifier: identifier.unwrap_or_default(), model }
         }
-        Err(Stop::ByCloudControl) if calls.answers.len() < answers.len() => Next::Failed {
+        Err(Stop::ByCloudControl) if calls.responses.len() < responses.len() => Next::Failed {
             identifier: calls.made,
             code: "InternalFailure",
             message: "the service was called already, so Cloud Control cannot take over".to_owned(),
@@ -412,10 +412,10 @@ const UNKNOWN: &[&str] = &[
     "ResourceNotFoundException",
 ];
 
-/// The calls of one task, with the answers so far.
+/// The calls of one task, with the responses so far.
 struct Calls<'c> {
     task: &'c Task<'c>,
-    answers: std::slice::Iter<'c, ServiceAnswer>,
+    responses: std::slice::Iter<'c, ServiceResult>,
     /// The identifier of the resource, once it exists.
     made: Option<String>,
 }
@@ -442,17 +442,17 @@ impl Calls<'_> {
 
     /// Calls an action that may be refused for a reason which the caller knows. An action on a new resource is called again
     /// if not all of the service knows the resource yet.
-    fn attempt(&mut self, action: Action, input: Value) -> Step<ServiceAnswer> {
+    fn attempt(&mut self, action: Action, input: Value) -> Step<ServiceResult> {
         let is_new = self.made.is_some() && self.task.operation == Operation::Create;
         let mut tries = 0;
         loop {
-            match self.answers.next() {
+            match self.responses.next() {
                 Some(Err(Refusal { code, .. }))
                     if is_new && tries < TRIES && UNKNOWN.contains(&code.as_str()) =>
                 {
                     tries += 1;
                 }
-                Some(answer) => return Ok(answer.clone()),
+                Some(response) => return Ok(response.clone()),
                 None => {
                     let request = action.with(input);
                     return Err(if tries == 0 { Stop::Ask(request) } else { Stop::AskLater(request) });

@@ -4,7 +4,9 @@
 
 use serde_json::{Value, json};
 
-use super::{ALREADY_EXISTS, Calls, Look, Refusal, ServiceType, Step, Stop, items, made_by_others, text};
+use super::{
+    ALREADY_EXISTS, Calls, ExistenceCheck, Refusal, ServiceType, Step, Stop, items, made_by_others, text,
+};
 use crate::resource_types::Service::S3;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -22,7 +24,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
     delete: None,
 };
 
-pub(super) const LOOK: Look = Look {
+pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck {
     name: TYPE.name,
     find: |calls, bucket| {
         // A bucket without a name gets one that is free.
@@ -106,7 +108,7 @@ fn make(calls: &mut Calls<'_>, name: &str) -> Step<()> {
         Err(Refusal { code, message }) if code == "BucketAlreadyExists" => {
             Err(Stop::Refused(Refusal { code: ALREADY_EXISTS.to_owned(), message }))
         }
-        answer => answer.map(drop).map_err(Stop::Refused),
+        response => response.map(drop).map_err(Stop::Refused),
     }
 }
 

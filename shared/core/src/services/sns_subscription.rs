@@ -5,7 +5,8 @@
 use serde_json::{Value, json};
 
 use super::{
-    Calls, Change, Look, Refusal, ServiceType, Step, Stop, document, items, made_by_others, pick, text,
+    Calls, Change, ExistenceCheck, Refusal, ServiceType, Step, Stop, document, items, made_by_others, pick,
+    text,
 };
 use crate::name::Region;
 use crate::resource_types::Service::Sns;
@@ -29,7 +30,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
         let attributes = pick(subscription, ATTRIBUTES).into_iter();
         let attributes: Value = attributes.map(|(name, value)| (name, document(&value))).collect();
         input.insert("Attributes".into(), attributes);
-        // Otherwise the answer has no ARN until the receiver has confirmed the subscription.
+        // Otherwise the response has no ARN until the receiver has confirmed the subscription.
         input.insert("ReturnSubscriptionArn".into(), json!(true));
         // This also succeeds if the subscription exists. Only `find` tells whether it does.
         match calls.attempt(Sns.idempotent("Subscribe"), Value::Object(input))? {
@@ -42,7 +43,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
     delete: Some(delete),
 };
 
-pub(super) const LOOK: Look = Look { name: TYPE.name, find };
+pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck { name: TYPE.name, find };
 
 /// Returns the region of the topic.
 pub(super) fn region(subscription: &Value) -> Option<Region> {
@@ -122,7 +123,7 @@ fn delete(calls: &mut Calls<'_>, arn: &str) -> Step<()> {
     let subscription = json!({ "SubscriptionArn": arn });
     let found = match calls.attempt(Sns.idempotent("GetSubscriptionAttributes"), subscription.clone())? {
         Err(refusal) if refusal.code == GONE => return Ok(()),
-        answer => answer.map_err(Stop::Refused)?,
+        response => response.map_err(Stop::Refused)?,
     };
     let is_pending = |entry: &Value| entry["key"] == "PendingConfirmation" && entry["value"] == "true";
     if items(&found, "Attributes").iter().any(is_pending) {

@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use super::{
-    Next, ONLY, Operation, Refusal, ServiceAnswer, ServiceRequest, Task, creates, next, next_to_find,
+    Next, ONLY, Operation, Refusal, ServiceRequest, ServiceResult, Task, creates, next, next_to_find,
     unknown_property,
 };
 use crate::schema;
@@ -88,13 +88,13 @@ fn carry_out(
         again: !refusals.is_empty(),
         mark: "m",
     };
-    let (mut answers, mut requests): (Vec<ServiceAnswer>, Vec<String>) = (Vec::new(), Vec::new());
+    let (mut responses, mut requests): (Vec<ServiceResult>, Vec<String>) = (Vec::new(), Vec::new());
     loop {
-        match next(&task, &answers) {
+        match next(&task, &responses) {
             Next::Ask(request) | Next::AskLater(request) => {
                 requests.push(shown(&request));
                 let refused = refusals.iter().find(|(action, _)| *action == request.action);
-                answers.push(match refused {
+                responses.push(match refused {
                     Some((_, code)) => {
                         Err(Refusal { code: (*code).to_owned(), message: said(request.action) })
                     }
@@ -125,9 +125,9 @@ fn only_code_and_settings_of_a_function_go_to_lambda_and_are_done_when_they_are_
     let mut before = function("old.zip");
     before["Arn"] = json!("arn:f");
     before["FunctionName"] = json!("f");
-    let after = |desired: &Value, answers: &[ServiceAnswer]| {
+    let after = |desired: &Value, responses: &[ServiceResult]| {
         let reading = crate::provider::reading((&account, &region), (FUNCTION, "f"), desired);
-        next(&Task { operation: UPDATE, before: &before, ..reading }, answers)
+        next(&Task { operation: UPDATE, before: &before, ..reading }, responses)
     };
     let new = function("new.zip");
     for (property, value) in [
@@ -143,7 +143,7 @@ fn only_code_and_settings_of_a_function_go_to_lambda_and_are_done_when_they_are_
     assert_eq!(after(&json!({"Code": new["Code"]}), &[]), Next::ByCloudControl, "properties are removed");
 
     let status = |status: &str| Ok(json!({"Configuration": {"LastUpdateStatus": status}}));
-    let asked = |desired: &Value, answers: &[ServiceAnswer]| match after(desired, answers) {
+    let asked = |desired: &Value, responses: &[ServiceResult]| match after(desired, responses) {
         Next::Ask(request) => json!([request.action, request.input]),
         other => panic!("{other:?}"),
     };
@@ -556,7 +556,7 @@ fn what_somebody_else_has_made_is_refused() {
     }
     // A queue with the same name and another mark.
     let (account, region) = ("123456789012".parse().unwrap(), "eu-west-1".parse().unwrap());
-    let answers = [Ok(output("GetQueueUrl")), Ok(output("ListQueueTags"))];
+    let responses = [Ok(output("GetQueueUrl")), Ok(output("ListQueueTags"))];
     let task = Task {
         type_name: "AWS::SQS::Queue",
         operation: CREATE,
@@ -568,7 +568,7 @@ fn what_somebody_else_has_made_is_refused() {
         again: false,
         mark: "another",
     };
-    assert!(matches!(next(&task, &answers), Next::Failed { code: "AlreadyExists", .. }));
+    assert!(matches!(next(&task, &responses), Next::Failed { code: "AlreadyExists", .. }));
 }
 
 #[test]
@@ -687,7 +687,7 @@ fn whether_a_resource_exists_that_cloud_control_cannot_read() {
         ("AWS::EC2::NetworkAclEntry", "acl-1|100|true", Err("InvalidNetworkAclID.NotFound"), false),
     ];
     let (account, region) = ("123456789012".parse().unwrap(), "eu-west-1".parse().unwrap());
-    for (type_name, identifier, answer, exists) in table {
+    for (type_name, identifier, response, exists) in table {
         let task = Task {
             type_name,
             operation: DELETE,
@@ -700,7 +700,7 @@ fn whether_a_resource_exists_that_cloud_control_cannot_read() {
             mark: "",
         };
         let refusal = |code: &str| Refusal { code: code.to_owned(), message: String::new() };
-        let end = next_to_find(&task, &[answer.map_err(refusal)]);
+        let end = next_to_find(&task, &[response.map_err(refusal)]);
         let Next::Done { model, .. } = end else { panic!("{identifier}: {end:?}") };
         assert_eq!(!model.is_null(), exists, "{identifier}");
     }

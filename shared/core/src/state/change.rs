@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{PendingDelete, Record, Row};
+use super::{PendingDelete, Record, ResourceState};
 
 /// A change of a record. All changes, replayed in order, bring any older version of the record to the same
 /// state.
@@ -13,36 +13,39 @@ pub enum Change {
     Later(PendingDelete),
     /// Removes that note, because the resource is deleted or in use again.
     Forget(PendingDelete),
-    /// Adds or replaces a row.
+    /// Adds or replaces a resource state.
     #[serde(untagged)]
     Put {
         #[serde(rename = "put")]
         logical_id: String,
-        row: Row,
+        #[serde(rename = "row")]
+        state: ResourceState,
     },
-    /// Removes a row.
+    /// Removes a resource state.
     #[serde(untagged)]
     Remove {
         #[serde(rename = "remove")]
         logical_id: String,
     },
-    /// Notes that an update has failed, after which the resource was to have this row. It may have changed some properties.
+    /// Notes that an update has failed, after which the resource was to have this resource state. It may have changed
+    /// some properties.
     #[serde(untagged)]
     FailedUpdate {
         #[serde(rename = "failedUpdate")]
         logical_id: String,
-        row: Row,
+        #[serde(rename = "row")]
+        state: ResourceState,
         call: String,
     },
 }
 
 impl Change {
-    /// Returns the row that the change puts on record, with its logical id.
-    pub fn row(&self) -> Option<(&str, &Row)> {
+    /// Returns the resource state that the change puts on record, with its logical id.
+    pub fn resource(&self) -> Option<(&str, &ResourceState)> {
         match self {
-            Change::Put { logical_id, row }
-            | Change::FailedUpdate { logical_id, row, .. }
-            | Change::Later(PendingDelete { logical_id, row }) => Some((logical_id, row)),
+            Change::Put { logical_id, state }
+            | Change::FailedUpdate { logical_id, state, .. }
+            | Change::Later(PendingDelete { logical_id, state }) => Some((logical_id, state)),
             Change::Remove { .. } | Change::Forget(_) => None,
         }
     }
@@ -50,14 +53,16 @@ impl Change {
     /// Applies the change to a record. A second time it changes nothing.
     pub fn apply(&self, record: &mut Record) {
         match self {
-            Change::Put { logical_id, row } => record.put_row(logical_id, row.clone()),
+            Change::Put { logical_id, state } => record.put_resource(logical_id, state.clone()),
             Change::Remove { logical_id } => {
-                record.remove_row(logical_id);
+                record.remove_resource(logical_id);
             }
-            Change::FailedUpdate { logical_id, row, call } => {
-                if let Some(mut known) = record.row(logical_id).filter(|known| known.is_same_resource(row)) {
-                    known.note_failed_update(row, call);
-                    record.put_row(logical_id, known);
+            Change::FailedUpdate { logical_id, state, call } => {
+                if let Some(mut known) =
+                    record.resource(logical_id).filter(|known| known.is_same_resource(state))
+                {
+                    known.note_failed_update(state, call);
+                    record.put_resource(logical_id, known);
                 }
             }
             Change::Later(pending) => record.add_pending_delete(pending),

@@ -21,15 +21,15 @@ impl Record {
     /// this choice and this form.
     pub fn expected_checksum(&self) -> Digest {
         let (mut hash, deploy, proxy) = (Sha256::new(), self.deploy().unwrap_or_default(), self.proxy());
-        let mut rows: Vec<_> = self.rows().collect();
-        rows.sort_by_key(|(logical_id, _)| *logical_id);
-        for (logical_id, row) in rows {
-            let policies = [row.deletion_policy(), row.update_replace_policy()];
+        let mut states: Vec<_> = self.resources().collect();
+        states.sort_by_key(|(logical_id, _)| *logical_id);
+        for (logical_id, state) in states {
+            let policies = [state.deletion_policy(), state.update_replace_policy()];
             add(
                 &mut hash,
-                &serde_json::json!([logical_id, row.resource_type(), row.physical_id(), policies]),
+                &serde_json::json!([logical_id, state.resource_type(), state.physical_id(), policies]),
             );
-            add(&mut hash, row.properties());
+            add(&mut hash, state.properties());
         }
         let flags = [deploy.termination_protection, proxy.exports, proxy.imports, proxy.outputs];
         add(

@@ -14,7 +14,7 @@ const MASKED: &str = "the record does not have the values that it has masked; gi
 const UNFINISHED: &str = "deploy the stack once more with the tool, so that it finishes its work";
 
 /// The fields of a resource that cdkd cannot act on, each with what to do about it.
-const OF_ROWS: [(&str, &str); 6] = [
+const OF_RESOURCES: [(&str, &str); 6] = [
     ("noEchoLeaves", MASKED),
     ("noEchoAttributeNames", MASKED),
     ("maskedPropertyFingerprints", MASKED),
@@ -29,7 +29,7 @@ const OF_ROWS: [(&str, &str); 6] = [
 const OF_STACKS: [(&str, &str); 2] = [("supersededResources", UNFINISHED), ("pendingMovesOut", UNFINISHED)];
 
 /// The fields that only the tool keeps true, and those of cdkd that the tool does not.
-const STALE_IN_ROWS: [&str; 3] = ["referenceProvenance", "nameGeneration", "nameGenerationHigh"];
+const STALE_IN_RESOURCES: [&str; 3] = ["referenceProvenance", "nameGeneration", "nameGenerationHigh"];
 const STALE_IN_STACKS: [&str; 8] = [
     "holds",
     "checksum",
@@ -65,8 +65,8 @@ pub fn convert(account: &Account, key: &RecordKey, record: &Record) -> Result<Re
     };
     document["version"] = json!(if record.says_exports() { CURRENT_VERSION } else { WITHOUT_EXPORT_NAMES });
     remove(&mut document, &STALE_IN_STACKS);
-    for row in document["resources"].as_object_mut().into_iter().flat_map(|rows| rows.values_mut()) {
-        remove(row, &STALE_IN_ROWS);
+    for state in document["resources"].as_object_mut().into_iter().flat_map(|states| states.values_mut()) {
+        remove(state, &STALE_IN_RESOURCES);
     }
     let mut converted = Record::parse(document.to_string().as_bytes(), key)?;
     if key.stack.parent().is_none() {
@@ -93,15 +93,15 @@ fn obstacle(place: &str, field: &str, hint: &str) -> Error {
 
 fn obstacles(key: &RecordKey, document: &Value) -> Vec<Error> {
     let mut found = Vec::new();
-    let mut look = |place: &str, object: &Value, table: &[(&str, &str)]| {
+    let mut inspect = |place: &str, object: &Value, table: &[(&str, &str)]| {
         let is_set =
             |field: &str| ![json!(null), json!(false), json!([]), json!({})].contains(&object[field]);
         let set = table.iter().filter(|(field, _)| is_set(field));
         found.extend(set.map(|(field, hint)| obstacle(place, field, hint)));
     };
-    look(&key.to_string(), document, &OF_STACKS);
-    for (logical_id, row) in fields(&document["resources"]) {
-        look(&format!("`{logical_id}` of {key}"), row, &OF_ROWS);
+    inspect(&key.to_string(), document, &OF_STACKS);
+    for (logical_id, state) in fields(&document["resources"]) {
+        inspect(&format!("`{logical_id}` of {key}"), state, &OF_RESOURCES);
     }
     // Consumers would look for such a secret in the region of this stack.
     let is_from_elsewhere = |(reference, origin): (&String, &Value)| {
@@ -144,13 +144,13 @@ mod tests {
     use super::*;
     use crate::references::testing::key;
 
-    fn converted(of_stack: &Value, of_row: &Value) -> Result<Record> {
+    fn converted(of_stack: &Value, of_state: &Value) -> Result<Record> {
         let mut document = json!({
             "version": 16, "stackName": "Net", "region": "us-east-1", "outputs": { "X": "x", "Plain": "p" },
             "resources": { "Q": { "physicalId": "q", "resourceType": "AWS::SQS::Queue", "constructPath": "Net/Q" } },
         });
         fields(of_stack).for_each(|(name, value)| document[name] = value.clone());
-        fields(of_row).for_each(|(name, value)| document["resources"]["Q"][name] = value.clone());
+        fields(of_state).for_each(|(name, value)| document["resources"]["Q"][name] = value.clone());
         let record = Record::parse_other(document.to_string().as_bytes(), &key("Net")).unwrap();
         assert!(is_needed(&record));
         convert(&"123456789012".parse().unwrap(), &key("Net"), &record)
@@ -193,8 +193,9 @@ mod tests {
         ];
         let of_stacks =
             of_stacks.map(|(field, value)| (field, converted(&json!({ field: value }), &json!({}))));
-        let of_rows = OF_ROWS.map(|(field, _)| (field, converted(&json!({}), &json!({ field: ["Name"] }))));
-        for (field, result) in of_stacks.into_iter().chain(of_rows) {
+        let of_resources =
+            OF_RESOURCES.map(|(field, _)| (field, converted(&json!({}), &json!({ field: ["Name"] }))));
+        for (field, result) in of_stacks.into_iter().chain(of_resources) {
             let error = result.unwrap_err();
             assert_eq!((error.code(), &error.details()["field"]), (Code::CannotAdopt, &json!(field)));
         }

@@ -53,7 +53,7 @@ impl Format for Lock {
 
 /// Who asks for a lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Holder {
+pub struct LockOwner {
     /// The ARN of the execution.
     pub execution: String,
     /// `deploy` or `destroy`.
@@ -82,7 +82,7 @@ pub enum Decision {
 
 impl Lock {
     /// Creates a lock that `holder` has from `now` on.
-    pub fn new(holder: &Holder, now: i64) -> Self {
+    pub fn new(holder: &LockOwner, now: i64) -> Self {
         let name = holder.execution.rsplit(':').next().unwrap_or_default();
         Self {
             owner: Some(format!("cdkd@{name}")),
@@ -189,13 +189,13 @@ impl Lock {
 }
 
 /// Decides what to do about a lock. `asked` is an execution that Step Functions was asked about, with the
-/// answer. The answer says nothing about another execution that may have taken over the lock meanwhile.
+/// answer. The response says nothing about another execution that may have taken over the lock meanwhile.
 ///
 /// The time at which a lock expires counts only if nobody can tell whether its holder still works. A run may
 /// wait for hours, for other stacks or for a slow resource (rules L12, L15).
 pub fn decide(
     found: Option<&Lock>,
-    holder: &Holder,
+    holder: &LockOwner,
     key: &RecordKey,
     now: i64,
     asked: Option<(&str, Liveness)>,
@@ -232,8 +232,8 @@ mod tests {
         RecordKey::parse("Web", "us-east-1").unwrap()
     }
 
-    fn holder(execution: &str, nonce: &str) -> Holder {
-        Holder { execution: execution.into(), operation: "deploy".into(), nonce: nonce.into() }
+    fn holder(execution: &str, nonce: &str) -> LockOwner {
+        LockOwner { execution: execution.into(), operation: "deploy".into(), nonce: nonce.into() }
     }
 
     #[test]

@@ -7,7 +7,7 @@ use super::field::{Field, List, Object, Verbatim, present};
 use super::moves::{Arrival, Departure};
 use crate::name::StackName;
 
-/// The field `metadata` of a row, which other tools use too.
+/// The field `metadata` of a resource state, which other tools use too.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Metadata {
     #[serde(default, skip_serializing_if = "Field::is_absent")]
@@ -16,7 +16,7 @@ pub(super) struct Metadata {
     unknown: Object,
 }
 
-/// The field `metadata.cdkd` of a row. A flag counts as set if it is there.
+/// The field `metadata.cdkd` of a resource state. A flag counts as set if it is there.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct OwnMetadata {
@@ -37,7 +37,7 @@ pub(crate) struct OwnMetadata {
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub texts: Option<Value>,
     /// The client token of the call that the attributes of a custom resource come from. While the run lasts, it leads to
-    /// secret values of the answer, which the record does not contain.
+    /// secret values of the response, which the record does not contain.
     #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub answered: Field<String>,
     #[serde(default, skip_serializing_if = "Field::is_absent")]
@@ -57,7 +57,7 @@ pub(crate) struct OwnMetadata {
     /// The properties that a rollback could not take back, because AWS keeps their values.
     #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub residue: List<String>,
-    /// It is there if the row is only to be thrown away.
+    /// It is there if the resource state is only to be thrown away.
     #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub remnant: Field<Remnant>,
     /// The digest of what a snapshot has captured. Without it, nothing would tell that a run has changed a source and has ended
@@ -67,7 +67,7 @@ pub(crate) struct OwnMetadata {
     /// It is there in a pending delete that stands for a resource which leaves for another stack.
     #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub departure: Field<Verbatim<Departure>>,
-    /// It is there in a moved row until a deploy of its stack has succeeded.
+    /// It is there in a moved resource state until a deploy of its stack has succeeded.
     #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub arrival: Field<Verbatim<Arrival>>,
     /// The last other stack to which the resource has belonged.

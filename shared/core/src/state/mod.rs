@@ -11,8 +11,8 @@ mod policy;
 mod provenance;
 mod record;
 mod references;
-mod row;
-mod row_secrets;
+mod resource_secrets;
+mod resource_state;
 pub mod stack_id;
 pub mod stack_records;
 #[cfg(test)]
@@ -22,9 +22,25 @@ pub mod tree;
 pub use change::Change;
 pub use field::Object;
 pub use metadata::Remnant;
-pub use moves::{Arrival, Place};
+pub use moves::{Arrival, ResourceLocation};
 pub use policy::DeletionPolicy;
 pub use provenance::{Provenance, Provenances};
 pub use record::{Attempt, CURRENT_VERSION, Deploy, PendingDelete, Record};
 pub use references::{CfnImport, Entry, Import, OutputRead, ProxySettings, RetiredExports};
-pub use row::{ProvisionedBy, Row, is_same};
+pub use resource_state::{ProvisionedBy, ResourceState, is_same};
+
+/// The client library returns records, so the names of earlier releases stay.
+#[deprecated = "use `ResourceState`"]
+pub type Row = ResourceState;
+
+impl Record {
+    #[deprecated = "use `resources`"]
+    pub fn rows(&self) -> impl Iterator<Item = (&str, &ResourceState)> {
+        self.resources()
+    }
+
+    #[deprecated = "use `resource`"]
+    pub fn row(&self, logical_id: &str) -> Option<ResourceState> {
+        self.resource(logical_id)
+    }
+}

@@ -1,4 +1,4 @@
-//! What rows say about the moves of their resources. `docs/moves.md` describes the steps of a move.
+//! What resource states say about the moves of their resources. `docs/moves.md` describes the steps of a move.
 
 use std::fmt;
 
@@ -6,19 +6,19 @@ use serde::{Deserialize, Serialize};
 
 use super::field::Field;
 use super::policy::DeletionPolicy;
-use super::{PendingDelete, Record, Row};
+use super::{PendingDelete, Record, ResourceState};
 use crate::name::StackName;
 
 /// A place for a resource within a region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Place {
+pub struct ResourceLocation {
     pub stack: StackName,
     /// In a nested stack, the path of that stack comes first. It is empty where a mapping file names a whole stack.
     pub logical_id: String,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for ResourceLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let dot = if self.logical_id.is_empty() { "" } else { "." };
         write!(f, "{}{dot}{}", self.stack, self.logical_id)
@@ -28,7 +28,7 @@ impl fmt::Display for Place {
 /// A move whose deploy has not succeeded yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Arrival {
-    pub from: Place,
+    pub from: ResourceLocation,
     /// Whether the stack has published its outputs since. Its record then lists what the resource imports.
     pub published: bool,
 }
@@ -37,15 +37,15 @@ pub struct Arrival {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Departure {
-    to: Place,
+    to: ResourceLocation,
     /// The policy that the resource has in its new place.
     #[serde(default)]
     deletion_policy: Field<DeletionPolicy>,
 }
 
-impl Row {
+impl ResourceState {
     /// Returns the place for which the resource of a pending delete has left.
-    pub fn destination(&self) -> Option<Place> {
+    pub fn destination(&self) -> Option<ResourceLocation> {
         Some(self.own().departure.get()?.to.clone())
     }
 
@@ -61,10 +61,10 @@ impl Row {
         self.change_own(|own| own.arrival.set(arrival.map(Into::into)));
     }
 
-    /// Returns the row that stays behind as a pending delete. Its policy retains the resource, so that a release which knows no
-    /// moves does not delete it either.
+    /// Returns the resource state that stays behind as a pending delete. Its policy retains the resource, so that a
+    /// release which knows no moves does not delete it either.
     #[must_use]
-    pub fn departed(mut self, to: &Place) -> Self {
+    pub fn departed(mut self, to: &ResourceLocation) -> Self {
         self.restore_policy();
         let departure = Departure { to: to.clone(), deletion_policy: self.deletion_policy.clone() };
         self.change_own(|own| own.departure.set(Some(departure.into())));
@@ -73,9 +73,9 @@ impl Row {
         self
     }
 
-    /// Returns the row as its new place has it.
+    /// Returns the resource state as its new place has it.
     #[must_use]
-    pub fn arrived(mut self, from: &Place, to: &Place) -> Self {
+    pub fn arrived(mut self, from: &ResourceLocation, to: &ResourceLocation) -> Self {
         // After several renames without a deploy, the deployed template still has the first name.
         let first = self.arrival().map(|it| it.from).filter(|first| first != to);
         self.set_arrival(Some(Arrival { from: first.unwrap_or_else(|| from.clone()), published: false }));
@@ -87,10 +87,10 @@ impl Row {
         self
     }
 
-    /// Gives a row that has departed its own policy again.
+    /// Gives a resource state that has departed its own policy again.
     fn restore_policy(&mut self) {
         if let Some(Departure { deletion_policy: policy, .. }) = self.own().departure.cloned() {
-            // `null` says that the row had none.
+            // `null` says that the resource state had none.
             self.deletion_policy =
                 if policy.get().is_some() || policy.is_unreadable() { policy } else { Field::Absent };
         }
@@ -103,29 +103,29 @@ impl Row {
 
 impl Record {
     /// Returns the resources that have left for other stacks, each with its destination.
-    pub fn departures(&self) -> Vec<(PendingDelete, Place)> {
-        let with_place = |pending: PendingDelete| pending.row.destination().map(|to| (pending, to));
+    pub fn departures(&self) -> Vec<(PendingDelete, ResourceLocation)> {
+        let with_place = |pending: PendingDelete| pending.state.destination().map(|to| (pending, to));
         self.pending_deletes().into_iter().filter_map(with_place).collect()
     }
 
-    /// Returns the ids of the rows that were moved here by a deploy that has not succeeded yet.
+    /// Returns the ids of the resource states that were moved here by a deploy that has not succeeded yet.
     pub fn arrivals(&self) -> impl Iterator<Item = &str> {
-        self.rows().filter(|(_, row)| !row.own().arrival.is_absent()).map(|(id, _)| id)
+        self.resources().filter(|(_, state)| !state.own().arrival.is_absent()).map(|(id, _)| id)
     }
 
     pub fn has_unfinished_moves(&self) -> bool {
         self.arrivals().next().is_some() || !self.departures().is_empty()
     }
 
-    /// Whether the resource of a row has left this stack, and the stack has not let go of it yet.
-    pub fn has_departure_of(&self, row: &Row) -> bool {
-        self.departures().iter().any(|(left, _)| left.row.has_same_id(row))
+    /// Whether the resource of a resource state has left this stack, and the stack has not let go of it yet.
+    pub fn has_departure_of(&self, state: &ResourceState) -> bool {
+        self.departures().iter().any(|(left, _)| left.state.has_same_id(state))
     }
 
-    /// Whether the resource of a row belongs to this stack, also if it is about to be deleted.
-    pub fn owns(&self, row: &Row) -> bool {
-        let staying = self.pending_rows().map(|(_, own)| own).filter(|own| own.own().departure.is_absent());
-        self.rows().map(|(_, own)| own).chain(staying).any(|own| own.has_same_id(row))
+    /// Whether the resource of a resource state belongs to this stack, also if it is about to be deleted.
+    pub fn owns(&self, state: &ResourceState) -> bool {
+        let staying = self.pending_states().map(|(_, own)| own).filter(|own| own.own().departure.is_absent());
+        self.resources().map(|(_, own)| own).chain(staying).any(|own| own.has_same_id(state))
     }
 
     /// Notes that the stack has published its outputs after its moves.
@@ -140,9 +140,9 @@ impl Record {
 
     fn change_arrivals(&mut self, change: fn(Arrival) -> Option<Arrival>) {
         for id in self.arrivals().map(str::to_owned).collect::<Vec<_>>() {
-            let Some(mut row) = self.row(&id) else { continue };
-            row.set_arrival(row.arrival().and_then(change));
-            self.put_row(&id, row);
+            let Some(mut state) = self.resource(&id) else { continue };
+            state.set_arrival(state.arrival().and_then(change));
+            self.put_resource(&id, state);
         }
     }
 }

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use super::field::{Field, List, Object, Verbatim, convert, or_default};
 use super::provenance::Provenances;
 use super::references::{CfnImport, Import, OutputRead, ProxySettings, RetiredExports};
-use super::row::Row;
+use super::resource_state::ResourceState;
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, Region, RoleArn};
@@ -21,8 +21,8 @@ use crate::value::same;
 /// The version of the records that cdkd writes.
 pub const CURRENT_VERSION: u64 = 9;
 
-/// The newest version of the command line tool in which rows, outputs, exports and imports are known to mean what they mean
-/// in [`CURRENT_VERSION`]. `docs/cdkd-cli.md` lists what each version adds.
+/// The newest version of the command line tool in which resource states, outputs, exports and imports are known to mean
+/// what they mean in [`CURRENT_VERSION`]. `docs/cdkd-cli.md` lists what each version adds.
 const NEWEST_KNOWN_VERSION: u64 = 16;
 
 /// The record of a stack.
@@ -35,7 +35,7 @@ pub struct Record {
     #[serde(default, skip_serializing_if = "Field::is_absent")]
     region: Field<String>,
     #[serde(default, deserialize_with = "Field::strict", skip_serializing_if = "Field::is_absent")]
-    pub(super) resources: Field<IndexMap<String, Row>>,
+    pub(super) resources: Field<IndexMap<String, ResourceState>>,
     #[serde(default, deserialize_with = "Field::strict", skip_serializing_if = "Field::is_absent")]
     pub(super) outputs: Field<Object>,
     #[serde(default, skip_serializing_if = "Field::is_absent")]
@@ -83,13 +83,13 @@ pub struct Record {
     last_modified: Field<i64>,
 }
 
-/// A [`PendingDelete`] as a record has it. Plans and journals have the row in a field of its own.
+/// A [`PendingDelete`] as a record has it. Plans and journals have the resource state in a field of its own.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct StoredDelete {
     logical_id: String,
     #[serde(flatten)]
-    row: Row,
+    state: ResourceState,
 }
 
 /// A physical resource that a replacement left behind, or that AWS refused to delete. A later clean-up
@@ -98,7 +98,8 @@ struct StoredDelete {
 #[serde(rename_all = "camelCase")]
 pub struct PendingDelete {
     pub logical_id: String,
-    pub row: Row,
+    #[serde(rename = "row")]
+    pub state: ResourceState,
 }
 
 /// What cdkd remembers of a stack between deploys (the field `deploy`).
@@ -276,8 +277,8 @@ impl Record {
             }
         }
         if let Some(resources) = document.get("resources").and_then(Value::as_object) {
-            for (logical_id, row) in resources {
-                let ok = row["physicalId"].is_string() && row["resourceType"].is_string();
+            for (logical_id, state) in resources {
+                let ok = state["physicalId"].is_string() && state["resourceType"].is_string();
                 if !ok {
                     return Err(invalid(format!(
                         "has a resource `{logical_id}` without physical id or type"
@@ -289,13 +290,13 @@ impl Record {
         convert(&Value::Object(document)).ok_or_else(|| invalid("does not have the documented form".into()))
     }
 
-    /// Returns a record with only the rows of one that a newer tool has written, if they still have the known form. It tells what
-    /// that stack owns, and must never be stored.
-    pub fn rows_of_newer(body: &[u8], key: &RecordKey) -> Option<Self> {
+    /// Returns a record with only the resource states of one that a newer tool has written, if they still have the
+    /// known form. It tells what that stack owns, and must never be stored.
+    pub fn resources_of_newer(body: &[u8], key: &RecordKey) -> Option<Self> {
         let newer: Value = serde_json::from_slice(body).ok()?;
-        let rows =
+        let states =
             serde_json::json!({ "version": CURRENT_VERSION, "resources": newer["resources"].as_object()? });
-        Self::parse(rows.to_string().as_bytes(), key).ok()
+        Self::parse(states.to_string().as_bytes(), key).ok()
     }
 
     /// Returns the document as it is stored: JSON that is indented by two spaces.
@@ -331,14 +332,14 @@ impl Record {
         }
     }
 
-    /// Returns the rows in the order of the record.
-    pub fn rows(&self) -> impl Iterator<Item = (&str, &Row)> {
-        self.resources.get().into_iter().flatten().map(|(logical_id, row)| (logical_id.as_str(), row))
+    /// Returns the resource states in the order of the record.
+    pub fn resources(&self) -> impl Iterator<Item = (&str, &ResourceState)> {
+        self.resources.get().into_iter().flatten().map(|(logical_id, state)| (logical_id.as_str(), state))
     }
 
-    /// Returns the logical ids of the rows in the order of the record.
+    /// Returns the logical ids of the resource states in the order of the record.
     pub fn ids(&self) -> impl Iterator<Item = &str> {
-        self.rows().map(|(logical_id, _)| logical_id)
+        self.resources().map(|(logical_id, _)| logical_id)
     }
 
     /// Returns how many resources are on record.
@@ -346,26 +347,26 @@ impl Record {
         self.resources.get().map_or(0, IndexMap::len)
     }
 
-    /// Whether the record has neither rows nor pending deletes.
+    /// Whether the record has neither resource states nor pending deletes.
     pub fn is_empty(&self) -> bool {
-        self.len() == 0 && self.pending_rows().next().is_none()
+        self.len() == 0 && self.pending_states().next().is_none()
     }
 
-    pub fn row(&self, logical_id: &str) -> Option<Row> {
+    pub fn resource(&self, logical_id: &str) -> Option<ResourceState> {
         self.view(logical_id).cloned()
     }
 
-    /// Returns a row without copying it.
-    pub fn view(&self, logical_id: &str) -> Option<&Row> {
+    /// Returns a resource state without copying it.
+    pub fn view(&self, logical_id: &str) -> Option<&ResourceState> {
         self.resources.get()?.get(logical_id)
     }
 
-    /// Replaces the row in its place, or adds it at the end.
-    pub fn put_row(&mut self, logical_id: &str, row: Row) {
-        self.resources.change(|rows| drop(rows.insert(logical_id.to_owned(), row)));
+    /// Replaces the resource state in its place, or adds it at the end.
+    pub fn put_resource(&mut self, logical_id: &str, state: ResourceState) {
+        self.resources.change(|states| drop(states.insert(logical_id.to_owned(), state)));
     }
 
-    pub fn remove_row(&mut self, logical_id: &str) -> Option<Row> {
+    pub fn remove_resource(&mut self, logical_id: &str) -> Option<ResourceState> {
         self.resources.get_mut()?.shift_remove(logical_id)
     }
 
@@ -391,14 +392,14 @@ impl Record {
     }
 
     pub fn pending_deletes(&self) -> Vec<PendingDelete> {
-        self.pending_rows()
-            .map(|(id, row)| PendingDelete { logical_id: id.to_owned(), row: row.clone() })
+        self.pending_states()
+            .map(|(id, state)| PendingDelete { logical_id: id.to_owned(), state: state.clone() })
             .collect()
     }
 
-    /// Returns the logical ids and rows of the pending deletes without copying them.
-    pub fn pending_rows(&self) -> impl Iterator<Item = (&str, &Row)> {
-        self.pending_deletes.items().map(|pending| (pending.logical_id.as_str(), &pending.row))
+    /// Returns the logical ids and resource states of the pending deletes without copying them.
+    pub fn pending_states(&self) -> impl Iterator<Item = (&str, &ResourceState)> {
+        self.pending_deletes.items().map(|pending| (pending.logical_id.as_str(), &pending.state))
     }
 
     /// Adds a physical resource that is to be deleted later, unless it is listed already.
@@ -453,12 +454,12 @@ impl Record {
     /// Whether both records have the same content, apart from the order of keys and the last write (rule E6).
     pub fn says_the_same(&self, other: &Record) -> bool {
         // Most records are equal or differ in a row, which shows without making documents of them.
-        let has_row = |(id, row): (&str, &Row)| {
-            other.view(id).is_some_and(|it| it == row || same(&it.to_value(), &row.to_value()))
+        let has_resource = |(id, state): (&str, &ResourceState)| {
+            other.view(id).is_some_and(|it| it == state || same(&it.to_value(), &state.to_value()))
         };
         self == other
             || self.len() == other.len()
-                && self.rows().all(has_row)
+                && self.resources().all(has_resource)
                 && same(&self.content(), &other.content())
     }
 
@@ -472,27 +473,27 @@ impl Record {
 
 impl StoredDelete {
     fn is(&self, pending: &PendingDelete) -> bool {
-        self.logical_id == pending.logical_id && self.row.is_same_resource(&pending.row)
+        self.logical_id == pending.logical_id && self.state.is_same_resource(&pending.state)
     }
 }
 
 impl From<&PendingDelete> for StoredDelete {
     fn from(pending: &PendingDelete) -> Self {
-        Self { logical_id: pending.logical_id.clone(), row: pending.row.clone() }
+        Self { logical_id: pending.logical_id.clone(), state: pending.state.clone() }
     }
 }
 
 impl PendingDelete {
     /// Whether both are versions of the same pending delete.
     pub fn is_same_resource(&self, other: &PendingDelete) -> bool {
-        self.logical_id == other.logical_id && self.row.is_same_resource(&other.row)
+        self.logical_id == other.logical_id && self.state.is_same_resource(&other.state)
     }
 
-    /// Whether a row has the same physical resource. Handlers may give several custom resources the same physical id, and delete each
-    /// of them. An attachment still has to be handed over to that row.
-    pub fn is_held_by(&self, logical_id: &str, row: &Row) -> bool {
-        let type_name = row.resource_type();
-        crate::state::is_same(&self.row, row)
+    /// Whether a resource state has the same physical resource. Handlers may give several custom resources the same
+    /// physical id, and delete each of them. An attachment still has to be handed over to that resource state.
+    pub fn is_held_by(&self, logical_id: &str, state: &ResourceState) -> bool {
+        let type_name = state.resource_type();
+        crate::state::is_same(&self.state, state)
             && !crate::resource_types::facts(type_name).is_attachment
             && (!schema::is_custom(type_name) || self.logical_id == logical_id)
     }
@@ -700,9 +701,9 @@ mod tests {
     #[test]
     fn pending_deletes_are_noted_once_and_forgotten_by_thing() {
         let mut record = Record::new(&key());
-        let mut row = Row::new("AWS::SQS::Queue", "old");
-        row.set_dependencies(&["Topic".into()]);
-        let pending = PendingDelete { logical_id: "Q".into(), row };
+        let mut state = ResourceState::new("AWS::SQS::Queue", "old");
+        state.set_dependencies(&["Topic".into()]);
+        let pending = PendingDelete { logical_id: "Q".into(), state };
         record.add_pending_delete(&pending);
         record.add_pending_delete(&pending);
         assert_eq!(record.pending_deletes(), std::slice::from_ref(&pending));
@@ -715,11 +716,11 @@ mod tests {
     fn each_custom_resource_has_a_delete_of_its_own() {
         let of = |type_name: &str, logical_id: &str| PendingDelete {
             logical_id: logical_id.to_owned(),
-            row: Row::new(type_name, "the same id"),
+            state: ResourceState::new(type_name, "the same id"),
         };
         for (type_name, expected) in [("Custom::AWS", false), ("AWS::SQS::Queue", true)] {
             let (one, other) = (of(type_name, "One"), of(type_name, "Other"));
-            assert_eq!(one.is_held_by(&other.logical_id, &other.row), expected, "{type_name}");
+            assert_eq!(one.is_held_by(&other.logical_id, &other.state), expected, "{type_name}");
             assert!(one.is_same_resource(&one), "{type_name}");
         }
     }

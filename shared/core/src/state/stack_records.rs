@@ -1,7 +1,7 @@
 //! Keeps the records of a stack and its nested stacks in memory: as they are stored, and as they are to be.
 //!
 //! Each nested stack has a record of its own, `Parent~LogicalId`. A run works on all of them under the one
-//! lock, fence and journal of the root. In memory their rows are together (see [`super::tree`]), but each
+//! lock, fence and journal of the root. In memory their states are together (see [`super::tree`]), but each
 //! document is written separately. The record of a nested stack is written before that of its parent and
 //! deleted after it, so no record names one that does not exist. If a run dies in between, the journal still
 //! has the changes, because they stay there until all documents are written.
@@ -17,9 +17,9 @@ use crate::name::RecordKey;
 #[derive(Clone, Debug, PartialEq)]
 pub struct StackRecords {
     root: RecordKey,
-    /// The record of the root, with the rows and pending deletes of the whole tree.
+    /// The record of the root, with the resource states and pending deletes of the whole tree.
     pub record: Record,
-    /// The records of the nested stacks, by path. [`Self::sync`] updates their rows and pending deletes.
+    /// The records of the nested stacks, by path. [`Self::sync`] updates their states and pending deletes.
     nested: BTreeMap<String, Record>,
     /// All records as they are stored in S3, by path.
     stored: BTreeMap<String, Record>,
@@ -102,24 +102,24 @@ impl StackRecords {
         key_of(&self.root, path)
     }
 
-    /// Returns the records by path, that of the root first. The record of the root has the rows of the whole
+    /// Returns the records by path, that of the root first. The record of the root has the resource states of the whole
     /// tree, and each of the others has those of its own stack.
     pub fn own(&self) -> impl Iterator<Item = (&str, &Record)> {
         let nested = self.nested.iter().map(|(path, record)| (path.as_str(), record));
         std::iter::once(("", &self.record)).chain(nested)
     }
 
-    /// Like [`Self::own`], for changes. Rows and pending deletes may be changed only in the root's record.
+    /// Like [`Self::own`], for changes. Resource states and pending deletes may be changed only in the root's record.
     pub fn own_mut(&mut self) -> impl Iterator<Item = (&str, &mut Record)> {
         let nested = self.nested.iter_mut().map(|(path, record)| (path.as_str(), record));
         std::iter::once(("", &mut self.record)).chain(nested)
     }
 
-    /// Updates the records of nested stacks from the rows of the whole tree, and creates missing ones.
+    /// Updates the records of nested stacks from the resource states of the whole tree, and creates missing ones.
     pub fn sync(&mut self) {
         for path in paths(&self.record) {
-            if let (false, Some(row)) = (self.nested.contains_key(&path), self.record.row(&path)) {
-                let made = new_record(&self.root, &path, row.physical_id());
+            if let (false, Some(state)) = (self.nested.contains_key(&path), self.record.resource(&path)) {
+                let made = new_record(&self.root, &path, state.physical_id());
                 self.nested.insert(path, made);
             }
         }
@@ -161,7 +161,7 @@ impl StackRecords {
         // A nested stack that was retained keeps its record. Only an empty record is deleted.
         let gone = inner.into_iter().filter(|path| {
             !reachable.contains(path)
-                && self.record.row(path).is_none()
+                && self.record.resource(path).is_none()
                 && self.stored.contains_key(path)
                 && self.nested.get(path).is_some_and(Record::is_empty)
         });
@@ -209,17 +209,17 @@ impl StackRecords {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::Row;
+    use crate::state::ResourceState;
     use crate::state::tree::NESTED;
 
     fn root() -> RecordKey {
         RecordKey::parse("P", "us-east-1").unwrap()
     }
 
-    fn with(rows: &[(&str, &str)]) -> Record {
+    fn with(states: &[(&str, &str)]) -> Record {
         let mut record = Record::new(&root());
-        for (id, resource_type) in rows {
-            record.put_row(id, Row::new(resource_type, &format!("id of {id}")));
+        for (id, resource_type) in states {
+            record.put_resource(id, ResourceState::new(resource_type, &format!("id of {id}")));
         }
         record
     }
@@ -257,16 +257,16 @@ mod tests {
         let again = StackRecords::new(&root(), records.all_stored().clone());
         assert_eq!(again.record.len(), 4);
 
-        records.record.remove_row("N~M~Q");
+        records.record.remove_resource("N~M~Q");
         let writes = records.writes(false);
         assert_eq!(carry_out(&mut records, writes), "+N~M");
-        records.record.remove_row("N~M");
-        records.record.remove_row("N");
+        records.record.remove_resource("N~M");
+        records.record.remove_resource("N");
         let writes = records.writes(false);
         assert_eq!(carry_out(&mut records, writes), "+N + -N~M -N");
         assert_eq!(records.own().count(), 1);
 
-        records.record.remove_row("R");
+        records.record.remove_resource("R");
         assert_eq!(told(&records.deletes()), "-");
     }
 
@@ -282,15 +282,15 @@ mod tests {
     #[test]
     fn a_stack_that_goes_with_those_nested_in_it_goes_last() {
         let mut records = nested();
-        records.record.remove_row("N~Q");
-        records.record.remove_row("N");
+        records.record.remove_resource("N~Q");
+        records.record.remove_resource("N");
         assert_eq!(told(&records.deletes()), "+N + -N -");
     }
 
     #[test]
     fn a_nested_stack_that_was_retained_keeps_its_document() {
         let mut records = nested();
-        records.record.remove_row("N");
+        records.record.remove_resource("N");
         let writes = records.writes(false);
         assert_eq!(carry_out(&mut records, writes), "+");
         assert_eq!((records.own().count(), records.record.len()), (1, 0));

@@ -1,4 +1,5 @@
-//! Tests that records and rows give back all that was read, whatever other tools and later releases have put into them.
+//! Tests that records and resource states give back all that was read, whatever other tools and later releases have put
+//! into them.
 
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -32,14 +33,14 @@ fn complete() -> Value {
         "residue": ["A"], "remnant": "proven", "sourceDigest": "d", "departure": {"to": place, "deletionPolicy": null},
         "arrival": {"from": place, "published": false}, "formerStack": "Other",
     });
-    let row = json!({
+    let state = json!({
         "physicalId": "q", "resourceType": "T", "properties": {"A": 1}, "attributes": {}, "dependencies": ["B"],
         "deletionPolicy": "Retain", "updateReplacePolicy": "Snapshot", "provisionedBy": "cc-api", "metadata": {"cdkd": own},
     });
-    let mut pending = row.clone();
+    let mut pending = state.clone();
     pending["logicalId"] = json!("Old");
     json!({
-        "version": 9, "stackName": "Web", "region": "us-east-1", "resources": {"Q": row}, "outputs": {"O": "o"},
+        "version": 9, "stackName": "Web", "region": "us-east-1", "resources": {"Q": state}, "outputs": {"O": "o"},
         "outputTexts": {}, "parentStack": "P", "parentLogicalId": "Web", "parentRegion": "us-east-1",
         "imports": [{"exportName": "E", "sourceStack": "Net", "sourceRegion": "us-east-1"}],
         "outputReads": [{"outputName": "O", "sourceStack": "Net", "sourceRegion": "us-east-1"}],
@@ -82,7 +83,7 @@ fn any_json() -> impl Strategy<Value = Value> {
     })
 }
 
-/// Checks that a record is written back, and that its rows pass through a journal, with the content that was read.
+/// Checks that a record is written back, and that its states pass through a journal, with the content that was read.
 fn check(record: &Record, document: &Value) {
     assert_eq!(&written(record), document);
     assert!(record.says_the_same(&parse(&written(record)).unwrap()));
@@ -90,7 +91,8 @@ fn check(record: &Record, document: &Value) {
     let mut content = document.clone();
     content.as_object_mut().unwrap().shift_remove("lastModified");
     assert_eq!(record.content(), content);
-    let puts = record.rows().map(|(id, row)| Change::Put { logical_id: id.to_owned(), row: row.clone() });
+    let puts =
+        record.resources().map(|(id, state)| Change::Put { logical_id: id.to_owned(), state: state.clone() });
     let changes: Vec<_> = puts.chain(record.pending_deletes().into_iter().map(Change::Later)).collect();
     let mut entries = vec![Journal::default().checkpoint()];
     entries.extend(changes.iter().cloned().map(Entry::Change));
@@ -114,11 +116,11 @@ proptest! {
         prop_assert_eq!(record.reads::<super::Import>().unwrap().len(), 1);
         prop_assert_eq!(record.departures().len(), 1);
 
-        let mut row = record.row("Q").unwrap();
-        row.set_rank(3);
-        row.note_failed_undo("later");
-        row.set_stale("i");
-        record.put_row("Q", row);
+        let mut state = record.resource("Q").unwrap();
+        state.set_rank(3);
+        state.note_failed_undo("later");
+        state.set_stale("i");
+        record.put_resource("Q", state);
         record.set_deploy(&Deploy { deployed: false, unknown: super::Object::default(), ..record.deploy().unwrap() });
         let own = &mut document["resources"]["Q"]["metadata"]["cdkd"];
         own["rank"] = json!(3);

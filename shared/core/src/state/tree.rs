@@ -1,9 +1,9 @@
 //! Combines the records of a stack and its nested stacks into one, and takes them apart again.
 //!
 //! Each nested stack has a record of its own, `Parent~LogicalId`, as in the cdkd command line tool. A run
-//! works on all of them under one lock and one journal. So in memory their rows are in the record of the
+//! works on all of them under one lock and one journal. So in memory their states are in the record of the
 //! root, under ids that begin with the nested stacks around them: `Child~Queue`, `Child~Grand~Queue`. Logical
-//! ids are alphanumeric, so `~` separates them clearly. All fields other than rows and pending deletes
+//! ids are alphanumeric, so `~` separates them clearly. All fields other than resource states and pending deletes
 //! (outputs, exports, imports) stay in the record of their stack.
 //!
 //! A *path* is the id of a nested stack, such as `Child~Grand`. The path of the root is empty.
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use indexmap::IndexMap;
 
-use super::{Deploy, PendingDelete, Record, Row};
+use super::{Deploy, PendingDelete, Record, ResourceState};
 use crate::name::RecordKey;
 
 /// The resource type of a nested stack.
@@ -55,38 +55,38 @@ pub fn path_of<'k>(root: &RecordKey, key: &'k RecordKey) -> Option<&'k str> {
         .flatten()
 }
 
-/// Returns the paths of the nested stacks that rows lead to: each has a row, and so has every stack around
-/// it. Parents come before their children.
+/// Returns the paths of the nested stacks that resource states lead to: each has a resource state, and so has every
+/// stack around it. Parents come before their children.
 pub fn paths(record: &Record) -> Vec<String> {
-    let nested = |id: &str| record.view(id).is_some_and(|row| row.resource_type() == NESTED);
+    let nested = |id: &str| record.view(id).is_some_and(|state| state.resource_type() == NESTED);
     let mut paths: Vec<String> = record
-        .rows()
-        .filter(|(id, row)| row.resource_type() == NESTED && ancestors(id).all(nested))
+        .resources()
+        .filter(|(id, state)| state.resource_type() == NESTED && ancestors(id).all(nested))
         .map(|(id, _)| id.to_owned())
         .collect();
     paths.sort_by_key(|path| path.matches('~').count());
     paths
 }
 
-/// Adds the rows and pending deletes of nested stacks to the record of their root. `nested` has the records
-/// by path. A record that no row leads to is ignored: it belongs to a nested stack that was retained.
+/// Adds the resource states and pending deletes of nested stacks to the record of their root. `nested` has the records
+/// by path. A record that no resource state leads to is ignored: it belongs to a nested stack that was retained.
 pub fn merge(mut record: Record, nested: &BTreeMap<String, Record>) -> Record {
     let mut waiting = paths(&record);
     while !waiting.is_empty() {
         let mut next = Vec::new();
         for path in waiting {
             let Some(child) = nested.get(&path) else { continue };
-            for (logical_id, row) in child.rows() {
+            for (logical_id, state) in child.resources() {
                 let id = id(&path, logical_id);
-                if row.resource_type() == NESTED {
+                if state.resource_type() == NESTED {
                     next.push(id.clone());
                 }
-                record.put_row(&id, prefixed(row.clone(), &path));
+                record.put_resource(&id, prefixed(state.clone(), &path));
             }
-            for PendingDelete { logical_id, row } in child.pending_deletes() {
+            for PendingDelete { logical_id, state } in child.pending_deletes() {
                 record.add_pending_delete(&PendingDelete {
                     logical_id: id(&path, &logical_id),
-                    row: prefixed(row, &path),
+                    state: prefixed(state, &path),
                 });
             }
         }
@@ -95,17 +95,17 @@ pub fn merge(mut record: Record, nested: &BTreeMap<String, Record>) -> Record {
     record
 }
 
-/// Returns the record of the stack at a path: `own`, with the rows and pending deletes that `merged` has for
+/// Returns the record of the stack at a path: `own`, with the resource states and pending deletes that `merged` has for
 /// this stack.
 pub fn extract(merged: &Record, path: &str, mut own: Record) -> Record {
-    let mut rows = IndexMap::new();
-    for (id, row) in merged.rows() {
+    let mut states = IndexMap::new();
+    for (id, state) in merged.resources() {
         let (at, logical_id) = parts(id);
         if at == path {
-            rows.insert(logical_id.to_owned(), stripped(row.clone(), path));
+            states.insert(logical_id.to_owned(), stripped(state.clone(), path));
         }
     }
-    own.resources.set(Some(rows));
+    own.resources.set(Some(states));
     let waiting: Vec<PendingDelete> = merged
         .pending_deletes()
         .into_iter()
@@ -113,7 +113,7 @@ pub fn extract(merged: &Record, path: &str, mut own: Record) -> Record {
             let (at, logical_id) = parts(&pending.logical_id);
             (at == path).then(|| PendingDelete {
                 logical_id: logical_id.to_owned(),
-                row: stripped(pending.row, path),
+                state: stripped(pending.state, path),
             })
         })
         .collect();
@@ -124,14 +124,14 @@ pub fn extract(merged: &Record, path: &str, mut own: Record) -> Record {
     own
 }
 
-/// Removes the rows and pending deletes that no row leads to. They belong to nested stacks that were
+/// Removes the resource states and pending deletes that no resource state leads to. They belong to nested stacks that were
 /// retained, and stay in the records of those.
 pub fn prune(record: &mut Record) {
     let reachable = paths(record);
     let lost = |id: &str| ancestors(id).any(|path| !reachable.iter().any(|known| known == path));
-    let rows: Vec<String> = record.rows().map(|(id, _)| id.to_owned()).filter(|id| lost(id)).collect();
-    for id in rows {
-        record.remove_row(&id);
+    let states: Vec<String> = record.resources().map(|(id, _)| id.to_owned()).filter(|id| lost(id)).collect();
+    for id in states {
+        record.remove_resource(&id);
     }
     for pending in record.pending_deletes() {
         if lost(&pending.logical_id) {
@@ -140,52 +140,58 @@ pub fn prune(record: &mut Record) {
     }
 }
 
-/// Creates the row of a nested stack whose resources a run is about to create. It goes on record first, so
+/// Creates the resource state of a nested stack whose resources a run is about to create. It goes on record first, so
 /// that these resources are found whatever happens to the run. It contains only the id of the stack.
-pub fn unfinished(stack_id: &str) -> Row {
-    let mut row = Row::new(NESTED, stack_id);
-    row.set_unfinished();
-    row
+pub fn unfinished(stack_id: &str) -> ResourceState {
+    let mut state = ResourceState::new(NESTED, stack_id);
+    state.set_unfinished();
+    state
 }
 
 /// Returns the resources that went on record before their create has ended (rule P30).
 pub fn unfinished_resources(record: &Record) -> Vec<String> {
-    let rows = record.rows().filter(|(_, row)| row.is_unfinished() && row.resource_type() != NESTED);
-    rows.map(|(id, _)| id.to_owned()).collect()
+    let states =
+        record.resources().filter(|(_, state)| state.is_unfinished() && state.resource_type() != NESTED);
+    states.map(|(id, _)| id.to_owned()).collect()
 }
 
 /// Returns the resources on which AWS still worked when their run ended (rule P31).
-pub fn settling_resources(record: &Record) -> Vec<String> {
-    record.rows().filter(|(_, row)| row.settling().is_some()).map(|(id, _)| id.to_owned()).collect()
+pub fn stabilizing_resources(record: &Record) -> Vec<String> {
+    record
+        .resources()
+        .filter(|(_, state)| state.stabilizing().is_some())
+        .map(|(id, _)| id.to_owned())
+        .collect()
 }
 
-/// Returns rows for the nested stacks that are not on record yet, by path. They go on record before anything
+/// Returns resource states for the nested stacks that are not on record yet, by path. They go on record before anything
 /// is created in these stacks. `nested` has the id of each stack by path.
 pub fn missing<'n>(
     record: &Record,
     nested: impl IntoIterator<Item = (&'n String, &'n String)>,
-) -> Vec<(String, Row)> {
-    let absent = nested.into_iter().filter(|(path, _)| record.row(path).is_none());
+) -> Vec<(String, ResourceState)> {
+    let absent = nested.into_iter().filter(|(path, _)| record.resource(path).is_none());
     absent.map(|(path, stack_id)| (path.clone(), unfinished(stack_id))).collect()
 }
 
-/// Returns the nested stacks that a run has begun and that contain nothing, innermost first. Their rows can
-/// be removed. `busy` says whether the row of a stack has to stay all the same, for example because a call in
+/// Returns the nested stacks that a run has begun and that contain nothing, innermost first. Their resource states can
+/// be removed. `busy` says whether the resource state of a stack has to stay all the same, for example because a call in
 /// it may be under way.
 pub fn empty_unfinished(record: &Record, busy: impl Fn(&str) -> bool) -> Vec<String> {
     let mut hollow: Vec<String> = Vec::new();
     for path in paths(record).into_iter().rev() {
-        let row = record.row(&path);
-        let filled = record.rows().any(|(id, _)| is_inside(id, &path) && !hollow.iter().any(|it| it == id))
-            || record.pending_deletes().iter().any(|pending| is_inside(&pending.logical_id, &path));
-        if row.is_some_and(|row| row.is_unfinished()) && !filled && !busy(&path) {
+        let state = record.resource(&path);
+        let filled =
+            record.resources().any(|(id, _)| is_inside(id, &path) && !hollow.iter().any(|it| it == id))
+                || record.pending_deletes().iter().any(|pending| is_inside(&pending.logical_id, &path));
+        if state.is_some_and(|state| state.is_unfinished()) && !filled && !busy(&path) {
             hollow.push(path);
         }
     }
     hollow
 }
 
-/// Creates the record of the nested stack at a path. `stack_id` is the physical id of its row.
+/// Creates the record of the nested stack at a path. `stack_id` is the physical id of its state.
 pub fn new_record(root: &RecordKey, path: &str, stack_id: &str) -> Record {
     let (parent, logical_id) = parts(path);
     let parent = key_of(root, parent);
@@ -197,17 +203,17 @@ pub fn new_record(root: &RecordKey, path: &str, stack_id: &str) -> Record {
     record
 }
 
-fn prefixed(mut row: Row, path: &str) -> Row {
-    let dependencies: Vec<String> = row.dependencies().iter().map(|needed| id(path, needed)).collect();
+fn prefixed(mut state: ResourceState, path: &str) -> ResourceState {
+    let dependencies: Vec<String> = state.dependencies().iter().map(|needed| id(path, needed)).collect();
     if !dependencies.is_empty() {
-        row.set_dependencies(&dependencies);
+        state.set_dependencies(&dependencies);
     }
-    row
+    state
 }
 
-/// Reduces the dependencies of a row to those in its own stack, by logical id, as its record has them.
-fn stripped(mut row: Row, path: &str) -> Row {
-    let all = row.dependencies();
+/// Reduces the dependencies of a resource state to those in its own stack, by logical id, as its record has them.
+fn stripped(mut state: ResourceState, path: &str) -> ResourceState {
+    let all = state.dependencies();
     let own: Vec<String> = all
         .iter()
         .map(|needed| parts(needed))
@@ -215,9 +221,9 @@ fn stripped(mut row: Row, path: &str) -> Row {
         .map(|(_, logical_id)| logical_id.to_owned())
         .collect();
     if own != all {
-        row.set_dependencies(&own);
+        state.set_dependencies(&own);
     }
-    row
+    state
 }
 
 #[cfg(test)]
@@ -274,10 +280,12 @@ mod tests {
     fn rows_of_nested_stacks_stand_under_the_way_to_them_and_go_back_to_their_documents() {
         let (root, nested) = tree();
         let merged = merge(root.clone(), &nested);
-        let rows: Vec<String> =
-            merged.rows().map(|(id, row)| format!("{id}: {}", row.dependencies().join(" "))).collect();
+        let states: Vec<String> = merged
+            .resources()
+            .map(|(id, state)| format!("{id}: {}", state.dependencies().join(" ")))
+            .collect();
         assert_eq!(
-            rows,
+            states,
             [
                 "Before: ",
                 "Child: ",
@@ -288,7 +296,7 @@ mod tests {
             ]
         );
         assert_eq!(merged.pending_deletes()[0].logical_id, "Child~Queue");
-        assert_eq!(merged.pending_deletes()[0].row.dependencies(), ["Child~Grand"]);
+        assert_eq!(merged.pending_deletes()[0].state.dependencies(), ["Child~Grand"]);
         assert_eq!(paths(&merged), ["Child", "Child~Grand"]);
         assert_eq!(merged.outputs(), root.outputs());
         // Merging twice gives the same as once.
@@ -312,23 +320,24 @@ mod tests {
     fn what_a_run_adds_for_its_order_is_in_no_document() {
         let (root, nested) = tree();
         let mut merged = merge(root, &nested);
-        let mut row = merged.row("Child~Queue").unwrap();
-        row.set_dependencies(&["Child~Grand".into(), "Before".into(), "Child".into()]);
-        merged.put_row("Child~Queue", row);
+        let mut state = merged.resource("Child~Queue").unwrap();
+        state.set_dependencies(&["Child~Grand".into(), "Before".into(), "Child".into()]);
+        merged.put_resource("Child~Queue", state);
         let child = extract(&merged, "Child", nested["Child"].clone());
-        assert_eq!(child.row("Queue").unwrap().dependencies(), ["Grand"]);
+        assert_eq!(child.resource("Queue").unwrap().dependencies(), ["Grand"]);
     }
 
     #[test]
     fn a_document_that_no_row_leads_to_is_passed_over() {
         let (mut root, nested) = tree();
-        root.remove_row("Child");
+        root.remove_resource("Child");
         let merged = merge(root, &nested);
         assert_eq!(merged.len(), 2);
-        // The row was removed while the rows behind it were in memory. These belong to the retained stack.
+        // The resource state was removed while the resource states behind it were in memory. These belong to the
+        // retained stack.
         let (root, nested) = tree();
         let mut left = merge(root, &nested);
-        left.remove_row("Child");
+        left.remove_resource("Child");
         prune(&mut left);
         assert!(left.says_the_same(&merged));
         let (root, nested) = tree();
@@ -358,18 +367,18 @@ mod tests {
         let ids: BTreeMap<String, String> = [("Child", "arn:c"), ("New", "arn:n"), ("New~Inner", "arn:i")]
             .map(|(p, i)| (p.into(), i.into()))
             .into();
-        let rows = missing(&record, &ids);
-        assert_eq!(rows.iter().map(|(path, _)| path.as_str()).collect::<Vec<_>>(), ["New", "New~Inner"]);
-        for (path, row) in rows {
-            assert!(row.is_unfinished());
-            record.put_row(&path, row);
+        let states = missing(&record, &ids);
+        assert_eq!(states.iter().map(|(path, _)| path.as_str()).collect::<Vec<_>>(), ["New", "New~Inner"]);
+        for (path, state) in states {
+            assert!(state.is_unfinished());
+            record.put_resource(&path, state);
         }
         assert_eq!(empty_unfinished(&record, |_| false), ["New~Inner", "New"]);
         assert!(
             empty_unfinished(&record, |path| path == "New~Inner").is_empty(),
             "its parent is not hollow then"
         );
-        record.put_row("New~Queue", Row::new("AWS::SQS::Queue", "q"));
+        record.put_resource("New~Queue", ResourceState::new("AWS::SQS::Queue", "q"));
         assert_eq!(empty_unfinished(&record, |_| false), ["New~Inner"]);
     }
 

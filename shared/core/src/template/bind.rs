@@ -31,7 +31,7 @@ pub struct ParameterSources {
 /// The place that a parameter got its value from: a field of [`ParameterSources`], or the default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Source {
+pub enum ParameterOrigin {
     Passed,
     Run,
     Manifest,
@@ -47,7 +47,7 @@ pub enum Source {
 #[serde(rename_all = "camelCase")]
 pub struct BoundParameters {
     pub values: IndexMap<String, Node>,
-    pub sources: IndexMap<String, Source>,
+    pub sources: IndexMap<String, ParameterOrigin>,
     /// The SSM parameters that the parameters of SSM types refer to: `/path/name` or `/path/name:version`.
     pub fetched: IndexMap<String, String>,
     /// The parameters that are declared `NoEcho`. Their values are dynamic references or empty.
@@ -186,7 +186,11 @@ fn undeclared_parameters(
 }
 
 /// Chooses the value of one parameter and checks it against the declaration.
-fn choose_value(name: &str, parameter: &Parameter, sources: &ParameterSources) -> Result<(Source, Node)> {
+fn choose_value(
+    name: &str,
+    parameter: &Parameter,
+    sources: &ParameterSources,
+) -> Result<(ParameterOrigin, Node)> {
     if let Some(default) = parameter.default.as_deref().filter(|_| parameter.no_echo) {
         let default = parse_value(name, parameter, &Value::from(default))?;
         refuse_plaintext(name, parameter, &default, true, "default")?;
@@ -195,14 +199,14 @@ fn choose_value(name: &str, parameter: &Parameter, sources: &ParameterSources) -
         let node = convert_passed_value(name, parameter, node)?;
         refuse_plaintext(name, parameter, &node, false, "value")?;
         check_constraints(name, parameter, &node)?;
-        return Ok((Source::Passed, node));
+        return Ok((ParameterOrigin::Passed, node));
     }
     let default = parameter.default.as_deref().map(Value::from);
     let (source, written) = None
-        .or_else(|| Some((Source::Run, sources.run.get(name)?)))
-        .or_else(|| Some((Source::Manifest, sources.manifest.get(name)?)))
-        .or_else(|| Some((Source::Previous, sources.previous.get(name)?)))
-        .or_else(|| Some((Source::Default, default.as_ref()?)))
+        .or_else(|| Some((ParameterOrigin::Run, sources.run.get(name)?)))
+        .or_else(|| Some((ParameterOrigin::Manifest, sources.manifest.get(name)?)))
+        .or_else(|| Some((ParameterOrigin::Previous, sources.previous.get(name)?)))
+        .or_else(|| Some((ParameterOrigin::Default, default.as_ref()?)))
         .ok_or_else(|| {
             Error::new(Code::MissingParameter, format!("parameter `{name}` has no value and no default"))
                 .hint(format!("give it a value with `--parameters STACK:{name}=VALUE`, or under `parameters` in the input"))
@@ -363,10 +367,10 @@ mod tests {
         let template = parameter(&json!({"Type": "String", "Default": "d"}));
         let none = json!({});
         let table = [
-            (json!({"P": "r"}), json!({"P": "m"}), json!({"P": "p"}), "r", Source::Run),
-            (none.clone(), json!({"P": "m"}), json!({"P": "p"}), "m", Source::Manifest),
-            (none.clone(), none.clone(), json!({"P": "p", "Former": 1}), "p", Source::Previous),
-            (none.clone(), none.clone(), none.clone(), "d", Source::Default),
+            (json!({"P": "r"}), json!({"P": "m"}), json!({"P": "p"}), "r", ParameterOrigin::Run),
+            (none.clone(), json!({"P": "m"}), json!({"P": "p"}), "m", ParameterOrigin::Manifest),
+            (none.clone(), none.clone(), json!({"P": "p", "Former": 1}), "p", ParameterOrigin::Previous),
+            (none.clone(), none.clone(), none.clone(), "d", ParameterOrigin::Default),
         ];
         for (run, manifest, previous, value, source) in table {
             let bound = bind(&template, &sources(&run, &manifest, &previous)).unwrap();
@@ -491,7 +495,7 @@ mod tests {
             assert_eq!(result.is_ok(), accepted, "{attribute} {node:?}");
             if let Ok(bound) = result {
                 assert_eq!(bound.values["P"].secrets().len(), node.secrets().len());
-                assert_eq!(bound.sources["P"], Source::Passed);
+                assert_eq!(bound.sources["P"], ParameterOrigin::Passed);
             }
         }
     }

@@ -113,8 +113,8 @@ fn check_mappings(scope: &Scope<'_>, root: &TemplateLocation) -> Vec<Error> {
     let mut analyzer = Analyzer::new(scope.template, scope.conditions, Context::ReadArgument);
     for (name, mapping) in &scope.template.mappings {
         let here = here.key(name);
-        for (top, row) in mapping {
-            analyzer.visit_map(row, &here.key(top));
+        for (top, state) in mapping {
+            analyzer.visit_map(state, &here.key(top));
         }
     }
     analyzer.errors

@@ -1,7 +1,7 @@
 //! Facts about the account that the evaluation of a template needs, such as values of SSM parameters and the
 //! availability zones of a region.
 //!
-//! Evaluation makes no calls to AWS. It asks [`Lookups`], which return the answers that they have and
+//! Evaluation makes no calls to AWS. It asks [`Lookups`], which return the responses that they have and
 //! remember the questions that they cannot answer. The caller then answers these questions with calls to AWS
 //! and evaluates again. Answers do not change during a run.
 
@@ -30,7 +30,7 @@ pub enum Lookup {
     Attribute { type_name: String, value: String, attribute: String },
 }
 
-/// The answer to a [`Lookup`].
+/// The response to a [`Lookup`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum LookupResult {
@@ -40,7 +40,7 @@ pub enum LookupResult {
     List(Vec<String>),
 }
 
-/// The answers that are known, and the questions that are still open.
+/// The responses that are known, and the questions that are still open.
 #[derive(Clone, Debug, Default)]
 pub struct Lookups {
     known: RefCell<BTreeMap<Lookup, LookupResult>>,
@@ -50,13 +50,13 @@ pub struct Lookups {
 }
 
 impl Lookups {
-    /// Creates look-ups for a stack that is evaluated before other stacks of the run are deployed. An SSM parameter may
+    /// Creates lookups for a stack that is evaluated before other stacks of the run are deployed. An SSM parameter may
     /// be missing then, because one of these stacks creates it. Its value is unknown until later.
     pub fn before_others() -> Self {
         Self { missing: Some(RefCell::default()), ..Self::default() }
     }
 
-    /// Returns the answer if it is known, and otherwise remembers the question.
+    /// Returns the response if it is known, and otherwise remembers the question.
     pub fn get(&self, lookup: Lookup) -> Option<LookupResult> {
         let known = self.known.borrow().get(&lookup).cloned();
         let is_missing = || self.missing.as_ref().is_some_and(|missing| missing.borrow().contains(&lookup));
@@ -88,7 +88,7 @@ impl Lookups {
         self.missing.as_ref().is_some_and(|missing| !missing.borrow().is_empty())
     }
 
-    /// Whether an answer depends on resources, which a deploy may change.
+    /// Whether a response depends on resources, which a deploy may change.
     pub fn reads_resources(&self) -> bool {
         self.known.borrow().keys().any(|lookup| !matches!(lookup, Lookup::Zones(_)))
     }
@@ -104,39 +104,39 @@ impl Lookups {
     }
 }
 
-/// What a plan keeps of the look-ups: later steps evaluate with the same answers. What only `Rules` ask is left out: they
+/// What a plan keeps of the lookups: later steps evaluate with the same responses. What only `Rules` ask is left out: they
 /// are checked once, before anything is deployed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Answers {
+pub struct LookupResults {
     tokens: BTreeMap<String, LookupResult>,
     parameters: BTreeMap<String, LookupResult>,
     zones: BTreeMap<String, LookupResult>,
 }
 
-impl From<&Lookups> for Answers {
+impl From<&Lookups> for LookupResults {
     fn from(lookups: &Lookups) -> Self {
-        let mut answers = Self::default();
+        let mut responses = Self::default();
         for (lookup, looked) in lookups.known.borrow().iter() {
             let (part, name) = match lookup {
-                Lookup::Token(name) => (&mut answers.tokens, name),
-                Lookup::Parameter(name) => (&mut answers.parameters, name),
-                Lookup::Zones(name) => (&mut answers.zones, name),
+                Lookup::Token(name) => (&mut responses.tokens, name),
+                Lookup::Parameter(name) => (&mut responses.parameters, name),
+                Lookup::Zones(name) => (&mut responses.zones, name),
                 Lookup::All(_) | Lookup::Attribute { .. } => continue,
             };
             part.insert(name.clone(), looked.clone());
         }
-        answers
+        responses
     }
 }
 
-impl From<Answers> for Lookups {
-    fn from(answers: Answers) -> Self {
+impl From<LookupResults> for Lookups {
+    fn from(responses: LookupResults) -> Self {
         let of = |part: BTreeMap<String, LookupResult>, kind: fn(String) -> Lookup| {
             part.into_iter().map(move |(name, looked)| (kind(name), looked))
         };
-        let known = of(answers.tokens, Lookup::Token)
-            .chain(of(answers.parameters, Lookup::Parameter))
-            .chain(of(answers.zones, Lookup::Zones));
+        let known = of(responses.tokens, Lookup::Token)
+            .chain(of(responses.parameters, Lookup::Parameter))
+            .chain(of(responses.zones, Lookup::Zones));
         Self { known: RefCell::new(known.collect()), ..Self::default() }
     }
 }
@@ -173,16 +173,16 @@ mod tests {
         ]);
         assert!(matches!(lookups.ssm_reference("{{resolve:ssm:/p}}"), Some(Piece::Secret(_))));
         assert!(lookups.take_asked().is_empty());
-        let document = json!(Answers::from(&lookups));
+        let document = json!(LookupResults::from(&lookups));
         let kept = json!({
             "tokens": {"{{resolve:ssm:/p}}": null},
             "parameters": {"/q:1": "v"},
             "zones": {"eu-west-1": ["a", "b"]},
         });
         assert_eq!(document, kept);
-        let read = Lookups::from(serde_json::from_value::<Answers>(document).unwrap());
+        let read = Lookups::from(serde_json::from_value::<LookupResults>(document).unwrap());
         assert_eq!(read.get(zones()), Some(LookupResult::List(vec!["a".into(), "b".into()])));
-        serde_json::from_value::<Answers>(json!({"tokens": {}, "parameters": {}, "zones": {"x": 1}}))
+        serde_json::from_value::<LookupResults>(json!({"tokens": {}, "parameters": {}, "zones": {"x": 1}}))
             .unwrap_err();
     }
 }

@@ -16,7 +16,7 @@
 //! resources through [`Resources`], and the values of other stacks through [`Imports`]. No plaintext of a
 //! secret appears in a result: a value contains the dynamic reference to the secret instead.
 //!
-//! To add an intrinsic function, write a file in `intrinsic` and add a row to the table in
+//! To add an intrinsic function, write a file in `intrinsic` and add a resource state to the table in
 //! `intrinsic/mod.rs`.
 //!
 //! Source: AWS CloudFormation User Guide, "Template anatomy" and "Intrinsic function reference".
@@ -47,14 +47,14 @@ mod text;
 mod tree;
 pub mod yaml;
 
-pub use bind::{BoundParameters, ParameterSources, Source, bind};
+pub use bind::{BoundParameters, ParameterOrigin, ParameterSources, bind};
 pub use check::check;
 pub use conditions::conditions;
 pub use evaluate::{evaluate, properties};
 pub use graph::dependencies;
 use indexmap::IndexMap;
 pub use links::{Links, links};
-pub use lookups::{Answers, Lookup, LookupResult, Lookups};
+pub use lookups::{Lookup, LookupResult, LookupResults, Lookups};
 pub use outputs::{OutputValue, exported_resources, outputs};
 pub use parameters::{Parameter, ParameterType};
 pub(crate) use parse::parse_document;
@@ -107,7 +107,7 @@ impl Template {
         fn mentions(value: &Value, parameter: &str) -> bool {
             match value {
                 // Any string may be a name or the argument of an `Fn::Sub`. A string that only looks like one
-                // causes a look-up that is not needed, which does no harm.
+                // causes a lookup that is not needed, which does no harm.
                 Value::String(text) => {
                     text == parameter
                         || text.contains("${")

@@ -234,14 +234,14 @@ impl Reader {
             matches!(value, Value::String(_) | Value::Number(_) | Value::Bool(_))
         }
         let mut mapping = IndexMap::new();
-        for (top, row) in self.object(value, at)? {
+        for (top, state) in self.object(value, at)? {
             let at = at.down(top.as_str());
             if top.starts_with("Fn::") {
                 self.add_unsupported(&format!("`{top}` in a mapping"), &at);
                 continue;
             }
-            let Some(row) = self.object(row, &at) else { continue };
-            for (second, value) in &row {
+            let Some(state) = self.object(state, &at) else { continue };
+            for (second, value) in &state {
                 if !(scalar(value) || value.as_array().is_some_and(|items| items.iter().all(scalar))) {
                     self.add_wrong_type(
                         "a string, a number, a boolean or a list of them",
@@ -250,7 +250,7 @@ impl Reader {
                     );
                 }
             }
-            mapping.insert(top, row);
+            mapping.insert(top, state);
         }
         Some(mapping)
     }

@@ -50,7 +50,7 @@ impl fmt::Display for OutputRead {
 /// Which of the values that a run may change count as unknown (rule E47). Each doubt covers those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Doubt {
-    /// What an update in place may well change, such as the answer of a custom resource.
+    /// What an update in place may well change, such as the response of a custom resource.
     Likely,
     /// What changes only if an update turns out to be a replacement.
     Possible,

@@ -389,17 +389,17 @@ impl RuleChecker<'_> {
     fn look_up_attributes(&self, type_name: &str, values: &[String], attribute: &str) -> Option<Vec<String>> {
         // All questions are asked before the first unknown answer ends the function, so that the caller can
         // look them up together.
-        let answers = values.iter().map(|value| {
+        let responses = values.iter().map(|value| {
             self.lookups.get(Lookup::Attribute {
                 type_name: type_name.to_owned(),
                 value: value.clone(),
                 attribute: attribute.to_owned(),
             })
         });
-        let answers: Vec<Option<LookupResult>> = answers.collect();
+        let responses: Vec<Option<LookupResult>> = responses.collect();
         let mut found = Vec::new();
-        for answer in answers {
-            if let LookupResult::List(values) = answer? {
+        for response in responses {
+            if let LookupResult::List(values) = response? {
                 found.extend(values);
             }
         }
@@ -557,7 +557,7 @@ mod tests {
     }
 
     /// Checks an assertion in an account with two VPCs and a subnet in each. The parameter `Vpc` is the first
-    /// VPC, and `Subnets` are both subnets. Returns the result and the look-ups that were needed.
+    /// VPC, and `Subnets` are both subnets. Returns the result and the lookups that were needed.
     fn check_with_account(assert: &Value) -> (Result<bool, String>, Vec<Lookup>) {
         let vpc = "AWS::EC2::VPC::Id";
         let template = template(json!({

@@ -39,7 +39,7 @@ async fn work(task: Value, invocation: Invocation) -> Result<Value, StartupError
     let keys: Vec<String> =
         (0..bare["count"].as_u64().unwrap_or_default()).map(|n| format!("{n:064x}")).collect();
     // The connections are opened before anything is measured.
-    let _ = stream::iter(&keys).map(|key| store.look(bucket, key)).buffer_unordered(AT_ONCE).count().await;
+    let _ = stream::iter(&keys).map(|key| store.etag_of(bucket, key)).buffer_unordered(AT_ONCE).count().await;
 
     let began = Instant::now();
     let puts = keys.iter().map(|key| store.write(bucket, key, "application/octet-stream", vec![7; size]));
@@ -53,7 +53,7 @@ async fn work(task: Value, invocation: Invocation) -> Result<Value, StartupError
     let none = began.elapsed();
 
     let began = Instant::now();
-    let heads = keys.iter().map(|key| store.look(bucket, key));
+    let heads = keys.iter().map(|key| store.etag_of(bucket, key));
     let seen = stream::iter(heads)
         .buffer_unordered(AT_ONCE)
         .filter(|head| std::future::ready(matches!(head, Ok(Some(_)))))

@@ -1,4 +1,4 @@
-//! What CloudFormation deploys, cdkd deploys.
+//! No needless refusal.
 
 use cdkd_e2e::{QUEUE, Stack, setting, world};
 use cdkd_test_support::Query;

@@ -111,7 +111,7 @@ fn attributes_that_aws_chooses_are_read_and_a_rule_may_stand_twice_in_a_group() 
         ("IpPermissions.1.IpRanges.1.CidrIp", "10.0.0.0/8"),
     ];
     world.aws.api().query(Query::Ec2, "RevokeSecurityGroupIngress", &last_rule).unwrap();
-    assert_eq!(world.run("cdkd-drift", &json!({ "stacks": ["Chosen"] })).answer()["counts"]["changed"], 1);
+    assert_eq!(world.run("cdkd-drift", &json!({ "stacks": ["Chosen"] })).output()["counts"]["changed"], 1);
 }
 
 #[test]

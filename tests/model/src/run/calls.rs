@@ -1,10 +1,10 @@
 //! The calls that bring the resources of a stack to its template.
 
-use cdkd_core::protocol::call::{Request, Slice};
+use cdkd_core::protocol::call::{Request, TimeBudget};
 use cdkd_core::schema;
 use cdkd_core::services::Operation;
 use cdkd_core::state::tree::{self, NESTED};
-use cdkd_core::state::{Change, PendingDelete, Row};
+use cdkd_core::state::{Change, PendingDelete, ResourceState};
 use serde_json::{Value, json};
 
 use super::{Q, Run};
@@ -12,8 +12,8 @@ use crate::rules::Rule;
 use crate::world::{PARAMETER, QUEUE};
 
 impl Run {
-    pub(super) fn slice(&self) -> Slice {
-        Slice {
+    pub(super) fn slice(&self) -> TimeBudget {
+        TimeBudget {
             key: self.key().clone(),
             nonce: self.holder().nonce,
             ends: i64::MAX,
@@ -29,16 +29,17 @@ impl Run {
 
     pub(super) fn next_apply(&mut self) -> Option<Request> {
         let template = self.template();
-        let put = |logical_id: &str, row: Row| Change::Put { logical_id: logical_id.to_owned(), row };
+        let put =
+            |logical_id: &str, state: ResourceState| Change::Put { logical_id: logical_id.to_owned(), state };
         if let Some(wanted) = template.queue {
             let id = template.queue_id();
-            let before = self.record().row(&id);
-            if before.as_ref().is_none_or(|row| version(row) != Some(wanted)) {
-                let mut row = Row::new(QUEUE, "");
-                row.set_properties(json!({ "VisibilityTimeout": wanted }));
-                let body = row.properties().clone();
-                let mut then = vec![put(&id, row)];
-                let later = |row| Change::Later(PendingDelete { logical_id: id.clone(), row });
+            let before = self.record().resource(&id);
+            if before.as_ref().is_none_or(|state| version(state) != Some(wanted)) {
+                let mut state = ResourceState::new(QUEUE, "");
+                state.set_properties(json!({ "VisibilityTimeout": wanted }));
+                let body = state.properties().clone();
+                let mut then = vec![put(&id, state)];
+                let later = |state| Change::Later(PendingDelete { logical_id: id.clone(), state });
                 then.extend(before.map(later));
                 return Some(Self::call(&id, Operation::Create, body, then));
             }
@@ -47,15 +48,15 @@ impl Run {
         let value = &planned.plan.imports.exports.values().next()?.value;
         let properties = json!({ "Type": "String", "Value": value });
         let id = template.parameter_id();
-        let before = self.record().row(&id);
-        let mut row = before.clone().unwrap_or_else(|| Row::new(PARAMETER, ""));
-        row.set_properties(properties.clone());
+        let before = self.record().resource(&id);
+        let mut state = before.clone().unwrap_or_else(|| ResourceState::new(PARAMETER, ""));
+        state.set_properties(properties.clone());
         match before {
-            None => Some(Self::call(&id, Operation::Create, properties, vec![put(&id, row)])),
+            None => Some(Self::call(&id, Operation::Create, properties, vec![put(&id, state)])),
             Some(before) if schema::changed(before.properties(), &properties).is_empty() => None,
             Some(before) => {
                 let patch = json!([{ "op": "add", "path": "/Value", "value": value }]);
-                let mut request = Self::call(&id, Operation::Update, patch, vec![put(&id, row)]);
+                let mut request = Self::call(&id, Operation::Update, patch, vec![put(&id, state)]);
                 request.identifier = Some(before.physical_id().to_owned());
                 Some(request)
             }
@@ -68,19 +69,19 @@ impl Run {
         let is_retired = self.part().planned.as_ref().is_some_and(|it| !it.plan.retired.is_empty());
         let is_retired = is_retired && switched != Some(Rule::RetiredKept);
         let record = self.record();
-        let gone = |logical_id: &str, row: &Row, then: Change| {
-            (logical_id.to_owned(), row.physical_id().to_owned(), then)
+        let gone = |logical_id: &str, state: &ResourceState, then: Change| {
+            (logical_id.to_owned(), state.physical_id().to_owned(), then)
         };
         let waiting = record.pending_deletes().into_iter().next();
-        let waiting = waiting.map(|it| gone(&it.logical_id.clone(), &it.row.clone(), Change::Forget(it)));
+        let waiting = waiting.map(|it| gone(&it.logical_id.clone(), &it.state.clone(), Change::Forget(it)));
         let wanted = |id: &str| {
             (id == queue && (template.queue.is_some() || is_retired))
                 || (id == parameter && template.import.is_some())
         };
-        let unwanted = |(id, row): &(&str, &Row)| !wanted(id) && row.resource_type() != NESTED;
-        let row = record.rows().find(unwanted).map(|(id, row)| (id.to_owned(), row));
-        let row = row.map(|(id, row)| gone(&id, row, Change::Remove { logical_id: id.clone() }));
-        let (logical_id, identifier, then) = waiting.or(row)?;
+        let unwanted = |(id, state): &(&str, &ResourceState)| !wanted(id) && state.resource_type() != NESTED;
+        let state = record.resources().find(unwanted).map(|(id, state)| (id.to_owned(), state));
+        let state = state.map(|(id, state)| gone(&id, state, Change::Remove { logical_id: id.clone() }));
+        let (logical_id, identifier, then) = waiting.or(state)?;
         let mut request = Self::call(&logical_id, Operation::Delete, Value::Null, vec![then]);
         request.identifier = Some(identifier);
         Some(request)
@@ -88,6 +89,6 @@ impl Run {
 }
 
 /// Returns the version of a queue. A template with another version needs a new queue.
-pub(super) fn version(row: &Row) -> Option<u32> {
-    row.properties()["VisibilityTimeout"].as_u64().and_then(|version| u32::try_from(version).ok())
+pub(super) fn version(state: &ResourceState) -> Option<u32> {
+    state.properties()["VisibilityTimeout"].as_u64().and_then(|version| u32::try_from(version).ok())
 }

@@ -28,7 +28,7 @@ use cdkd_core::run::steps::abort::{Keep, StackProgress, UnfinishedState, abort_a
 use cdkd_core::run::steps::begin::Begun;
 use cdkd_core::run::steps::clean_up;
 use cdkd_core::run::steps::resolve::{Planned, Resolved};
-use cdkd_core::state::lock::Holder;
+use cdkd_core::state::lock::LockOwner;
 use cdkd_core::state::stack_records::{StackRecords, Write};
 use cdkd_core::state::{Record, tree};
 use cdkd_core::{Code, Error, Kind};
@@ -105,7 +105,7 @@ enum Step {
     Recover,
     Apply,
     Publish,
-    /// Completes or removes the row of the nested stack.
+    /// Completes or removes the resource state of the nested stack.
     Nested,
     /// Withdraws the exports that were held.
     Release,
@@ -236,9 +236,9 @@ struct Memory {
     writes: Option<Vec<Write>>,
     open: Vec<Open>,
     scan: Option<Scanning>,
-    /// Whether the next request was already carried out once and its answer was lost.
+    /// Whether the next request was already carried out once and its response was lost.
     lost: bool,
-    /// The lost answer. It is `None` if the effect needs further requests.
+    /// The lost response. It is `None` if the effect needs further requests.
     first: Option<Reply>,
 }
 
@@ -309,9 +309,9 @@ impl Run {
         self.now.1.steps().get(self.step).copied()
     }
 
-    fn holder(&self) -> Holder {
+    fn holder(&self) -> LockOwner {
         let operation = if self.part().job == Job::Destroy { "destroy" } else { "deploy" };
-        Holder {
+        LockOwner {
             execution: self.execution.clone(),
             operation: operation.into(),
             nonce: format!("of {}", self.execution),
@@ -629,7 +629,7 @@ impl Run {
                 Effect::Save { .. }
                     | Effect::ReadRecord { .. }
                     | Effect::Scan { .. }
-                    | Effect::FindHolders { .. }
+                    | Effect::FindDependents { .. }
                     | Effect::CheckOwners { .. }
                     | Effect::Send(_)
                     | Effect::Wait { .. }
@@ -657,7 +657,7 @@ impl Run {
         format!("{} {stack} {group:?} {step:?} {} {writes:?}", self.execution, &effect[..end])
     }
 
-    /// Whether the next request changes something, so that a lost answer makes a difference.
+    /// Whether the next request changes something, so that a lost response makes a difference.
     pub fn can_lose(&self) -> bool {
         let writes = |effect: &Effect| {
             matches!(
@@ -674,7 +674,7 @@ impl Run {
         !self.memory.lost && (self.effect().is_some_and(writes) || self.is_saving())
     }
 
-    /// Carries out the next request but loses its answer, so that it will be sent again.
+    /// Carries out the next request but loses its response, so that it will be sent again.
     pub fn lose(&mut self, world: &mut World, switched: Option<Rule>) {
         let mut sent = self.clone();
         self.memory.first = match self.effect().cloned() {
@@ -726,7 +726,7 @@ impl Run {
         if let Effect::Append(entries) = effect {
             if switched == Some(Rule::IntentFirst) && matches!(entries.as_slice(), [Entry::Intent(_)]) {
                 // The call is sent without an intent in the journal.
-                let far = work.answer(world.now, Reply::Done);
+                let far = work.respond(world.now, Reply::Done);
                 return self.took(far, world, switched);
             }
             self.memory.work = Some(work);
@@ -740,7 +740,7 @@ impl Run {
         match self.carry_out(world, effect, switched) {
             None => self.memory.work = Some(work),
             Some(reply) => {
-                let far = work.answer(world.now, reply);
+                let far = work.respond(world.now, reply);
                 self.took(far, world, switched);
             }
         }
@@ -749,7 +749,7 @@ impl Run {
     fn append(&mut self, append: Work, entries: Vec<Entry>, world: &mut World, switched: Option<Rule>) {
         let Some(effect) = append.next().cloned() else { return };
         let Some(reply) = self.carry_out(world, effect, switched) else { return };
-        match append.answer(world.now, reply) {
+        match append.respond(world.now, reply) {
             Far::Working(append) => self.memory.append = Some((append, entries)),
             Far::Ended(outcome) => {
                 let reply = match outcome {
@@ -760,7 +760,7 @@ impl Run {
                     Err(error) => Reply::Failed(error),
                 };
                 if let Some(work) = self.memory.work.take() {
-                    let far = work.answer(world.now, reply);
+                    let far = work.respond(world.now, reply);
                     self.took(far, world, switched);
                 }
             }

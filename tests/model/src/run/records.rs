@@ -9,12 +9,12 @@ use cdkd_core::plan::{self, Exposure, Operation, Phase, Plan, Step};
 use cdkd_core::protocol::journal::{self, Entry};
 use cdkd_core::protocol::step::{Effect, Reply};
 use cdkd_core::provider::ProviderKind;
+use cdkd_core::references::dependents::UntracedValue;
 use cdkd_core::references::export_state::{forget_superseded, lock_of};
-use cdkd_core::references::exports::{OutputRow, OutputRows, Published};
+use cdkd_core::references::exports::{OutputEntries, OutputEntry, Published};
 use cdkd_core::references::extract::{RecordReferences, digest};
-use cdkd_core::references::holders::UntracedValue;
 use cdkd_core::references::imported::Imported;
-use cdkd_core::references::imports::{Fate, Save, record_imports};
+use cdkd_core::references::imports::{RecordAction, Save, record_imports};
 use cdkd_core::references::removed::RemovedResources;
 use cdkd_core::references::resolve::FoundValue;
 use cdkd_core::references::{origins, scan};
@@ -28,7 +28,7 @@ use cdkd_core::run::steps::publish::{self, Evaluation, StackEvaluation};
 use cdkd_core::run::steps::resolve::{Planned, StackChanges, before};
 use cdkd_core::state::stack_records::{StackRecords, Write};
 use cdkd_core::state::tree::{self, NESTED};
-use cdkd_core::state::{Change, Deploy, Provenance, Record, RetiredExports, Row};
+use cdkd_core::state::{Change, Deploy, Provenance, Record, ResourceState, RetiredExports};
 use cdkd_core::template::Reads;
 use cdkd_core::value::{Node, Piece, Reason, Text};
 use cdkd_core::{Code, Error, Result};
@@ -56,13 +56,13 @@ impl Run {
         self.records_print().change()
     }
 
-    /// Returns the record of the stack, with the rows of the nested stack.
+    /// Returns the record of the stack, with the resource states of the nested stack.
     pub(super) fn record(&mut self) -> &Record {
         &self.records().record
     }
 
-    /// Returns the records in S3 by path: that of the root, and those of nested stacks that have a row or
-    /// whose row the journal has removed.
+    /// Returns the records in S3 by path: that of the root, and those of nested stacks that have a resource state or
+    /// whose state the journal has removed.
     fn documents(&self, world: &World, changes: &[Change]) -> BTreeMap<String, Print<Record>> {
         let there = world.records.iter().filter_map(|(key, record)| {
             let path = if key == self.key() { Some("") } else { tree::path_of(self.key(), key) };
@@ -202,19 +202,19 @@ impl Run {
         self.note(world, left, switched)
     }
 
-    /// Completes the row of the nested stack when its resources exist, and removes the row when they are
-    /// gone.
+    /// Completes the resource state of the nested stack when its resources exist, and removes the resource state when
+    /// they are gone.
     pub(super) fn end_nested(&mut self, world: &mut World, switched: Option<Rule>) -> Option<Result<()>> {
         let wanted = self.template().path().to_owned();
         let record = self.record();
         let mut changes = Vec::new();
         for path in tree::paths(record) {
-            let filled = record.rows().any(|(id, _)| tree::is_inside(id, &path))
+            let filled = record.resources().any(|(id, _)| tree::is_inside(id, &path))
                 || record.pending_deletes().iter().any(|it| tree::is_inside(&it.logical_id, &path));
-            let unfinished = record.row(&path).is_some_and(|row| row.is_unfinished());
+            let unfinished = record.resource(&path).is_some_and(|state| state.is_unfinished());
             if path == wanted && unfinished {
-                let row = Row::new(NESTED, NESTED_ID);
-                changes.push(Change::Put { logical_id: path, row });
+                let state = ResourceState::new(NESTED, NESTED_ID);
+                changes.push(Change::Put { logical_id: path, state });
             } else if path != wanted && !filled {
                 changes.push(Change::Remove { logical_id: path });
             }
@@ -284,21 +284,22 @@ impl Run {
         let mut records = StackRecords::new(self.key(), contents(&self.documents(world, &[])));
         records.sync();
         let queue = template.queue_id();
-        let row = records.record.row(&queue);
-        let replaced = row.clone().filter(|row| template.queue.is_some() && template.queue != version(row));
+        let state = records.record.resource(&queue);
+        let replaced =
+            state.clone().filter(|state| template.queue.is_some() && template.queue != version(state));
         let retired = self.retired(world, &records.record);
         let mut deletes =
             plan::deletes(self.key(), &records.record, |id| template.has(id)).unwrap_or_default();
         retirement::keep(&mut deletes, &retired.values().flatten().cloned().collect());
-        deletes.extend(replaced.clone().map(|row| replace(&queue, row)));
+        deletes.extend(replaced.clone().map(|state| replace(&queue, state)));
         Exposure::of(records.own().map(|(_, record)| record)).mark(&mut deletes);
         let doomed = RemovedResources::of(&deletes, &records.record);
-        let mut listing = OutputRows::default();
+        let mut listing = OutputEntries::default();
         if let Some(name) = template.export {
-            let there = row.filter(|_| replaced.is_none());
-            let value = there.map_or_else(known_later, |row| Node::text(row.physical_id()));
-            let line = OutputRow { output: name.to_owned(), export: true, value };
-            listing.rows.insert(name.to_owned(), line);
+            let there = state.filter(|_| replaced.is_none());
+            let value = there.map_or_else(known_later, |state| Node::text(state.physical_id()));
+            let line = OutputEntry { output: name.to_owned(), export: true, value };
+            listing.entries.insert(name.to_owned(), line);
         }
         let named = template.export.map(|name| (name, BTreeSet::from([super::Q]))).into_iter();
         let references = listing.references(&named.collect()).within(template.path());
@@ -357,7 +358,7 @@ impl Run {
         written.write_intent(records, "id");
         if off(Rule::Union) {
             for (path, record) in records.own_mut() {
-                let wanted = record.rows().map(|(id, _)| id.to_owned()).collect();
+                let wanted = record.resources().map(|(id, _)| id.to_owned()).collect();
                 if let Some(part) = written.parts.get(path) {
                     record_imports(record, &part.reads, Save::Success { wanted: &wanted });
                 }
@@ -373,8 +374,8 @@ impl Run {
         }
         let (found, begun) = (contents(&self.memory.read), self.part().begun.clone());
         let Some(begun) = begun else { return };
-        let fate = intent::take_back(self.records_mut(), &found, &begun);
-        self.memory.gone = fate == Fate::Delete;
+        let record_action = intent::take_back(self.records_mut(), &found, &begun);
+        self.memory.gone = record_action == RecordAction::Delete;
     }
 
     /// Evaluates the template with its resources as they are.
@@ -382,7 +383,7 @@ impl Run {
         let template = self.template();
         let record = self.record();
         let mut published = Published::default();
-        let queue = record.row(&template.queue_id());
+        let queue = record.resource(&template.queue_id());
         if let (Some(name), Some(queue)) = (template.export, queue) {
             published.outputs = Map::from_iter([(name.to_owned(), json!(queue.physical_id()))]);
             published.export_names = vec![name.to_owned()];
@@ -461,7 +462,7 @@ fn known_later() -> Node {
 }
 
 /// Returns the step of a plan that replaces the queue.
-fn replace(logical_id: &str, row: Row) -> Step {
+fn replace(logical_id: &str, state: ResourceState) -> Step {
     Step {
         id: logical_id.to_owned(),
         stack: String::new(),
@@ -470,9 +471,9 @@ fn replace(logical_id: &str, row: Row) -> Step {
         operation: Operation::Replace,
         type_name: QUEUE.to_owned(),
         provisioner: ProviderKind::CloudControl,
-        identifier: Some(row.physical_id().to_owned()),
+        identifier: Some(state.physical_id().to_owned()),
         desired: Value::Null,
-        before: Some(row),
+        before: Some(state),
         why: Vec::new(),
         needs: Vec::new(),
         weight: 1,

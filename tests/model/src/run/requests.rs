@@ -6,7 +6,7 @@ use cdkd_core::protocol::step::{Draft, Effect, Reply, Seen};
 use cdkd_core::provider::{Progress, Refused, Status};
 use cdkd_core::references::export_state::conflicts;
 use cdkd_core::references::extract::RecordReferences;
-use cdkd_core::references::{holders, scan};
+use cdkd_core::references::{dependents, scan};
 use cdkd_core::state::lock::Liveness;
 use cdkd_core::state::tree;
 use cdkd_core::{Code, Error};
@@ -112,18 +112,19 @@ impl Run {
                 );
                 found.map_or_else(Reply::Failed, Reply::Scanned)
             }
-            Effect::FindHolders { producer, removed } => {
+            Effect::FindDependents { producer, removed } => {
                 let records = self.scan(world, off(Rule::Scan))?;
-                let found = holders::find(&producer, &removed, records.iter().map(|(key, it)| (key, Ok(it))));
-                found.map_or_else(Reply::Failed, Reply::Holders)
+                let found =
+                    dependents::find(&producer, &removed, records.iter().map(|(key, it)| (key, Ok(it))));
+                found.map_or_else(Reply::Failed, Reply::Dependents)
             }
             Effect::Number => {
                 self.memory.intents += 1;
                 Reply::Number(self.memory.intents)
             }
-            // The request has the same client token, so Cloud Control gives the same answer.
+            // The request has the same client token, so Cloud Control gives the same response.
             Effect::Send(_) if std::mem::take(&mut self.memory.lost) => self.memory.first.take()?,
-            Effect::Send(_) if self.template().refused => Reply::Answer(Err(Box::new(refused()))),
+            Effect::Send(_) if self.template().refused => Reply::ProviderResult(Err(Box::new(refused()))),
             Effect::Send(intent) => {
                 let anew = format!("{}{}", self.invocations, intent.client_token);
                 let token = if off(Rule::SameToken) { &anew } else { &intent.client_token };
@@ -131,12 +132,12 @@ impl Run {
                 let about = (&tree::key_of(&own, path), logical_id);
                 let made =
                     world.call(about, intent.operation, (token, intent.identifier.as_deref()), &intent.body);
-                Reply::Answer(match made {
+                Reply::ProviderResult(match made {
                     Some(identifier) => Ok(success(Some(identifier))),
                     None => Err(Box::new(not_found())),
                 })
             }
-            Effect::Poll { .. } => Reply::Answer(Ok(success(None))),
+            Effect::Poll { .. } => Reply::ProviderResult(Ok(success(None))),
             Effect::FindDelete { identifier, .. } => {
                 let gone = world.gone.contains(&identifier);
                 Reply::Found(Ok(gone.then(|| success(Some(identifier)))))
@@ -165,7 +166,7 @@ impl Run {
     }
 }
 
-/// Returns the answer to a save after its last write, and `None` before that.
+/// Returns the response to a save after its last write, and `None` before that.
 fn written(wrote: cdkd_core::Result<bool>, saved: impl FnOnce() -> Reply) -> Option<Reply> {
     match wrote {
         Ok(true) => Some(saved()),

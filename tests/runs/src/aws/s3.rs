@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use cdkd_aws::store::s3::{ObjectApi, Place, Range, Read, Response, Version, VersionPage};
+use cdkd_aws::store::s3::{ObjectApi, ObjectLocation, Range, Read, Response, Version, VersionPage};
 use cdkd_aws::store::{Condition, Listed, Object};
 use cdkd_core::digest::Digest;
 use cdkd_core::scrub::inventory::StoredObject;
@@ -42,7 +42,7 @@ fn precondition_failed() -> Failure {
 impl Buckets {
     fn below<'a>(
         &'a self,
-        (bucket, prefix): Place<'a>,
+        (bucket, prefix): ObjectLocation<'a>,
     ) -> impl Iterator<Item = (&'a String, &'a Vec<Stored>)> {
         let from = (Bound::Included(prefix), Bound::Unbounded);
         let objects = self.objects.get(bucket).into_iter().flat_map(move |it| it.range::<str, _>(from));
@@ -54,13 +54,16 @@ impl Buckets {
     }
 
     /// Returns the current objects below a prefix, with their keys.
-    pub fn list<'a>(&'a self, place: Place<'a>) -> impl Iterator<Item = (&'a str, &'a Object)> {
+    pub fn list<'a>(&'a self, place: ObjectLocation<'a>) -> impl Iterator<Item = (&'a str, &'a Object)> {
         self.below(place)
             .filter_map(|(key, versions)| Some((key.as_str(), versions.last()?.content.as_ref()?)))
     }
 
     /// Returns all versions below a prefix, with their keys.
-    pub fn all_versions<'a>(&'a self, place: Place<'a>) -> impl Iterator<Item = (&'a str, &'a Object)> {
+    pub fn all_versions<'a>(
+        &'a self,
+        place: ObjectLocation<'a>,
+    ) -> impl Iterator<Item = (&'a str, &'a Object)> {
         self.below(place)
             .flat_map(|(key, all)| all.iter().filter_map(|it| Some((key.as_str(), it.content.as_ref()?))))
     }
@@ -97,7 +100,7 @@ impl Buckets {
         }
     }
 
-    pub fn read(&self, (bucket, key): Place<'_>, read: Read<'_>) -> Result<(Object, u64), Failure> {
+    pub fn read(&self, (bucket, key): ObjectLocation<'_>, read: Read<'_>) -> Result<(Object, u64), Failure> {
         let found = match read.version.filter(|version| *version != "null") {
             None => self.current(bucket, key),
             version => self
@@ -126,7 +129,7 @@ impl Buckets {
         Ok((object, size))
     }
 
-    fn check(&self, (bucket, key): Place<'_>, condition: Condition<'_>) -> Result<(), Failure> {
+    fn check(&self, (bucket, key): ObjectLocation<'_>, condition: Condition<'_>) -> Result<(), Failure> {
         match (condition, self.current(bucket, key)) {
             (Condition::Absent, Some(_)) => Err(precondition_failed()),
             (Condition::Matches(_), None) => Err(no_such_key()),
@@ -135,7 +138,7 @@ impl Buckets {
         }
     }
 
-    fn page_of_versions(&self, place: Place<'_>) -> VersionPage {
+    fn page_of_versions(&self, place: ObjectLocation<'_>) -> VersionPage {
         let mut page = VersionPage::default();
         for (key, versions) in self.below(place) {
             for (age, stored) in versions.iter().rev().enumerate() {
@@ -184,11 +187,11 @@ fn request<'a, T: 'a>(
 }
 
 impl ObjectApi for Api {
-    fn get<'a>(&'a self, place: Place<'a>, read: Read<'a>) -> Response<'a, (Object, u64)> {
+    fn get<'a>(&'a self, place: ObjectLocation<'a>, read: Read<'a>) -> Response<'a, (Object, u64)> {
         request(("get", Target::Read), place.1, move |s3| s3.read(place, read))
     }
 
-    fn head<'a>(&'a self, (bucket, key): Place<'a>) -> Response<'a, Listed> {
+    fn head<'a>(&'a self, (bucket, key): ObjectLocation<'a>) -> Response<'a, Listed> {
         request(("head", Target::Read), key, move |s3| {
             s3.current(bucket, key)
                 .map(|object| listed(key, object))
@@ -198,7 +201,7 @@ impl ObjectApi for Api {
 
     fn put<'a>(
         &'a self,
-        (bucket, key): Place<'a>,
+        (bucket, key): ObjectLocation<'a>,
         body: Vec<u8>,
         nonce: &'a str,
         condition: Condition<'a>,
@@ -215,7 +218,7 @@ impl ObjectApi for Api {
         })
     }
 
-    fn delete<'a>(&'a self, (bucket, key): Place<'a>, etag: &'a str) -> Response<'a, ()> {
+    fn delete<'a>(&'a self, (bucket, key): ObjectLocation<'a>, etag: &'a str) -> Response<'a, ()> {
         request(("delete", Target::Write), key, move |s3| {
             s3.check((bucket, key), Condition::Matches(etag))?;
             s3.push(bucket, key, None);
@@ -238,7 +241,7 @@ impl ObjectApi for Api {
 
     fn list<'a>(
         &'a self,
-        place: Place<'a>,
+        place: ObjectLocation<'a>,
         most: Option<i32>,
         token: Option<String>,
     ) -> Response<'a, (Vec<Listed>, Option<String>)> {
@@ -251,7 +254,11 @@ impl ObjectApi for Api {
         })
     }
 
-    fn list_versions<'a>(&'a self, place: Place<'a>, _after: Option<Version>) -> Response<'a, VersionPage> {
+    fn list_versions<'a>(
+        &'a self,
+        place: ObjectLocation<'a>,
+        _after: Option<Version>,
+    ) -> Response<'a, VersionPage> {
         request(("list versions of", Target::Read), place.1, move |s3| Ok(s3.page_of_versions(place)))
     }
 }

@@ -29,7 +29,7 @@ pub enum Invariant {
     SuccessMeansTheTemplate,
     RolledBackMeansAsBefore,
     PlanIsAnUpperBound,
-    /// What CloudFormation deploys, cdkd deploys: a refusal has a reason.
+    /// No needless refusal: a refusal has a reason.
     NoNeedlessRefusal,
     NoDeadEnd,
     NoInternalError,

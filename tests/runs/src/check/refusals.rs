@@ -44,20 +44,20 @@ impl Scene<'_> {
             return Ok(None);
         };
         let what = format!("{:?} fails with {}", run.intent.command, failure.code);
-        let reason = Forecast::new(self, run).reason(&failure.code);
+        let reason = PlannedStacks::new(self, run).reason(&failure.code);
         reason.map(Some).ok_or_else(|| Violation::new(Invariant::NoNeedlessRefusal, &what, &failure.message))
     }
 }
 
 /// What a run would have done, as far as the checker can tell from the apps and the cloud.
-struct Forecast<'a> {
+struct PlannedStacks<'a> {
     scene: &'a Scene<'a>,
     run: &'a Run,
     /// What each stack of the run is to become. One that is to go has nothing.
     planned: BTreeMap<StackName, Stack>,
 }
 
-impl<'a> Forecast<'a> {
+impl<'a> PlannedStacks<'a> {
     fn new(scene: &'a Scene<'a>, run: &'a Run) -> Self {
         let (checker, intent) = (scene.checker, &run.intent);
         let mut members = checker.members(run);

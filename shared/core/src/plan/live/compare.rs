@@ -9,7 +9,7 @@ use crate::json::scalar;
 use crate::plan::shared_lists;
 use crate::resource_types::facts;
 use crate::schema::TypeSchema;
-use crate::state::Row;
+use crate::state::ResourceState;
 use crate::value::{MASK, Node};
 
 /// A value that is not what it was.
@@ -51,9 +51,9 @@ const KEYS: [&str; 12] = [
     "ContainerName",
 ];
 
-/// Returns the properties of a row, with [`MASK`] in the place of each text that has a secret.
-pub fn deployed(row: &Row) -> Value {
-    masked(&row.lifted())
+/// Returns the properties of a resource state, with [`MASK`] in the place of each text that has a secret.
+pub fn deployed(state: &ResourceState) -> Value {
+    masked(&state.lifted())
 }
 
 fn masked(node: &Node) -> Value {
@@ -166,7 +166,7 @@ fn is_secret(deployed: &Value, path: &[String]) -> bool {
 
 /// A place in the properties.
 #[derive(Clone, Debug, Default)]
-struct Place {
+struct PropertyLocation {
     /// The place as people read it.
     name: String,
     /// The names on the way to it, with `*` for the items of a list.
@@ -175,7 +175,7 @@ struct Place {
     in_document: bool,
 }
 
-impl Place {
+impl PropertyLocation {
     fn top(&self) -> &str {
         self.path.first().map_or("", String::as_str)
     }
@@ -209,7 +209,7 @@ struct Comparison<'c> {
     is_exact: bool,
 }
 
-type Found = Vec<(Place, Difference)>;
+type Found = Vec<(PropertyLocation, Difference)>;
 
 /// Whether a value is a policy of IAM or a statement of one.
 fn is_policy(value: &Value) -> bool {
@@ -223,11 +223,11 @@ fn is_policy(value: &Value) -> bool {
 impl Comparison<'_> {
     fn all(&self, before: &Value, now: &Value) -> Found {
         let mut found = Vec::new();
-        self.compare(&Place::default(), before, now, &mut found);
+        self.compare(&PropertyLocation::default(), before, now, &mut found);
         found
     }
 
-    fn compare(&self, place: &Place, before: &Value, now: &Value, found: &mut Found) {
+    fn compare(&self, place: &PropertyLocation, before: &Value, now: &Value, found: &mut Found) {
         let is_hidden = |value: &Value| value == MASK || value == HIDDEN;
         if is_hidden(before) || is_hidden(now) {
             return;
@@ -258,7 +258,7 @@ impl Comparison<'_> {
 
     fn objects(
         &self,
-        place: &Place,
+        place: &PropertyLocation,
         before: &Map<String, Value>,
         now: &Map<String, Value>,
         found: &mut Found,
@@ -290,13 +290,13 @@ impl Comparison<'_> {
     }
 
     /// Whether a property has lost its value, instead of being one that AWS does not return.
-    fn is_gone(&self, place: &Place, name: &str, value: &Value) -> bool {
+    fn is_gone(&self, place: &PropertyLocation, name: &str, value: &Value) -> bool {
         let is_off = scalar(value).is_some_and(|text| ["false", "0"].contains(&text.as_str()));
         place.path.is_empty() && !is_off && facts(&self.schema.type_name).always_returned.contains(name)
     }
 
     /// Compares lists without regard to their order.
-    fn lists(&self, place: &Place, before: &[Value], now: &[Value], found: &mut Found) {
+    fn lists(&self, place: &PropertyLocation, before: &[Value], now: &[Value], found: &mut Found) {
         let fits = |before: &Value, now: &Value| {
             let mut differences = Vec::new();
             self.compare(&place.item(None), before, now, &mut differences);
@@ -329,7 +329,7 @@ impl Comparison<'_> {
         }
     }
 
-    fn add(&self, place: &Place, before: Option<&Value>, now: Option<&Value>, found: &mut Found) {
+    fn add(&self, place: &PropertyLocation, before: Option<&Value>, now: Option<&Value>, found: &mut Found) {
         let is_own = place.path.last().is_some_and(|name| is_own_tag(name));
         if is_own || [before, now].into_iter().flatten().all(is_nothing) {
             return;
@@ -337,7 +337,13 @@ impl Comparison<'_> {
         self.report(place, before, now, found);
     }
 
-    fn report(&self, place: &Place, before: Option<&Value>, now: Option<&Value>, found: &mut Found) {
+    fn report(
+        &self,
+        place: &PropertyLocation,
+        before: Option<&Value>,
+        now: Option<&Value>,
+        found: &mut Found,
+    ) {
         let has_secret = |path: &[String]| is_secret(self.deployed, path);
         let now = now.map(|now| shown(self.schema, &mut place.path.clone(), now, &has_secret));
         let difference = Difference { property: place.name.clone(), before: before.cloned(), now };
@@ -380,7 +386,7 @@ fn key_of(item: &Value) -> Option<String> {
 mod tests {
     use super::*;
     use crate::schema::lookup;
-    use crate::state::Row;
+    use crate::state::ResourceState;
     use serde_json::json;
 
     fn told(differences: &[Difference]) -> Vec<String> {
@@ -634,8 +640,8 @@ mod tests {
 
     #[test]
     fn secrets_of_the_template_are_not_compared() {
-        let mut row = Row::new("AWS::SQS::Queue", "q");
-        row.set_properties(json!({"A": "x {{resolve:secretsmanager:s}}", "B": ["plain"]}));
-        assert_eq!(deployed(&row), json!({"A": "***", "B": ["plain"]}));
+        let mut state = ResourceState::new("AWS::SQS::Queue", "q");
+        state.set_properties(json!({"A": "x {{resolve:secretsmanager:s}}", "B": ["plain"]}));
+        assert_eq!(deployed(&state), json!({"A": "***", "B": ["plain"]}));
     }
 }

@@ -3,10 +3,10 @@
 
 use serde_json::Value;
 
-use super::resource::{Resource, of_row};
+use super::resource::{Resource, of_state};
 use super::same::is_same_scalar;
 use crate::resource_types::{ListedResources, facts};
-use crate::state::{Record, Row};
+use crate::state::{Record, ResourceState};
 
 /// Removes the items that are other resources of the stack from what AWS has for a resource. They are compared on their own.
 pub fn without_other_resources(resource: &Resource, found: &mut Value, all: &[Resource]) {
@@ -17,12 +17,12 @@ pub fn without_other_resources(resource: &Resource, found: &mut Value, all: &[Re
     }
 }
 
-/// Returns what AWS has for the resource of a row, without the items that are other resources on record.
-pub fn without_recorded(record: &Record, row: &Row, live: &Value) -> Value {
+/// Returns what AWS has for the resource of a resource state, without the items that are other resources on record.
+pub fn without_recorded(record: &Record, state: &ResourceState, live: &Value) -> Value {
     let mut own = live.clone();
-    let resources = |row: &Row| of_row("", row).unwrap_or_default();
-    let all: Vec<Resource> = record.rows().flat_map(|(_, row)| resources(row)).collect();
-    if let Some(resource) = resources(row).first() {
+    let resources = |state: &ResourceState| of_state("", state).unwrap_or_default();
+    let all: Vec<Resource> = record.resources().flat_map(|(_, state)| resources(state)).collect();
+    if let Some(resource) = resources(state).first() {
         without_other_resources(resource, &mut own, &all);
     }
     own

@@ -1,4 +1,4 @@
-//! Lists what has to be read to check the resource of a row.
+//! Lists what has to be read to check the resource of a resource state.
 
 use crate::provider;
 use std::borrow::Cow;
@@ -10,7 +10,7 @@ use crate::provider::single_resource_stack;
 use crate::schema::{self, Handler};
 use crate::services;
 use crate::services::deletes::is_rule;
-use crate::state::Row;
+use crate::state::ResourceState;
 use crate::state::tree::NESTED;
 
 /// A resource of AWS that is to be compared with what was deployed.
@@ -54,20 +54,20 @@ impl Resource {
     }
 }
 
-/// Returns what has to be read for a row.
+/// Returns what has to be read for a resource state.
 ///
 /// # Errors
-/// Says in words why the resource cannot be compared. The reason is empty for a nested stack, whose resources have rows of
-/// their own.
-pub fn of_row(logical_id: &str, row: &Row) -> Result<Vec<Resource>, &'static str> {
-    let type_name = row.resource_type();
+/// Says in words why the resource cannot be compared. The reason is empty for a nested stack, whose resources have
+/// resource states of their own.
+pub fn of_state(logical_id: &str, state: &ResourceState) -> Result<Vec<Resource>, &'static str> {
+    let type_name = state.resource_type();
     if type_name == NESTED {
         return Err("");
     }
     if schema::is_custom(type_name) {
         return Err("only its handler knows a custom resource");
     }
-    if row.is_unfinished() {
+    if state.is_unfinished() {
         return Err("its creation has not finished");
     }
     let resource = |part: String, type_name: &str, identifier: String, deployed: Value| Resource {
@@ -76,9 +76,9 @@ pub fn of_row(logical_id: &str, row: &Row) -> Result<Vec<Resource>, &'static str
         type_name: type_name.to_owned(),
         identifier,
         deployed,
-        accepted: row.changed_by_hand().map(str::to_owned).collect(),
+        accepted: state.changed_by_hand().map(str::to_owned).collect(),
     };
-    let properties = single_resource_stack::without_attributes(type_name, deployed(row));
+    let properties = single_resource_stack::without_attributes(type_name, deployed(state));
     if let Some(parts) = schema::expand(type_name, &properties) {
         let parts = parts
             .into_iter()
@@ -89,10 +89,10 @@ pub fn of_row(logical_id: &str, row: &Row) -> Result<Vec<Resource>, &'static str
     if !is_read && !services::is_only_way(type_name) {
         return Err("AWS does not support reading resources of this type");
     }
-    let identifier = match row.stack() {
+    let identifier = match state.stack() {
         // `Ref` returns the identifier of all types that may be in such a stack although Cloud Control supports them.
-        Some(_) => Some(row.physical_id().to_owned()),
-        None => provider::identifiers(row).into_iter().next().map(|(_, identifier)| identifier),
+        Some(_) => Some(state.physical_id().to_owned()),
+        None => provider::identifiers(state).into_iter().next().map(|(_, identifier)| identifier),
     };
     let identifier = identifier.filter(|identifier| !is_rule(type_name, identifier));
     let identifier = identifier.ok_or("its identifier is not known")?;
@@ -107,9 +107,9 @@ mod tests {
     #[test]
     fn what_is_read_for_a_row() {
         let read = |type_name: &str, properties: Value| {
-            let mut row = Row::new(type_name, "id");
-            row.set_properties(properties);
-            let resources = of_row("R", &row)?;
+            let mut state = ResourceState::new(type_name, "id");
+            state.set_properties(properties);
+            let resources = of_state("R", &state)?;
             Ok(resources
                 .iter()
                 .map(|it| format!("{} {} {}", it.name(), it.type_name, it.identifier))
@@ -123,15 +123,15 @@ mod tests {
                 "R RoleName:b AWS::IAM::RolePolicy p|b".to_owned(),
             ])
         );
-        let mut group = Row::new("AWS::AutoScaling::AutoScalingGroup", "group");
+        let mut group = ResourceState::new("AWS::AutoScaling::AutoScalingGroup", "group");
         group.set_properties(json!({"MinSize": 1, "UpdatePolicy": {}}));
         group.set_stack("cdkd-resource-Web-Group");
-        let [group] = of_row("R", &group).unwrap().try_into().unwrap();
+        let [group] = of_state("R", &group).unwrap().try_into().unwrap();
         assert_eq!((group.identifier.as_str(), group.deployed), ("group", json!({"MinSize": 1})));
-        let mut queue = Row::new("AWS::SQS::Queue", "q");
+        let mut queue = ResourceState::new("AWS::SQS::Queue", "q");
         queue.set_properties(json!({"DelaySeconds": 1, "VisibilityTimeout": 30}));
         queue.add_changed_by_hand(["VisibilityTimeout"]);
-        let [queue] = of_row("Q", &queue).unwrap().try_into().unwrap();
+        let [queue] = of_state("Q", &queue).unwrap().try_into().unwrap();
         let earlier = json!({"DelaySeconds": 5, "VisibilityTimeout": 60});
         assert_eq!(*queue.expected(Some(&earlier)), json!({"DelaySeconds": 1, "VisibilityTimeout": 60}));
         assert_eq!(*queue.expected(None), json!({"DelaySeconds": 1}));

@@ -89,18 +89,18 @@ pub fn document(plan: &Plan, around: &Around) -> Value {
         .iter()
         .filter(|it| changed(&it.published) || it.names.is_some())
         .map(|it| {
-            let mut row = published(&it.published);
+            let mut state = published(&it.published);
             let change = match (&it.published.before, &it.published.after) {
                 (None, _) => "add",
                 (Some(_), Some(_)) if it.names.is_none() => "change",
                 (Some(_), _) => "withdraw",
             };
-            row["change"] = json!(change);
+            state["change"] = json!(change);
             if let Some(names) = &it.names {
-                row["because"] = json!(names);
+                state["because"] = json!(names);
             }
-            row["consumers"] = json!(it.consumers);
-            row
+            state["consumers"] = json!(it.consumers);
+            state
         })
         .collect();
     // A resource that is only checked may well stay as it is.
@@ -116,11 +116,11 @@ pub fn document(plan: &Plan, around: &Around) -> Value {
         "assets": around.assets,
         "warnings": plan.warnings,
         "rights": rights::widened(plan), });
-    for (field, rows) in
+    for (field, states) in
         [("moves", &around.moves), ("offeredMoves", &around.offered), ("ambiguousMoves", &around.ambiguous)]
     {
-        if !rows.is_empty() {
-            document[field] = json!(rows);
+        if !states.is_empty() {
+            document[field] = json!(states);
         }
     }
     if let Some(stage) = &around.unnamed_stage {
@@ -133,48 +133,48 @@ pub fn document(plan: &Plan, around: &Around) -> Value {
 }
 
 fn published(it: &Published) -> Value {
-    let mut row = Map::new();
-    row.insert("name".into(), json!(it.name));
-    row.extend(it.before.clone().map(|value| ("before".to_owned(), value)));
-    row.extend(it.after.clone().map(|value| ("after".to_owned(), value)));
-    Value::Object(row)
+    let mut state = Map::new();
+    state.insert("name".into(), json!(it.name));
+    state.extend(it.before.clone().map(|value| ("before".to_owned(), value)));
+    state.extend(it.after.clone().map(|value| ("after".to_owned(), value)));
+    Value::Object(state)
 }
 
 fn resource(step: &Step, construct: Option<&String>) -> Value {
-    let mut row = Map::new();
-    row.insert("id".into(), json!(step.logical_id));
-    row.extend(construct.map(|it| ("path".to_owned(), json!(it))));
+    let mut state = Map::new();
+    state.insert("id".into(), json!(step.logical_id));
+    state.extend(construct.map(|it| ("path".to_owned(), json!(it))));
     let (path, _) = parts(&step.logical_id);
     if !path.is_empty() {
-        row.insert("nested".into(), json!(path));
+        state.insert("nested".into(), json!(path));
     }
-    row.insert("type".into(), json!(step.type_name));
-    row.insert("operation".into(), json!(step.operation.name()));
-    row.extend(step.identifier.as_ref().map(|it| ("identifier".to_owned(), json!(it))));
+    state.insert("type".into(), json!(step.type_name));
+    state.insert("operation".into(), json!(step.operation.name()));
+    state.extend(step.identifier.as_ref().map(|it| ("identifier".to_owned(), json!(it))));
     if step.operation == Operation::Replace {
-        row.insert("because".into(), json!(step.why));
+        state.insert("because".into(), json!(step.why));
         // By default a replacement deletes the old resource, so the policy is shown.
-        row.extend(step.policy.as_ref().map(|it| ("policy".to_owned(), json!(it))));
+        state.extend(step.policy.as_ref().map(|it| ("policy".to_owned(), json!(it))));
     }
     if step.may_replace {
-        row.insert("mayReplace".into(), json!(true));
-        row.extend(step.policy.as_ref().map(|it| ("policy".to_owned(), json!(it))));
+        state.insert("mayReplace".into(), json!(true));
+        state.extend(step.policy.as_ref().map(|it| ("policy".to_owned(), json!(it))));
     }
     if loses_data(step) {
-        row.insert("losesData".into(), json!(true));
+        state.insert("losesData".into(), json!(true));
     }
     if step.repoints {
-        row.insert("repoints".into(), json!(true));
+        state.insert("repoints".into(), json!(true));
     }
     let nothing = Value::Object(Map::new());
-    let before = step.before.as_ref().map(|row| row.properties().clone());
+    let before = step.before.as_ref().map(|state| state.properties().clone());
     let differences = match step.operation {
         Operation::Create => differences(&nothing, &step.desired),
         Operation::Update | Operation::Replace => {
             let before = before.unwrap_or_else(|| nothing.clone());
             let mut found = differences(&before, &step.desired);
             let statements = rights::changed_statements(&before, &step.desired);
-            row.extend((!statements.is_empty()).then(|| ("statements".to_owned(), statements.into())));
+            state.extend((!statements.is_empty()).then(|| ("statements".to_owned(), statements.into())));
             // If a secret now comes from another resource, its stored form is still the same. Only `why`
             // names the property.
             for name in &step.why {
@@ -192,15 +192,15 @@ fn resource(step: &Step, construct: Option<&String>) -> Value {
     };
     if !differences.is_empty() {
         let all = differences.into_iter().map(|it| {
-            let mut row = Map::new();
-            row.insert("path".into(), json!(it.path));
-            row.extend(it.before.map(|value| ("before".to_owned(), value)));
-            row.extend(it.after.map(|value| ("after".to_owned(), value)));
-            Value::Object(row)
+            let mut state = Map::new();
+            state.insert("path".into(), json!(it.path));
+            state.extend(it.before.map(|value| ("before".to_owned(), value)));
+            state.extend(it.after.map(|value| ("after".to_owned(), value)));
+            Value::Object(state)
         });
-        row.insert("properties".into(), all.collect());
+        state.insert("properties".into(), all.collect());
     }
-    Value::Object(row)
+    Value::Object(state)
 }
 
 /// Returns the warning for a resource of the document that may be replaced, or whose data is deleted.
@@ -218,14 +218,14 @@ fn risk(resource: &Value) -> Option<&'static str> {
 
 /// Returns the properties of a resource of the document, without those that its `statements` show better.
 fn other_properties(resource: &Value) -> Vec<&Value> {
-    let is_policy = |row: &Value| {
-        let mut path = word(&row["path"]).split('.');
+    let is_policy = |state: &Value| {
+        let mut path = word(&state["path"]).split('.');
         let property = path.next().unwrap_or_default();
-        let is_json = word(&row["after"]).contains("\"Statement\"");
+        let is_json = word(&state["after"]).contains("\"Statement\"");
         (is_json || path.any(|name| name == "Statement"))
             && items(&resource["statements"]).iter().any(|it| it["property"] == property)
     };
-    items(&resource["properties"]).iter().filter(|row| !is_policy(row)).collect()
+    items(&resource["properties"]).iter().filter(|state| !is_policy(state)).collect()
 }
 
 /// Describes the moves in the document of a plan: those that a deploy makes, and those that it does not.

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-/// Describes a row of the field `rights` of a plan's document.
+/// Describes a resource state of the field `rights` of a plan's document.
 pub(super) fn in_words(right: &Value) -> String {
     let what = &right["what"];
     let name = || right["id"].as_str().unwrap_or_default().to_owned();
@@ -21,9 +21,9 @@ pub(super) fn in_words(right: &Value) -> String {
     }
 }
 
-/// Describes a row of the field `statements` of a resource.
-pub(super) fn statement_in_words(row: &Value) -> String {
-    let (sign, what) = row.get("after").map_or(('-', &row["before"]), |after| ('+', after));
+/// Describes a resource state of the field `statements` of a resource.
+pub(super) fn statement_in_words(state: &Value) -> String {
+    let (sign, what) = state.get("after").map_or(('-', &state["before"]), |after| ('+', after));
     let mut words = vec![sign.to_string(), text(&what["Effect"])];
     for (field, joint) in [("Principal", ""), ("NotPrincipal", "all but ")] {
         words.extend(what.get(field).map(|who| format!("{joint}{}:", principals(who).join(", "))));

@@ -6,12 +6,12 @@ use super::outcome::{completed, failed_update, remnant};
 use super::verdict::{
     attributes, attributes_of_identifier, failed_call, model_of_identifier, stays_by_design, unknown,
 };
-use super::{Slice, TRIES};
+use super::{TRIES, TimeBudget};
 use crate::error::Error;
 use crate::input::options::Wait;
 use crate::protocol::journal::{Entry, Outcome, RecoveryStep, next_recovery_step};
 use crate::protocol::step::{Effect, Machine, Next, Reply, all, out_of_step};
-use crate::provider::{Answer, Fault, Intent, Open, Progress, ProviderKind, Refused, Status, mark};
+use crate::provider::{Fault, Intent, Open, Progress, ProviderKind, ProviderResult, Refused, Status, mark};
 use crate::schedule::backoff;
 use crate::services::Operation;
 use crate::state::{Change, PendingDelete};
@@ -22,11 +22,11 @@ const QUESTIONS: u32 = 5;
 /// How often a call that may have arrived is sent again if it is denied.
 const DENIALS: u32 = 2;
 /// The first wait for an outcome, in milliseconds. Each wait is 1.5 times as long as the one before, up to
-/// `LAST_LOOK`.
-const FIRST_LOOK: u64 = 100;
-const LAST_LOOK: u64 = 250;
+/// `LAST_POLL`.
+const FIRST_POLL: u64 = 100;
+const LAST_POLL: u64 = 250;
 /// The margin for clocks that differ when a request is looked for by its time, in milliseconds (rule L9).
-const CLOCKS: i64 = 60_000;
+const CLOCK_SKEW: i64 = 60_000;
 
 /// How a call with a stored intent ended.
 #[derive(Clone, Debug, PartialEq)]
@@ -45,11 +45,11 @@ pub enum Carried {
 /// The machine that carries a call from its stored intent to its stored outcome.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Carry {
-    slice: Slice,
+    budget: TimeBudget,
     intent: Intent,
     /// Whether the resource went on record while AWS still worked on it (rule P30).
     is_on_record: bool,
-    /// Whether the call was sent without an answer. A refusal then does not prove that nothing has happened.
+    /// Whether the call was sent without a response. A refusal then does not prove that nothing has happened.
     may_have_arrived: bool,
     /// See [`super::Request::wait`].
     wait: Wait,
@@ -124,15 +124,15 @@ struct Asked {
 
 impl Asked {
     fn new(request_token: String, identifier: Option<String>) -> Self {
-        Self { request_token, identifier, wait: FIRST_LOOK, silent: 0, early_reads: 0, next_early_read: 0 }
+        Self { request_token, identifier, wait: FIRST_POLL, silent: 0, early_reads: 0, next_early_read: 0 }
     }
 }
 
 impl Carry {
     /// Sends the call for the first time.
-    pub fn send(slice: Slice, intent: Intent) -> Self {
+    pub fn send(budget: TimeBudget, intent: Intent) -> Self {
         Self {
-            slice,
+            budget,
             intent,
             is_on_record: false,
             may_have_arrived: false,
@@ -147,14 +147,14 @@ impl Carry {
     }
 
     /// Continues a call that an earlier invocation has left open.
-    pub fn resume(slice: Slice, open: &Open, now: i64) -> Self {
-        let new = Self::send(slice, open.intent.clone());
+    pub fn resume(budget: TimeBudget, open: &Open, now: i64) -> Self {
+        let new = Self::send(budget, open.intent.clone());
         match next_recovery_step(open, now) {
             RecoveryStep::Poll { request_token } => {
                 Self { doing: Carrying::Follow(Asked::new(request_token, open.identifier.clone())), ..new }
             }
             RecoveryStep::SendAgain => Self { may_have_arrived: true, ..new },
-            RecoveryStep::LookFor => Self { doing: Carrying::Find, ..new },
+            RecoveryStep::FindRequest => Self { doing: Carrying::Find, ..new },
             RecoveryStep::Inspect => Self { doing: Carrying::Inspect, ..new },
         }
     }
@@ -165,7 +165,7 @@ impl Carry {
     }
 
     fn is_late(&self, now: i64) -> bool {
-        now >= self.slice.ends
+        now >= self.budget.ends
     }
 
     fn own_identifier(&self) -> String {
@@ -177,7 +177,7 @@ impl Carry {
         self.on(Carrying::Sending { tries }, send)
     }
 
-    fn not_answered(mut self, now: i64, refused: Refused, tries: u32) -> Next<Self> {
+    fn no_response(mut self, now: i64, refused: Refused, tries: u32) -> Next<Self> {
         self.may_have_arrived |= refused.unknown && !refused.throttled;
         // Only a repeat with the same token finds what an earlier try has created, so a denied repeat is tried again.
         let may_pass = refused.may_pass() || refused.code.contains("AccessDenied") && tries < DENIALS;
@@ -214,10 +214,10 @@ impl Carry {
         self.on(Carrying::Pausing(asked), pause)
     }
 
-    /// Takes the answer to [`Effect::Poll`]. If the status could not be read, only the poll is repeated,
+    /// Takes the response to [`Effect::Poll`]. If the status could not be read, only the poll is repeated,
     /// never the call (rule P1).
-    fn polled(mut self, now: i64, mut asked: Asked, answer: Answer<Progress>) -> Next<Self> {
-        match answer {
+    fn polled(mut self, now: i64, mut asked: Asked, response: ProviderResult<Progress>) -> Next<Self> {
+        match response {
             Ok(mut progress) => {
                 asked.silent = 0;
                 asked.identifier = progress.identifier.take().or(asked.identifier);
@@ -229,7 +229,7 @@ impl Carry {
                 // use it.
                 let hint = progress.retry_after.filter(|_| !self.may_be_used_early());
                 let hint = hint.map_or(0, |at| at - now).clamp(0, 30_000);
-                asked.wait = (asked.wait * 3 / 2).min(LAST_LOOK).max(u64::try_from(hint).unwrap_or(0));
+                asked.wait = (asked.wait * 3 / 2).min(LAST_POLL).max(u64::try_from(hint).unwrap_or(0));
                 match asked.identifier.clone() {
                     Some(identifier) if now >= asked.next_early_read && self.may_be_used_early() => {
                         asked.next_early_read = now + i64::try_from(backoff(asked.early_reads)).unwrap_or(0);
@@ -292,9 +292,10 @@ impl Carry {
     }
 
     /// Whether others may use the resource before its create has ended. This is only so for the first
-    /// resource of its logical id, because a row on record must not be lost if the create fails.
+    /// resource of its logical id, because a resource state on record must not be lost if the create fails.
     fn may_be_used_early(&self) -> bool {
-        let is_first = |change: &Change| matches!(change, Change::Put { row, .. } if row.generation() == 0);
+        let is_first =
+            |change: &Change| matches!(change, Change::Put { state, .. } if state.generation() == 0);
         !self.is_on_record
             && self.intent.operation == Operation::Create
             && self.intent.part.is_empty()
@@ -305,9 +306,9 @@ impl Carry {
     /// Takes the model of a resource on which AWS still works, and puts it on record for those that can use
     /// it by now. AWS may not find it yet. It may also find one that somebody else has under this name: the
     /// create is about to fail then.
-    fn read_early(self, asked: Asked, answer: Answer<Option<Value>>) -> Next<Self> {
+    fn read_early(self, asked: Asked, response: ProviderResult<Option<Value>>) -> Next<Self> {
         let schema = schema::lookup(&self.intent.type_name);
-        let (Some(schema), Ok(Some(model)), Some(identifier)) = (schema, answer, &asked.identifier) else {
+        let (Some(schema), Ok(Some(model)), Some(identifier)) = (schema, response, &asked.identifier) else {
             return self.pause(asked);
         };
         if !plan::is_marked(&schema, &model, mark(&self.intent.client_token)) {
@@ -315,11 +316,11 @@ impl Carry {
         }
         let mut changes = completed(&self.intent, identifier, Some(&attributes(&schema, &model)));
         for change in &mut changes {
-            if let Change::Put { row, .. } = change {
+            if let Change::Put { state, .. } = change {
                 if self.wait == Wait::Usable {
-                    row.set_settling(Some(&asked.request_token));
+                    state.set_stabilizing(Some(&asked.request_token));
                 } else {
-                    row.set_unfinished();
+                    state.set_unfinished();
                 }
             }
         }
@@ -340,14 +341,14 @@ impl Carry {
         if self.intent.operation == Operation::Delete || !self.intent.part.is_empty() {
             return self.done(&identifier, None);
         }
-        self.look_at_attributes(identifier, progress.model)
+        self.read_attributes(identifier, progress.model)
     }
 
     /// Keeps what `Fn::GetAtt` may ask for later: what AWS set, and what names the resource.
-    fn look_at_attributes(self, identifier: String, model: Option<Value>) -> Next<Self> {
+    fn read_attributes(self, identifier: String, model: Option<Value>) -> Next<Self> {
         let type_name = &self.intent.type_name;
         if self.intent.provider.is_some_and(ProviderKind::is_opaque) {
-            // The answer of the handler, or the stack, has all attributes.
+            // The response of the handler, or the stack, has all attributes.
             let told = model.as_ref().and_then(Value::as_object).cloned().unwrap_or_else(Map::new);
             return self.done(&identifier, Some(&told));
         }
@@ -376,7 +377,7 @@ impl Carry {
         let find = Effect::FindDelete {
             type_name: self.intent.type_name.clone(),
             identifier: self.own_identifier(),
-            since: self.intent.at - CLOCKS,
+            since: self.intent.at - CLOCK_SKEW,
         };
         self.on(Carrying::Finding { tries }, find)
     }
@@ -395,9 +396,9 @@ impl Carry {
         now: i64,
         identifier: String,
         tries: u32,
-        answer: Answer<Option<Value>>,
+        response: ProviderResult<Option<Value>>,
     ) -> Next<Self> {
-        let may_pass = match &answer {
+        let may_pass = match &response {
             Ok(model) => model.is_none(),
             Err(refused) => refused.may_pass(),
         };
@@ -406,8 +407,8 @@ impl Carry {
             let pause = Effect::Pause { millis: backoff(tries), jitter: true };
             return self.on(Carrying::PausingToRead { identifier, tries }, pause);
         }
-        let model = answer.ok().flatten();
-        // The row keeps what it has if the resource cannot be read after an update.
+        let model = response.ok().flatten();
+        // The resource state keeps what it has if the resource cannot be read after an update.
         let is_kept = model.is_none() && self.intent.operation == Operation::Update;
         let schema = schema::lookup(&self.intent.type_name).filter(|_| !is_kept);
         let kept = schema.map(|schema| {
@@ -450,7 +451,7 @@ impl Carry {
         entries
     }
 
-    /// Ends a call that has failed or was refused. `named` is the identifier in the answer.
+    /// Ends a call that has failed or was refused. `named` is the identifier in the response.
     fn fail(self, named: Option<&str>, code: &str, message: &str, may_have_changed: bool) -> Next<Self> {
         let Intent { operation, logical_id, type_name, .. } = &self.intent;
         if *operation == Operation::Delete {
@@ -472,7 +473,7 @@ impl Carry {
             changes.extend(failed_update(&self.intent));
             changes.extend(self.intent.otherwise.iter().cloned());
         }
-        let error = failed_call(&self.slice.key, (*operation, logical_id, type_name), code, message);
+        let error = failed_call(&self.budget.key, (*operation, logical_id, type_name), code, message);
         let entries =
             self.outcome(Outcome::Failed { code: code.to_owned(), message: message.to_owned() }, changes);
         self.on(Carrying::Failing { error, left: left.map(Box::new) }, Effect::Append(entries))
@@ -492,14 +493,14 @@ impl Machine for Carry {
             _ => {}
         }
         let reply = match all(replies) {
-            // A pause may come with another effect. One of their answers is enough.
+            // A pause may come with another effect. One of their responses is enough.
             Ok(mut replies) => replies.pop().unwrap_or(Reply::Done),
             Err(error) => return Next::failed(error),
         };
         match (doing, reply) {
-            (Carrying::Sending { .. }, Reply::Answer(Ok(progress))) => self.accepted(progress),
-            (Carrying::Sending { tries }, Reply::Answer(Err(refused))) => {
-                self.not_answered(now, *refused, tries)
+            (Carrying::Sending { .. }, Reply::ProviderResult(Ok(progress))) => self.accepted(progress),
+            (Carrying::Sending { tries }, Reply::ProviderResult(Err(refused))) => {
+                self.no_response(now, *refused, tries)
             }
             (Carrying::PausingToSend { tries }, Reply::Done) => self.try_to_send(tries),
             (Carrying::Noting(asked), Reply::Done) => self.pause(asked),
@@ -508,13 +509,13 @@ impl Machine for Carry {
                 let poll = Effect::Poll { request_token: asked.request_token.clone() };
                 self.on(Carrying::Polling(asked), poll)
             }
-            (Carrying::Polling(asked), Reply::Answer(answer)) => self.polled(now, asked, answer),
-            (Carrying::ReadingEarly(asked), Reply::Model(answer)) => self.read_early(asked, answer),
+            (Carrying::Polling(asked), Reply::ProviderResult(response)) => self.polled(now, asked, response),
+            (Carrying::ReadingEarly(asked), Reply::Model(response)) => self.read_early(asked, response),
             (Carrying::PuttingOnRecord(asked), Reply::Done) => {
                 Self { is_on_record: true, ..self }.pause(asked)
             }
-            (Carrying::Reading { identifier, tries }, Reply::Model(answer)) => {
-                self.take_model(now, identifier, tries, answer)
+            (Carrying::Reading { identifier, tries }, Reply::Model(response)) => {
+                self.take_model(now, identifier, tries, response)
             }
             (Carrying::PausingToRead { identifier, tries }, Reply::Done) => self.read(identifier, tries),
             (Carrying::Finding { .. }, Reply::Found(Ok(Some(progress))))

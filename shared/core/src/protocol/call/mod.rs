@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use self::carry::{Carried, Carry};
-use self::verdict::{Again, FailedCall, again, note_answer, note_mark};
+use self::verdict::{Again, FailedCall, again, note_mark, note_response};
 pub use self::verdict::{attributes, is_refused_as_too_many};
 pub(crate) use self::verdict::{attributes_of_identifier, failed_call};
 use super::journal::{Entry, client_token};
@@ -45,9 +45,9 @@ const PROPAGATION: i64 = 120_000;
 /// The pause between two tries until then, in milliseconds.
 const PROPAGATES: u64 = 1000;
 /// How long it may take until all services know a new resource, in milliseconds (rule P29).
-const KNOWN: i64 = 60_000;
+const PROPAGATION_TIME: i64 = 60_000;
 /// The pause between two tries until then, in milliseconds.
-const KNOWN_LOOK: u64 = 1000;
+const PROPAGATION_POLL: u64 = 1000;
 /// How long a call is repeated while others change the same function or API, in milliseconds (rule P17).
 const CONFLICTS: i64 = 240_000;
 /// The pause before a delete that something still in use has prevented, in milliseconds.
@@ -113,7 +113,7 @@ impl Request {
 
 /// One invocation's share of the work on a stack.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Slice {
+pub struct TimeBudget {
     /// The stack that is worked on. This is the root, also for calls in its nested stacks.
     pub key: RecordKey,
     /// The nonce of the run's lock.
@@ -141,7 +141,7 @@ pub enum End {
 /// AWS does not let it ask for the outcome.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Call {
-    slice: Slice,
+    budget: TimeBudget,
     request: Request,
     began: Option<i64>,
     tries: u32,
@@ -159,8 +159,8 @@ enum Calling {
 }
 
 impl Call {
-    pub fn new(slice: Slice, request: Request) -> Self {
-        Self { slice, request, began: None, tries: 0, doing: Calling::Starting }
+    pub fn new(budget: TimeBudget, request: Request) -> Self {
+        Self { budget, request, began: None, tries: 0, doing: Calling::Starting }
     }
 
     fn start(mut self) -> Next<Self> {
@@ -171,7 +171,7 @@ impl Call {
 
     fn intent(&self, now: i64, attempt: u64) -> Intent {
         let request = &self.request;
-        let Slice { nonce, key, .. } = &self.slice;
+        let TimeBudget { nonce, key, .. } = &self.budget;
         let stack = key.stack.as_str();
         let token = client_token(nonce, stack, &request.logical_id, request.operation, attempt);
         let (mut body, mut then) = (request.body.clone(), request.then.clone());
@@ -187,7 +187,7 @@ impl Call {
             }
         }
         if request.provider.responds_by_callback() {
-            note_answer(&mut then, &token);
+            note_response(&mut then, &token);
         }
         Intent {
             id: format!("{attempt}"),
@@ -230,7 +230,7 @@ impl Call {
             is_delete: self.request.operation == Operation::Delete,
             has_new_permissions: self.request.has_new_permissions,
             has_new_dependencies: self.request.has_new_dependencies,
-            acting_role: &self.slice.acting_role,
+            acting_role: &self.budget.acting_role,
         };
         let lasts = now - self.began.unwrap_or(now);
         let effects = match again(code, error.message(), call) {
@@ -239,8 +239,8 @@ impl Call {
             // Most conflicts are over in a moment.
             Again::Conflict if lasts < CONFLICTS => vec![pause(backoff(self.tries - 1).min(5000) / 2)],
             Again::Propagating if lasts < PROPAGATION => vec![pause(PROPAGATES)],
-            Again::NotKnownYet if lasts < KNOWN => vec![pause(KNOWN_LOOK)],
-            Again::InUse if now < self.slice.in_use_until => vec![pause(IN_USE)],
+            Again::NotKnownYet if lasts < PROPAGATION_TIME => vec![pause(PROPAGATION_POLL)],
+            Again::InUse if now < self.budget.in_use_until => vec![pause(IN_USE)],
             _ => return Next::failed(error),
         };
         self.doing = Calling::Pausing;
@@ -260,7 +260,7 @@ impl Machine for Call {
                 Err(error) => Next::failed(error),
             },
             Calling::Waiting => match only(replies) {
-                Ok(_) if now >= self.slice.ends => Next::End(Ok(End::Later)),
+                Ok(_) if now >= self.budget.ends => Next::End(Ok(End::Later)),
                 Ok(_) => {
                     self.began.get_or_insert(now);
                     self.doing = Calling::Numbering;
@@ -279,7 +279,7 @@ impl Machine for Call {
             },
             Calling::Noting(intent) => match only(replies) {
                 Ok(Reply::Done) => {
-                    let carry = Carry::send(self.slice.clone(), *intent);
+                    let carry = Carry::send(self.budget.clone(), *intent);
                     let carry = carry.until(self.request.wait);
                     self.carrying(now, carry.step(now, Vec::new()))
                 }
@@ -296,21 +296,21 @@ impl Machine for Call {
 /// Fails with `UnknownOutcome` if the outcome can no longer be found out.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Recover {
-    slice: Slice,
+    budget: TimeBudget,
     open: Open,
     carry: Option<Box<Carry>>,
     may_fail: bool,
 }
 
 impl Recover {
-    pub fn new(slice: Slice, open: Open) -> Self {
-        Self { slice, open, carry: None, may_fail: false }
+    pub fn new(budget: TimeBudget, open: Open) -> Self {
+        Self { budget, open, carry: None, may_fail: false }
     }
 
     /// Continues a call of the same run. It fails if that call has failed for good. Otherwise a step whose call always fails after
     /// more than one slice would repeat it forever.
-    pub fn of_same_run(slice: Slice, open: Open) -> Self {
-        Self { may_fail: true, ..Self::new(slice, open) }
+    pub fn of_same_run(budget: TimeBudget, open: Open) -> Self {
+        Self { may_fail: true, ..Self::new(budget, open) }
     }
 }
 
@@ -340,13 +340,13 @@ impl Machine for Recover {
     type Output = End;
 
     fn step(self, now: i64, replies: Vec<Reply>) -> Next<Self> {
-        let Self { slice, open, carry, may_fail } = self;
+        let Self { budget, open, carry, may_fail } = self;
         let (operation, lasts) = (open.intent.operation, now - open.intent.at);
-        let (is_in_time, acting_role) = (now < slice.in_use_until, slice.acting_role.clone());
-        let carry = carry.map_or_else(|| Carry::resume(slice.clone(), &open, now), |carry| *carry);
+        let (is_in_time, acting_role) = (now < budget.in_use_until, budget.acting_role.clone());
+        let carry = carry.map_or_else(|| Carry::resume(budget.clone(), &open, now), |carry| *carry);
         inside(
             carry.step(now, replies),
-            |carry| Self { slice, open, carry: Some(Box::new(carry)), may_fail },
+            |carry| Self { budget, open, carry: Some(Box::new(carry)), may_fail },
             |end| {
                 Next::End(end.and_then(|end| match end {
                     Carried::Later => Ok(End::Later),

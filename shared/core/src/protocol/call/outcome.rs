@@ -7,7 +7,7 @@ use crate::provider::{Fault, Intent, ProviderKind, single_resource_stack};
 use crate::resource_types::facts;
 use crate::schema;
 use crate::services::Operation;
-use crate::state::{self, Change, PendingDelete, ProvisionedBy, Row};
+use crate::state::{self, Change, PendingDelete, ProvisionedBy, ResourceState};
 
 /// Returns the changes of the record after a call has succeeded. They contain what only AWS knows: the
 /// identifier of the resource or part, and the attributes. If a replacement got the same physical id again,
@@ -17,47 +17,49 @@ pub fn completed(intent: &Intent, identifier: &str, attributes: Option<&Map<Stri
     let mut changes = intent.then.clone();
     let mut now = None;
     for change in &mut changes {
-        let Change::Put { row, .. } = change else { continue };
+        let Change::Put { state, .. } = change else { continue };
         if let Some(attributes) = attributes.filter(|_| in_stack) {
             let mut attributes = attributes.clone();
             let reference = attributes.shift_remove(single_resource_stack::REFERENCE);
-            row.set_physical_id(reference.as_ref().and_then(Value::as_str).unwrap_or(identifier));
-            row.set_attributes(attributes);
-            row.set_stack(identifier);
+            state.set_physical_id(reference.as_ref().and_then(Value::as_str).unwrap_or(identifier));
+            state.set_attributes(attributes);
+            state.set_stack(identifier);
         } else if intent.part.is_empty() {
             if let Some(attributes) = attributes {
-                row.set_attributes(attributes.clone());
+                state.set_attributes(attributes.clone());
             }
             if intent.operation == Operation::Create || schema::may_replace_on_update(&intent.type_name) {
-                row.set_physical_id(&physical_id(row, identifier));
+                state.set_physical_id(&physical_id(state, identifier));
             }
         } else if intent.operation == Operation::Create {
-            row.set_part(&intent.part, &intent.type_name, identifier);
+            state.set_part(&intent.part, &intent.type_name, identifier);
         }
-        now = Some(row.clone());
+        now = Some(state.clone());
     }
     changes.retain(|change| match (change, &now) {
-        (Change::Later(pending), Some(now)) => !intent.part.is_empty() || !state::is_same(&pending.row, now),
+        (Change::Later(pending), Some(now)) => {
+            !intent.part.is_empty() || !state::is_same(&pending.state, now)
+        }
         _ => true,
     });
     changes
 }
 
-/// Returns the physical id of a resource with this identifier, in the form that its row says.
-fn physical_id(row: &Row, identifier: &str) -> String {
-    let type_name = row.resource_type();
+/// Returns the physical id of a resource with this identifier, in the form that its state says.
+fn physical_id(state: &ResourceState, identifier: &str) -> String {
+    let type_name = state.resource_type();
     // A name that `Ref` returns only without a certain property would not tell which resource it is.
     let is_reference = !schema::is_custom(type_name) && facts(type_name).reference_without.is_none();
-    if row.provisioned_by() == Some(&ProvisionedBy::Sdk) && is_reference {
-        schema::reference(type_name, identifier, &row.model())
+    if state.provisioned_by() == Some(&ProvisionedBy::Sdk) && is_reference {
+        schema::reference(type_name, identifier, &state.model())
     } else {
         identifier.to_owned()
     }
 }
 
 /// Returns what a failed create may have left. It is noted for deletion in the same object as the failure, so
-/// a run that dies before the delete does not lose it. `named` is the identifier in the answer, which may be an
-/// echo of somebody else's name, so the row says whether there is a proof (rule P2).
+/// a run that dies before the delete does not lose it. `named` is the identifier in the response, which may be an
+/// echo of somebody else's name, so the resource state says whether there is a proof (rule P2).
 pub fn remnant(intent: &Intent, named: Option<&str>, code: &str) -> Option<PendingDelete> {
     let identifier = named.or(intent.identifier.as_deref()).filter(|identifier| !identifier.is_empty())?;
     // Only Cloud Control names what it has not made.
@@ -66,25 +68,25 @@ pub fn remnant(intent: &Intent, named: Option<&str>, code: &str) -> Option<Pendi
     if intent.operation != Operation::Create || has_collided && !is_made {
         return None;
     }
-    let row = intent.then.iter().find_map(|change| match change {
-        Change::Put { row, .. } if intent.part.is_empty() => Some(row.clone()),
+    let state = intent.then.iter().find_map(|change| match change {
+        Change::Put { state, .. } if intent.part.is_empty() => Some(state.clone()),
         _ => None,
     });
-    let mut row = row.unwrap_or_else(|| Row::new(&intent.type_name, ""));
+    let mut state = state.unwrap_or_else(|| ResourceState::new(&intent.type_name, ""));
     if !schema::is_custom(&intent.type_name) {
         // The attributes from which the identifier could be found out are not known.
-        row.set_provisioned_by(ProvisionedBy::CloudControl);
+        state.set_provisioned_by(ProvisionedBy::CloudControl);
     }
-    row.set_physical_id(identifier);
+    state.set_physical_id(identifier);
     let is_proven = is_made
         || intent.unused_name.as_ref().is_some_and(|name| identifier.contains(name))
         || schema::lookup(&intent.type_name)
-            .is_some_and(|schema| is_generated(&schema, identifier, row.properties()));
-    if is_proven { Remnant::Proven } else { Remnant::Unproven }.note(&mut row);
+            .is_some_and(|schema| is_generated(&schema, identifier, state.properties()));
+    if is_proven { Remnant::Proven } else { Remnant::Unproven }.note(&mut state);
     if intent.provider.is_some_and(ProviderKind::has_own_stack) {
-        row.set_stack(identifier);
+        state.set_stack(identifier);
     }
-    Some(PendingDelete { logical_id: intent.logical_id.clone(), row })
+    Some(PendingDelete { logical_id: intent.logical_id.clone(), state })
 }
 
 /// Returns the note that an update has failed. It is stored in the same object as the failure. If a rollback or a later deploy did
@@ -98,9 +100,9 @@ pub fn failed_update(intent: &Intent) -> Vec<Change> {
         return Vec::new();
     }
     let failed = intent.then.iter().filter_map(|change| match change {
-        Change::Put { logical_id, row } => {
+        Change::Put { logical_id, state } => {
             let (logical_id, call) = (logical_id.clone(), intent.client_token.clone());
-            Some(Change::FailedUpdate { logical_id, row: row.clone(), call })
+            Some(Change::FailedUpdate { logical_id, state: state.clone(), call })
         }
         _ => None,
     });
@@ -111,7 +113,7 @@ pub fn failed_update(intent: &Intent) -> Vec<Change> {
 mod tests {
     use super::*;
     use crate::name::RecordKey;
-    use crate::protocol::journal::tests::{intent, row};
+    use crate::protocol::journal::tests::{intent, resource_state};
     use crate::protocol::journal::{RecoveryStep, next_recovery_step};
     use crate::provider::Open;
     use crate::state::Record;
@@ -120,16 +122,16 @@ mod tests {
     #[test]
     fn what_a_failed_update_may_have_changed_is_on_record() {
         let of = |properties: Value| {
-            let mut row = row("q");
-            row.set_properties(properties);
-            row
+            let mut state = resource_state("q");
+            state.set_properties(properties);
+            state
         };
         let update = |properties: Value| Intent {
-            then: vec![Change::Put { logical_id: "Queue".into(), row: of(properties) }],
+            then: vec![Change::Put { logical_id: "Queue".into(), state: of(properties) }],
             ..intent("1", Operation::Update)
         };
         let mut record = Record::new(&RecordKey::parse("S", "us-east-1").unwrap());
-        record.put_row("Queue", of(json!({"A": 1, "B": 1, "C": 1})));
+        record.put_resource("Queue", of(json!({"A": 1, "B": 1, "C": 1})));
         // The second update fails like the first one, and the third one is a rollback that fails too.
         for properties in
             [json!({"A": 2, "B": 1}), json!({"A": 3, "B": 1, "C": 1}), json!({"A": 1, "B": 1, "C": 1})]
@@ -138,10 +140,10 @@ mod tests {
                 change.apply(&mut record);
             }
         }
-        let row = record.row("Queue").unwrap();
-        assert_eq!(*row.properties(), json!({"A": 1, "B": 1, "C": 1}));
-        assert_eq!(row.attempted().collect::<Vec<_>>(), [("A", &json!(3)), ("C", &Value::Null)]);
-        assert_eq!(row.failed_call(), Some("t"));
+        let state = record.resource("Queue").unwrap();
+        assert_eq!(*state.properties(), json!({"A": 1, "B": 1, "C": 1}));
+        assert_eq!(state.attempted().collect::<Vec<_>>(), [("A", &json!(3)), ("C", &Value::Null)]);
+        assert_eq!(state.failed_call(), Some("t"));
 
         let update = update(json!({}));
         let part = Intent { part: "0".into(), ..update.clone() };
@@ -155,13 +157,14 @@ mod tests {
         let part = Intent { part: "0".into(), type_name: "AWS::IAM::RolePolicy".into(), ..create.clone() };
         let left = |intent: &Intent, identifier: &str, code: &str| {
             remnant(intent, Some(identifier), code)
-                .map(|left| (left.row.resource_type().to_owned(), left.row.physical_id().to_owned()))
+                .map(|left| (left.state.resource_type().to_owned(), left.state.physical_id().to_owned()))
         };
         let some = |type_name: &str, id: &str| Some((type_name.to_owned(), id.to_owned()));
         assert_eq!(left(&create, "q", "NotStabilized"), some("AWS::SQS::Queue", "q"));
         assert_eq!(left(&part, "p|r", "NotStabilized"), some("AWS::IAM::RolePolicy", "p|r"));
         assert_eq!(left(&create, "", "NotStabilized"), None);
-        let proof = |intent: &Intent| Remnant::of(&remnant(intent, Some("url/q"), "Throttling").unwrap().row);
+        let proof =
+            |intent: &Intent| Remnant::of(&remnant(intent, Some("url/q"), "Throttling").unwrap().state);
         assert_eq!(proof(&create), Some(Remnant::Unproven));
         assert_eq!(proof(&Intent { unused_name: Some("q".into()), ..create.clone() }), Some(Remnant::Proven));
         assert_eq!(left(&create, "q", "AlreadyExists"), None);
@@ -172,28 +175,29 @@ mod tests {
 
     #[test]
     fn p8_the_same_physical_id_back_leaves_nothing_to_delete() {
-        let later = |id: &str| Change::Later(PendingDelete { logical_id: "Queue".into(), row: row(id) });
+        let later =
+            |id: &str| Change::Later(PendingDelete { logical_id: "Queue".into(), state: resource_state(id) });
         let mut intent = intent("1", Operation::Create);
         intent.then.push(later("old"));
         let Value::Object(attributes) = json!({"Arn": "a"}) else { return };
         let changes = completed(&intent, "new", Some(&attributes));
         assert_eq!(changes[1], later("old"));
-        let Change::Put { row: put, .. } = &changes[0] else { panic!("{changes:?}") };
+        let Change::Put { state: put, .. } = &changes[0] else { panic!("{changes:?}") };
         assert_eq!((put.physical_id(), &put.attributes()["Arn"]), ("new", &json!("a")));
         assert_eq!(completed(&intent, "old", None).len(), 1);
     }
 
     #[test]
     fn a_handler_may_answer_an_update_with_another_thing_and_is_asked_again_after_a_death() {
-        let custom = |id: &str| Row::new("Custom::Thing", id);
-        let old = Change::Later(PendingDelete { logical_id: "Thing".into(), row: custom("one") });
+        let custom = |id: &str| ResourceState::new("Custom::Thing", id);
+        let old = Change::Later(PendingDelete { logical_id: "Thing".into(), state: custom("one") });
         let mut update = intent("1", Operation::Update);
         update.type_name = "Custom::Thing".into();
-        update.then = vec![Change::Put { logical_id: "Thing".into(), row: custom("one") }, old.clone()];
+        update.then = vec![Change::Put { logical_id: "Thing".into(), state: custom("one") }, old.clone()];
         let of = |identifier: &str| {
             let changes = completed(&update, identifier, None);
-            let Change::Put { row, .. } = &changes[0] else { panic!("{changes:?}") };
-            (row.physical_id().to_owned(), changes[1..].to_vec())
+            let Change::Put { state, .. } = &changes[0] else { panic!("{changes:?}") };
+            (state.physical_id().to_owned(), changes[1..].to_vec())
         };
         assert_eq!(of("one"), ("one".to_owned(), vec![]));
         assert_eq!(of("two"), ("two".to_owned(), vec![old]));

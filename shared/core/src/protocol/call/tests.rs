@@ -5,15 +5,15 @@ use serde_json::{Value, json};
 use super::*;
 use crate::error::{Code, Result};
 use crate::protocol::journal::Outcome;
-use crate::provider::{Answer, Progress, Refused, Status};
+use crate::provider::{Progress, ProviderResult, Refused, Status};
 use crate::services::Operation;
-use crate::state::Row;
+use crate::state::ResourceState;
 
 const NOW: i64 = 1_796_070_352_000;
 
-fn slice() -> Slice {
+fn budget() -> TimeBudget {
     let key = RecordKey::parse("Web", "us-east-1").unwrap();
-    Slice {
+    TimeBudget {
         key,
         nonce: "n".into(),
         ends: NOW + 60_000,
@@ -23,10 +23,10 @@ fn slice() -> Slice {
 }
 
 fn request(operation: Operation) -> Request {
-    let row = Row::new("AWS::SQS::Queue", "");
+    let state = ResourceState::new("AWS::SQS::Queue", "");
     let (body, then) = match operation {
-        Operation::Create => (json!({}), vec![Change::Put { logical_id: "Queue".into(), row }]),
-        Operation::Update => (json!([]), vec![Change::Put { logical_id: "Queue".into(), row }]),
+        Operation::Create => (json!({}), vec![Change::Put { logical_id: "Queue".into(), state }]),
+        Operation::Update => (json!([]), vec![Change::Put { logical_id: "Queue".into(), state }]),
         Operation::Delete => (Value::Null, vec![Change::Remove { logical_id: "Queue".into() }]),
     };
     let identifier = (operation != Operation::Create).then(|| "url".to_owned());
@@ -39,7 +39,7 @@ fn request(operation: Operation) -> Request {
 }
 
 fn progress(status: Status, identifier: Option<&str>) -> Reply {
-    Reply::Answer(Ok(Progress {
+    Reply::ProviderResult(Ok(Progress {
         request_token: "token".into(),
         status,
         identifier: identifier.map(str::to_owned),
@@ -52,13 +52,13 @@ fn event_failed(code: &str) -> Status {
     Status::Failed { code: code.into(), message: "no".into() }
 }
 
-fn refused<T>(code: &str, unknown: bool) -> Answer<T> {
+fn refused<T>(code: &str, unknown: bool) -> ProviderResult<T> {
     let throttled = code == "Throttling";
     let error = Error::new(Code::ServiceUnavailable, code);
     Err(Box::new(Refused { code: code.into(), message: "no".into(), throttled, unknown, error }))
 }
 
-/// Runs a machine. `script` has the answers of AWS in their order, and all other effects succeed. Returns a
+/// Runs a machine. `script` has the responses of AWS in their order, and all other effects succeed. Returns a
 /// short text for each effect, and the output.
 fn play<M: Machine>(machine: M, script: Vec<Reply>) -> (Vec<String>, Result<M::Output>) {
     play_and(machine, script, |_| ())
@@ -129,7 +129,7 @@ fn entry(entry: &Entry) -> String {
         Entry::Accepted { .. } => "accepted".into(),
         Entry::Outcome { outcome: Outcome::Done { identifier }, .. } => format!("done {identifier}"),
         Entry::Outcome { outcome: Outcome::Failed { code, .. }, .. } => format!("failed {code}"),
-        Entry::Change(Change::Put { row, .. }) => format!("put {}", row.physical_id()),
+        Entry::Change(Change::Put { state, .. }) => format!("put {}", state.physical_id()),
         Entry::Change(Change::Remove { .. }) => "remove".into(),
         Entry::Change(Change::Later(_)) => "later".into(),
         Entry::Change(Change::Forget(_)) => "forget".into(),
@@ -139,7 +139,7 @@ fn entry(entry: &Entry) -> String {
 }
 
 fn call(operation: Operation, script: Vec<Reply>) -> (Vec<String>, Result<End>) {
-    let (mut said, end) = play(Call::new(slice(), request(operation)), script);
+    let (mut said, end) = play(Call::new(budget(), request(operation)), script);
     // It does not matter which token it is, only whether it is a new one.
     let mut tokens: Vec<String> = Vec::new();
     for name in &mut said {
@@ -161,7 +161,7 @@ fn p1_no_call_leaves_before_its_intent_and_its_token_follows_at_once() {
     let script = vec![
         progress(Status::InProgress, None),
         progress(Status::InProgress, Some("url")),
-        Reply::Answer(refused("Throttling", false)),
+        Reply::ProviderResult(refused("Throttling", false)),
         progress(Status::Success, None),
         Reply::Model(refused("Throttling", false)),
         Reply::Model(Ok(Some(model))),
@@ -187,8 +187,8 @@ fn p1_no_call_leaves_before_its_intent_and_its_token_follows_at_once() {
 #[test]
 fn p1_what_was_not_answered_is_sent_again_under_its_own_token() {
     let script = vec![
-        Reply::Answer(refused("", true)),
-        Reply::Answer(refused("", true)),
+        Reply::ProviderResult(refused("", true)),
+        Reply::ProviderResult(refused("", true)),
         progress(Status::Success, None),
     ];
     let (said, end) = call(Operation::Delete, script);
@@ -209,7 +209,7 @@ fn p1_what_was_not_answered_is_sent_again_under_its_own_token() {
 fn p3_p7_what_failed_is_tried_anew_under_another_token() {
     let script = vec![
         progress(event_failed("Throttling"), None),
-        Reply::Answer(refused("ConcurrentOperationException", false)),
+        Reply::ProviderResult(refused("ConcurrentOperationException", false)),
         progress(Status::Success, None),
     ];
     let (said, end) = call(Operation::Delete, script);
@@ -232,14 +232,14 @@ fn p3_p7_what_failed_is_tried_anew_under_another_token() {
 
 #[test]
 fn an_update_that_failed_may_have_changed_something_and_one_that_was_refused_has_not() {
-    for (answer, noted) in [
+    for (response, noted) in [
         (
             progress(event_failed("GeneralServiceException"), None),
             "failed GeneralServiceException+maybe changed",
         ),
-        (Reply::Answer(refused("ValidationException", false)), "failed ValidationException"),
+        (Reply::ProviderResult(refused("ValidationException", false)), "failed ValidationException"),
     ] {
-        let (said, end) = call(Operation::Update, vec![answer]);
+        let (said, end) = call(Operation::Update, vec![response]);
         assert!(end.is_err());
         assert_eq!(said, ["intent 1", "update under token 0", noted]);
     }
@@ -256,35 +256,35 @@ fn p30_a_resource_goes_on_record_as_soon_as_others_can_use_it() {
     let working = || progress(Status::InProgress, Some("arn"));
     let own = || model(mark(&token));
     let create = |generation: u64, script: Vec<Reply>| {
-        let mut row = Row::new(BALANCER, "");
-        row.set_generation(generation);
-        let then = vec![Change::Put { logical_id: "Balancer".into(), row }];
+        let mut state = ResourceState::new(BALANCER, "");
+        state.set_generation(generation);
+        let then = vec![Change::Put { logical_id: "Balancer".into(), state }];
         let request =
             Request { body: json!({}), ..Request::new(Operation::Create, "Balancer", BALANCER, then) };
-        let mut rows = Vec::new();
-        let (said, end) = play_and(Call::new(slice(), request), script, |entry| {
-            if let Entry::Change(Change::Put { row, .. }) = entry {
-                rows.push((row.is_unfinished(), row.attributes()["DNSName"].clone()));
+        let mut states = Vec::new();
+        let (said, end) = play_and(Call::new(budget(), request), script, |entry| {
+            if let Entry::Change(Change::Put { state, .. }) = entry {
+                states.push((state.is_unfinished(), state.attributes()["DNSName"].clone()));
             }
         });
-        (said.into_iter().skip(3).collect::<Vec<_>>().join(", "), end, rows)
+        (said.into_iter().skip(3).collect::<Vec<_>>().join(", "), end, states)
     };
     let put = |unfinished: bool| (unfinished, json!("web.example"));
 
-    let (said, end, rows) =
+    let (said, end, states) =
         create(0, vec![working(), working(), own(), progress(Status::Success, None), own()]);
     assert_eq!(said, "poll token, read arn, put arn, poll token, read arn, done arn+put arn");
-    assert_eq!((end, rows), (Ok(End::Done), vec![put(true), put(false)]));
+    assert_eq!((end, states), (Ok(End::Done), vec![put(true), put(false)]));
 
     // AWS does not have to answer yet, and a resource of somebody else may have this name.
     let mut waiting = vec![working(), working(), Reply::Model(Ok(None))];
     waiting.extend([working(), working(), working(), model("other")]);
-    let (said, end, rows) = create(0, [waiting, vec![progress(Status::Success, None), own()]].concat());
+    let (said, end, states) = create(0, [waiting, vec![progress(Status::Success, None), own()]].concat());
     assert_eq!(
         said,
         "poll token, read arn, poll token, poll token, poll token, read arn, poll token, read arn, done arn+put arn"
     );
-    assert_eq!((end, rows), (Ok(End::Done), vec![put(false)]));
+    assert_eq!((end, states), (Ok(End::Done), vec![put(false)]));
 
     // A replacement goes on record only at its end. Until then the old resource stays there.
     let (said, ..) = create(1, vec![working(), working(), progress(Status::Success, None), own()]);
@@ -304,7 +304,7 @@ fn p31_a_call_may_end_before_aws_has_finished_the_resource() {
     let tags = json!([{"Key": "cdkd:token", "Value": mark(&token)}]);
     let model = || Reply::Model(Ok(Some(json!({"Id": "E1", "DomainName": "d1.example", "Tags": tags}))));
     let working = || progress(Status::InProgress, Some("E1"));
-    // Columns: what the call waits for, the answers of AWS, and what is done.
+    // Columns: what the call waits for, the responses of AWS, and what is done.
     let table = [
         (Wait::Usable, vec![working(), working(), model()], "poll token, read E1, done E1+put E1"),
         (
@@ -314,22 +314,25 @@ fn p31_a_call_may_end_before_aws_has_finished_the_resource() {
         ),
     ];
     for (wait, script, expected) in table {
-        let then = vec![Change::Put { logical_id: "Site".into(), row: Row::new(SITE, "") }];
+        let then = vec![Change::Put { logical_id: "Site".into(), state: ResourceState::new(SITE, "") }];
         let request = Request::new(Operation::Create, "Site", SITE, then);
         let mut last = None;
-        let call = Call::new(slice(), Request { body: json!({}), wait, ..request });
+        let call = Call::new(budget(), Request { body: json!({}), wait, ..request });
         let (said, end) = play_and(call, script, |entry| {
-            if let Entry::Change(Change::Put { row, .. }) = entry {
-                last = Some(row.clone());
+            if let Entry::Change(Change::Put { state, .. }) = entry {
+                last = Some(state.clone());
             }
         });
         assert_eq!(
             (said.into_iter().skip(3).collect::<Vec<_>>().join(", "), end),
             (expected.into(), Ok(End::Done))
         );
-        let row = last.unwrap();
-        assert_eq!((row.settling(), row.is_unfinished()), ((wait == Wait::Usable).then_some("token"), false));
-        assert_eq!(row.attributes()["DomainName"], "d1.example");
+        let state = last.unwrap();
+        assert_eq!(
+            (state.stabilizing(), state.is_unfinished()),
+            ((wait == Wait::Usable).then_some("token"), false)
+        );
+        assert_eq!(state.attributes()["DomainName"], "d1.example");
     }
 }
 
@@ -347,8 +350,8 @@ fn p2_a_create_is_tried_again_only_if_its_remnant_is_out_of_the_way() {
 #[test]
 fn p1_a_call_that_may_have_arrived_keeps_its_token_when_it_is_throttled() {
     let script = vec![
-        Reply::Answer(refused("", true)),
-        Reply::Answer(refused("Throttling", false)),
+        Reply::ProviderResult(refused("", true)),
+        Reply::ProviderResult(refused("Throttling", false)),
         progress(event_failed("X"), None),
     ];
     let (said, _) = call(Operation::Create, script);
@@ -370,9 +373,9 @@ fn p19_p26_a_resource_that_was_created_is_recorded_whatever_its_first_reads_say(
         let mut script = vec![progress(Status::Success, Some("url"))];
         script.extend(reads);
         let mut kept = Value::Null;
-        let (said, end) = play_and(Call::new(slice(), request(Operation::Create)), script, |entry| {
-            if let Entry::Change(Change::Put { row, .. }) = entry {
-                kept = Value::Object(row.attributes());
+        let (said, end) = play_and(Call::new(budget(), request(Operation::Create)), script, |entry| {
+            if let Entry::Change(Change::Put { state, .. }) = entry {
+                kept = Value::Object(state.attributes());
             }
         });
         assert_eq!((end, said.last().map(String::as_str)), (Ok(End::Done), Some("done url+put url")));
@@ -389,7 +392,7 @@ fn p20_what_aws_removes_later_counts_as_deleted_and_is_named() {
                 .to_owned();
         let failed = progress(Status::Failed { code: "InvalidRequest".into(), message }, None);
         play(
-            Call::new(slice(), Request { type_name: type_name.into(), ..request(Operation::Delete) }),
+            Call::new(budget(), Request { type_name: type_name.into(), ..request(Operation::Delete) }),
             vec![failed],
         )
     };
@@ -407,7 +410,7 @@ fn p20_what_aws_removes_later_counts_as_deleted_and_is_named() {
 fn p4_what_is_not_there_is_deleted() {
     for script in [
         vec![progress(event_failed("NotFound"), None)],
-        vec![Reply::Answer(refused("ResourceNotFoundException", false))],
+        vec![Reply::ProviderResult(refused("ResourceNotFoundException", false))],
     ] {
         let (said, end) = call(Operation::Delete, script);
         assert_eq!((said.last().unwrap().as_str(), end), ("done url+remove", Ok(End::Done)));
@@ -416,10 +419,10 @@ fn p4_what_is_not_there_is_deleted() {
 
 #[test]
 fn nothing_starts_when_the_slice_is_over_and_what_runs_is_left() {
-    let over = Slice { ends: NOW, ..slice() };
+    let over = TimeBudget { ends: NOW, ..budget() };
     let (said, end) = play(Call::new(over, request(Operation::Delete)), vec![]);
     assert_eq!((said.len(), end), (0, Ok(End::Later)));
-    let soon = Slice { ends: NOW + 50, ..slice() };
+    let soon = TimeBudget { ends: NOW + 50, ..budget() };
     let script = vec![progress(Status::InProgress, None)];
     let (said, end) = play(Call::new(soon, request(Operation::Delete)), script);
     assert_eq!((said.last().unwrap().as_str(), end), ("accepted", Ok(End::Later)));
@@ -427,7 +430,7 @@ fn nothing_starts_when_the_slice_is_over_and_what_runs_is_left() {
 
 /// Returns a call that is about to store its intent at the time `at`.
 fn storing(operation: Operation, at: i64) -> (Call, Vec<Effect>) {
-    let start = Call::new(slice(), request(operation)).step(NOW, vec![]);
+    let start = Call::new(budget(), request(operation)).step(NOW, vec![]);
     let Next::Go(call, _) = start else { panic!("waits for its turn") };
     let Next::Go(call, _) = call.step(NOW, vec![Reply::Done]) else { panic!("asks for a number") };
     let Next::Go(call, effects) = call.step(at, vec![Reply::Number(7)]) else { panic!("stores") };
@@ -450,11 +453,11 @@ fn p1_p10_what_a_dead_invocation_left_is_settled() {
         let Some(Effect::Append(entries)) = effects.into_iter().next() else { panic!("stores") };
         let Some(Entry::Intent(intent)) = entries.into_iter().next() else { panic!("an intent") };
         let open = Open { intent, request_token: token.map(str::to_owned), identifier: None };
-        play(Recover::new(slice(), open), script)
+        play(Recover::new(budget(), open), script)
     };
-    let gone = || Reply::Answer(refused("RequestTokenNotFoundException", false));
+    let gone = || Reply::ProviderResult(refused("RequestTokenNotFoundException", false));
     let running = || match progress(Status::InProgress, Some("url")) {
-        Reply::Answer(Ok(progress)) => Reply::Found(Ok(Some(progress))),
+        Reply::ProviderResult(Ok(progress)) => Reply::Found(Ok(Some(progress))),
         other => other,
     };
     let there = || Reply::Model(Ok(Some(json!({}))));
@@ -467,7 +470,7 @@ fn p1_p10_what_a_dead_invocation_left_is_settled() {
             "sent again",
             Operation::Update,
             None,
-            vec![Reply::Answer(refused("X", false))],
+            vec![Reply::ProviderResult(refused("X", false))],
             "failed X+maybe changed",
         ),
         ("followed", Operation::Delete, None, vec![running(), done()], "done url+remove"),
@@ -505,7 +508,7 @@ fn p10_a_create_that_aws_has_forgotten_is_found_by_its_identifier_and_its_mark()
     for (model, last, expected) in table {
         let mut open = Open { intent: intent.clone(), request_token: None, identifier: None };
         open.intent.identifier = Some("url".into());
-        let (said, end) = play(Recover::new(slice(), open), vec![Reply::Model(Ok(model))]);
+        let (said, end) = play(Recover::new(budget(), open), vec![Reply::Model(Ok(model))]);
         assert_eq!((said.last().unwrap().as_str(), end.map_err(|error| error.code())), (last, expected));
     }
 }

@@ -1,4 +1,4 @@
-//! What an answer of AWS means for the call and for the record.
+//! What a response of AWS means for the call and for the record.
 
 use serde_json::{Map, Value, json};
 
@@ -12,20 +12,20 @@ use crate::services::Operation;
 use crate::state::Change;
 use crate::state::tree::{key_of, parts};
 
-/// Stores the mark of a create in the row, because an update of the tags sends it again.
+/// Stores the mark of a create in the resource state, because an update of the tags sends it again.
 pub(super) fn note_mark(then: &mut [Change], mark: &str) {
     for change in then {
-        if let Change::Put { row, .. } = change {
-            row.set_token(mark);
+        if let Change::Put { state, .. } = change {
+            state.set_token(mark);
         }
     }
 }
 
-/// Stores in the row which call its attributes come from.
-pub(super) fn note_answer(then: &mut [Change], token: &str) {
+/// Stores in the resource state which call its attributes come from.
+pub(super) fn note_response(then: &mut [Change], token: &str) {
     for change in then {
-        if let Change::Put { row, .. } = change {
-            row.change_own(|own| own.answered.set(Some(token.to_owned())));
+        if let Change::Put { state, .. } = change {
+            state.change_own(|own| own.answered.set(Some(token.to_owned())));
         }
     }
 }
@@ -149,7 +149,7 @@ pub(super) struct FailedCall<'a> {
     pub has_new_permissions: bool,
     /// See [`super::Request::has_new_dependencies`].
     pub has_new_dependencies: bool,
-    /// See [`super::Slice::acting_role`].
+    /// See [`super::TimeBudget::acting_role`].
     pub acting_role: &'a str,
 }
 

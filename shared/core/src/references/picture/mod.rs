@@ -108,7 +108,7 @@ struct Read {
     kind: Kind,
     /// The name of the export or output.
     name: String,
-    source: Source,
+    source: VertexId,
     /// Whether the stack was deployed with an earlier value of the export.
     stale: bool,
     /// Whether the source has no record, or has a record without this export.
@@ -118,7 +118,7 @@ struct Read {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-enum Source {
+enum VertexId {
     Stack(RecordKey),
     /// A stack that CloudFormation manages in this region.
     CloudFormation(String),
@@ -151,11 +151,11 @@ pub fn of<'r>(
         extracts.insert(key, (record, reads));
     }
     let source = |stack: &str, region: &str| match RecordKey::parse(stack, region) {
-        Ok(key) => Source::Stack(key),
-        Err(_) => Source::Odd(stack.to_owned(), region.to_owned()),
+        Ok(key) => VertexId::Stack(key),
+        Err(_) => VertexId::Odd(stack.to_owned(), region.to_owned()),
     };
-    let of = |source: &Source| match source {
-        Source::Stack(key) => extracts.get(key).map(|(record, _)| *record),
+    let of = |source: &VertexId| match source {
+        VertexId::Stack(key) => extracts.get(key).map(|(record, _)| *record),
         _ => None,
     };
     let mut stacks = Vec::new();
@@ -194,7 +194,7 @@ pub fn of<'r>(
             });
         }
         for CfnImport { export_name, source_region } in &reads.cfn_imports {
-            let source = Source::CloudFormation(source_region.clone());
+            let source = VertexId::CloudFormation(source_region.clone());
             all.push(Read {
                 kind: Kind::Foreign,
                 name: export_name.clone(),
@@ -301,11 +301,11 @@ impl Read {
     fn to_json(&self) -> Value {
         let name = if self.kind == Kind::Weak { "output" } else { "export" };
         let mut document = match &self.source {
-            Source::Stack(key) => {
+            VertexId::Stack(key) => {
                 json!({ name: self.name, "stack": key.stack.as_str(), "region": key.region.as_str() })
             }
-            Source::CloudFormation(region) => json!({ name: self.name, "region": region }),
-            Source::Odd(stack, region) => json!({ name: self.name, "stack": stack, "region": region }),
+            VertexId::CloudFormation(region) => json!({ name: self.name, "region": region }),
+            VertexId::Odd(stack, region) => json!({ name: self.name, "stack": stack, "region": region }),
         };
         for (field, holds) in [("stale", self.stale), ("missing", self.missing), ("retired", self.retired)] {
             if holds {
@@ -331,23 +331,23 @@ impl Read {
 
 /// A box of the drawing: a stack with a record, or a source that only the record of another stack names.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct Vertex {
     name: String,
     region: String,
 }
 
-impl Place {
+impl Vertex {
     fn of(key: &RecordKey) -> Self {
         Self { name: key.stack.to_string(), region: key.region.to_string() }
     }
 
-    fn source(source: &Source) -> Self {
+    fn source(source: &VertexId) -> Self {
         match source {
-            Source::Stack(key) => Self::of(key),
-            Source::CloudFormation(region) => {
+            VertexId::Stack(key) => Self::of(key),
+            VertexId::CloudFormation(region) => {
                 Self { name: "CloudFormation".to_owned(), region: region.clone() }
             }
-            Source::Odd(stack, region) => Self { name: stack.clone(), region: region.clone() },
+            VertexId::Odd(stack, region) => Self { name: stack.clone(), region: region.clone() },
         }
     }
 }
@@ -362,25 +362,25 @@ struct Line<'p> {
 /// The boxes, and the lines between them. The key of a line begins with the positions of its two boxes: first
 /// the stack that reads, then the one from which it reads.
 struct Drawing<'p> {
-    places: Vec<(Place, Option<&'p StackNode>)>,
+    places: Vec<(Vertex, Option<&'p StackNode>)>,
     lines: BTreeMap<(usize, usize, Kind, Option<&'static str>), Line<'p>>,
 }
 
 impl<'p> Drawing<'p> {
     fn of(picture: &'p Picture) -> Self {
-        let mut places: BTreeMap<Place, Option<&StackNode>> = BTreeMap::new();
+        let mut places: BTreeMap<Vertex, Option<&StackNode>> = BTreeMap::new();
         for stack in &picture.stacks {
-            places.insert(Place::of(&stack.key), Some(stack));
+            places.insert(Vertex::of(&stack.key), Some(stack));
             for read in &stack.reads {
-                places.entry(Place::source(&read.source)).or_default();
+                places.entry(Vertex::source(&read.source)).or_default();
             }
         }
-        let positions: BTreeMap<Place, usize> = places.keys().cloned().zip(0..).collect();
+        let positions: BTreeMap<Vertex, usize> = places.keys().cloned().zip(0..).collect();
         let mut lines: BTreeMap<_, Line<'_>> = BTreeMap::new();
         for stack in &picture.stacks {
-            let from = positions.get(&Place::of(&stack.key)).copied().unwrap_or_default();
+            let from = positions.get(&Vertex::of(&stack.key)).copied().unwrap_or_default();
             for read in &stack.reads {
-                let to = positions.get(&Place::source(&read.source)).copied().unwrap_or_default();
+                let to = positions.get(&Vertex::source(&read.source)).copied().unwrap_or_default();
                 let trouble = read.trouble();
                 let line = lines.entry((from, to, read.kind, trouble)).or_insert_with(|| Line {
                     kind: read.kind,

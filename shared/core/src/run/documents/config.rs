@@ -195,7 +195,7 @@ impl RunConfig {
         stacks.any(|stack| stack.stack == key.stack && stack.region == key.region && !stack.needs.is_empty())
     }
 
-    /// Returns the look-ups with which a stack is evaluated before the run is carried out. An earlier stack of the run may
+    /// Returns the lookups with which a stack is evaluated before the run is carried out. An earlier stack of the run may
     /// create the SSM parameters that this one uses.
     pub fn early_lookups(&self, key: &RecordKey) -> Lookups {
         if self.reads_from_run(key) { Lookups::before_others() } else { Lookups::default() }

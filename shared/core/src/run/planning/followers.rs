@@ -73,7 +73,7 @@ impl Producers {
 }
 
 /// Returns a resource that a failed destroy or deploy has deleted. Following would create it again, so the stack does not follow.
-/// `record` has the rows of nested stacks.
+/// `record` has the resource states of nested stacks.
 pub fn deleted_resource(record: &Record, revision: &Revision) -> Option<String> {
     // A moved resource goes back, and accepted drift is meant to be undone.
     if record.has_unfinished_moves() || record.deploy().is_some_and(|deploy| deploy.has_accepted_changes) {

@@ -10,7 +10,7 @@ use crate::name::RecordKey;
 use crate::plan::{self, Exposure, Plan, Retained};
 use crate::protocol::handshake::{ExportLoss, StackIntent};
 use crate::references::export_state;
-use crate::references::imports::{Fate, Reads, Save, record_imports};
+use crate::references::imports::{Reads, RecordAction, Save, record_imports};
 use crate::references::removed::RemovedResources;
 use crate::run::steps::begin::{Begun, note_deploy};
 use crate::run::steps::resolve::Planned;
@@ -57,7 +57,7 @@ impl Planned {
 /// must exist before any resource is created in them.
 pub fn begin_nested(plan: &Plan, record: &Record) -> Vec<Change> {
     let missing = tree::missing(record, &plan.nested);
-    missing.into_iter().map(|(logical_id, row)| Change::Put { logical_id, row }).collect()
+    missing.into_iter().map(|(logical_id, state)| Change::Put { logical_id, state }).collect()
 }
 
 /// Writes the intent of a destroy: all exports are withdrawn.
@@ -77,7 +77,10 @@ pub fn destroy_intent(
     let importable = records.values().any(export_state::has_exports);
     let takes = if importable { ExportLoss::All } else { ExportLoss::Nothing };
     let (exposure, mut removed) = (Exposure::of(records.values()), RemovedResources::default());
-    if records.values().flat_map(|it| it.rows().chain(it.pending_rows())).any(|(_, row)| exposure.covers(row))
+    if records
+        .values()
+        .flat_map(|it| it.resources().chain(it.pending_states()))
+        .any(|(_, state)| exposure.covers(state))
     {
         let record = StackRecords::new(key, records.clone()).record;
         // A destroy that cannot be planned deletes nothing, and says why in its own step.
@@ -93,7 +96,7 @@ pub fn destroy_intent(
 pub fn remove_empty_nested(record: &Record, found: &BTreeMap<String, Record>) -> Vec<Change> {
     let was_there = |path: &str| {
         let (parent, logical_id) = parts(path);
-        found.get(parent).is_some_and(|record| record.row(logical_id).is_some())
+        found.get(parent).is_some_and(|record| record.resource(logical_id).is_some())
     };
     tree::empty_unfinished(record, was_there)
         .into_iter()
@@ -103,17 +106,21 @@ pub fn remove_empty_nested(record: &Record, found: &BTreeMap<String, Record>) ->
 
 /// Takes the intent back. A run that was refused before its first call leaves the records as it found them
 /// (rule E28). Returns what has to be done with the record of the root.
-pub fn take_back(records: &mut StackRecords, found: &BTreeMap<String, Record>, begun: &Begun) -> Fate {
-    let mut fate = Fate::Save;
+pub fn take_back(
+    records: &mut StackRecords,
+    found: &BTreeMap<String, Record>,
+    begun: &Begun,
+) -> RecordAction {
+    let mut record_action = RecordAction::Save;
     for (path, record) in records.own_mut() {
         let found = found.get(path);
         export_state::undo(record, found, begun.withdrawn(path));
         let own = record_imports(record, &Reads::default(), Save::Undone { found });
         if path.is_empty() {
-            fate = own;
+            record_action = own;
         }
     }
-    fate
+    record_action
 }
 
 #[cfg(test)]
@@ -152,7 +159,7 @@ mod tests {
     fn there_and_back(
         stored: &BTreeMap<String, Record>,
         begun: &Begun,
-    ) -> (StackRecords, StackRecords, Fate) {
+    ) -> (StackRecords, StackRecords, RecordAction) {
         let planned = planned();
         let mut records = StackRecords::new(&key("P"), stored.clone());
         for change in begin_nested(&planned.plan, &records.record) {
@@ -163,8 +170,8 @@ mod tests {
         for change in remove_empty_nested(&records.record, stored) {
             change.apply(&mut records.record);
         }
-        let fate = take_back(&mut records, stored, begun);
-        (written, records, fate)
+        let record_action = take_back(&mut records, stored, begun);
+        (written, records, record_action)
     }
 
     #[test]
@@ -173,7 +180,7 @@ mod tests {
         let before = record("P", json!({"resources": {}, "outputs": exports, "exportNames": ["X", "Y"]}));
         let stored: BTreeMap<_, _> = [(String::new(), before.clone())].into();
         let begun = Begun::new("e", &StackRecords::new(&key("P"), stored.clone()), "id");
-        let (written, mut back, fate) = there_and_back(&stored, &begun);
+        let (written, mut back, record_action) = there_and_back(&stored, &begun);
         assert_eq!(
             (written.record.claims(), written.record.export_names()),
             (vec!["New".into()], vec!["Y".into()])
@@ -182,29 +189,32 @@ mod tests {
         assert_eq!(written.record.deploy(), None, "it is another tool's still");
         let nested = written.own().find(|(path, _)| *path == "N").unwrap().1;
         assert_eq!((nested.claims(), nested.reads::<Import>().unwrap().len()), (vec!["Inner".into()], 1));
-        assert_eq!((fate, &back.record), (Fate::Save, &before));
+        assert_eq!((record_action, &back.record), (RecordAction::Save, &before));
         assert!(back.writes(false).is_empty());
     }
 
     #[test]
     fn e28_a_stack_that_was_not_on_record_leaves_no_record() {
         let begun = Begun::new("e", &StackRecords::new(&key("P"), BTreeMap::new()), "id");
-        let (written, _, fate) = there_and_back(&BTreeMap::new(), &begun);
+        let (written, _, record_action) = there_and_back(&BTreeMap::new(), &begun);
         let deploy = written.record.deploy().unwrap();
-        assert_eq!((deploy.stack_id.as_str(), deploy.deployed, fate), ("id", false, Fate::Delete));
+        assert_eq!(
+            (deploy.stack_id.as_str(), deploy.deployed, record_action),
+            ("id", false, RecordAction::Delete)
+        );
     }
 
     #[test]
     fn e38_a_stack_without_exports_is_destroyed_without_a_look_at_others() {
-        let row = json!({"resources": {"Q": {"physicalId": "q", "resourceType": "AWS::SQS::Queue"}}});
+        let state = json!({"resources": {"Q": {"physicalId": "q", "resourceType": "AWS::SQS::Queue"}}});
         let mut withdrawn = producer("P", &["X"]);
         export_state::withdraw_all(&mut withdrawn);
         // Before version 9, any output may be imported.
         let old = record_of(8, "P", json!({"outputs": {"O": "o"}}));
-        let nested = [record("P", row.clone()), producer("P~N", &["Y"])];
+        let nested = [record("P", state.clone()), producer("P~N", &["Y"])];
         let table = [
             (&[][..], ExportLoss::Nothing),
-            (&[record("P", row)], ExportLoss::Nothing),
+            (&[record("P", state)], ExportLoss::Nothing),
             (&[record("P", json!({"outputs": {"O": "o"}, "exportNames": []}))], ExportLoss::Nothing),
             (&[producer("P", &["X"])], ExportLoss::All),
             (&[withdrawn], ExportLoss::All),

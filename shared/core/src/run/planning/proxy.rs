@@ -3,13 +3,14 @@
 use crate::error::{Code, Error, Result};
 use crate::plan::Plan;
 use crate::references::export_state::{ReleasedExports, lock_of};
-use crate::references::exports::OutputRow;
+use crate::references::exports::OutputEntry;
 use crate::references::proxy::{self, ProxyPlan};
 use crate::run::steps::resolve::{Planned, UnplannedStack, before};
 use crate::template::Template;
 
-fn is_secret(row: &OutputRow) -> bool {
-    !row.value.secrets().is_empty() || row.value.as_plain().is_some_and(|text| text.contains("{{resolve:"))
+fn is_secret(state: &OutputEntry) -> bool {
+    !state.value.secrets().is_empty()
+        || state.value.as_plain().is_some_and(|text| text.contains("{{resolve:"))
 }
 
 impl UnplannedStack {
@@ -22,15 +23,15 @@ impl UnplannedStack {
             return Ok(());
         };
         let mut kept = self.adopted.iter().flat_map(|adopted| &adopted.kept_outputs);
-        if let Some(name) = kept.find(|name| root.listing.rows.get(*name).is_some_and(is_secret)) {
+        if let Some(name) = kept.find(|name| root.listing.entries.get(*name).is_some_and(is_secret)) {
             return Err(secret_in_use(&key.to_string(), name));
         }
         let exported =
             self.records().flat_map(|(_, record)| before(record).importable()).map(|(name, _)| name);
         let plan =
             ProxyPlan::new((on_record, settings), exported.collect(), &planned.difference(), &root.listing);
-        let rows = planned.parts.values().flat_map(|part| &part.listing.rows);
-        let secrets = rows.filter(|(_, row)| settings.exports && row.export && is_secret(row));
+        let states = planned.parts.values().flat_map(|part| &part.listing.entries);
+        let secrets = states.filter(|(_, state)| settings.exports && state.export && is_secret(state));
         planned.plan.warnings.extend(secrets.map(|(name, _)| {
             format!(
                 "stacks of CloudFormation cannot import `{name}` from {key}, because it contains a secret"

@@ -274,12 +274,12 @@ mod tests {
 
     #[test]
     fn e46_what_is_deleted_before_or_after_a_named_resource_stays_with_it() {
-        let row = |needs: &[&str]| json!({ "physicalId": "p", "resourceType": "AWS::SQS::Queue", "dependencies": needs });
-        let rows = json!({
-            "Vpc": row(&[]), "Subnet": row(&["Vpc"]), "Table": row(&[]), "Association": row(&["Subnet", "Table"]),
-            "Stays": row(&[]), "Policy": row(&["Stays"]), "Apart": row(&[]),
+        let resource_state = |needs: &[&str]| json!({ "physicalId": "p", "resourceType": "AWS::SQS::Queue", "dependencies": needs });
+        let states = json!({
+            "Vpc": resource_state(&[]), "Subnet": resource_state(&["Vpc"]), "Table": resource_state(&[]), "Association": resource_state(&["Subnet", "Table"]),
+            "Stays": resource_state(&[]), "Policy": resource_state(&["Stays"]), "Apart": resource_state(&[]),
         });
-        let record = record("Net", json!({ "resources": rows }));
+        let record = record("Net", json!({ "resources": states }));
         let mut deletes = plan::deletes(&key("Net"), &record, |id| id == "Stays").unwrap();
         let mut kept = keep(&mut deletes, &["Subnet".into(), "Stays".into()].into());
         kept.sort();

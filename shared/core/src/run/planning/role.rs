@@ -39,7 +39,7 @@ pub fn note(records: &mut StackRecords, role: Option<&RoleArn>, stack_id: &str) 
     // The first deploy has no role to keep, and a destroy needs its role for what it may leave behind.
     let is_new = !deploy.deployed
         && deploy.revision.is_none()
-        && record.rows().all(|(_, row)| row.resource_type() == NESTED);
+        && record.resources().all(|(_, state)| state.resource_type() == NESTED);
     if is_new || deploy.role == role || !Safeguard::KeepRoleUntilPublished.is_on() {
         record.set_deploy(&Deploy { role, attempt: None, ..deploy });
     } else {
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
     use crate::name::RecordKey;
     use crate::run::steps::abort::{UnfinishedState, close_unfinished};
-    use crate::state::Row;
+    use crate::state::ResourceState;
 
     fn role(name: &str) -> Option<RoleArn> {
         format!("arn:aws:iam::123456789012:role/{name}").parse().ok()
@@ -66,7 +66,7 @@ mod tests {
         let mut records = StackRecords::new(&RecordKey::parse("Web", "eu-west-1").unwrap(), BTreeMap::new());
         assert!(!note(&mut records, None, "id"));
         assert!(note(&mut records, role("team").as_ref(), "id"));
-        records.record.put_row("Q", Row::new("AWS::SQS::Queue", "https://q"));
+        records.record.put_resource("Q", ResourceState::new("AWS::SQS::Queue", "https://q"));
         let before = records.record.clone();
         for other in [None, role("wrong")] {
             assert!(note(&mut records, other.as_ref(), "id") && !note(&mut records, other.as_ref(), "id"));

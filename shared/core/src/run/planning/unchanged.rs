@@ -19,9 +19,9 @@ use crate::run::steps::publish::Evaluation;
 use crate::run::steps::resolve::{Planned, UnplannedStack};
 use crate::state::CURRENT_VERSION;
 use crate::state::stack_records::StackRecords;
-use crate::state::tree::{extract, key_of, settling_resources};
+use crate::state::tree::{extract, key_of, stabilizing_resources};
 
-/// The document `unchanged.json`: the rows and reports of the stacks that skip their steps.
+/// The document `unchanged.json`: the resource states and reports of the stacks that skip their steps.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct UnchangedStacks {
     pub execution: String,
@@ -32,7 +32,7 @@ document!(UnchangedStacks, "unchanged.json", execution);
 
 impl UnchangedStacks {
     pub fn of(&self, key: &RecordKey) -> Option<&(StackSummary, StackReport)> {
-        self.stacks.iter().find(|(row, _)| row.stack == key.stack && row.region == key.region)
+        self.stacks.iter().find(|(state, _)| state.stack == key.stack && state.region == key.region)
     }
 
     /// Takes the unchanged stacks out of the order of the run. Returns, for each changed stack that needs an unchanged one,
@@ -116,18 +116,18 @@ fn waits(planned: &Planned) -> bool {
     !imports.later_exports.is_empty() || !imports.later_outputs.is_empty()
 }
 
-/// Returns the row and the report of a stack if its plan has nothing to do, and its commit would write neither a record nor
-/// a revision.
+/// Returns the resource state and the report of a stack if its plan has nothing to do, and its commit would write
+/// neither a record nor a revision.
 ///
 /// # Errors
 /// Returns the errors of [`Evaluation::of`].
 pub fn idle_commit(stack: &UnplannedStack, planned: &Planned) -> Result<Option<(StackSummary, StackReport)>> {
     let plan = &planned.plan;
     let is_current = stack.records().all(|(_, record)| record.version() == CURRENT_VERSION);
-    let is_settled = settling_resources(&stack.record).is_empty();
+    let is_stable = stabilizing_resources(&stack.record).is_empty();
     let has_work =
         plan.has_steps() || plan.publishes || plan.proxy.is_some() || stack.stack.inputs.config.is_former;
-    if has_work || plan.kept.is_empty() || !(is_current && is_settled && stack.is_idle(planned)) {
+    if has_work || plan.kept.is_empty() || !(is_current && is_stable && stack.is_idle(planned)) {
         return Ok(None);
     }
     let evaluation =

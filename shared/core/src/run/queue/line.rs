@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{Code, Error};
 use crate::format::Format;
-use crate::input::options::Patience;
+use crate::input::options::LockTimeout;
 use crate::name::RecordKey;
 use crate::run::RunOperation;
 use crate::state::lock::Liveness;
@@ -26,14 +26,14 @@ const GRACE: i64 = 5 * 60 * 1000;
 
 /// The place of a run in line. Places sort in the order in which the runs were started.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Place {
+pub struct Position {
     /// When the execution was started, by the clock of Step Functions, in milliseconds since 1970.
     pub started: i64,
     /// The ARN of the execution.
     pub execution: String,
 }
 
-impl Place {
+impl Position {
     /// Returns the folder of the documents of all waiting runs.
     pub fn folder(prefix: &str) -> String {
         format!("cdkd-line/{prefix}/")
@@ -57,7 +57,7 @@ impl Place {
 #[serde(rename_all = "camelCase")]
 pub struct WaitingRun {
     #[serde(flatten)]
-    pub place: Place,
+    pub place: Position,
     pub operation: RunOperation,
     pub stacks: Vec<RecordKey>,
     /// When the run asked for its stacks for the first time, in milliseconds since 1970.
@@ -76,7 +76,7 @@ pub enum Turn {
     /// Nobody stands before the run, so it tries to take its locks.
     TakeLocks,
     /// Ask Step Functions whether this execution still runs, and decide again.
-    Ask(Place),
+    Ask(Position),
     /// Pause, and look again.
     Wait { seconds: u32 },
     /// The run ends with `StackLocked` or `Superseded`.
@@ -90,10 +90,10 @@ impl Format for WaitingRun {
 impl WaitingRun {
     /// Creates the document of a run that asks for its stacks at the time `now`.
     pub fn new(
-        place: Place,
+        place: Position,
         operation: RunOperation,
         stacks: Vec<RecordKey>,
-        patience: Patience,
+        patience: LockTimeout,
         now: i64,
     ) -> Self {
         let until = now + i64::from(patience.lock_wait_seconds) * 1000;
@@ -153,7 +153,7 @@ impl WaitingRun {
 
     /// Creates the error for a run that has to wait for `first`, which is in line before it.
     fn comes_after(&self, first: &Self) -> Error {
-        let Place { execution, .. } = &first.place;
+        let Position { execution, .. } = &first.place;
         let error = Error::new(
             Code::StackLocked,
             format!(
@@ -186,7 +186,7 @@ impl WaitingRun {
 pub fn decide(
     own: &WaitingRun,
     others: &[WaitingRun],
-    asked: &BTreeMap<Place, Liveness>,
+    asked: &BTreeMap<Position, Liveness>,
     locked: Option<&Error>,
     now: i64,
 ) -> Turn {
@@ -222,16 +222,16 @@ mod tests {
         let keys: Vec<RecordKey> =
             stacks.split(' ').map(|stack| RecordKey::parse(stack, "us-east-1").unwrap()).collect();
         let started = NOW - at * SECOND;
-        let place = Place { started, execution: format!("{} at {at}", keys[0].stack) };
-        let patience = Patience { lock_wait_seconds: 600, supersede: false };
+        let place = Position { started, execution: format!("{} at {at}", keys[0].stack) };
+        let patience = LockTimeout { lock_wait_seconds: 600, supersede: false };
         WaitingRun::new(place, RunOperation::Deploy, keys, patience, started)
     }
 
     /// Returns a run that comes now.
     fn newcomer(stacks: &str, lock_wait_seconds: u32, supersede: bool) -> WaitingRun {
-        let place = Place { started: NOW, execution: "me".into() };
+        let place = Position { started: NOW, execution: "me".into() };
         let own = waiting(stacks, 0);
-        WaitingRun::new(place, own.operation, own.stacks, Patience { lock_wait_seconds, supersede }, NOW)
+        WaitingRun::new(place, own.operation, own.stacks, LockTimeout { lock_wait_seconds, supersede }, NOW)
     }
 
     /// Says in a few words what a run does next. Everybody in line still runs, except those in `ended`.
@@ -273,7 +273,7 @@ mod tests {
             // It ended without leaving the line.
             (newcomer("Web", 0, false), vec![waiting("Web", 40)], "take locks".to_owned()),
             (newcomer("Web", 0, false), vec![web(), waiting("Web", 40)], after("Web at 30", "20:25:22")),
-            // Its time has been over for long, and it may be at work on other stacks.
+            // Its time has been over for long, and it may be running on other stacks.
             (newcomer("Web", 0, false), vec![waiting("Web", 901)], "take locks".to_owned()),
             // A newer run replaces it if that has all of its stacks.
             (newcomer("Web Db", 0, true), vec![web()], "take locks".to_owned()),
@@ -356,14 +356,14 @@ mod tests {
 
     #[test]
     fn places_sort_by_the_start_of_their_executions() {
-        let place = |started: i64, execution: &str| Place { started, execution: execution.into() };
+        let place = |started: i64, execution: &str| Position { started, execution: execution.into() };
         let arn = "arn:aws:states:eu-west-1:123456789012:execution:cdkd-deploy:nightly-7";
         let key = place(NOW, arn).key("team/a");
         assert_eq!(key, format!("cdkd-line/team/a/001796070352000/{arn}.json"));
-        assert_eq!(Place::of_key(&key, "team/a"), Some(place(NOW, arn)));
+        assert_eq!(Position::of_key(&key, "team/a"), Some(place(NOW, arn)));
         for (key, prefix) in [(key.as_str(), "team"), (key.as_str(), "cdkd"), ("cdkd-line/cdkd/1/e", "cdkd")]
         {
-            assert_eq!(Place::of_key(key, prefix), None, "{key} {prefix}");
+            assert_eq!(Position::of_key(key, prefix), None, "{key} {prefix}");
         }
         let mut places = [place(10, "a"), place(9, "b"), place(9, "a")];
         places.sort();

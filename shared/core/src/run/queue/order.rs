@@ -66,7 +66,7 @@ impl Uses {
         let records: Vec<(usize, &Record)> =
             records.into_iter().filter_map(|(key, record)| Some((place(key)?, record))).collect();
         let held =
-            holders_and_owners(&stacks, &records).into_iter().filter(|_| Safeguard::OrderByHolds.is_on());
+            consumers_and_owners(&stacks, &records).into_iter().filter(|_| Safeguard::OrderByHolds.is_on());
         for (user, record) in records {
             let imports = record.reads::<Import>().unwrap_or_default();
             strong.extend(
@@ -177,18 +177,18 @@ impl Uses {
 
 /// Returns the positions of the stacks that hold a resource, each with that of its owner. The value may have come through other
 /// stacks, or from CloudFormation, and the resource may have moved since.
-fn holders_and_owners(stacks: &[RecordKey], records: &[(usize, &Record)]) -> BTreeSet<(usize, usize)> {
+fn consumers_and_owners(stacks: &[RecordKey], records: &[(usize, &Record)]) -> BTreeSet<(usize, usize)> {
     let region = |at: usize| stacks.get(at).map(|key| &key.region);
     let (mut owners, mut exporters) = (BTreeMap::new(), BTreeMap::new());
     for &(at, record) in records {
         let moved = record
-            .rows()
-            .chain(record.pending_rows())
-            .filter(|(_, row)| row.former_stack().is_some() && row.destination().is_none());
+            .resources()
+            .chain(record.pending_states())
+            .filter(|(_, state)| state.former_stack().is_some() && state.destination().is_none());
         for own in record.exposed() {
             owners.entry((region(at), own)).or_insert(at);
         }
-        owners.extend(moved.map(|(_, row)| ((region(at), fingerprint(row)), at)));
+        owners.extend(moved.map(|(_, state)| ((region(at), fingerprint(state)), at)));
         exporters.extend(record.owned_names().into_iter().map(|name| ((region(at), name), at)));
     }
     let mut pairs = BTreeSet::new();

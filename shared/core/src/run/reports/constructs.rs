@@ -70,7 +70,7 @@ impl Constructs {
     pub fn with_paths(&self, result: &RunResult) -> RunResult {
         let mut result = result.clone();
         for stack in &mut result.stacks {
-            let key = order::id(&stack.row.key());
+            let key = order::id(&stack.summary.key());
             for step in stack.steps.iter_mut().flatten().chain(&mut stack.failed) {
                 for name in std::iter::once(&mut step.logical_id).chain(&mut step.waited_for) {
                     *name = self.name(&key, name).to_owned();

@@ -9,7 +9,7 @@ impl Plan {
     /// Counts what the steps have done, by the record after a deploy and by the steps that have ended. A delete that is still
     /// pending does not count.
     pub fn counts_after(&self, record: &Record, ended: &[DoneStep]) -> Counts {
-        let applied = self.applies.iter().map(|step| match (&step.before, record.row(&step.id)) {
+        let applied = self.applies.iter().map(|step| match (&step.before, record.resource(&step.id)) {
             (Some(before), Some(now)) if !matches!(step.operation, Operation::Adopt | Operation::Note) => {
                 if before.is_replaced_by(&now) {
                     Some(Operation::Replace)
@@ -23,7 +23,7 @@ impl Plan {
         });
         let waiting = record.pending_deletes();
         let deleted = self.deletes.iter().filter(|step| !step.is_on_record(record, &waiting)).map(|step| {
-            // A thing stays if another row stands for it, or if it is somebody else's.
+            // A thing stays if another summary stands for it, or if it is somebody else's.
             Some(match ended.iter().rfind(|it| it.logical_id == step.id).map(|it| it.operation) {
                 Some(Work::Retain) => Operation::Retain,
                 Some(Work::Note) => Operation::Note,
@@ -49,9 +49,12 @@ impl Plan {
                 && !step.is_on_record(record, &waiting)
         });
         let warning = |step: &Step| {
-            let row = step.before.as_ref()?;
-            let ids =
-                if step.provisioner.has_parts() { identifiers(row) } else { row.cloud_control_resources() };
+            let state = step.before.as_ref()?;
+            let ids = if step.provisioner.has_parts() {
+                identifiers(state)
+            } else {
+                state.cloud_control_resources()
+            };
             let ids: Vec<String> = ids.into_iter().map(|(_, id)| format!("`{id}`")).collect();
             Some(format!("`{}` stays in AWS as {}", step.logical_id, ids.join(" and ")))
         };

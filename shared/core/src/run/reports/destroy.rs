@@ -10,7 +10,7 @@ use crate::plan::{self, Operation, Plan};
 use crate::run::documents::config::DestroyTask;
 use crate::run::steps::finish::first_items;
 use crate::run::steps::prepare::protection;
-use crate::state::{Record, Row};
+use crate::state::{Record, ResourceState};
 use crate::text::wrap;
 
 /// What a destroy would do.
@@ -52,9 +52,9 @@ pub fn unfinished_move(
     is_destroyed_too: bool,
 ) -> Option<Error> {
     let is_held = |id: &&str| {
-        record.row(id).is_some_and(|row| {
-            there.has_departure_of(&row)
-                && !(is_destroyed_too && row.arrival().is_some_and(|it| it.published))
+        record.resource(id).is_some_and(|state| {
+            there.has_departure_of(&state)
+                && !(is_destroyed_too && state.arrival().is_some_and(|it| it.published))
         })
     };
     record.arrivals().find(is_held).map(|id| {
@@ -74,9 +74,10 @@ pub fn unfinished_departure(
     (key, record): (&RecordKey, &Record),
     (new, there): (&RecordKey, &Record),
 ) -> Option<Error> {
-    let is_waiting =
-        |row: &Row| record.has_departure_of(row) && row.arrival().is_some_and(|it| !it.published);
-    there.rows().find(|(_, row)| is_waiting(row)).map(|(id, _)| {
+    let is_waiting = |state: &ResourceState| {
+        record.has_departure_of(state) && state.arrival().is_some_and(|it| !it.published)
+    };
+    there.resources().find(|(_, state)| is_waiting(state)).map(|(id, _)| {
         Error::new(
             Code::CannotMove,
             format!("{key} cannot be destroyed, because the move of `{id}` to {new} is not finished"),
@@ -142,7 +143,7 @@ impl DestroyOutlook {
         text
     }
 
-    /// Returns as much as the answer of an execution may have (rule F8).
+    /// Returns as much as the response of an execution may have (rule F8).
     #[must_use]
     pub fn abridged(&self) -> Self {
         let refusals = first_items(&self.refusals).into_iter().map(Cause::abridged);

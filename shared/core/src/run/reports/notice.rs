@@ -58,12 +58,12 @@ impl Notice {
         }
         let cause: Option<Cause> = serde_json::from_value(parse(&ended.cause)).ok();
         let details = cause.as_ref().map(|cause| json!(cause.details)).unwrap_or_default();
-        let rows = if output["stacks"].is_array() { &output["stacks"] } else { &details["stacks"] };
-        let rows = rows.as_array().map(Vec::as_slice).unwrap_or_default();
-        let word = |row: &Value, field: &str| row[field].as_str().unwrap_or_default().to_owned();
+        let summaries = if output["stacks"].is_array() { &output["stacks"] } else { &details["stacks"] };
+        let summaries = summaries.as_array().map(Vec::as_slice).unwrap_or_default();
+        let word = |summary: &Value, field: &str| summary[field].as_str().unwrap_or_default().to_owned();
 
         // A run that failed early has told nothing of its stacks, but the input names them.
-        let mut names: Vec<String> = rows.iter().map(|row| word(row, "stack")).collect();
+        let mut names: Vec<String> = summaries.iter().map(|summary| word(summary, "stack")).collect();
         if names.is_empty() {
             let asked = input["stacks"].as_array().into_iter().flatten();
             names = asked.filter_map(Value::as_str).map(str::to_owned).collect();
@@ -78,9 +78,16 @@ impl Notice {
         };
         let title = cut(&format!("{verb} {}", named(&names)), TITLE);
 
-        let mut lines: Vec<String> = rows
+        let mut lines: Vec<String> = summaries
             .iter()
-            .map(|row| format!("{} ({}): {}", word(row, "stack"), word(row, "region"), word(row, "outcome")))
+            .map(|summary| {
+                format!(
+                    "{} ({}): {}",
+                    word(summary, "stack"),
+                    word(summary, "region"),
+                    word(summary, "outcome")
+                )
+            })
             .collect();
         let code = ended.error.clone().or_else(|| has_failed.then(|| ended.status.clone()));
         if let Some(code) = &code {
@@ -184,8 +191,8 @@ mod tests {
 
     #[test]
     fn a_title_says_what_became_of_which_stacks() {
-        let row = |stack: &str| json!({ "stack": stack, "region": "eu-west-1", "outcome": "deployed" });
-        let output = |outcome: &str, rows: &[&str]| json!({ "outcome": outcome, "stacks": rows.iter().map(|stack| row(stack)).collect::<Vec<_>>() });
+        let summary = |stack: &str| json!({ "stack": stack, "region": "eu-west-1", "outcome": "deployed" });
+        let output = |outcome: &str, summaries: &[&str]| json!({ "outcome": outcome, "stacks": summaries.iter().map(|stack| summary(stack)).collect::<Vec<_>>() });
         let plan = json!({ "options": { "dryRun": true } });
         let table = [
             ("deploy", ended("SUCCEEDED", json!({}), output("deployed", &["Web"])), Some("Deployed Web")),

@@ -85,8 +85,8 @@ pub fn abort_all(parts: &[StackProgress], error: &Error) -> Vec<(StackSummary, K
         details["stack"] == key.stack.as_str()
             && (details["region"].is_null() || details["region"] == key.region.as_str())
     };
-    let row = |part: &StackProgress| match &part.ended {
-        Some(row) => (row.clone(), Keep::Truth),
+    let summary = |part: &StackProgress| match &part.ended {
+        Some(state) => (state.clone(), Keep::Truth),
         None if named(&part.key) || parts.len() == 1 => {
             let left = UnfinishedState::of_error(error);
             (StackSummary::new(&part.key, left.outcome()), Keep::Attempt(left))
@@ -96,7 +96,7 @@ pub fn abort_all(parts: &[StackProgress], error: &Error) -> Vec<(StackSummary, K
         }
         None => (StackSummary::new(&part.key, Outcome::NotStarted), Keep::Truth),
     };
-    parts.iter().map(row).collect()
+    parts.iter().map(summary).collect()
 }
 
 /// Returns the changes that remove nested stacks from the record if a run has begun them but created nothing in
@@ -131,7 +131,7 @@ pub fn close_unfinished(
     let mut exports_again = false;
     // A moved or retained resource and a pending delete survive the rollback, and may use one of the new imports.
     let is_as_before = !records.record.has_unfinished_moves()
-        && records.record.pending_rows().next().is_none()
+        && records.record.pending_states().next().is_none()
         && begun.is_some_and(|begun| retained(&records.record).is_subset(&begun.retained));
     for (path, record) in records.own_mut() {
         export_state::unclaim(record);
@@ -162,7 +162,7 @@ mod tests {
     use crate::provider::Intent;
     use crate::references::testing::{key, record};
     use crate::services::Operation;
-    use crate::state::Row;
+    use crate::state::ResourceState;
     use serde_json::json;
     use std::collections::BTreeMap;
 
@@ -230,10 +230,10 @@ mod tests {
             (&[], of("A"), ""),
         ];
         for (parts, error, expected) in table {
-            let rows = abort_all(parts, &error).into_iter().map(|(row, keep)| {
-                format!("{}:{}:{keep:?}", row.stack, json!(row.outcome).as_str().unwrap())
+            let states = abort_all(parts, &error).into_iter().map(|(state, keep)| {
+                format!("{}:{}:{keep:?}", state.stack, json!(state.outcome).as_str().unwrap())
             });
-            assert_eq!(rows.collect::<Vec<_>>().join(" "), expected, "{error}");
+            assert_eq!(states.collect::<Vec<_>>().join(" "), expected, "{error}");
         }
     }
 
@@ -247,7 +247,7 @@ mod tests {
             }),
         );
         if filled {
-            found.put_row("Q", Row::new("AWS::SQS::Queue", "q"));
+            found.put_resource("Q", ResourceState::new("AWS::SQS::Queue", "q"));
         }
         let mut records = records(found);
         let begun = Begun::new("e", &records, "id");
@@ -295,8 +295,8 @@ mod tests {
     fn a_nested_stack_in_which_nothing_came_to_be_is_left() {
         let nested = BTreeMap::from([("N".to_owned(), "arn:n".to_owned())]);
         let mut record = Record::new(&key("P"));
-        for (path, row) in tree::missing(&record, &nested) {
-            record.put_row(&path, row);
+        for (path, state) in tree::missing(&record, &nested) {
+            record.put_resource(&path, state);
         }
         let open = |logical_id: &str| Open {
             intent: Intent {

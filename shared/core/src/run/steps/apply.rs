@@ -73,7 +73,8 @@ pub enum Work {
     /// A rollback brought the resource back to what it was.
     Restore,
     /// A call that an earlier run had left open was brought to its end.
-    Settle,
+    #[serde(rename = "settle")]
+    Recover,
 }
 
 /// What a step is to do.
@@ -97,15 +98,15 @@ impl From<&Step> for PlannedStep {
 
 impl From<&Undo> for PlannedStep {
     fn from(step: &Undo) -> Self {
-        let (row, operation) = match step {
-            Undo::Delete { row, .. } | Undo::Return { replacement: row, .. } => (row, Work::Delete),
+        let (state, operation) = match step {
+            Undo::Delete { state, .. } | Undo::Return { replacement: state, .. } => (state, Work::Delete),
             Undo::Restore { before, .. } => (before, Work::Restore),
             Undo::Note { before, .. } => (before, Work::Note),
         };
         Self {
-            type_name: row.resource_type().to_owned(),
+            type_name: state.resource_type().to_owned(),
             operation,
-            physical_id: Some(row.physical_id().to_owned()),
+            physical_id: Some(state.physical_id().to_owned()),
         }
     }
 }
@@ -165,7 +166,7 @@ pub enum OtherSteps {
     GoOn,
 }
 
-/// The number of errors that an invocation reports at most, so that they fit into its answer. `result.json`
+/// The number of errors that an invocation reports at most, so that they fit into its response. `result.json`
 /// names all steps that have failed.
 const REPORTED: usize = 50;
 

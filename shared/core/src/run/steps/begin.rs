@@ -87,8 +87,9 @@ impl Begun {
 
 /// Returns the ids of the resources with the deletion policy `Retain`.
 pub(crate) fn retained(record: &Record) -> BTreeSet<String> {
-    let rows = record.rows().filter(|(_, row)| row.deletion_policy() == Some(DeletionPolicy::Retain));
-    rows.map(|(id, _)| id.to_owned()).collect()
+    let states =
+        record.resources().filter(|(_, state)| state.deletion_policy() == Some(DeletionPolicy::Retain));
+    states.map(|(id, _)| id.to_owned()).collect()
 }
 
 /// Returns the `AWS::StackId` on record, or `made` if there is none.
@@ -96,7 +97,8 @@ pub fn stack_id_of(record: &Record, made: &str) -> String {
     record.deploy().map_or_else(|| made.to_owned(), |deploy| deploy.stack_id)
 }
 
-/// Notes the first deploy of a stack that has rows, but no stored record yet. Otherwise it would pass for a stack of another tool.
+/// Notes the first deploy of a stack that has resource states, but no stored record yet. Otherwise it would pass for a
+/// stack of another tool.
 pub fn note_first_deploy(records: &mut StackRecords, stack_id: &str) {
     if records.stored("").is_none() && !records.record.is_empty() {
         note_deploy(&mut records.record, false, stack_id);
@@ -122,14 +124,14 @@ pub fn note_deploy(record: &mut Record, stored: bool, stack_id: &str) {
 mod tests {
     use super::*;
     use crate::references::testing::{key, producer, record_of};
-    use crate::state::Row;
+    use crate::state::ResourceState;
     use crate::state::tree::NESTED;
     use serde_json::json;
 
     #[test]
     fn what_a_run_finds_is_noted() {
         let mut root = record_of(8, "P", json!({"withdrawing": {"X": 1}}));
-        root.put_row("N", Row::new(NESTED, "arn:n"));
+        root.put_resource("N", ResourceState::new(NESTED, "arn:n"));
         let mut nested = producer("P~N", &["Y"]);
         crate::references::export_state::withdraw_all(&mut nested);
         let stored = [(String::new(), root), ("N".to_owned(), nested)].into();
@@ -144,15 +146,15 @@ mod tests {
 
     #[test]
     fn whose_stack_it_is() {
-        let queue = || Row::new("AWS::SQS::Queue", "q");
-        // Columns: whether the record existed before, whether it has a row, and whether it then counts as
+        let queue = || ResourceState::new("AWS::SQS::Queue", "q");
+        // Columns: whether the record existed before, whether it has a resource state, and whether it then counts as
         // deployed.
         for (stored, filled, deployed) in
             [(false, false, false), (false, true, false), (true, false, false), (true, true, true)]
         {
             let mut record = Record::new(&key("P"));
             if filled {
-                record.put_row("Q", queue());
+                record.put_resource("Q", queue());
             }
             note_deploy(&mut record, stored, "id");
             note_deploy(&mut record, stored, "another");

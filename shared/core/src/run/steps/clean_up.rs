@@ -44,7 +44,7 @@ pub fn release_replaced(key: &RecordKey, step: &Step, record: &Record) -> StackI
 pub fn exposed_deletes(plan: &Plan, record: &Record) -> RemovedResources {
     let is_waiting = |step: &&Step| {
         step.before.as_ref().is_some_and(|old| {
-            record.pending_rows().any(|(id, row)| id == step.logical_id && row.is_same_resource(old))
+            record.pending_states().any(|(id, state)| id == step.logical_id && state.is_same_resource(old))
         })
     };
     // A step may have taken the resource of a pending delete into use again.

@@ -39,7 +39,7 @@ pub fn warnings(
     warnings
 }
 
-/// The facts from which the row of a deployed stack is made.
+/// The facts from which the resource state of a deployed stack is made.
 #[derive(Clone, Debug)]
 pub struct Committed<'a> {
     pub plan: &'a Plan,
@@ -55,7 +55,7 @@ pub struct Committed<'a> {
 
 impl Committed<'_> {
     /// `record` is that of the stack after the commit.
-    pub fn row(self, record: &Record) -> StackSummary {
+    pub fn summary(self, record: &Record) -> StackSummary {
         let outcome = self.outcome();
         let counts = Some(self.plan.counts_after(record, self.steps));
         StackSummary { counts, migrated: self.migrated, ..StackSummary::new(&self.plan.key, outcome) }
@@ -99,7 +99,7 @@ mod tests {
     use crate::provider::ProviderKind;
     use crate::references::export_state::withdraw;
     use crate::references::testing::{key, record};
-    use crate::state::Row;
+    use crate::state::ResourceState;
 
     #[test]
     fn what_stays_on_record_until_nothing_is_left_of_before() {
@@ -196,8 +196,8 @@ mod tests {
         for (plan, steps, cleaned, left_over, changed, migrated, expected) in table {
             let committed = Committed { plan, steps, cleaned, left_over, changed, migrated };
             let what = format!("{committed:?}");
-            let row = committed.row(&Record::new(&plan.key));
-            assert_eq!((row.outcome, row.counts), (expected, Some(plan.counts())), "{what}");
+            let state = committed.summary(&Record::new(&plan.key));
+            assert_eq!((state.outcome, state.counts), (expected, Some(plan.counts())), "{what}");
         }
     }
 
@@ -205,7 +205,7 @@ mod tests {
     fn a_destroy_that_left_something_is_no_success() {
         let mut record = record("P", json!({}));
         assert_eq!(check_destroyed(&key("P"), &record), Ok(()));
-        record.put_row("Q", Row::new("AWS::SQS::Queue", "q"));
+        record.put_resource("Q", ResourceState::new("AWS::SQS::Queue", "q"));
         assert_eq!(check_destroyed(&key("P"), &record).unwrap_err().code(), Code::ProvisioningFailed);
     }
 }

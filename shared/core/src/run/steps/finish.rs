@@ -19,8 +19,8 @@ use crate::run::{Document, Run, RunOperation, document};
 /// The number of characters that the cause of a failed execution may have (Step Functions, `Fail` state).
 pub const CAUSE: usize = 32_768;
 
-/// The number of items of a list that an answer may have. `result.json` has all of them (rule F8).
-const TOLD: usize = 20;
+/// The number of items of a list that a response may have. `result.json` has all of them (rule F8).
+const MAX_LISTED: usize = 20;
 
 /// The outcome of a stack or of a whole run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,8 +63,8 @@ impl Outcome {
     }
 }
 
-/// The row of a stack in the answer: a summary of what happened to it. It has at most 500 bytes, because one
-/// payload holds the rows of all stacks.
+/// The summary of a stack in the response: a summary of what happened to it. It has at most 500 bytes, because one
+/// payload holds the summaries of all stacks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StackSummary {
     pub stack: StackName,
@@ -97,7 +97,8 @@ impl StackSummary {
 #[serde(rename_all = "camelCase")]
 pub struct Ended {
     pub execution: String,
-    pub row: StackSummary,
+    #[serde(rename = "row")]
+    pub summary: StackSummary,
     pub report: StackReport,
     /// Whether it is certain that no handler of a custom resource was called, so that none has left a response or a secret.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -106,7 +107,7 @@ pub struct Ended {
 
 document!(Ended, "ended.json", execution);
 
-/// The details that are too long for a row. `result.json` has them, and the answer of the execution does not.
+/// The details that are too long for a summary. `result.json` has them, and the response of the execution does not.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct StackReport {
     pub warnings: Vec<String>,
@@ -127,7 +128,7 @@ pub struct StackReport {
 
 /// The output of an execution that succeeded.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Answer {
+pub struct ExecutionOutput {
     pub outcome: Outcome,
     pub stacks: Vec<StackSummary>,
     pub notices: Vec<String>,
@@ -154,7 +155,8 @@ pub struct RunResult {
     pub run: Run,
     /// The output of the execution. A failed run has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub answer: Option<Answer>,
+    #[serde(rename = "answer")]
+    pub response: Option<ExecutionOutput>,
     pub outcome: Outcome,
     pub stacks: Vec<StackResult>,
     pub notices: Vec<String>,
@@ -178,11 +180,11 @@ pub struct RunResult {
 
 document!(RunResult, "result.json", run.execution);
 
-/// The row of a stack together with its report, as `result.json` has them.
+/// The summary of a stack together with its report, as `result.json` has them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StackResult {
     #[serde(flatten)]
-    pub row: StackSummary,
+    pub summary: StackSummary,
     /// Only in a result that `cdkdctl` has merged from the runs in several accounts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
@@ -201,19 +203,19 @@ pub struct StackResult {
 }
 
 impl StackResult {
-    pub fn new(row: StackSummary, report: Option<StackReport>) -> Self {
+    pub fn new(summary: StackSummary, report: Option<StackReport>) -> Self {
         let has_report = report.is_some();
         let StackReport { outputs, settling, steps, failed, error, warnings: _ } = report.unwrap_or_default();
-        Self { row, account: None, outputs, settling, steps: has_report.then_some(steps), failed, error }
+        Self { summary, account: None, outputs, settling, steps: has_report.then_some(steps), failed, error }
     }
 }
 
-/// Returns the first items of a list, as many as an answer may have.
+/// Returns the first items of a list, as many as a response may have.
 pub fn first_items<T: Clone>(list: &[T]) -> Vec<T> {
-    list.iter().take(TOLD).cloned().collect()
+    list.iter().take(MAX_LISTED).cloned().collect()
 }
 
-/// How a run ended: the row of each stack, and its report if there is one.
+/// How a run ended: the summary of each stack, and its report if there is one.
 pub struct Ending<'a> {
     pub run: &'a Run,
     /// `None` if `run.json` was not written, or was changed since.
@@ -222,13 +224,13 @@ pub struct Ending<'a> {
 }
 
 impl Ending<'_> {
-    /// Returns the answer of the execution, and the `result.json` that contains it. Another try returns the
+    /// Returns the response of the execution, and the `result.json` that contains it. Another try returns the
     /// same.
-    pub fn succeeded(self) -> (Answer, RunResult) {
+    pub fn succeeded(self) -> (ExecutionOutput, RunResult) {
         let (notices, warnings) = (self.notices(), self.warnings());
-        let answer = Answer {
-            outcome: outcome(self.run.operation, &self.rows(), false),
-            stacks: self.rows(),
+        let response = ExecutionOutput {
+            outcome: outcome(self.run.operation, &self.summaries(), false),
+            stacks: self.summaries(),
             notices: first_items(&notices),
             warnings: first_items(&warnings),
             result: self.run.document(RunResult::NAME),
@@ -237,7 +239,7 @@ impl Ending<'_> {
             refusals: Vec::new(),
             destroy: None,
         };
-        (answer.clone(), self.result(Some(answer), None))
+        (response.clone(), self.result(Some(response), None))
     }
 
     /// Returns the `result.json` of a run that failed.
@@ -245,16 +247,20 @@ impl Ending<'_> {
         self.result(None, Some(error))
     }
 
-    fn result(self, answer: Option<Answer>, error: Option<Cause>) -> RunResult {
+    fn result(self, response: Option<ExecutionOutput>, error: Option<Cause>) -> RunResult {
         let mut reports = self.stacks.iter().filter_map(|(_, report)| report.as_ref());
         let did_anything = reports.any(|report| !(report.steps.is_empty() && report.failed.is_empty()));
         RunResult {
             run: self.run.without_documents(),
-            answer,
-            outcome: outcome(self.run.operation, &self.rows(), error.is_some()),
+            response,
+            outcome: outcome(self.run.operation, &self.summaries(), error.is_some()),
             notices: self.notices(),
             warnings: self.warnings(),
-            stacks: self.stacks.into_iter().map(|(row, report)| StackResult::new(row, report)).collect(),
+            stacks: self
+                .stacks
+                .into_iter()
+                .map(|(summary, report)| StackResult::new(summary, report))
+                .collect(),
             timeline: did_anything.then(|| self.run.document(timeline::NAME)),
             shown: None,
             plans: None,
@@ -263,8 +269,8 @@ impl Ending<'_> {
         }
     }
 
-    fn rows(&self) -> Vec<StackSummary> {
-        self.stacks.iter().map(|(row, _)| row.clone()).collect()
+    fn summaries(&self) -> Vec<StackSummary> {
+        self.stacks.iter().map(|(summary, _)| summary.clone()).collect()
     }
 
     fn notices(&self) -> Vec<String> {
@@ -283,8 +289,8 @@ impl Ending<'_> {
 
 /// Returns the outcome of a run: what it did if it succeeded, and the worst outcome of its stacks if it
 /// failed.
-pub fn outcome(operation: RunOperation, rows: &[StackSummary], failed: bool) -> Outcome {
-    let any = |outcome: Outcome| rows.iter().any(|row| row.outcome == outcome);
+pub fn outcome(operation: RunOperation, summaries: &[StackSummary], failed: bool) -> Outcome {
+    let any = |outcome: Outcome| summaries.iter().any(|summary| summary.outcome == outcome);
     if failed {
         let mut worst = [Outcome::Failed, Outcome::DeletesPending, Outcome::RolledBack].into_iter();
         return worst.find(|outcome| any(*outcome)).unwrap_or(Outcome::Failed);
@@ -314,25 +320,25 @@ fn fewer_errors(
     details
 }
 
-/// Returns the cause that an execution fails with: `{code, message, hint, details}` with the rows of its
+/// Returns the cause that an execution fails with: `{code, message, hint, details}` with the summaries of its
 /// stacks in `details.stacks`, if there are any. It has at most `limit` characters.
 ///
 /// If it is too long, the message is cut. Then the last of several errors are left out, or all details, and then the
-/// rows are reduced to names and outcomes. Finally rows are left out too, and `details.stackCount` says how many there are.
-/// `result.json` has all of it.
-pub fn cause(error: &Error, rows: &[StackSummary], limit: usize) -> String {
+/// summaries are reduced to names and outcomes. Finally summaries are left out too, and `details.stackCount` says how
+/// many there are. `result.json` has all of it.
+pub fn cause(error: &Error, summaries: &[StackSummary], limit: usize) -> String {
     let whole = Cause::from(error);
     let build_cause = |message: &str,
                        hint: Option<&str>,
                        details: &Map<String, Value>,
-                       rows: &[StackSummary],
+                       summaries: &[StackSummary],
                        cut: bool| {
         let mut details = details.clone();
-        if !rows.is_empty() {
-            details.insert("stacks".into(), json!(rows));
+        if !summaries.is_empty() {
+            details.insert("stacks".into(), json!(summaries));
         }
         if cut {
-            details.insert("stackCount".into(), json!(rows.len()));
+            details.insert("stackCount".into(), json!(summaries.len()));
         }
         let hint = hint.map(str::to_owned);
         json!(Cause { code: whole.code.clone(), message: message.to_owned(), hint, details })
@@ -341,16 +347,16 @@ pub fn cause(error: &Error, rows: &[StackSummary], limit: usize) -> String {
     let (message, all) = (whole.message.as_str(), &whole.details);
     let none = Map::new();
     let short: Vec<StackSummary> =
-        rows.iter().map(|row| StackSummary::new(&row.key(), row.outcome)).collect();
+        summaries.iter().map(|summary| StackSummary::new(&summary.key(), summary.outcome)).collect();
     let hint = whole.hint.as_deref().map(|hint| cut(hint, limit / 8));
     let with_fewer = |details: &Map<String, Value>| {
-        build_cause(&cut(message, limit / 4), hint.as_deref(), details, rows, false)
+        build_cause(&cut(message, limit / 4), hint.as_deref(), details, summaries, false)
     };
     let tries = [
-        build_cause(message, whole.hint.as_deref(), all, rows, false),
-        build_cause(&cut(message, limit / 2), whole.hint.as_deref(), all, rows, false),
+        build_cause(message, whole.hint.as_deref(), all, summaries, false),
+        build_cause(&cut(message, limit / 2), whole.hint.as_deref(), all, summaries, false),
         with_fewer(&fewer_errors(all, |details| fits(&with_fewer(details)))),
-        build_cause(&cut(message, limit / 4), hint.as_deref(), &none, rows, false),
+        build_cause(&cut(message, limit / 4), hint.as_deref(), &none, summaries, false),
         build_cause(&cut(message, limit / 4), hint.as_deref(), &none, &short, false),
     ];
     if let Some(cause) = tries.into_iter().find(fits) {
@@ -363,7 +369,7 @@ pub fn cause(error: &Error, rows: &[StackSummary], limit: usize) -> String {
         let with = |count: usize| {
             let short = short.get(..count).unwrap_or(&short);
             let mut cause = build_cause(&message, hint.as_deref(), &none, short, true);
-            cause["details"]["stackCount"] = json!(rows.len());
+            cause["details"]["stackCount"] = json!(summaries.len());
             cause
         };
         if fits(&with(0)) || room == 0 {
@@ -418,25 +424,25 @@ mod tests {
     fn f8_the_answer_has_the_rows_and_the_first_of_each_list_and_the_result_has_all() {
         let run = Run::new("arn:e".into(), "e".into(), RunOperation::Deploy);
         let warnings = |range: std::ops::Range<usize>| range.map(|at| format!("w{at}")).collect::<Vec<_>>();
-        let rows: Vec<StackSummary> =
+        let summaries: Vec<StackSummary> =
             (0..30).map(|at| StackSummary::new(&key(&format!("S{at}")), Outcome::Unchanged)).collect();
         let stacks = || {
-            let mut stacks: Vec<_> = rows.iter().map(|row| (row.clone(), None)).collect();
+            let mut stacks: Vec<_> = summaries.iter().map(|summary| (summary.clone(), None)).collect();
             let outputs = json!({"O": "v"}).as_object().cloned();
             stacks[0].1 = Some(StackReport { warnings: warnings(0..15), outputs, ..StackReport::default() });
             let error = Some(Cause::from(&Error::new(Code::ProvisioningFailed, "m")));
             stacks[29].1 = Some(StackReport { warnings: warnings(10..30), error, ..StackReport::default() });
             stacks
         };
-        let (answer, result) = Ending { run: &run, config: None, stacks: stacks() }.succeeded();
-        assert_eq!((answer.outcome, answer.result.as_str()), (Outcome::Unchanged, "runs/e/result.json"));
-        assert_eq!((&answer.stacks, answer.warnings.len()), (&rows, 20));
-        assert_eq!((result.warnings.len(), result.answer.as_ref()), (30, Some(&answer)), "each once");
+        let (response, result) = Ending { run: &run, config: None, stacks: stacks() }.succeeded();
+        assert_eq!((response.outcome, response.result.as_str()), (Outcome::Unchanged, "runs/e/result.json"));
+        assert_eq!((&response.stacks, response.warnings.len()), (&summaries, 20));
+        assert_eq!((result.warnings.len(), result.response.as_ref()), (30, Some(&response)), "each once");
         let first = json!({
             "stack": "S0", "region": "us-east-1", "outcome": "unchanged", "outputs": {"O": "v"}, "steps": [],
         });
         assert_eq!(json!(result)["stacks"][0], first);
-        assert_eq!(json!(result)["stacks"][1], json!(rows[1]));
+        assert_eq!(json!(result)["stacks"][1], json!(summaries[1]));
         assert_eq!(json!(result)["stacks"][29]["error"]["code"], "ProvisioningFailed");
 
         let cause = Cause::from(&Error::new(Code::InternalError, "m"));
@@ -465,9 +471,9 @@ mod tests {
             (RunOperation::Deploy, &[], true, Failed),
         ];
         for (operation, outcomes, failed, expected) in table {
-            let rows: Vec<StackSummary> =
+            let summaries: Vec<StackSummary> =
                 outcomes.iter().map(|outcome| StackSummary::new(&key("A"), *outcome)).collect();
-            assert_eq!(outcome(operation, &rows, failed), expected, "{outcomes:?}");
+            assert_eq!(outcome(operation, &summaries, failed), expected, "{outcomes:?}");
         }
     }
 
@@ -487,7 +493,7 @@ mod tests {
 
     #[test]
     fn a_cause_fits_and_says_what_it_left_out() {
-        let row = |more: usize| StackSummary {
+        let summary = |more: usize| StackSummary {
             migrated: Some("m".repeat(more)),
             ..StackSummary::new(&key("A"), Outcome::Failed)
         };
@@ -496,24 +502,24 @@ mod tests {
             if detail == 0 { error } else { error.detail("more", "d".repeat(detail)) }
         };
         let long = "m".repeat(3000);
-        // Columns: message, length of a detail, and rows. Then the expected length of the message, the names
-        // of the details, and the number of rows.
+        // Columns: message, length of a detail, and summaries. Then the expected length of the message, the names
+        // of the details, and the number of summaries.
         let table = [
             ("m", 0, vec![], 1, "", 0),
-            ("m", 10, vec![row(1)], 1, "more stacks", 1),
+            ("m", 10, vec![summary(1)], 1, "more stacks", 1),
             // It is enough to cut the message.
-            (&long, 10, vec![row(1)], 500, "more stacks", 1),
+            (&long, 10, vec![summary(1)], 500, "more stacks", 1),
             // Then the details are left out.
-            (&long, 900, vec![row(1)], 250, "stacks", 1),
-            ("m", 1100, vec![row(1)], 1, "stacks", 1),
-            // Then the rows are reduced to names and outcomes.
-            ("m", 0, vec![row(500); 3], 1, "stacks", 3),
-            // Then rows are left out.
-            ("m", 0, vec![row(500); 40], 1, "stacks stackCount", 16),
-            (&long, 900, vec![row(500); 40], 250, "stacks stackCount", 12),
+            (&long, 900, vec![summary(1)], 250, "stacks", 1),
+            ("m", 1100, vec![summary(1)], 1, "stacks", 1),
+            // Then the summaries are reduced to names and outcomes.
+            ("m", 0, vec![summary(500); 3], 1, "stacks", 3),
+            // Then summaries are left out.
+            ("m", 0, vec![summary(500); 40], 1, "stacks stackCount", 16),
+            (&long, 900, vec![summary(500); 40], 250, "stacks stackCount", 12),
         ];
-        for (message, detail, rows, characters, fields, kept) in table {
-            let text = cause(&error(message, detail), &rows, 1000);
+        for (message, detail, summaries, characters, fields, kept) in table {
+            let text = cause(&error(message, detail), &summaries, 1000);
             assert!(length(&text) <= 1000, "{text}");
             let cause: Cause = serde_json::from_str(&text).unwrap();
             let names: Vec<&str> = cause.details.keys().map(String::as_str).collect();
@@ -522,7 +528,7 @@ mod tests {
             let stacks = cause.details.get("stacks").and_then(Value::as_array);
             assert_eq!(stacks.map_or(0, Vec::len), kept, "{text}");
             if fields.contains("stackCount") {
-                assert_eq!(cause.details["stackCount"], rows.len());
+                assert_eq!(cause.details["stackCount"], summaries.len());
             }
             assert_eq!((cause.code.as_str(), cause.hint.as_deref()), ("ProvisioningFailed", Some("h")));
         }
@@ -534,8 +540,8 @@ mod tests {
             let text = sample.repeat(40_000);
             let error = Error::new(Code::InternalError, &text).hint(&text).detail("x", text.as_str());
             let long = StackSummary { migrated: Some(text), ..StackSummary::new(&key("A"), Outcome::Failed) };
-            for rows in [&[long.clone(), long][..], &[]] {
-                let told = cause(&error, rows, CAUSE);
+            for summaries in [&[long.clone(), long][..], &[]] {
+                let told = cause(&error, summaries, CAUSE);
                 assert!(length(&told) <= CAUSE, "{sample}");
                 assert_eq!(serde_json::from_str::<Cause>(&told).unwrap().code, "InternalError");
             }

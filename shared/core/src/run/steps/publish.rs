@@ -23,7 +23,7 @@ use crate::safeguard::Safeguard;
 use crate::schedule::reachable;
 use crate::state::stack_records::StackRecords;
 use crate::state::tree::{ancestors, parts};
-use crate::state::{Deploy, Provenances, Record, Row};
+use crate::state::{Deploy, Provenances, Record, ResourceState};
 use crate::template::{StackTree, ValueSources};
 
 /// The results of evaluating the templates of a stack with its resources on record.
@@ -60,14 +60,14 @@ impl Evaluation {
         record: &Record,
         wanted: impl Fn(&str) -> bool,
     ) -> Self {
-        let left = record.rows().filter(|(id, _)| !wanted(id)).chain(record.pending_rows());
-        let first = left.flat_map(|(id, row)| row.dependency_ids().chain([id])).map(str::to_owned);
+        let left = record.resources().filter(|(id, _)| !wanted(id)).chain(record.pending_states());
+        let first = left.flat_map(|(id, state)| state.dependency_ids().chain([id])).map(str::to_owned);
         let sources = |id: &String| {
-            let needs = record.view(id).into_iter().flat_map(Row::dependency_ids);
+            let needs = record.view(id).into_iter().flat_map(ResourceState::dependency_ids);
             needs.chain(ancestors(id)).map(str::to_owned).collect()
         };
         let leftovers: BTreeSet<String> = reachable(first, sources).into_iter().collect();
-        let pending = record.pending_rows().map(|(id, _)| Deploy::pending_id(id));
+        let pending = record.pending_states().map(|(id, _)| Deploy::pending_id(id));
         let unwanted = record.ids().filter(|id| !wanted(id)).map(str::to_owned).chain(pending).collect();
         Self {
             stacks,
@@ -79,7 +79,7 @@ impl Evaluation {
         }
     }
 
-    /// Evaluates outputs, parameters and tags. `record` has the rows of the whole tree, and `stack_id` is for
+    /// Evaluates outputs, parameters and tags. `record` has the resource states of the whole tree, and `stack_id` is for
     /// a stack that has no id on record.
     ///
     /// # Errors
@@ -204,13 +204,16 @@ pub(crate) fn record_reads(records: &mut StackRecords, plan: &Plan, evaluation: 
     let nothing = Reads::default();
     for (path, record) in records.own_mut() {
         let reads = evaluation.stacks.get(path).map_or(&nothing, |stack| &stack.reads);
-        let rows: BTreeSet<String> = record.rows().map(|(id, _)| id.to_owned()).collect();
+        let states: BTreeSet<String> = record.resources().map(|(id, _)| id.to_owned()).collect();
         let own = evaluation.leftovers.iter().map(|id| parts(id)).filter(|(at, _)| *at == path);
         // A nested stack may pass a value on to leftovers elsewhere in the tree, which the empty id stands for.
         let leftovers =
             own.map(|(_, id)| id).chain(evaluation.left_over.then_some("")).map(str::to_owned).collect();
-        let save =
-            if complete { Save::Success { wanted: &rows } } else { Save::Applied { leftovers: &leftovers } };
+        let save = if complete {
+            Save::Success { wanted: &states }
+        } else {
+            Save::Applied { leftovers: &leftovers }
+        };
         record_imports(record, reads, save);
         export_state::forget_superseded(record, &plan.untraced);
         origins::update(record, &Provenances::new(), &Provenances::new());
@@ -273,7 +276,7 @@ pub(crate) mod testing {
 
     pub fn plan(held: &[&str], replaced: &[&str]) -> Plan {
         let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-        let untraced = replaced.iter().map(|name| crate::references::holders::UntracedValue {
+        let untraced = replaced.iter().map(|name| crate::references::dependents::UntracedValue {
             export: (*name).to_owned(),
             value: None,
         });
@@ -297,7 +300,7 @@ mod tests {
     use super::testing::{evaluation, imports, plan, records};
     use super::*;
     use crate::references::testing::{key, producer, record};
-    use crate::state::Row;
+    use crate::state::ResourceState;
 
     #[test]
     fn e24_old_and_new_exports_are_there_until_the_clean_up() {
@@ -335,7 +338,7 @@ mod tests {
     #[test]
     fn a_nested_stack_that_the_template_lacks_publishes_nothing() {
         let mut root = record("P", json!({}));
-        root.put_row("N", Row::new(crate::state::tree::NESTED, "arn:n"));
+        root.put_resource("N", ResourceState::new(crate::state::tree::NESTED, "arn:n"));
         let stored = [(String::new(), root), ("N".to_owned(), producer("P~N", &["Y"]))].into();
         let mut records = StackRecords::new(&key("P"), stored);
         assert_eq!(importable(&records).keys().collect::<Vec<_>>(), ["N"]);
@@ -346,14 +349,15 @@ mod tests {
 
     #[test]
     fn what_the_template_lacks_is_left_over() {
-        let queue = || Row::new("AWS::SQS::Queue", "q");
+        let queue = || ResourceState::new("AWS::SQS::Queue", "q");
         let of = |record: &Record| Evaluation::new(BTreeMap::new(), record, |id| id == "Kept").left_over;
         let mut record = record("P", json!({}));
-        record.put_row("Kept", queue());
+        record.put_resource("Kept", queue());
         assert!(!of(&record));
         let mut waiting = record.clone();
-        waiting.add_pending_delete(&crate::state::PendingDelete { logical_id: "Kept".into(), row: queue() });
-        record.put_row("Gone", queue());
+        waiting
+            .add_pending_delete(&crate::state::PendingDelete { logical_id: "Kept".into(), state: queue() });
+        record.put_resource("Gone", queue());
         assert!(of(&waiting) && of(&record));
     }
 }

@@ -14,9 +14,9 @@ use crate::input::options::OnExportChange;
 use crate::name::{Account, RecordKey, Region, StackName};
 use crate::plan::{self, Counts, Exposure, Plan, Step, show};
 use crate::provider::Routing;
+use crate::references::dependents::UntracedValue;
 use crate::references::export_state::{self, ReleasedExports};
-use crate::references::exports::{self, Difference, OutputRows, References, Why};
-use crate::references::holders::UntracedValue;
+use crate::references::exports::{self, Difference, OutputEntries, References, Why};
 use crate::references::imported::Imported;
 use crate::references::imports;
 use crate::references::proxy::ProxyPlan;
@@ -29,7 +29,7 @@ use crate::safeguard::Safeguard;
 use crate::state::tree::{NESTED, id, is_inside, key_of};
 use crate::state::{Provenances, ProxySettings, Record, RetiredExports};
 use crate::template::{
-    self, Answers, BoundParameters, Doubt, Imports, OutputRead, Reads, Resources, StackTree, Template,
+    self, BoundParameters, Doubt, Imports, LookupResults, OutputRead, Reads, Resources, StackTree, Template,
     ValueSources,
 };
 use crate::value::{Node, Piece, Reason, Text};
@@ -51,7 +51,7 @@ pub struct PlanDocument {
     pub deletes: Vec<Step>,
     pub unchanged: usize,
     pub imports: Imported,
-    pub lookups: Answers,
+    pub lookups: LookupResults,
     pub publishes: bool,
     pub kept: Vec<String>,
     pub held: Vec<String>,
@@ -142,7 +142,7 @@ impl PlanDocument {
     }
 }
 
-/// The answer of `resolve` for one stack. The next steps depend on it.
+/// The response of `resolve` for one stack. The next steps depend on it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Resolved {
     pub outcome: Changes,
@@ -189,7 +189,7 @@ impl Resolved {
 /// The records of a stack as the next steps will find them.
 #[derive(Clone, Debug, Default)]
 pub struct FoundRecords {
-    /// The record of the stack with the rows of nested stacks, or `None` if it is not on record.
+    /// The record of the stack with the resource states of nested stacks, or `None` if it is not on record.
     pub root: Option<Record>,
     /// The records of nested stacks, by their paths.
     pub nested: BTreeMap<String, Record>,
@@ -224,7 +224,7 @@ impl DeployedTemplates {
 /// A stack with all that its plan is made from, except what it reads from other stacks.
 pub struct UnplannedStack {
     pub stack: BoundStack,
-    /// The record as the run found it, with the rows of nested stacks. It is a new one if the stack is not on
+    /// The record as the run found it, with the resource states of nested stacks. It is a new one if the stack is not on
     /// record.
     pub record: Record,
     nested: BTreeMap<String, Record>,
@@ -286,8 +286,8 @@ impl UnplannedStack {
     /// Returns the stack with its nested stacks.
     pub(crate) fn tree(&self) -> Result<StackTree<'_>> {
         self.stack.tree(|path| {
-            if let Some(row) = self.record.row(path).filter(|row| row.resource_type() == NESTED) {
-                return row.physical_id().to_owned();
+            if let Some(state) = self.record.resource(path).filter(|state| state.resource_type() == NESTED) {
+                return state.physical_id().to_owned();
             }
             if let Some(nested) = self.adopted.as_ref().and_then(|adopted| adopted.resources.get(path)) {
                 return nested.clone();
@@ -329,13 +329,13 @@ impl UnplannedStack {
         self.own_reads
             .keys()
             .map(String::as_str)
-            .filter(|path| !path.is_empty() && self.record.row(path).is_none())
+            .filter(|path| !path.is_empty() && self.record.resource(path).is_none())
             .filter(|path| {
                 !self.nested.contains_key(*path) || self.record.ids().any(|id| is_inside(id, path))
             })
     }
 
-    /// Returns the records by their paths. That of the root has the rows of nested stacks.
+    /// Returns the records by their paths. That of the root has the resource states of nested stacks.
     pub(crate) fn records(&self) -> impl Iterator<Item = (&str, &Record)> {
         std::iter::once(("", &self.record))
             .chain(self.nested.iter().map(|(path, record)| (path.as_str(), record)))
@@ -456,7 +456,7 @@ impl UnplannedStack {
             let Some(before) = self.before(path) else { continue };
             let gone = StackChanges::new(
                 &before,
-                OutputRows::default(),
+                OutputEntries::default(),
                 &References::default(),
                 &doomed,
                 imports::Reads::default(),
@@ -504,8 +504,8 @@ impl UnplannedStack {
             let now = |name: &str| part.listing.preview(name);
             // An output is shown under its own name. The name under which it is exported is shown among the
             // exports.
-            let own = |name: &str| part.listing.rows.get(name).is_none_or(|line| line.output == name);
-            let names: IndexSet<&String> = part.listing.rows.keys().chain(outputs.keys()).collect();
+            let own = |name: &str| part.listing.entries.get(name).is_none_or(|line| line.output == name);
+            let names: IndexSet<&String> = part.listing.entries.keys().chain(outputs.keys()).collect();
             around.outputs.extend(
                 names.into_iter().filter(|name| own(name) && !exports.contains_key(*name)).map(|name| {
                     show::Published {
@@ -518,7 +518,7 @@ impl UnplannedStack {
             let exported = part.listing.export_names().map(str::to_owned);
             let names: IndexSet<String> = exported.chain(exports.keys().cloned()).collect();
             around.exports.extend(names.into_iter().map(|name| {
-                let is_export = part.listing.rows.get(&name).is_some_and(|line| line.export);
+                let is_export = part.listing.entries.get(&name).is_some_and(|line| line.export);
                 let gone = part.difference.withdrawn.iter().find(|gone| gone.name == name);
                 show::Exported {
                     names: gone.and_then(|gone| match &gone.why {
@@ -552,10 +552,10 @@ fn note_moving_exports(parts: &mut IndexMap<String, StackChanges>) {
 /// Notes in a listing which values may change, and returns the keys of those that are known with every doubt. If the outputs cannot
 /// be evaluated with a doubt, it covers all of them.
 fn find_doubts(
-    listing: &mut OutputRows,
+    listing: &mut OutputEntries,
     evaluate: impl Fn(Doubt) -> Result<IndexMap<String, template::OutputValue>>,
 ) -> BTreeSet<String> {
-    let known = listing.rows.iter().filter(|(_, row)| row.value.stored().is_ok());
+    let known = listing.entries.iter().filter(|(_, state)| state.value.stored().is_ok());
     let mut certain: BTreeSet<String> = known.map(|(key, _)| key.clone()).collect();
     for doubt in [Doubt::Remote, Doubt::Possible, Doubt::Likely] {
         let doubting = evaluate(doubt).map(|outputs| exports::listing(&outputs)).unwrap_or_default();
@@ -600,7 +600,7 @@ pub struct Planned {
 /// The effects of a plan on the imports and exports of one stack of the tree.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StackChanges {
-    pub listing: OutputRows,
+    pub listing: OutputEntries,
     pub difference: Difference,
     /// What the stack reads from others, as its record will list it.
     pub reads: imports::Reads,
@@ -614,7 +614,7 @@ impl StackChanges {
     /// refers, and `doomed` are those that the plan replaces or deletes.
     pub fn new(
         before: &Record,
-        listing: OutputRows,
+        listing: OutputEntries,
         references: &References,
         doomed: &RemovedResources,
         reads: imports::Reads,
@@ -694,11 +694,10 @@ impl Planned {
 
     /// Returns the plan as a document, with the outputs that the deploy will publish.
     pub fn document(&self, execution: &str) -> PlanDocument {
-        let rows = self
-            .parts
-            .iter()
-            .flat_map(|(path, part)| part.listing.rows.iter().map(move |(key, line)| (id(path, key), line)));
-        let outputs = rows.map(|(key, line)| {
+        let states = self.parts.iter().flat_map(|(path, part)| {
+            part.listing.entries.iter().map(move |(key, line)| (id(path, key), line))
+        });
+        let outputs = states.map(|(key, line)| {
             let (value, output) = (line.value.preview(), line.output.clone());
             (key, PlannedOutput { value, output, export: line.export })
         });
@@ -745,7 +744,7 @@ mod tests {
     use crate::references::exports::Withdrawal;
     use crate::references::testing::key;
 
-    fn answer(plan: &Plan) -> (Changes, bool) {
+    fn respond(plan: &Plan) -> (Changes, bool) {
         let resolved = Resolved::new(plan, StackRef::from(&plan.key));
         (resolved.outcome, resolved.held)
     }
@@ -754,12 +753,12 @@ mod tests {
     fn what_the_next_steps_go_by() {
         let plan = || Plan::new(&key("P"));
         let names = || vec!["X".to_owned()];
-        assert_eq!(answer(&plan()), (Changes::Unchanged, false));
-        assert_eq!(answer(&Plan { publishes: true, ..plan() }), (Changes::Changes, false));
+        assert_eq!(respond(&plan()), (Changes::Unchanged, false));
+        assert_eq!(respond(&Plan { publishes: true, ..plan() }), (Changes::Changes, false));
         // Deletes wait if stacks of the run still import a removed export, or hold the old value of a changed
         // one.
-        assert_eq!(answer(&Plan { held: names(), ..plan() }), (Changes::Unchanged, true));
-        assert_eq!(answer(&Plan { replaced: names(), ..plan() }), (Changes::Unchanged, true));
+        assert_eq!(respond(&Plan { held: names(), ..plan() }), (Changes::Unchanged, true));
+        assert_eq!(respond(&Plan { replaced: names(), ..plan() }), (Changes::Unchanged, true));
     }
 
     #[test]

@@ -150,7 +150,7 @@ impl Review {
             // What is decided about a resource also holds for the companion that empties it.
             let is_covered = |step: &Step| {
                 let mut targets = guarded.iter().filter_map(|other| other.before.as_ref());
-                step.before.as_ref().is_some_and(|row| targets.any(|target| works_on(row, target)))
+                step.before.as_ref().is_some_and(|state| targets.any(|target| works_on(state, target)))
             };
             losses.extend(guarded.iter().filter(|step| !is_covered(step)).map(|step| (names, *step)));
         }
@@ -201,9 +201,9 @@ impl Review {
             deployed.extend(
                 stack
                     .record
-                    .rows()
+                    .resources()
                     .filter(|(id, _)| is_wanted_in(&tree, id))
-                    .map(|(id, row)| (at, names, id, row)),
+                    .map(|(id, state)| (at, names, id, state)),
             );
         }
         for name in &self.recreate {
@@ -212,7 +212,7 @@ impl Review {
             };
             let called: Vec<_> =
                 deployed.iter().filter(|(_, names, id, _)| names.is_called(id, name)).collect();
-            let (at, _, id, row) = match called.as_slice() {
+            let (at, _, id, state) = match called.as_slice() {
                 [one] => one,
                 [] => {
                     let near = nearest(name, deployed.iter().map(|(_, _, id, _)| *id));
@@ -226,13 +226,15 @@ impl Review {
                     return refused("several stacks have it", format!("write `{}`", names.qualified(id)));
                 }
             };
-            provider::schema_of(row.resource_type())?;
+            provider::schema_of(state.resource_type())?;
             // The old one would be deleted last, and take along what the new one stands for.
-            if facts(row.resource_type()).is_attachment
-                || !provider::choose(Subject::Type(row.resource_type())).has_schema()
+            if facts(state.resource_type()).is_attachment
+                || !provider::choose(Subject::Type(state.resource_type())).has_schema()
             {
-                let why =
-                    format!("a new {} may be the same physical resource as the old one", row.resource_type());
+                let why = format!(
+                    "a new {} may be the same physical resource as the old one",
+                    state.resource_type()
+                );
                 return refused(&why, "remove it from the app, deploy, and add it again".to_owned());
             }
             if let Some(of_stack) = found.get_mut(*at) {

@@ -1,4 +1,4 @@
-//! The intrinsic functions of the template language. Each function has a file here and a row in
+//! The intrinsic functions of the template language. Each function has a file here and a resource state in
 //! [`FUNCTIONS`].
 
 mod and;

@@ -9,11 +9,11 @@ use super::Move;
 use crate::name::RecordKey;
 use crate::protocol::rollback::pending;
 use crate::provider::single_resource_stack::keep_id_in_stack;
-use crate::state::{Change, Record, Row, tree};
+use crate::state::{Change, Record, ResourceState, tree};
 
 /// Returns the first changes of a stack.
 pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Change> {
-    let put = |(logical_id, row): (String, Row)| Change::Put { logical_id, row };
+    let put = |(logical_id, state): (String, ResourceState)| Change::Put { logical_id, state };
     let nested: indexmap::IndexMap<_, _> =
         moves.iter().filter(|it| it.enters(key)).flat_map(|it| &it.nested).collect();
     let mut changes: Vec<Change> = tree::missing(record, nested).into_iter().map(put).collect();
@@ -25,60 +25,66 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
         let found = own.iter().find(|it| !it.crosses() && it.from.logical_id == id);
         found.map_or(id, |it| it.to.logical_id.clone())
     };
-    let leave = |id: &str, row: Row, leaving: &Move| {
+    let leave = |id: &str, state: ResourceState, leaving: &Move| {
         if leaving.crosses() {
-            Change::Later(pending(id, &row.departed(&leaving.to)))
+            Change::Later(pending(id, &state.departed(&leaving.to)))
         } else {
-            put((leaving.to.logical_id.clone(), row.arrived(&leaving.from, &leaving.to)))
+            put((leaving.to.logical_id.clone(), state.arrived(&leaving.from, &leaving.to)))
         }
     };
     // A resource that has not arrived may be sent elsewhere.
     for (left, to) in record.departures() {
         let is_it = |it: &&&Move| {
-            it.from.logical_id == left.logical_id && it.physical_id == left.row.physical_id() && it.to != to
+            it.from.logical_id == left.logical_id && it.physical_id == left.state.physical_id() && it.to != to
         };
         if let Some(leaving) = own.iter().find(is_it) {
-            changes.extend([Change::Forget(left.clone()), leave(&left.logical_id, left.row, leaving)]);
+            changes.extend([Change::Forget(left.clone()), leave(&left.logical_id, left.state, leaving)]);
         }
     }
-    for (id, found) in record.rows() {
-        let mut row = found.clone();
-        row.set_dependencies(&found.dependencies().into_iter().map(renamed).collect::<Vec<_>>());
+    for (id, found) in record.resources() {
+        let mut state = found.clone();
+        state.set_dependencies(&found.dependencies().into_iter().map(renamed).collect::<Vec<_>>());
         let Some(leaving) =
-            own.iter().find(|it| it.from.logical_id == id && it.physical_id == row.physical_id())
+            own.iter().find(|it| it.from.logical_id == id && it.physical_id == state.physical_id())
         else {
-            changes.extend((row.dependencies() != found.dependencies()).then(|| put((id.to_owned(), row))));
+            changes
+                .extend((state.dependencies() != found.dependencies()).then(|| put((id.to_owned(), state))));
             continue;
         };
-        keep_id_in_stack(id, &mut row);
-        changes.push(leave(id, row, leaving));
+        keep_id_in_stack(id, &mut state);
+        changes.push(leave(id, state, leaving));
         changes.push(Change::Remove { logical_id: id.to_owned() });
     }
     changes
 }
 
-/// Returns the rows that have left a stack in these moves.
-pub fn in_transit(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<(Move, Row)> {
+/// Returns the resource states that have left a stack in these moves.
+pub fn in_transit(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<(Move, ResourceState)> {
     let with_move = record.departures().into_iter().filter_map(|(left, to)| {
         let is_it = |it: &&Move| {
             it.leaves(key)
                 && it.from.logical_id == left.logical_id
                 && it.to == to
-                && it.physical_id == left.row.physical_id()
+                && it.physical_id == left.state.physical_id()
         };
-        Some((moves.iter().find(is_it)?.clone(), left.row))
+        Some((moves.iter().find(is_it)?.clone(), left.state))
     });
     with_move.collect()
 }
 
-/// Returns the changes that give a stack its part of the rows [in transit](in_transit).
-pub fn arrivals(key: &RecordKey, record: &Record, in_transit: &[(Move, Row)], moves: &[Move]) -> Vec<Change> {
+/// Returns the changes that give a stack its part of the resource states [in transit](in_transit).
+pub fn arrivals(
+    key: &RecordKey,
+    record: &Record,
+    in_transit: &[(Move, ResourceState)],
+    moves: &[Move],
+) -> Vec<Change> {
     let mut changes = Vec::new();
-    for (moved, row) in
+    for (moved, state) in
         in_transit.iter().filter(|(it, _)| it.enters(key) && record.view(&it.to.logical_id).is_none())
     {
         // A resource that comes back has not been let go yet.
-        let earlier = record.departures().into_iter().filter(|(left, _)| left.row.has_same_id(row));
+        let earlier = record.departures().into_iter().filter(|(left, _)| left.state.has_same_id(state));
         changes.extend(earlier.map(|(left, _)| Change::Forget(left)));
         let came_along = |id: &String| {
             let found = moves
@@ -86,9 +92,9 @@ pub fn arrivals(key: &RecordKey, record: &Record, in_transit: &[(Move, Row)], mo
                 .find(|it| it.enters(key) && it.from.stack == moved.from.stack && it.from.logical_id == *id);
             found.map(|it| it.to.logical_id.clone())
         };
-        let mut row = row.clone().arrived(&moved.from, &moved.to);
-        row.set_dependencies(&row.dependencies().iter().filter_map(came_along).collect::<Vec<_>>());
-        changes.push(Change::Put { logical_id: moved.to.logical_id.clone(), row });
+        let mut state = state.clone().arrived(&moved.from, &moved.to);
+        state.set_dependencies(&state.dependencies().iter().filter_map(came_along).collect::<Vec<_>>());
+        changes.push(Change::Put { logical_id: moved.to.logical_id.clone(), state });
     }
     changes
 }

@@ -11,20 +11,20 @@ use crate::name::RecordKey;
 use crate::plan::snapshots::{self, Capture, Freshness, tracks_sources};
 use crate::plan::{self, Plan, PropertyChange, Recorded, RequiredChange, identity};
 use crate::provider::{self, Subject};
-use crate::references::exports::{self, OutputRows};
+use crate::references::exports::{self, OutputEntries};
 use crate::references::imported::Imported;
 use crate::resource_types::{companion, holds_data, snapshot};
 use crate::run::steps::resolve::UnplannedStack;
 use crate::schema::{self, PropertyPath, changed};
 use crate::state::tree::{key_of, parts};
-use crate::state::{Place, Row};
+use crate::state::{ResourceLocation, ResourceState};
 use crate::template::ValueSources;
 
 /// What a stack and its nested stacks would publish.
-type Listings = Vec<(RecordKey, OutputRows)>;
+type Listings = Vec<(RecordKey, OutputEntries)>;
 
-/// A row that the templates do not have any more, with its stack and its id.
-type Leaver<'m> = (&'m MovingStack, &'m str, &'m Row);
+/// A resource state that the templates do not have any more, with its stack and its id.
+type Leaver<'m> = (&'m MovingStack, &'m str, &'m ResourceState);
 
 /// A resource that the templates have and the record does not, with its stack.
 type Vacancy<'m> = (&'m MovingStack, &'m Newcomer);
@@ -45,8 +45,8 @@ pub struct Newcomer {
 pub struct Ambiguity {
     #[serde(rename = "type")]
     pub type_name: String,
-    pub from: Vec<Place>,
-    pub to: Vec<Place>,
+    pub from: Vec<ResourceLocation>,
+    pub to: Vec<ResourceLocation>,
     #[serde(skip)]
     pub key: RecordKey,
 }
@@ -55,8 +55,9 @@ impl Ambiguity {
     /// Returns the error for a run that was to keep equal resources, and would lose the data of these. `allowed` are the names of
     /// those whose data may go.
     pub(super) fn refusal(&self, allowed: &[String]) -> Option<Error> {
-        let list =
-            |places: &[Place]| places.iter().map(|it| format!("`{it}`")).collect::<Vec<_>>().join(", ");
+        let list = |places: &[ResourceLocation]| {
+            places.iter().map(|it| format!("`{it}`")).collect::<Vec<_>>().join(", ")
+        };
         let is_lost = self.from.iter().any(|it| !allowed.contains(&it.to_string()));
         (is_lost && holds_data(&self.type_name)).then(|| {
             Error::new(Code::CannotMove, format!("cannot determine which of {} becomes which of {}", list(&self.from), list(&self.to)))
@@ -122,7 +123,7 @@ impl Mover {
         self.stacks
             .iter()
             .flat_map(MovingStack::leavers)
-            .map(|(_, row)| row.resource_type().to_owned())
+            .map(|(_, state)| state.resource_type().to_owned())
             .collect()
     }
 
@@ -169,21 +170,23 @@ impl Mover {
     /// Moves the snapshots that still show their sources after `plans`. Lambda would refuse a second version of an unchanged
     /// function. A deployment of an API moves only if it keeps its logical id. Returns whether there were any.
     pub fn move_snapshots(&mut self, newcomers: &[Newcomer], plans: &[Plan]) -> bool {
-        let is_current = |(_, id, row): Leaver<'_>, (target, new): Vacancy<'_>, _| {
+        let is_current = |(_, id, state): Leaver<'_>, (target, new): Vacancy<'_>, _| {
             let keeps_id = parts(id).1 == parts(&new.id).1;
-            let is_of_api = snapshot(row.resource_type()).is_some_and(|it| it.parent.is_some());
-            // If the row does not tell what it has captured, only a move of something else explains its new logical id.
-            let is_comparable = snapshots::knows_sources(row) || !self.moves.is_empty();
+            let is_of_api = snapshot(state.resource_type()).is_some_and(|it| it.parent.is_some());
+            // If the resource state does not tell what it has captured, only a move of something else explains its new
+            // logical id.
+            let is_comparable = snapshots::knows_sources(state) || !self.moves.is_empty();
             let plan = plans
                 .iter()
                 .find(|plan| plan.key == target.key)
                 .filter(|_| is_comparable && (keeps_id || !is_of_api));
-            let capture = plan.zip(Capture::of(row, &new.needs));
-            match capture.and_then(|(plan, capture)| capture.freshness(row, &target.record, &plan.applies)) {
+            let capture = plan.zip(Capture::of(state, &new.needs));
+            match capture.and_then(|(plan, capture)| capture.freshness(state, &target.record, &plan.applies))
+            {
                 Some(Freshness::Current) => true,
                 // The deploy replaces such a snapshot if its source does change, which the stack that it leaves would not expect.
                 Some(Freshness::Doubtful(_)) => {
-                    tracks_sources(&new.id, row.resource_type()) && target.record.view(id).is_some()
+                    tracks_sources(&new.id, state.resource_type()) && target.record.view(id).is_some()
                 }
                 Some(Freshness::Outdated(_)) | None => false,
             }
@@ -197,14 +200,14 @@ impl Mover {
     /// Whether a resource may move to an alike one although no mapping file lists it.
     fn may_move(
         &self,
-        (source, id, row): Leaver<'_>,
+        (source, id, state): Leaver<'_>,
         (target, new): Vacancy<'_>,
         likeness: Likeness,
     ) -> bool {
         if likeness == Likeness::InRenamedStack {
-            return !tracks_sources(id, row.resource_type());
+            return !tracks_sources(id, state.resource_type());
         }
-        if snapshot(row.resource_type()).is_some()
+        if snapshot(state.resource_type()).is_some()
             || source.pinned.contains(id)
             || target.pinned.contains(&new.id)
         {
@@ -217,14 +220,14 @@ impl Mover {
         }
         // A setting of a resource goes where that has gone, if it cannot exist twice or cannot stay.
         let is_bound = likeness == Likeness::SameName
-            || companion(row.resource_type()).is_some()
+            || companion(state.resource_type()).is_some()
             || source.membership == Membership::Former;
         let has_moved = |need: &str| {
             let mut moves = self.moves.iter().filter(|it| it.leaves(&source.key) && it.enters(&target.key));
             // A rename within a stack has changed the dependencies on record too.
             moves.any(|it| it.from.logical_id == need || !it.crosses() && it.to.logical_id == need)
         };
-        is_bound && !holds_data(row.resource_type()) && row.dependency_ids().any(has_moved)
+        is_bound && !holds_data(state.resource_type()) && state.dependency_ids().any(has_moved)
     }
 
     fn pairs(
@@ -234,15 +237,15 @@ impl Mover {
     ) -> Vec<Pair<'_>> {
         let mut pairs = Vec::new();
         for source in &self.stacks {
-            for (id, row) in source.leavers() {
+            for (id, state) in source.leavers() {
                 for new in newcomers.iter().filter(|new| new.key.region == source.key.region) {
                     let target = self
                         .stacks
                         .iter()
-                        .find(|it| it.key == new.key && it.vacancy(&new.id) == Some(row.resource_type()));
+                        .find(|it| it.key == new.key && it.vacancy(&new.id) == Some(state.resource_type()));
                     if let Some(target) = target
-                        && let Some(likeness) = likeness((source, id, &row), new)
-                        && counts((source, id, &row), (target, new), likeness)
+                        && let Some(likeness) = likeness((source, id, &state), new)
+                        && counts((source, id, &state), (target, new), likeness)
                     {
                         let distance = match (source.key == target.key, parts(id).0 == parts(&new.id).0) {
                             (true, true) => Distance::WithinTemplate,
@@ -251,9 +254,9 @@ impl Mover {
                         };
                         pairs.push(Pair {
                             rank: (likeness, distance),
-                            found: describe((source, id), (target, &new.id), &row),
+                            found: describe((source, id), (target, &new.id), &state),
                             source,
-                            obstacle: self.obstacle((source, id), &row, target),
+                            obstacle: self.obstacle((source, id), &state, target),
                         });
                     }
                 }
@@ -303,8 +306,8 @@ fn note(ambiguities: &mut Vec<Ambiguity>, Pair { found, source, .. }: &Pair<'_>)
     }
 }
 
-fn likeness((source, id, row): Leaver<'_>, new: &Newcomer) -> Option<Likeness> {
-    let (type_name, before) = (row.resource_type(), row.properties());
+fn likeness((source, id, state): Leaver<'_>, new: &Newcomer) -> Option<Likeness> {
+    let (type_name, before) = (state.resource_type(), state.properties());
     let schema = provider::schema_of(type_name).ok()?;
     let change = PropertyChange {
         provider: provider::choose(Subject::Type(type_name)),
@@ -315,18 +318,18 @@ fn likeness((source, id, row): Leaver<'_>, new: &Newcomer) -> Option<Likeness> {
     if matches!(change.required(), RequiredChange::Replace { .. }) {
         return None;
     }
-    let things = |properties: &Value| {
-        identity::described(type_name, properties).into_iter().map(|it| it.thing).collect::<BTreeSet<_>>()
+    let identities = |properties: &Value| {
+        identity::described(type_name, properties).into_iter().map(|it| it.identity).collect::<BTreeSet<_>>()
     };
     if id == new.id && source.successor.as_ref() == Some(&new.key.stack) {
         return Some(Likeness::InRenamedStack);
     }
-    let named = things(before);
+    let named = identities(before);
     // A name that no update can change is the same by now, and so is the parent in which it is unique.
     let has_fixed_name = before["Name"].is_string()
         && schema.create_only.contains(&PropertyPath::new(["Name"]))
         || !plan::fixed_identity(&schema, before, &new.desired).is_empty();
-    if has_fixed_name || !named.is_empty() && named == things(&new.desired) {
+    if has_fixed_name || !named.is_empty() && named == identities(&new.desired) {
         return Some(Likeness::SameName);
     }
     // Each stack has its own copy of a handler, and another handler is no change of a custom resource.

@@ -11,7 +11,7 @@ use crate::name::StackName;
 use crate::references::abridged;
 use crate::resource_types::{holds_data, snapshot};
 use crate::state::tree::{NESTED, parts};
-use crate::state::{Record, Row};
+use crate::state::{Record, ResourceState};
 
 /// How many resources a refusal names.
 const NAMED: usize = 10;
@@ -50,11 +50,13 @@ impl Mover {
     fn refusal_of(&self, stack: &MovingStack, allowed: &[String]) -> Option<Error> {
         let (name, deploy) = (&stack.key.stack, stack.record.deploy().unwrap_or_default());
         let departures = stack.record.departures();
-        let mut left: Vec<_> = stack.record.rows().collect();
-        left.retain(|(_, row)| row.resource_type() != NESTED && snapshot(row.resource_type()).is_none());
-        let keep_data = |left: &mut Vec<(&str, &Row)>| {
-            left.retain(|(id, row)| {
-                holds_data(row.resource_type()) && !allowed.contains(&stack.place(id).to_string())
+        let mut left: Vec<_> = stack.record.resources().collect();
+        left.retain(|(_, state)| {
+            state.resource_type() != NESTED && snapshot(state.resource_type()).is_none()
+        });
+        let keep_data = |left: &mut Vec<(&str, &ResourceState)>| {
+            left.retain(|(id, state)| {
+                holds_data(state.resource_type()) && !allowed.contains(&stack.place(id).to_string())
             });
             let flags: Vec<_> =
                 left.iter().map(|(id, _)| format!("--allow-data-loss {}", stack.place(id))).collect();

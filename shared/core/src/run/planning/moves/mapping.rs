@@ -6,13 +6,13 @@ use std::fmt;
 use crate::error::{Code, Error, Result};
 use crate::input::moves::{Environment, MoveResources};
 use crate::name::{Account, Region, StackName};
-use crate::state::{Place, Record};
+use crate::state::{Record, ResourceLocation};
 
 /// One line of a mapping file. If it renames a whole stack, both logical ids are empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    pub from: Place,
-    pub to: Place,
+    pub from: ResourceLocation,
+    pub to: ResourceLocation,
 }
 
 impl Entry {
@@ -22,7 +22,7 @@ impl Entry {
             let is_whole = !from.contains('.') && !to.contains('.');
             let stack =
                 stack.parse().ok().filter(|_| id.is_empty() == is_whole).ok_or_else(|| malformed(text))?;
-            Ok::<_, Error>(Place { stack, logical_id: id.to_owned() })
+            Ok::<_, Error>(ResourceLocation { stack, logical_id: id.to_owned() })
         };
         Ok(Self { from: place(from)?, to: place(to)? })
     }
@@ -73,11 +73,15 @@ impl Mapping {
 
     /// Returns where an entry leads. A file may have the moves of several deploys, so further entries are followed until they
     /// reach a place that the app has. If none does, it is the place in the entry.
-    pub fn destination(&self, entry: &Entry, is_in_app: impl Fn(&Place) -> bool) -> Place {
-        let next = |place: &Place| {
+    pub fn destination(
+        &self,
+        entry: &Entry,
+        is_in_app: impl Fn(&ResourceLocation) -> bool,
+    ) -> ResourceLocation {
+        let next = |place: &ResourceLocation| {
             let listed = self.own.iter().find(|it| it.from == *place).map(|it| it.to.clone());
             let renamed = self.own.iter().find(|it| it.renames_stack() && it.from.stack == place.stack);
-            listed.or(renamed.map(|it| Place { stack: it.to.stack.clone(), ..place.clone() }))
+            listed.or(renamed.map(|it| ResourceLocation { stack: it.to.stack.clone(), ..place.clone() }))
         };
         let mut chain = std::iter::successors(Some(entry.to.clone()), next).take(self.own.len() + 1);
         chain.find(is_in_app).unwrap_or_else(|| entry.to.clone())
@@ -85,14 +89,15 @@ impl Mapping {
 
     /// Returns the stacks out of which resources move into `selected` ones, each with these.
     pub fn sources(&self, selected: &BTreeSet<&StackName>) -> Vec<(StackName, StackName)> {
-        let is_selected = |place: &Place| selected.contains(&place.stack);
+        let is_selected = |place: &ResourceLocation| selected.contains(&place.stack);
         let pairs = self.own.iter().map(|entry| (entry, self.destination(entry, is_selected)));
         let pairs = pairs.filter(|(entry, to)| !is_selected(&entry.from) && is_selected(to));
         let pairs: BTreeSet<_> = pairs.map(|(entry, to)| (entry.from.stack.clone(), to.stack)).collect();
         pairs.into_iter().collect()
     }
 
-    /// Whether there is something left to do for a stack that the app no longer has. `record` has the rows of its nested stacks too.
+    /// Whether there is something left to do for a stack that the app no longer has. `record` has the resource states
+    /// of its nested stacks too.
     pub fn concerns(&self, stack: &StackName, record: &Record) -> bool {
         let has_left = |id: &str| record.departures().iter().any(|(left, _)| left.logical_id == id);
         let is_open = |Entry { from, .. }: &Entry| {

@@ -29,15 +29,15 @@ use crate::resource_types::holds_data;
 use crate::run::steps::resolve::UnplannedStack;
 use crate::safeguard::Safeguard;
 use crate::state::tree::{self, NESTED, ancestors};
-use crate::state::{PendingDelete, Place, Record, Row};
+use crate::state::{PendingDelete, Record, ResourceLocation, ResourceState};
 use crate::template::Template;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Move {
     pub region: Region,
-    pub from: Place,
-    pub to: Place,
+    pub from: ResourceLocation,
+    pub to: ResourceLocation,
     #[serde(rename = "type")]
     pub type_name: String,
     pub physical_id: String,
@@ -82,12 +82,12 @@ impl Move {
     }
 }
 
-fn refused(from: &Place, to: &Place, why: &str) -> Error {
+fn refused(from: &ResourceLocation, to: &ResourceLocation, why: &str) -> Error {
     Error::new(Code::CannotMove, format!("`{from}` cannot move to `{to}`, because {why}"))
 }
 
 /// Returns the error for a resource that would be created again while its move to another stack is not finished.
-pub fn old_id_in_use(from: &Place, to: &Place) -> Error {
+pub fn old_id_in_use(from: &ResourceLocation, to: &ResourceLocation) -> Error {
     let message = format!("`{from}` cannot be created, because its move to `{to}` is not finished");
     let hint = format!(
         "deploy `{}` and `{}` in one run, with only one of the two resources in the app; the other can be added afterwards",
@@ -120,20 +120,20 @@ struct MovingStack {
     wanted: IndexMap<String, String>,
     /// The `AWS::StackId` of each nested stack, by its path.
     nested: IndexMap<String, String>,
-    /// The rows that have left and have arrived nowhere, by their ids. The templates do not have these ids.
-    strays: Vec<(String, Row)>,
+    /// The resource states that have left and have arrived nowhere, by their ids. The templates do not have these ids.
+    strays: Vec<(String, ResourceState)>,
 }
 
 impl MovingStack {
-    fn place(&self, logical_id: &str) -> Place {
-        Place { stack: self.key.stack.clone(), logical_id: logical_id.to_owned() }
+    fn place(&self, logical_id: &str) -> ResourceLocation {
+        ResourceLocation { stack: self.key.stack.clone(), logical_id: logical_id.to_owned() }
     }
 
-    /// Returns the rows that the templates do not have any more.
-    fn leavers(&self) -> impl Iterator<Item = (&str, Row)> {
+    /// Returns the resource states that the templates do not have any more.
+    fn leavers(&self) -> impl Iterator<Item = (&str, ResourceState)> {
         let gone = self.record.ids().filter(|id| !self.wanted.contains_key(*id));
-        let strays = self.strays.iter().map(|(id, row)| (id.as_str(), row.clone()));
-        gone.filter_map(|id| Some((id, self.record.row(id)?))).chain(strays)
+        let strays = self.strays.iter().map(|(id, state)| (id.as_str(), state.clone()));
+        gone.filter_map(|id| Some((id, self.record.resource(id)?))).chain(strays)
     }
 
     /// Returns the type of a resource that the templates have, and the record does not.
@@ -213,7 +213,7 @@ impl Mover {
     /// that a mapping file names together with a stack of the run.
     pub fn partners(&self) -> Vec<RecordKey> {
         let of = |stack: &MovingStack| {
-            let names: Vec<_> = stack.leavers().filter_map(|(_, row)| row.former_stack()).collect();
+            let names: Vec<_> = stack.leavers().filter_map(|(_, state)| state.former_stack()).collect();
             let region = stack.key.region.clone();
             names
                 .into_iter()
@@ -246,13 +246,13 @@ impl Mover {
 
     fn find_strays(&mut self) {
         let of = |stack: &MovingStack| {
-            let has_arrived = |row: &Row, to: &Place| {
-                self.record_of(&to.stack, &stack.key.region).is_some_and(|it| it.owns(row))
+            let has_arrived = |state: &ResourceState, to: &ResourceLocation| {
+                self.record_of(&to.stack, &stack.key.region).is_some_and(|it| it.owns(state))
             };
             let left = stack.record.departures().into_iter().filter(|(left, to)| {
-                !stack.wanted.contains_key(&left.logical_id) && !has_arrived(&left.row, to)
+                !stack.wanted.contains_key(&left.logical_id) && !has_arrived(&left.state, to)
             });
-            left.map(|(left, _)| (left.logical_id, left.row)).collect()
+            left.map(|(left, _)| (left.logical_id, left.state)).collect()
         };
         let strays: Vec<_> = self.stacks.iter().map(of).collect();
         self.stacks.iter_mut().zip(strays).for_each(|(stack, strays)| stack.strays = strays);
@@ -261,9 +261,10 @@ impl Mover {
     /// Returns an error for each resource with data that was to move and does not: a deploy would delete it, or leave it without an
     /// owner. `allowed` are the names of those whose data may go.
     pub fn refusals(&self, allowed: &[String]) -> Vec<Error> {
-        let is_guarded =
-            |type_name: &str, from: &Place| holds_data(type_name) && !allowed.contains(&from.to_string());
-        let let_go = |from: &Place| format!("or give it up with `--allow-data-loss {from}`");
+        let is_guarded = |type_name: &str, from: &ResourceLocation| {
+            holds_data(type_name) && !allowed.contains(&from.to_string())
+        };
+        let let_go = |from: &ResourceLocation| format!("or give it up with `--allow-data-loss {from}`");
         let mut errors: Vec<Error> = self.ambiguities.iter().filter_map(|it| it.refusal(allowed)).collect();
         for (Move { from, to, .. }, why) in
             self.blocked.iter().filter(|(it, _)| is_guarded(&it.type_name, &it.from))
@@ -274,9 +275,9 @@ impl Mover {
         }
         for stack in &self.stacks {
             let strays =
-                stack.strays.iter().filter(|(id, row)| is_guarded(row.resource_type(), &stack.place(id)));
-            errors.extend(strays.filter_map(|(id, row)| {
-                let (from, to) = (stack.place(id), row.destination()?);
+                stack.strays.iter().filter(|(id, state)| is_guarded(state.resource_type(), &stack.place(id)));
+            errors.extend(strays.filter_map(|(id, state)| {
+                let (from, to) = (stack.place(id), state.destination()?);
                 let hint = format!(
                     "deploy it together with its new stack, and list its move with `--moves FILE`, {}",
                     let_go(&from)
@@ -300,8 +301,8 @@ impl Mover {
         if !matches!(stack.membership, Membership::App(_)) {
             return Vec::new();
         }
-        let refusal = |(left, to): (PendingDelete, Place)| {
-            let has_arrived = self.record_of(&to.stack, &stack.key.region)?.owns(&left.row);
+        let refusal = |(left, to): (PendingDelete, ResourceLocation)| {
+            let has_arrived = self.record_of(&to.stack, &stack.key.region)?.owns(&left.state);
             let is_created = stack.vacancy(&left.logical_id).is_some();
             (has_arrived && is_created).then(|| old_id_in_use(&stack.place(&left.logical_id), &to))
         };
@@ -317,64 +318,67 @@ impl Mover {
         let mut moves = Vec::new();
         for stack in &self.stacks {
             // The new stack may be deployed already. The move is open for as long as the old one has not let go.
-            let origin = |row: &Row| {
-                let former = row.former_stack()?;
+            let origin = |state: &ResourceState| {
+                let former = state.former_stack()?;
                 let departures = self.record_of(&former, &stack.key.region)?.departures();
-                let (left, _) = departures.into_iter().find(|(left, _)| left.row.has_same_id(row))?;
-                Some(Place { stack: former, logical_id: left.logical_id })
+                let (left, _) = departures.into_iter().find(|(left, _)| left.state.has_same_id(state))?;
+                Some(ResourceLocation { stack: former, logical_id: left.logical_id })
             };
-            let back = stack.leavers().filter_map(|(id, row)| {
-                let from = row.arrival().map(|it| it.from).or_else(|| origin(&row))?;
-                Some((id.to_owned(), from, row))
+            let back = stack.leavers().filter_map(|(id, state)| {
+                let from = state.arrival().map(|it| it.from).or_else(|| origin(&state))?;
+                Some((id.to_owned(), from, state))
             });
-            let on = stack.record.departures().into_iter().map(|(left, to)| (left.logical_id, to, left.row));
-            for (id, to, row) in back.chain(on) {
+            let on =
+                stack.record.departures().into_iter().map(|(left, to)| (left.logical_id, to, left.state));
+            for (id, to, state) in back.chain(on) {
                 let Some(target) = self.stack(&stack.key.region, &to) else { continue };
-                let is_due = row.destination().is_none()
-                    || !target.record.owns(&row) && !stack.wanted.contains_key(&id);
+                let is_due = state.destination().is_none()
+                    || !target.record.owns(&state) && !stack.wanted.contains_key(&id);
                 let is_taken = moves.iter().any(|it: &Move| it.to == to && it.region == stack.key.region);
                 if is_due
                     && !is_taken
-                    && target.vacancy(&to.logical_id) == Some(row.resource_type())
-                    && is_settled(&row)
+                    && target.vacancy(&to.logical_id) == Some(state.resource_type())
+                    && is_confirmed(&state)
                 {
-                    moves.push(describe((stack, &id), (target, &to.logical_id), &row));
+                    moves.push(describe((stack, &id), (target, &to.logical_id), &state));
                 }
             }
         }
         moves
     }
 
-    fn stack(&self, region: &Region, place: &Place) -> Option<&MovingStack> {
+    fn stack(&self, region: &Region, place: &ResourceLocation) -> Option<&MovingStack> {
         self.stacks.iter().find(|stack| stack.key.region == *region && stack.key.stack == place.stack)
     }
 
-    /// Says why a row cannot move to a stack.
+    /// Says why a resource state cannot move to a stack.
     fn obstacle(
         &self,
         (source, id): (&MovingStack, &str),
-        row: &Row,
+        state: &ResourceState,
         target: &MovingStack,
     ) -> Option<String> {
-        if row.resource_type() == NESTED {
+        if state.resource_type() == NESTED {
             return Some("it is a nested stack; move the resources in it".to_owned());
         }
-        if single_resource_stack::known_name(row.resource_type(), row.properties()).is_some() {
+        if single_resource_stack::known_name(state.resource_type(), state.properties()).is_some() {
             return Some("its instances know the name of its stack".to_owned());
         }
-        if !is_settled(row) {
+        if !is_confirmed(state) {
             return Some("an earlier run has left it unfinished".to_owned());
         }
         if source.key == target.key {
             return None;
         }
-        let own = identity::things(id, row);
-        let shares = |other: &str, row: &Row| other != id && !identity::things(other, row).is_disjoint(&own);
-        if let Some((other, _)) = source.record.rows().find(|(other, row)| shares(other, row)) {
+        let own = identity::identities(id, state);
+        let shares = |other: &str, state: &ResourceState| {
+            other != id && !identity::identities(other, state).is_disjoint(&own)
+        };
+        if let Some((other, _)) = source.record.resources().find(|(other, state)| shares(other, state)) {
             return Some(format!("`{other}` refers to the same physical resource"));
         }
-        let former = row.former_stack().filter(|former| *former != target.key.stack)?;
-        let is_unfinished = self.record_of(&former, &source.key.region)?.has_departure_of(row);
+        let former = state.former_stack().filter(|former| *former != target.key.stack)?;
+        let is_unfinished = self.record_of(&former, &source.key.region)?.has_departure_of(state);
         is_unfinished.then(|| format!("its move from `{former}` is not finished"))
     }
 
@@ -406,18 +410,22 @@ fn pinned((path, template): (&str, &Template)) -> Vec<String> {
     marked.map(|(logical_id, _)| tree::id(path, logical_id)).collect()
 }
 
-/// Whether a row is known to be true.
-fn is_settled(row: &Row) -> bool {
-    !row.is_unfinished() && !row.is_doubtful()
+/// Whether a resource state is known to be true.
+fn is_confirmed(state: &ResourceState) -> bool {
+    !state.is_unfinished() && !state.is_doubtful()
 }
 
-fn describe((source, from): (&MovingStack, &str), (target, to): (&MovingStack, &str), row: &Row) -> Move {
+fn describe(
+    (source, from): (&MovingStack, &str),
+    (target, to): (&MovingStack, &str),
+    state: &ResourceState,
+) -> Move {
     Move {
         region: source.key.region.clone(),
         from: source.place(from),
         to: target.place(to),
-        type_name: row.resource_type().to_owned(),
-        physical_id: row.physical_id().to_owned(),
+        type_name: state.resource_type().to_owned(),
+        physical_id: state.physical_id().to_owned(),
         nested: ancestors(to)
             .filter_map(|path| Some((path.to_owned(), target.nested.get(path)?.clone())))
             .collect(),

@@ -10,7 +10,7 @@ use crate::name::{Account, Region};
 use crate::plan::snapshots::tracks_sources;
 use crate::resource_types::snapshot;
 use crate::state::tree::{NESTED, is_inside, parts};
-use crate::state::{Place, Row};
+use crate::state::{ResourceLocation, ResourceState};
 
 impl Mover {
     /// Takes what an input asks for. The [partners](Self::partners) then include the stacks that its mapping files name.
@@ -64,7 +64,7 @@ impl Mover {
         Ok(())
     }
 
-    pub(super) fn destination(&self, mapping: &Mapping, region: &Region, entry: &Entry) -> Place {
+    pub(super) fn destination(&self, mapping: &Mapping, region: &Region, entry: &Entry) -> ResourceLocation {
         mapping.destination(entry, |place| {
             self.stack(region, place).is_some_and(|it| {
                 it.wanted.contains_key(&place.logical_id)
@@ -79,17 +79,17 @@ impl Mover {
         &self,
         source: &MovingStack,
         id: &str,
-        to: &Place,
+        to: &ResourceLocation,
         is_listed: impl Fn(&str) -> bool,
     ) -> Result<Vec<Move>> {
-        let Some((_, row)) = source.leavers().find(|(leaver, _)| *leaver == id) else {
+        let Some((_, state)) = source.leavers().find(|(leaver, _)| *leaver == id) else {
             return Ok(Vec::new());
         };
-        if needs_plan(id, &row, to) {
+        if needs_plan(id, &state, to) {
             return Ok(Vec::new());
         }
-        if row.resource_type() != NESTED {
-            return Ok(vec![self.checked(source, (id, &row), to)?]);
+        if state.resource_type() != NESTED {
+            return Ok(vec![self.checked(source, (id, &state), to)?]);
         }
         let Some(target) =
             self.stack(&source.key.region, to).filter(|it| it.nested.contains_key(&to.logical_id))
@@ -98,25 +98,32 @@ impl Mover {
                 .hint("write the new logical id, or move the resources in it"));
         };
         let inside =
-            source.leavers().filter(|(inner, row)| is_inside(inner, id) && row.resource_type() != NESTED);
-        let pairs = inside.filter(|(inner, _)| !is_listed(inner)).filter_map(|(inner, row)| {
+            source.leavers().filter(|(inner, state)| is_inside(inner, id) && state.resource_type() != NESTED);
+        let pairs = inside.filter(|(inner, _)| !is_listed(inner)).filter_map(|(inner, state)| {
             let new = format!("{}{}", to.logical_id, inner.strip_prefix(id)?);
-            target.wanted.contains_key(&new).then(|| (inner, row, target.place(&new)))
+            target.wanted.contains_key(&new).then(|| (inner, state, target.place(&new)))
         });
         pairs
-            .filter(|(inner, row, new)| !needs_plan(inner, row, new))
-            .map(|(inner, row, new)| self.checked(source, (inner, &row), &new))
+            .filter(|(inner, state, new)| !needs_plan(inner, state, new))
+            .map(|(inner, state, new)| self.checked(source, (inner, &state), &new))
             .collect()
     }
 
-    fn checked(&self, source: &MovingStack, (id, row): (&str, &Row), to: &Place) -> Result<Move> {
+    fn checked(
+        &self,
+        source: &MovingStack,
+        (id, state): (&str, &ResourceState),
+        to: &ResourceLocation,
+    ) -> Result<Move> {
         let (from, region) = (source.place(id), &source.key.region);
         let Some(target) = self.stack(region, to) else {
             return Err(not_in_run(&from, to, (to, region)));
         };
         let why = match target.vacancy(&to.logical_id) {
-            Some(type_name) if type_name == row.resource_type() => self.obstacle((source, id), row, target),
-            Some(type_name) => Some(format!("it is a {}, and not a {type_name}", row.resource_type())),
+            Some(type_name) if type_name == state.resource_type() => {
+                self.obstacle((source, id), state, target)
+            }
+            Some(type_name) => Some(format!("it is a {}, and not a {type_name}", state.resource_type())),
             None if target.wanted.contains_key(&to.logical_id) => {
                 Some("another resource is deployed there".to_owned())
             }
@@ -131,18 +138,22 @@ impl Mover {
         };
         match why {
             Some(why) => Err(refused(&from, to, &why).hint("correct the move, or leave it out")),
-            None => Ok(describe((source, id), (target, &to.logical_id), row)),
+            None => Ok(describe((source, id), (target, &to.logical_id), state)),
         }
     }
 }
 
 /// Whether a listed resource is a snapshot that may move only if the plan shows it to be up to date.
-fn needs_plan(id: &str, row: &Row, to: &Place) -> bool {
-    let type_name = row.resource_type();
+fn needs_plan(id: &str, state: &ResourceState, to: &ResourceLocation) -> bool {
+    let type_name = state.resource_type();
     tracks_sources(id, type_name) || snapshot(type_name).is_some() && parts(id).1 != parts(&to.logical_id).1
 }
 
-pub(super) fn not_in_run(from: &Place, to: &Place, (missing, region): (&Place, &Region)) -> crate::Error {
+pub(super) fn not_in_run(
+    from: &ResourceLocation,
+    to: &ResourceLocation,
+    (missing, region): (&ResourceLocation, &Region),
+) -> crate::Error {
     refused(from, to, &format!("the run has no stack `{}` in {region}", missing.stack))
         .hint(format!("deploy `{}` and `{}` in one run", from.stack, to.stack))
 }

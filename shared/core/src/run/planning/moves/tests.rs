@@ -32,10 +32,10 @@ fn stack(name: &str, deployed: &Value, wanted: &Value) -> UnplannedStack {
             .unwrap();
     let mut record = Record::new(&inputs.key);
     for (id, resource) in deployed.as_object().unwrap() {
-        let mut row = Row::new(resource["Type"].as_str().unwrap(), &id.to_lowercase());
-        row.set_properties(resource["Properties"].clone());
-        row.set_provisioned_by(ProvisionedBy::CloudControl);
-        record.put_row(id, row);
+        let mut state = ResourceState::new(resource["Type"].as_str().unwrap(), &id.to_lowercase());
+        state.set_properties(resource["Properties"].clone());
+        state.set_provisioned_by(ProvisionedBy::CloudControl);
+        record.put_resource(id, state);
     }
     let (parameters, id) = (inputs.bind(&record).unwrap(), placeholder_stack_id(&account(), &inputs.key));
     let bound = BoundStack::new(inputs, parameters, Lookups::default(), (&account(), &id)).unwrap();
@@ -266,16 +266,16 @@ fn p33_a_snapshot_moves_only_while_it_shows_its_source() {
     };
     let version = |name: Value| json!({"Type": "AWS::Lambda::Version", "Properties": {"FunctionName": name}});
     let deployment = json!({"Type": "AWS::ApiGateway::Deployment", "Properties": {"RestApiId": "api"}});
-    // The version has captured `captured`, if its row says that. The function has `deployed` by now.
+    // The version has captured `captured`, if its state says that. The function has `deployed` by now.
     let edit = |captured: Option<&str>, deployed: &str, (id, wanted): (&str, Value), moves: Value| {
-        let rows = json!({"Fn": function(deployed, "a"), "V1": version(json!("fn")), "D1": deployment});
+        let states = json!({"Fn": function(deployed, "a"), "V1": version(json!("fn")), "D1": deployment});
         let mut stack =
-            stack("Api", &rows, &json!({id: wanted, "V2": version(json!({"Ref": id})), "D2": deployment}));
+            stack("Api", &states, &json!({id: wanted, "V2": version(json!({"Ref": id})), "D2": deployment}));
         if let Some(code) = captured {
-            let mut row = stack.record.row("V1").unwrap();
+            let mut state = stack.record.resource("V1").unwrap();
             let earlier = self::stack("Api", &json!({"Fn": function(code, "a")}), &json!({})).record;
-            Capture::of(&row, &[]).unwrap().note(&mut row, &earlier, &|_| true);
-            stack.record.put_row("V1", row);
+            Capture::of(&state, &[]).unwrap().note(&mut state, &earlier, &|_| true);
+            stack.record.put_resource("V1", state);
         }
         outcome(&mut [stack], moves)
     };

@@ -11,7 +11,7 @@ use crate::name::{Account, RecordKey, Region};
 use crate::plan::{Operation, Plan};
 use crate::references::abridged;
 use crate::resource_types::snapshot;
-use crate::state::Place;
+use crate::state::ResourceLocation;
 
 /// How many entries a note names.
 const NAMED: usize = 5;
@@ -52,7 +52,7 @@ pub struct UnmadeEntries {
 impl UnmadeEntries {
     /// Refuses a plan that replaces a resource of a doubtful entry. That entry was probably meant to prevent it.
     pub fn check(&self, plan: &Plan) -> Vec<Error> {
-        let is_replaced = |place: &Place| {
+        let is_replaced = |place: &ResourceLocation| {
             let mut steps = plan.applies.iter().filter(|step| step.id == place.logical_id);
             place.stack == plan.key.stack && steps.any(|step| step.operation == Operation::Replace)
         };
@@ -135,7 +135,7 @@ impl Mover {
     }
 
     /// Whether a resource is on record at a place, or any resource in a stack.
-    fn is_deployed(&self, region: &Region, place: &Place) -> bool {
+    fn is_deployed(&self, region: &Region, place: &ResourceLocation) -> bool {
         self.record_of(&place.stack, region).is_some_and(|record| match place.logical_id.as_str() {
             "" => !record.is_empty(),
             id => record.view(id).is_some(),
@@ -143,7 +143,7 @@ impl Mover {
     }
 
     /// Whether the templates have a place. It is not known for a stack outside of the run.
-    fn is_wanted(&self, region: &Region, place: &Place) -> Option<bool> {
+    fn is_wanted(&self, region: &Region, place: &ResourceLocation) -> Option<bool> {
         let stack = self.stack(region, place)?;
         Some(match place.logical_id.as_str() {
             "" => stack.membership != Membership::Former,
@@ -180,10 +180,10 @@ impl Mover {
             );
         }
         match (is_there, stays) {
-            // Of the resources that leave, only snapshots and the rows of nested stacks are left.
+            // Of the resources that leave, only snapshots and the resource states of nested stacks are left.
             (true, Some(false)) => {
-                let row = self.stack(region, from).and_then(|it| it.record.view(&from.logical_id));
-                Ok(row.and_then(|row| snapshot(row.resource_type())).map(|_| Reason::OutdatedSnapshot))
+                let state = self.stack(region, from).and_then(|it| it.record.view(&from.logical_id));
+                Ok(state.and_then(|state| snapshot(state.resource_type())).map(|_| Reason::OutdatedSnapshot))
             }
             (true, None) if !has_arrived => Err(not_in_run(from, to, (from, region))),
             (true, Some(true)) if has_arrived && mapping.own.iter().any(|it| it.from == *to) => {
@@ -207,22 +207,23 @@ impl Mover {
     }
 
     /// Returns a resource that the deploy would delete, and for which the old place of an entry may be a misspelling.
-    fn probably_meant(&self, region: &Region, Entry { from, to }: &Entry) -> Option<Place> {
+    fn probably_meant(&self, region: &Region, Entry { from, to }: &Entry) -> Option<ResourceLocation> {
         let wanted_type = self.stack(region, to).and_then(|it| it.vacancy(&to.logical_id));
         let is_known = self.record_of(&from.stack, region).is_some();
         let stacks = self
             .stacks
             .iter()
             .filter(|it| it.key.region == *region && (!is_known || it.key.stack == from.stack));
-        let leavers: Vec<(Place, bool)> = stacks
-            .flat_map(|stack| stack.leavers().map(move |(id, row)| (stack.place(id), row)))
-            .filter(|(_, row)| snapshot(row.resource_type()).is_none() && !from.logical_id.is_empty())
-            .map(|(place, row)| (place, wanted_type == Some(row.resource_type())))
+        let leavers: Vec<(ResourceLocation, bool)> = stacks
+            .flat_map(|stack| stack.leavers().map(move |(id, state)| (stack.place(id), state)))
+            .filter(|(_, state)| snapshot(state.resource_type()).is_none() && !from.logical_id.is_empty())
+            .map(|(place, state)| (place, wanted_type == Some(state.resource_type())))
             .collect();
         let near = nearest(&from.logical_id, leavers.iter().map(|(place, _)| place.logical_id.as_str()));
         // People also write the name of the construct, to which CDK adds a hash.
-        let is_near =
-            |place: &Place| near == Some(&place.logical_id) || place.logical_id.starts_with(&from.logical_id);
+        let is_near = |place: &ResourceLocation| {
+            near == Some(&place.logical_id) || place.logical_id.starts_with(&from.logical_id)
+        };
         let found = leavers.iter().find(|(place, _)| is_near(place));
         found.or_else(|| leavers.iter().find(|(_, has_type)| *has_type)).map(|(place, _)| place.clone())
     }

@@ -4,13 +4,13 @@ use super::*;
 use crate::input::pending::PendingOutputs;
 use crate::name::Account;
 use crate::plan::show;
-use crate::references::forecast::{Ahead, Forecast};
 use crate::references::imported::Imported;
+use crate::references::planned_stacks::{Ahead, PlannedStacks};
 use crate::run::documents::config::StackConfig;
 use crate::run::planning::stack::{BoundStack, StackInputs};
 use crate::run::steps::resolve::{DeployedTemplates, FoundRecords};
 use crate::state::stack_id::placeholder_stack_id;
-use crate::state::{ProvisionedBy, Record, Row};
+use crate::state::{ProvisionedBy, Record, ResourceState};
 use crate::template::{Lookup, LookupResult, Lookups};
 
 /// A stack of a run, with its template and what it is deployed with.
@@ -40,7 +40,7 @@ impl Stack {
     }
 
     /// Plans the stack after those in the forecast, and adds it there.
-    fn plan(&self, record: Option<Record>, forecast: &mut Forecast) -> (UnplannedStack, Planned) {
+    fn plan(&self, record: Option<Record>, planned_stacks: &mut PlannedStacks) -> (UnplannedStack, Planned) {
         let account: Account = "123456789012".parse().unwrap();
         let config = json!({"stack": self.name, "region": "us-east-1", "parameters": {"run": {}, "manifest": {}}, "tags": {},
             "terminationProtection": self.is_protected, "notificationArns": [], "templates": {"digests": {}, "assetCount": 0}});
@@ -57,32 +57,32 @@ impl Stack {
             (&account, "run"),
         );
         stack.own_reads = stack.check().unwrap();
-        let mut imported = Imported { may_change: forecast.may_change(), ..Imported::default() };
+        let mut imported = Imported { may_change: planned_stacks.may_change(), ..Imported::default() };
         for name in stack.reads().exports.into_keys() {
-            match forecast.export(&key, &name).unwrap() {
+            match planned_stacks.export(&key, &name).unwrap() {
                 Ahead::Value(found) => drop(imported.exports.insert(name, found)),
                 Ahead::After(producer) => drop(imported.later_exports.insert(name, producer)),
             }
         }
         let planned = stack.plan(&imported).unwrap();
-        forecast.add(&key, None, planned.parts[""].listing.export_names());
-        forecast.plan(&key, &planned.parts[""].listing);
+        planned_stacks.add(&key, None, planned.parts[""].listing.export_names());
+        planned_stacks.plan(&key, &planned.parts[""].listing);
         (stack, planned)
     }
 
     /// Returns the record after a first deploy.
-    fn deploy(&self, forecast: &mut Forecast) -> Record {
-        let (stack, planned) = self.plan(None, &mut forecast.clone());
+    fn deploy(&self, planned_stacks: &mut PlannedStacks) -> Record {
+        let (stack, planned) = self.plan(None, &mut planned_stacks.clone());
         let arn = format!("arn:aws:sns:us-east-1:123456789012:{}", self.name);
-        let (mut row, properties) =
-            (Row::new("AWS::SNS::Topic", &arn), planned.plan.applies[0].desired.clone());
-        row.set_attributes(
+        let (mut state, properties) =
+            (ResourceState::new("AWS::SNS::Topic", &arn), planned.plan.applies[0].desired.clone());
+        state.set_attributes(
             json!({"TopicArn": arn, "DisplayName": properties["DisplayName"]}).as_object().unwrap().clone(),
         );
-        row.set_properties(properties);
-        row.set_provisioned_by(ProvisionedBy::CloudControl);
+        state.set_properties(properties);
+        state.set_provisioned_by(ProvisionedBy::CloudControl);
         let mut records = StackRecords::new(stack.key(), BTreeMap::new());
-        records.record.put_row("Topic", row);
+        records.record.put_resource("Topic", state);
         let evaluation = Evaluation::of(
             (&planned.plan, &stack.stack),
             &stack.tree().unwrap(),
@@ -91,19 +91,19 @@ impl Stack {
         );
         commit(&mut records, &planned.plan, &evaluation.unwrap(), true);
         let record = records.writes(false).remove(0).record.unwrap();
-        self.plan(Some(record.clone()), forecast);
+        self.plan(Some(record.clone()), planned_stacks);
         record
     }
 }
 
 /// Deploys stacks, and returns the names of those that are unchanged after a change.
 fn unchanged(before: &[Stack], change: impl Fn(Stack) -> Stack) -> Vec<&'static str> {
-    let (mut deployed, mut forecast) = (Forecast::default(), Forecast::default());
+    let (mut deployed, mut planned_stacks) = (PlannedStacks::default(), PlannedStacks::default());
     let keys: Vec<RecordKey> =
         before.iter().map(|it| RecordKey::parse(it.name, "us-east-1").unwrap()).collect();
     let mut certainty = Certainty::new(&keys);
     let mut is_unchanged = |old: &Stack| {
-        let (stack, planned) = change(old.clone()).plan(Some(old.deploy(&mut deployed)), &mut forecast);
+        let (stack, planned) = change(old.clone()).plan(Some(old.deploy(&mut deployed)), &mut planned_stacks);
         certainty.add(&stack, &planned, idle_commit(&stack, &planned).unwrap().is_some())
     };
     before.iter().filter(|old| is_unchanged(old)).map(|it| it.name).collect()
@@ -146,10 +146,10 @@ fn e47_a_consumer_is_planned_with_what_follows_a_property() {
         named,
     ];
     let steps = |property: &'static str| {
-        let (mut deployed, mut forecast) = (Forecast::default(), Forecast::default());
+        let (mut deployed, mut planned_stacks) = (PlannedStacks::default(), PlannedStacks::default());
         app.clone().map(|old| {
             let new = only("A", |it| it.with(property, "Active"))(old.clone());
-            let (_, planned) = new.plan(Some(old.deploy(&mut deployed)), &mut forecast);
+            let (_, planned) = new.plan(Some(old.deploy(&mut deployed)), &mut planned_stacks);
             planned.plan.applies.first().map(|step| step.operation.name())
         })
     };
@@ -160,11 +160,11 @@ fn e47_a_consumer_is_planned_with_what_follows_a_property() {
 #[test]
 fn e47_other_accounts_are_told_of_an_output_that_follows_an_unknown_value() {
     let (producer, middle) = (stack("A", None), stack("Middle", Some("A-TopicArn")));
-    let (mut deployed, mut forecast) = (Forecast::default(), Forecast::default());
+    let (mut deployed, mut planned_stacks) = (PlannedStacks::default(), PlannedStacks::default());
     let records = [&producer, &middle].map(|it| Some(it.deploy(&mut deployed)));
     let [of_producer, of_middle] = records;
-    producer.clone().with("TopicName", "other").plan(of_producer, &mut forecast);
-    let (stack, planned) = middle.plan(of_middle, &mut forecast);
+    producer.clone().with("TopicName", "other").plan(of_producer, &mut planned_stacks);
+    let (stack, planned) = middle.plan(of_middle, &mut planned_stacks);
     let mut pending = PendingOutputs::default();
     pending.add("123456789012", &[show::document(&planned.plan, &stack.around(&planned, &BTreeMap::new()))]);
     let is_pending = |output| pending.has(&"123456789012".parse().unwrap(), stack.key(), output);

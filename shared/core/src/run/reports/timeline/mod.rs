@@ -48,9 +48,9 @@ impl Bar<'_> {
 impl<'r> Timeline<'r> {
     fn of(result: &'r RunResult, levels: &[Vec<StackOfLevel>]) -> Self {
         let mut bars = Vec::new();
-        for (stack, row) in result.stacks.iter().enumerate() {
-            let done = row.steps.iter().flatten().map(|step| (step, false));
-            let failed = row.failed.iter().map(|step| (step, true));
+        for (stack, summary) in result.stacks.iter().enumerate() {
+            let done = summary.steps.iter().flatten().map(|step| (step, false));
+            let failed = summary.failed.iter().map(|step| (step, true));
             bars.extend(done.chain(failed).map(|(step, failed)| Bar { step, failed, stack }));
         }
         bars.sort_by_key(|bar| (bar.step.started, bar.end()));
@@ -72,11 +72,12 @@ type Pairs = BTreeSet<(usize, usize)>;
 
 /// Returns the stacks of which one needs the other, directly or through others. Only those wait for each other.
 fn related(result: &RunResult, levels: &[Vec<StackOfLevel>]) -> Pairs {
-    let ids: Vec<String> = result.stacks.iter().map(|stack| id(&stack.row.key())).collect();
+    let ids: Vec<String> = result.stacks.iter().map(|stack| id(&stack.summary.key())).collect();
     let needs = |position: &usize| {
-        let row = result.stacks.get(*position).map(|stack| &stack.row);
-        let is_it =
-            |it: &&StackOfLevel| row.is_some_and(|row| row.stack == it.stack && row.region == it.region);
+        let summary = result.stacks.get(*position).map(|stack| &stack.summary);
+        let is_it = |it: &&StackOfLevel| {
+            summary.is_some_and(|summary| summary.stack == it.stack && summary.region == it.region)
+        };
         let needs = levels.iter().flatten().filter(is_it).flat_map(|stack| &stack.needs);
         needs.filter_map(|need| ids.iter().position(|id| id == need)).collect()
     };

@@ -151,9 +151,9 @@ fn resources<'b>(bars: impl Iterator<Item = &'b Bar<'b>>) -> String {
 }
 
 /// How a bar looks, in the order of the legend. The page has a class of this name for each.
-const LOOKS: [&str; 7] = ["create", "update", "replace", "delete", "restore", "other", "failed"];
+const BAR_CLASSES: [&str; 7] = ["create", "update", "replace", "delete", "restore", "other", "failed"];
 
-fn look(bar: &Bar<'_>) -> &'static str {
+fn bar_class(bar: &Bar<'_>) -> &'static str {
     match bar.step.operation {
         _ if bar.failed => "failed",
         Work::Create => "create",
@@ -161,14 +161,15 @@ fn look(bar: &Bar<'_>) -> &'static str {
         Work::Replace => "replace",
         Work::Delete => "delete",
         Work::Restore => "restore",
-        Work::Adopt | Work::Note | Work::Retain | Work::Settle => "other",
+        Work::Adopt | Work::Note | Work::Retain | Work::Recover => "other",
     }
 }
 
 fn legend(timeline: &Timeline<'_>) -> String {
-    let used: BTreeSet<&str> = timeline.bars.iter().map(look).collect();
-    let key = |look: &str| format!("<span class=\"key\"><i class=\"{look}\"></i>{look}</span>\n");
-    LOOKS.into_iter().filter(|look| used.contains(look)).map(key).collect()
+    let used: BTreeSet<&str> = timeline.bars.iter().map(bar_class).collect();
+    let key =
+        |bar_class: &str| format!("<span class=\"key\"><i class=\"{bar_class}\"></i>{bar_class}</span>\n");
+    BAR_CLASSES.into_iter().filter(|bar_class| used.contains(bar_class)).map(key).collect()
 }
 
 /// Returns the rows of a stack, in the order in which its steps started.
@@ -183,9 +184,9 @@ fn rows(at: usize, stack: &StackResult, timeline: &Timeline<'_>, scale: &Scale) 
     let mut out = format!(
         "<tbody>\n<tr class=\"stack\"><th colspan=\"2\" scope=\"rowgroup\"><label><input type=\"checkbox\" class=\"fold\" checked> {} \
          <small>{} · {} · {}</small></label></th><td><div class=\"area\">{}</div></td></tr>\n",
-        escaped(stack.row.stack.as_str()),
-        escaped(stack.row.region.as_str()),
-        stack.row.outcome.in_words(),
+        escaped(stack.summary.stack.as_str()),
+        escaped(stack.summary.region.as_str()),
+        stack.summary.outcome.in_words(),
         resources(bars()),
         span(scale, start, end),
     );
@@ -207,7 +208,7 @@ fn rows(at: usize, stack: &StackResult, timeline: &Timeline<'_>, scale: &Scale) 
             out,
             "<tr class=\"step {}{}\" tabindex=\"0\"><th scope=\"row\">{name}</th><td>{type_name}</td><td><div class=\"area\">{link}{}\
              <div class=\"tip\" style=\"left:min({place}%,100% - 280px)\"><strong>{name}</strong><br>{type_name}<br>{}</div></div></td></tr>",
-            look(bar),
+            bar_class(bar),
             if is_critical { " path" } else { "" },
             span(scale, bar.step.started, bar.end()),
             explanation(bar, before, scale, is_critical),
@@ -250,7 +251,7 @@ fn explanation(bar: &Bar<'_>, before: Option<&Bar<'_>>, scale: &Scale, is_critic
         Work::Delete => "Delete",
         Work::Retain => "Kept in AWS, and removed from the state",
         Work::Restore => "Restored by the rollback",
-        Work::Settle => "End of a call of an earlier run",
+        Work::Recover => "End of a call of an earlier run",
     };
     let began = duration(bar.step.started - scale.start);
     let mut out = format!(
@@ -279,7 +280,7 @@ fn explanation(bar: &Bar<'_>, before: Option<&Bar<'_>>, scale: &Scale, is_critic
 fn idle(result: &RunResult) -> String {
     let is_idle = |stack: &&StackResult| stack.steps.iter().flatten().chain(&stack.failed).next().is_none();
     let name = |stack: &StackResult| {
-        format!("{} ({}, {})", stack.row.stack, stack.row.region, stack.row.outcome.in_words())
+        format!("{} ({}, {})", stack.summary.stack, stack.summary.region, stack.summary.outcome.in_words())
     };
     let names: Vec<String> = result.stacks.iter().filter(is_idle).map(name).collect();
     if names.is_empty() {
@@ -300,8 +301,8 @@ mod tests {
         let page = page(&result, &levels).unwrap();
         let (head, body) = page.split_once("<body>").unwrap();
         insta::assert_snapshot!(body);
-        for look in LOOKS {
-            assert!(head.contains(&format!(".{look} {{ --bar:")), "{look} has no colour");
+        for bar_class in BAR_CLASSES {
+            assert!(head.contains(&format!(".{bar_class} {{ --bar:")), "{bar_class} has no colour");
         }
         assert!(head.contains(&format!("{{ height: {ROW}px;")), "links between rows go by their height");
     }

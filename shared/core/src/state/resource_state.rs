@@ -1,4 +1,4 @@
-//! A row of a record: one resource, as it was deployed.
+//! A resource state of a record: one resource, as it was deployed.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -14,10 +14,10 @@ use crate::resource_types::facts;
 use crate::schema;
 use crate::schema::{changed, does_harm_again};
 
-/// A row of a record. It stands for one resource.
+/// A resource state of a record. It stands for one resource.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Row {
+pub struct ResourceState {
     physical_id: String,
     resource_type: String,
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
@@ -54,7 +54,7 @@ fn policy(field: &Field<DeletionPolicy>) -> Option<DeletionPolicy> {
     field.get().copied().or(field.is_unreadable().then_some(DeletionPolicy::Retain))
 }
 
-impl Row {
+impl ResourceState {
     pub fn new(resource_type: &str, physical_id: &str) -> Self {
         Self {
             physical_id: physical_id.to_owned(),
@@ -70,7 +70,7 @@ impl Row {
         }
     }
 
-    /// Reads a row from the document of a record.
+    /// Reads a resource state from the document of a record.
     pub fn from_value(value: &Value) -> Option<Self> {
         convert(value)
     }
@@ -107,7 +107,7 @@ impl Row {
         self.stored_attributes().and_then(Value::as_object).cloned().unwrap_or_default()
     }
 
-    /// Returns the attributes without copying them, if the row has any.
+    /// Returns the attributes without copying them, if the resource state has any.
     pub const fn stored_attributes(&self) -> Option<&Value> {
         self.attributes.as_ref()
     }
@@ -149,7 +149,7 @@ impl Row {
         self.update_replace_policy.set(policy);
     }
 
-    /// Rows before version 7 do not say how their resource was created.
+    /// Resource states before version 7 do not say how their resource was created.
     pub const fn provisioned_by(&self) -> Option<&ProvisionedBy> {
         self.provisioned_by.get()
     }
@@ -168,7 +168,8 @@ impl Row {
         self.metadata.get().and_then(|metadata| metadata.cdkd.get()).unwrap_or(&NONE)
     }
 
-    /// Changes `metadata.cdkd`. A row does not get this field only to say nothing in it, because that would be a change.
+    /// Changes `metadata.cdkd`. A resource state does not get this field only to say nothing in it, because that would
+    /// be a change.
     pub(crate) fn change_own(&mut self, change: impl FnOnce(&mut OwnMetadata)) {
         if let Some(own) = self.metadata.get_mut().and_then(|metadata| metadata.cdkd.get_mut()) {
             return change(own);
@@ -266,11 +267,11 @@ impl Row {
 
     /// Returns the token of the request with which Cloud Control still works on the resource, although the run
     /// that has created it does not wait for that (rule P31).
-    pub fn settling(&self) -> Option<&str> {
+    pub fn stabilizing(&self) -> Option<&str> {
         self.own().settling.as_str()
     }
 
-    pub fn set_settling(&mut self, request_token: Option<&str>) {
+    pub fn set_stabilizing(&mut self, request_token: Option<&str>) {
         self.change_own(|own| own.settling.set(request_token.map(str::to_owned)));
     }
 
@@ -281,8 +282,8 @@ impl Row {
         self.change_own(|own| own.changed_by_hand.set_items(all));
     }
 
-    /// Notes that a call has failed to make this row into `attempted`.
-    pub fn note_failed_update(&mut self, attempted: &Row, call: &str) {
+    /// Notes that a call has failed to make this resource state into `attempted`.
+    pub fn note_failed_update(&mut self, attempted: &ResourceState, call: &str) {
         let (before, desired) = (self.properties(), attempted.properties());
         let schema = schema::lookup(self.resource_type()).unwrap_or_default();
         let mut all: Map<String, Value> =
@@ -332,7 +333,7 @@ impl Row {
         self.change_own(|own| own.doubtful.set(is_so.then_some(true)));
     }
 
-    /// Of several rows that stand for one thing, the one with the highest rank has written it last.
+    /// Of several resource states that stand for one thing, the one with the highest rank has written it last.
     pub fn rank(&self) -> u64 {
         self.own().rank.get().copied().unwrap_or(0)
     }
@@ -357,7 +358,7 @@ impl Row {
         self.change_own(|own| own.generation.set(Some(generation)));
     }
 
-    /// Returns the resources of Cloud Control behind this row, each with type and identifier: the resource
+    /// Returns the resources of Cloud Control behind this resource state, each with type and identifier: the resource
     /// itself, or the parts of an expanded type.
     pub fn cloud_control_resources(&self) -> Vec<(String, String)> {
         if !self.lists_parts() {
@@ -366,7 +367,7 @@ impl Row {
         self.own().parts.items().map(|part| (part.type_name.clone(), part.identifier.clone())).collect()
     }
 
-    /// Whether the row lists the parts that exist. It does not if another tool has created the resource.
+    /// Whether the resource state lists the parts that exist. It does not if another tool has created the resource.
     pub fn lists_parts(&self) -> bool {
         self.own().parts.get().is_some()
     }
@@ -400,8 +401,8 @@ impl Row {
         self.set_parts(parts);
     }
 
-    /// Lists the parts that another version of the row has.
-    pub fn copy_parts(&mut self, other: &Row) {
+    /// Lists the parts that another version of the resource state has.
+    pub fn copy_parts(&mut self, other: &ResourceState) {
         self.set_parts(other.parts());
     }
 
@@ -429,19 +430,21 @@ impl Row {
                 .any(|part| part.identifier == identifier && part.stale.get() == Some(&true))
     }
 
-    /// Whether two rows of one logical id are versions of the same resource. An expanded one stays the same under another name.
-    pub fn is_same_resource(&self, other: &Row) -> bool {
+    /// Whether two resource states of one logical id are versions of the same resource. An expanded one stays the same
+    /// under another name.
+    pub fn is_same_resource(&self, other: &ResourceState) -> bool {
         (self.resource_type(), self.generation()) == (other.resource_type(), other.generation())
             && (schema::is_expanded(self.resource_type()) || self.has_same_id(other))
     }
 
-    /// Whether a later row of the same logical id has another resource, also within the same single-resource stack.
-    pub fn is_replaced_by(&self, later: &Row) -> bool {
+    /// Whether a later resource state of the same logical id has another resource, also within the same single-resource
+    /// stack.
+    pub fn is_replaced_by(&self, later: &ResourceState) -> bool {
         !self.is_same_resource(later) || later.stack().is_some() && self.physical_id() != later.physical_id()
     }
 
     /// Whether both have the same type and physical id.
-    pub fn has_same_id(&self, other: &Row) -> bool {
+    pub fn has_same_id(&self, other: &ResourceState) -> bool {
         let has_same_id = match (self.stack(), other.stack()) {
             // CloudFormation may have replaced the resource in its stack.
             (Some(stack), Some(other)) => stack == other,
@@ -451,9 +454,10 @@ impl Row {
     }
 }
 
-/// Whether two rows of a logical id stand for the very same resource, so that neither replaces the other (rule P8).
-pub fn is_same(one: &Row, other: &Row) -> bool {
-    let scope = |row: &Row| facts(row.resource_type()).hidden_scope(row.properties());
+/// Whether two resource states of a logical id stand for the very same resource, so that neither replaces the other
+/// (rule P8).
+pub fn is_same(one: &ResourceState, other: &ResourceState) -> bool {
+    let scope = |state: &ResourceState| facts(state.resource_type()).hidden_scope(state.properties());
     !schema::is_expanded(one.resource_type()) && one.has_same_id(other) && scope(one) == scope(other)
 }
 
@@ -464,19 +468,19 @@ mod tests {
     #[test]
     fn a_policy_of_another_tool_keeps_its_other_targets() {
         let policy = || {
-            let mut row = Row::new("AWS::IAM::Policy", "p");
-            row.set_properties(json!({"PolicyName": "p", "PolicyDocument": {}, "Roles": ["a", "b"]}));
-            row
+            let mut state = ResourceState::new("AWS::IAM::Policy", "p");
+            state.set_properties(json!({"PolicyName": "p", "PolicyDocument": {}, "Roles": ["a", "b"]}));
+            state
         };
-        let identifiers = |row: &Row| -> Vec<String> {
-            row.cloud_control_resources().into_iter().map(|(_, identifier)| identifier).collect()
+        let identifiers = |state: &ResourceState| -> Vec<String> {
+            state.cloud_control_resources().into_iter().map(|(_, identifier)| identifier).collect()
         };
-        let mut row = policy();
-        row.remove_part("p|a", "AWS::IAM::RolePolicy");
-        assert_eq!(identifiers(&row), ["p|b"]);
-        let mut row = policy();
-        row.set_part("RoleName:c", "AWS::IAM::RolePolicy", "p|c");
-        assert_eq!(identifiers(&row), ["p|a", "p|b", "p|c"]);
+        let mut state = policy();
+        state.remove_part("p|a", "AWS::IAM::RolePolicy");
+        assert_eq!(identifiers(&state), ["p|b"]);
+        let mut state = policy();
+        state.set_part("RoleName:c", "AWS::IAM::RolePolicy", "p|c");
+        assert_eq!(identifiers(&state), ["p|a", "p|b", "p|c"]);
     }
 
     #[test]
@@ -484,30 +488,31 @@ mod tests {
         let stored = json!({
             "physicalId": "q", "resourceType": "AWS::SQS::Queue", "deletionPolicy": "Archive", "updateReplacePolicy": null,
         });
-        let row = Row::from_value(&stored).unwrap();
+        let state = ResourceState::from_value(&stored).unwrap();
         assert_eq!(
-            (row.deletion_policy(), row.update_replace_policy()),
+            (state.deletion_policy(), state.update_replace_policy()),
             (Some(DeletionPolicy::Retain), None)
         );
-        assert!(!crate::plan::is_deleted(&row));
-        assert_eq!(row.to_value(), stored);
-        let place = crate::state::Place { stack: "Other".parse().unwrap(), logical_id: "Q".into() };
-        assert_eq!(row.departed(&place).arrived(&place, &place).to_value()["deletionPolicy"], "Archive");
+        assert!(!crate::plan::is_deleted(&state));
+        assert_eq!(state.to_value(), stored);
+        let place =
+            crate::state::ResourceLocation { stack: "Other".parse().unwrap(), logical_id: "Q".into() };
+        assert_eq!(state.departed(&place).arrived(&place, &place).to_value()["deletionPolicy"], "Archive");
     }
 
     #[test]
     fn removing_a_note_that_a_row_does_not_have_is_no_change() {
-        let mut row = Row::new("AWS::SQS::Queue", "q");
-        row.clear_deviations();
-        row.set_rank(0);
-        assert_eq!(row, Row::new("AWS::SQS::Queue", "q"));
+        let mut state = ResourceState::new("AWS::SQS::Queue", "q");
+        state.clear_deviations();
+        state.set_rank(0);
+        assert_eq!(state, ResourceState::new("AWS::SQS::Queue", "q"));
     }
 
     #[test]
     fn an_expanded_row_names_its_parts() {
-        let mut row = Row::new("AWS::IAM::Policy", "policy");
-        assert_eq!(row.cloud_control_resources(), [("AWS::IAM::Policy".to_owned(), "policy".to_owned())]);
-        row.set_part("r", "AWS::IAM::RolePolicy", "p|r");
-        assert_eq!(row.cloud_control_resources(), [("AWS::IAM::RolePolicy".to_owned(), "p|r".to_owned())]);
+        let mut state = ResourceState::new("AWS::IAM::Policy", "policy");
+        assert_eq!(state.cloud_control_resources(), [("AWS::IAM::Policy".to_owned(), "policy".to_owned())]);
+        state.set_part("r", "AWS::IAM::RolePolicy", "p|r");
+        assert_eq!(state.cloud_control_resources(), [("AWS::IAM::RolePolicy".to_owned(), "p|r".to_owned())]);
     }
 }

@@ -3,14 +3,14 @@ use serde_json::json;
 use super::super::testing::{key, record, record_of};
 use super::*;
 use crate::plan::provenance::fingerprint;
-use crate::state::{Record, Row};
+use crate::state::{Record, ResourceState};
 
 const OLD: &str = "https://sqs/old";
 const NEW: &str = "https://sqs/new";
 
 /// Returns the provenance of a value that comes from the queue with this URL.
 fn traced(value: &str, queue: &str, chain: &[&str]) -> Value {
-    let resource = fingerprint(&Row::new("AWS::SQS::Queue", queue));
+    let resource = fingerprint(&ResourceState::new("AWS::SQS::Queue", queue));
     json!({"value": digest(&json!(value)), "resources": {resource: chain}})
 }
 
@@ -31,9 +31,9 @@ fn built_on(export: &str, value: &str) -> Value {
 }
 
 /// Finds the holders of the old queue of `Net`.
-fn holders(stacks: &[(&str, Record)]) -> Holders {
+fn dependents(stacks: &[(&str, Record)]) -> Dependents {
     let mut owner = record("Net", json!({}));
-    owner.put_row("Old", Row::new("AWS::SQS::Queue", OLD));
+    owner.put_resource("Old", ResourceState::new("AWS::SQS::Queue", OLD));
     let extracts: Vec<_> =
         stacks.iter().map(|(name, record)| (key(name), RecordReferences::of(record))).collect();
     find(&key("Net"), &RemovedResources::all(&owner), extracts.iter().map(|(key, it)| (key, Ok(it)))).unwrap()
@@ -41,15 +41,16 @@ fn holders(stacks: &[(&str, Record)]) -> Holders {
 
 fn found(stacks: &[(&str, Value)]) -> Vec<(String, How)> {
     let stacks: Vec<_> = stacks.iter().map(|(name, fields)| (*name, record(name, fields.clone()))).collect();
-    holders(&stacks).holders.into_iter().map(|it| (it.consumer.key.stack.to_string(), it.how)).collect()
+    dependents(&stacks).dependents.into_iter().map(|it| (it.consumer.key.stack.to_string(), it.how)).collect()
 }
 
 #[test]
 fn e48_a_refusal_names_the_chain_through_which_a_value_has_come() {
     let mid = exporting("M", "text", json!({"origins": {"M": [traced("text", OLD, &["Net"])]}}));
     let far = importing("M", "Mid", json!({"holds": {"M": [traced("text", OLD, &["Mid", "Net"])]}}));
-    let error =
-        holders(&[("Mid", record("Mid", mid)), ("Far", record("Far", far))]).refuse(&key("Net")).unwrap_err();
+    let error = dependents(&[("Mid", record("Mid", mid)), ("Far", record("Far", far))])
+        .refuse(&key("Net"))
+        .unwrap_err();
     assert_eq!(
         error.message(),
         "Net (us-east-1) cannot remove what other stacks still use: Far (us-east-1) imports `M`, and `M` names `Old`, which is replaced or \
@@ -113,7 +114,7 @@ fn e48_what_another_tool_has_kept_of_the_provenance_does_not_count() {
     let mut document = user.content();
     document["version"] = json!(16);
     let user = Record::parse_other(document.to_string().as_bytes(), &key("C")).unwrap();
-    let found = holders(&[("Net", net), ("C", user)]);
-    assert_eq!(found.holders.len(), 1);
+    let found = dependents(&[("Net", net), ("C", user)]);
+    assert_eq!(found.dependents.len(), 1);
     assert_eq!(found.untraced, [UntracedValue { export: "X".into(), value: None }].into());
 }

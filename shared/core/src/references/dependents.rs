@@ -27,7 +27,7 @@ mod tests;
 
 /// A stack that holds a resource.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Holder {
+pub struct DependentStack {
     pub consumer: Consumer,
     pub how: How,
     /// The logical id of the resource in the stack that removes it.
@@ -63,8 +63,8 @@ impl UntracedValue {
 
 /// The result of a search for holders.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Holders {
-    pub holders: Vec<Holder>,
+pub struct Dependents {
+    pub dependents: Vec<DependentStack>,
     pub untraced: BTreeSet<UntracedValue>,
 }
 
@@ -76,7 +76,7 @@ pub fn find<'r>(
     producer: &RecordKey,
     removed: &RemovedResources,
     records: impl IntoIterator<Item = (&'r RecordKey, Result<&'r RecordReferences, &'r Error>)>,
-) -> Result<Holders> {
+) -> Result<Dependents> {
     let mut stacks = Vec::new();
     for (key, record) in records {
         let incomplete = |error: &Error| scan::incomplete(producer, key, error.message());
@@ -84,14 +84,14 @@ pub fn find<'r>(
         stacks.push(Stack { key, record, reads: record.reads.as_ref().map_err(incomplete)? });
     }
     let search = Search::new(producer, removed, &stacks);
-    let mut found = Holders::default();
+    let mut found = Dependents::default();
     for stack in stacks.iter().filter(|stack| !search.is_own(stack)) {
         search.imports_of(stack, &mut found);
-        found.holders.extend(search.exports_of(stack));
+        found.dependents.extend(search.exports_of(stack));
     }
-    found.holders.retain(|it| it.how != How::ImportedEarlier || Safeguard::ProtectEarlierValues.is_on());
-    found.holders.sort();
-    found.holders.dedup_by(|one, other| one.consumer == other.consumer);
+    found.dependents.retain(|it| it.how != How::ImportedEarlier || Safeguard::ProtectEarlierValues.is_on());
+    found.dependents.sort();
+    found.dependents.dedup_by(|one, other| one.consumer == other.consumer);
     Ok(found)
 }
 
@@ -192,11 +192,11 @@ impl<'s> Search<'s> {
             .collect()
     }
 
-    fn imports_of(&self, stack: &Stack<'_>, found: &mut Holders) {
+    fn imports_of(&self, stack: &Stack<'_>, found: &mut Dependents) {
         let any = [Provenance::unknown(None)];
         for import in stack.imports(self.producer.region.as_str()) {
             let sources = self.sources(import);
-            let holder = |export: &str, how, (resource, chain): Named| Holder {
+            let dependent = |export: &str, how, (resource, chain): Named| DependentStack {
                 consumer: Consumer { key: stack.key.clone(), export: export.to_owned() },
                 how,
                 resource,
@@ -205,7 +205,7 @@ impl<'s> Search<'s> {
             for held in stack.reads.holds.get(import.0).map_or(&any[..], Vec::as_slice) {
                 let is_current = |(name, of): &(&str, &Stack<'_>)| of.current(name).map(digest) == held.value;
                 let how = if sources.iter().any(is_current) { How::Imports } else { How::ImportedEarlier };
-                found.holders.extend(self.named(held).map(|named| holder(import.0, how, named)));
+                found.dependents.extend(self.named(held).map(|named| dependent(import.0, how, named)));
                 for &(export, exporter) in &sources {
                     if held.is_partial && self.is_own(exporter) {
                         found
@@ -216,7 +216,7 @@ impl<'s> Search<'s> {
                         continue;
                     };
                     chain.insert(0, exporter.key.stack.to_string());
-                    found.holders.push(holder(export, how, (resource, chain)));
+                    found.dependents.push(dependent(export, how, (resource, chain)));
                 }
             }
         }
@@ -252,15 +252,15 @@ impl<'s> Search<'s> {
         Some((How::MayHold, (any.to_owned(), Vec::new())))
     }
 
-    fn exports_of(&self, stack: &Stack<'_>) -> Vec<Holder> {
+    fn exports_of(&self, stack: &Stack<'_>) -> Vec<DependentStack> {
         let names =
             stack.names().filter(|_| stack.key.region == self.producer.region && stack.record.says_exports);
-        let holder = |export: &String| {
+        let dependent = |export: &String| {
             let (resource, chain) = self.named_by(stack, export, stack.current(export)?)?;
             let consumer = Consumer { key: stack.key.clone(), export: export.clone() };
-            Some(Holder { consumer, how: How::Exports, resource, chain })
+            Some(DependentStack { consumer, how: How::Exports, resource, chain })
         };
-        names.filter_map(holder).collect()
+        names.filter_map(dependent).collect()
     }
 
     fn is_downstream(&self, stack: &Stack<'_>) -> bool {
@@ -288,7 +288,7 @@ impl<'s> Search<'s> {
     }
 }
 
-impl Holder {
+impl DependentStack {
     /// Returns the stacks from the producer to the holder.
     fn stacks(&self, producer: &RecordKey) -> Vec<String> {
         let mut stacks: Vec<String> = self.chain.iter().rev().cloned().collect();
@@ -316,10 +316,10 @@ impl Holder {
     }
 }
 
-impl Holders {
+impl Dependents {
     /// Removes the holders for which `passes` is true, and returns them.
-    pub fn take(&mut self, passes: impl Fn(&Holder) -> bool) -> Vec<Holder> {
-        self.holders.extract_if(.., |holder| passes(holder)).collect()
+    pub fn take(&mut self, passes: impl Fn(&DependentStack) -> bool) -> Vec<DependentStack> {
+        self.dependents.extract_if(.., |dependent| passes(dependent)).collect()
     }
 
     /// Refuses to remove the resources if any stack holds one.
@@ -327,21 +327,22 @@ impl Holders {
     /// # Errors
     /// Returns `StackHasActiveImportsError`, which names each holder with its chain of stacks.
     pub fn refuse(&self, producer: &RecordKey) -> Result<()> {
-        if self.holders.is_empty() {
+        if self.dependents.is_empty() {
             return Ok(());
         }
-        let list: Vec<String> = self.holders.iter().map(|holder| holder.in_words(producer)).collect();
+        let list: Vec<String> =
+            self.dependents.iter().map(|dependent| dependent.in_words(producer)).collect();
         let message =
             format!("{producer} cannot remove what other stacks still use: {}", abridged(&list, 50, "; "));
         let scan = Scan {
-            consumers: self.holders.iter().map(|it| it.consumer.clone()).collect(),
+            consumers: self.dependents.iter().map(|it| it.consumer.clone()).collect(),
             ..Scan::default()
         };
-        let chains: Vec<_> = self.holders.iter().take(scan::NAMED).map(|it| it.stacks(producer)).collect();
+        let chains: Vec<_> = self.dependents.iter().take(scan::NAMED).map(|it| it.stacks(producer)).collect();
         let hint = format!(
             "deploy these stacks first, so that they get other values; in a deploy, `--update-consumers` does that for those that \
              import. Or keep the resource, with a policy `Retain` or with `destroy --retain`. Or destroy them: {}",
-            scan::destroy_commands(self.holders.iter().map(|it| &it.consumer.key))
+            scan::destroy_commands(self.dependents.iter().map(|it| &it.consumer.key))
         );
         Err(scan::refusal(producer, &scan, message).hint(hint).detail("chains", chains))
     }

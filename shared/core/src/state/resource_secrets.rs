@@ -1,12 +1,12 @@
-//! Converts between the stored properties of a row and values that know their secrets.
+//! Converts between the stored properties of a resource state and values that know their secrets.
 
 use serde_json::Value;
 
-use super::Row;
+use super::ResourceState;
 use crate::secrets::placeholders::{self, SecretNotes, SecretPlaceholders};
 use crate::value::Node;
 
-impl Row {
+impl ResourceState {
     /// Returns the properties with their references to secrets.
     pub fn lifted(&self) -> Node {
         placeholders::lift(self.properties(), self.own().texts.as_ref())

@@ -2,12 +2,12 @@
 //!
 //! `commit` notes them in the state bucket. The schedule that looks at all locks asks Cloud Control about
 //! them. If a create has failed, an alarm tells people. The record changes with the next run, which finds the
-//! same answer and creates the resource again.
+//! same response and creates the resource again.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::Condition;
 use cdkd_core::name::RecordKey;
-use cdkd_core::protocol::stabilization::{Settled, SettlingStack, folder, settled};
+use cdkd_core::protocol::stabilization::{Stabilization, StabilizingStack, folder, stabilization_of};
 use cdkd_core::state::Record;
 use cdkd_core::{Result, format};
 
@@ -15,7 +15,7 @@ use crate::{all_of, each};
 
 /// Notes the resources of a stack on which AWS still works, for [`follow`].
 pub(crate) async fn note(invocation: &Invocation, key: &RecordKey, record: &Record) -> Result<()> {
-    match SettlingStack::of(key, record) {
+    match StabilizingStack::of(key, record) {
         Some(stack) => write(invocation, &stack).await,
         None => Ok(()),
     }
@@ -31,7 +31,7 @@ pub(crate) async fn follow(invocation: &Invocation) -> Result<()> {
 async fn follow_stack(invocation: &Invocation, document: &str) -> Result<()> {
     let (store, settings) = (&invocation.aws.store, &invocation.settings);
     let Some(object) = store.get(&settings.state_bucket, document).await? else { return Ok(()) };
-    let noted = format::read::<SettlingStack>(&object.body).ok();
+    let noted = format::read::<StabilizingStack>(&object.body).ok();
     let key = noted.as_ref().and_then(|noted| RecordKey::parse(&noted.stack, &noted.region).ok());
     let (Some(mut noted), Some(key)) = (noted, key) else {
         // It may be one of a newer version, and the next run looks at the record in any case.
@@ -39,21 +39,21 @@ async fn follow_stack(invocation: &Invocation, document: &str) -> Result<()> {
     };
     let cloud = invocation.aws.cloud_control.of(&key.region);
     let before = noted.resources.len();
-    let answers = each(&noted.resources, |resource| cloud.status(&resource.request_token)).await;
-    let mut answers = answers.iter().map(settled);
+    let responses = each(&noted.resources, |resource| cloud.status(&resource.request_token)).await;
+    let mut responses = responses.iter().map(stabilization_of);
     noted.resources.retain(|resource| {
-        let settled = answers.next().unwrap_or(Settled::No);
-        if settled == Settled::Failed {
+        let stabilization_of = responses.next().unwrap_or(Stabilization::No);
+        if stabilization_of == Stabilization::Failed {
             // What Cloud Control says may repeat a secret, so it is not in the log.
             tracing::error!(
-                not_settled = 1,
+                not_stable = 1,
                 stack = %key,
                 resource = resource.logical_id,
                 request = resource.request_token,
                 "AWS could not finish a resource after its run had ended; deploy the stack again to replace it"
             );
         }
-        matches!(settled, Settled::No | Settled::Unknown)
+        matches!(stabilization_of, Stabilization::No | Stabilization::Unknown)
     });
     if noted.resources.is_empty() {
         return store.purge(&settings.state_bucket, document, false).await;
@@ -61,7 +61,7 @@ async fn follow_stack(invocation: &Invocation, document: &str) -> Result<()> {
     if noted.resources.len() < before { write(invocation, &noted).await } else { Ok(()) }
 }
 
-async fn write(invocation: &Invocation, stack: &SettlingStack) -> Result<()> {
+async fn write(invocation: &Invocation, stack: &StabilizingStack) -> Result<()> {
     let settings = &invocation.settings;
     let body = format::write(stack);
     let document = stack.key(&settings.prefix);

@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 
 use super::tests::shown;
 use super::{
-    LOOKS, Next, Operation, Refusal, ServiceAnswer, Task, looks, next, next_to_look, region_to_look,
+    EXISTENCE_CHECKS, Next, Operation, Refusal, ServiceResult, Task, has_existence_check, next,
+    next_of_existence_check, region_of_existence_check,
 };
 
 const TOPIC: &str = "arn:aws:sns:eu-west-1:123456789012:t";
@@ -12,9 +13,9 @@ const SUBSCRIPTION: &str = "AWS::SNS::Subscription";
 
 /// Returns what follows in the first try of a create.
 fn after(
-    follow: fn(&Task<'_>, &[ServiceAnswer]) -> Next,
+    follow: fn(&Task<'_>, &[ServiceResult]) -> Next,
     (type_name, desired): &(&str, Value),
-    answers: &[ServiceAnswer],
+    responses: &[ServiceResult],
 ) -> Next {
     let (account, region) = ("123456789012".parse().unwrap(), "eu-west-1".parse().unwrap());
     let task = Task {
@@ -28,10 +29,10 @@ fn after(
         again: false,
         mark: "m",
     };
-    follow(&task, answers)
+    follow(&task, responses)
 }
 
-fn refused(code: &str) -> ServiceAnswer {
+fn refused(code: &str) -> ServiceResult {
     Err(Refusal { code: code.to_owned(), message: String::new() })
 }
 
@@ -73,21 +74,21 @@ fn the_requests_that_look() {
         (&subscription, vec![refused("NotFound")], ""),
         (&subscription, vec![refused("AuthorizationError"), Ok(page("q", "arn:s", ""))], "arn:s"),
     ];
-    assert!(LOOKS.iter().all(|look| table.iter().any(|(resource, ..)| resource.0 == look.name)));
+    assert!(EXISTENCE_CHECKS.iter().all(|check| table.iter().any(|(resource, ..)| resource.0 == check.name)));
     let mut requests = std::collections::BTreeSet::new();
-    for (resource, answers, found) in table {
-        for count in 0..answers.len() {
-            let Next::Ask(request) = after(next_to_look, resource, &answers[..count]) else {
+    for (resource, responses, found) in table {
+        for count in 0..responses.len() {
+            let Next::Ask(request) = after(next_of_existence_check, resource, &responses[..count]) else {
                 panic!("{resource:?} ends after {count} answers")
             };
             requests.insert(shown(&request));
         }
         let model = if found.is_empty() { Value::Null } else { json!({}) };
         assert_eq!(
-            after(next_to_look, resource, &answers),
+            after(next_of_existence_check, resource, &responses),
             Next::Done { identifier: found.to_owned(), model }
         );
-        let unknown = after(next_to_look, resource, &[refused("Throttling")]);
+        let unknown = after(next_of_existence_check, resource, &[refused("Throttling")]);
         assert!(matches!(unknown, Next::Failed { code: "Throttling", .. }), "{unknown:?}");
     }
     insta::assert_snapshot!(requests.into_iter().collect::<Vec<_>>().join("\n"));
@@ -95,15 +96,15 @@ fn the_requests_that_look() {
 
 #[test]
 fn a_type_whose_create_goes_by_the_mark_has_no_look() {
-    assert!(looks(SUBSCRIPTION) && !looks("AWS::SQS::Queue"));
-    assert_eq!(after(next_to_look, &("AWS::SQS::Queue", json!({})), &[]), Next::ByCloudControl);
+    assert!(has_existence_check(SUBSCRIPTION) && !has_existence_check("AWS::SQS::Queue"));
+    assert_eq!(after(next_of_existence_check, &("AWS::SQS::Queue", json!({})), &[]), Next::ByCloudControl);
 }
 
 #[test]
 fn a_subscription_is_looked_for_in_the_region_of_its_topic() {
     let far = json!({"TopicArn": "arn:aws:sns:us-west-2:123456789012:t"});
-    assert_eq!(region_to_look(SUBSCRIPTION, &far), "us-west-2".parse().ok());
-    assert!(matches!(after(next_to_look, &(SUBSCRIPTION, far), &[]), Next::Failed { .. }));
+    assert_eq!(region_of_existence_check(SUBSCRIPTION, &far), "us-west-2".parse().ok());
+    assert!(matches!(after(next_of_existence_check, &(SUBSCRIPTION, far), &[]), Next::Failed { .. }));
 }
 
 #[test]
@@ -113,11 +114,11 @@ fn the_first_try_of_a_create_refuses_what_exists_and_is_sent_only_once() {
         ("AWS::EC2::NetworkAclEntry", vec![refused("NetworkAclEntryAlreadyExists")]),
         ("AWS::S3::Bucket", vec![refused("NoSuchBucket"), refused("BucketAlreadyOwnedByYou")]),
     ];
-    for (type_name, answers) in table {
+    for (type_name, responses) in table {
         let resource = (type_name, json!({}));
-        let create = after(next, &resource, &answers[..answers.len() - 1]);
+        let create = after(next, &resource, &responses[..responses.len() - 1]);
         assert!(matches!(&create, Next::Ask(request) if !request.is_idempotent()), "{create:?}");
-        let end = after(next, &resource, &answers);
+        let end = after(next, &resource, &responses);
         assert!(matches!(end, Next::Failed { identifier: None, code: "AlreadyExists", .. }), "{end:?}");
     }
 }

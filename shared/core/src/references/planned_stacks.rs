@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::export_state::{ReleasedExports, is_within};
-use super::exports::{OutputRow, OutputRows};
+use super::exports::{OutputEntries, OutputEntry};
 use super::resolve::FoundValue;
 use super::{abridged, origins};
 use crate::error::{Code, Error, Result, nearest};
@@ -17,7 +17,7 @@ use crate::template::Doubt;
 
 /// The stacks of a deploy, in the order in which they are planned.
 #[derive(Clone, Debug, Default)]
-pub struct Forecast {
+pub struct PlannedStacks {
     stacks: Vec<Member>,
 }
 
@@ -35,7 +35,7 @@ struct Member {
 #[derive(Clone, Debug)]
 enum Planned {
     NotYet,
-    Listing(OutputRows),
+    Listing(OutputEntries),
     /// The stack cannot be planned. What others read from it counts as known later, so that they do not fail too.
     Failed,
 }
@@ -49,7 +49,7 @@ pub enum Ahead {
     After(RecordKey),
 }
 
-impl Forecast {
+impl PlannedStacks {
     /// Adds a stack that will export `names`. `before` is its record, in which exports that a dead run
     /// withdrew are taken back.
     pub fn add<'n>(
@@ -69,7 +69,7 @@ impl Forecast {
     }
 
     /// Sets what a stack will publish.
-    pub fn plan(&mut self, key: &RecordKey, listing: &OutputRows) {
+    pub fn plan(&mut self, key: &RecordKey, listing: &OutputEntries) {
         if let Some(member) = self.stacks.iter_mut().find(|member| member.key == *key) {
             member.plan = Planned::Listing(listing.clone());
         }
@@ -162,7 +162,7 @@ impl Forecast {
             Planned::NotYet => None,
             Planned::Failed => Some(Ahead::After(member.key.clone())),
             Planned::Listing(listing) => {
-                listing.rows.get(name).filter(|line| line.export).map(|line| ahead(member, name, line))
+                listing.entries.get(name).filter(|line| line.export).map(|line| ahead(member, name, line))
             }
         }
     }
@@ -182,10 +182,10 @@ impl Forecast {
             Planned::Failed => return Ok(Some(Ahead::After(member.key.clone()))),
             Planned::Listing(listing) => listing,
         };
-        if let Some(line) = listing.rows.get(name) {
+        if let Some(line) = listing.entries.get(name) {
             return Ok(Some(ahead(member, name, line)));
         }
-        let names: Vec<String> = listing.rows.keys().map(|name| format!("`{name}`")).collect();
+        let names: Vec<String> = listing.entries.keys().map(|name| format!("`{name}`")).collect();
         let has = if names.is_empty() { "none".to_owned() } else { abridged(&names, 50, ", ") };
         let error = Error::new(
             Code::OutputNotFound,
@@ -194,14 +194,14 @@ impl Forecast {
         .detail("stack", source.stack.as_str())
         .detail("region", source.region.as_str())
         .detail("output", name);
-        Err(match nearest(name, listing.rows.keys().map(String::as_str)) {
+        Err(match nearest(name, listing.entries.keys().map(String::as_str)) {
             Some(near) => error.hint(format!("did you mean `{near}`?")),
             None => error,
         })
     }
 }
 
-fn ahead(Member { key, origins, .. }: &Member, name: &str, line: &OutputRow) -> Ahead {
+fn ahead(Member { key, origins, .. }: &Member, name: &str, line: &OutputEntry) -> Ahead {
     match line.value.stored() {
         Ok(value) => Ahead::Value(FoundValue {
             producer: key.clone(),
@@ -221,34 +221,34 @@ mod tests {
     use crate::value::{Node, Reason};
     use serde_json::json;
 
-    /// Creates a listing from rows `name=value`. Names that begin with a capital letter are
+    /// Creates a listing from entries `name=value`. Names that begin with a capital letter are
     /// exported, and the value `?` is not known yet.
-    fn listing(rows: &[&str]) -> OutputRows {
-        let mut listing = OutputRows::default();
-        for row in rows {
-            let (name, value) = row.split_once('=').unwrap();
+    fn listing(entries: &[&str]) -> OutputEntries {
+        let mut listing = OutputEntries::default();
+        for entry in entries {
+            let (name, value) = entry.split_once('=').unwrap();
             let value = match value {
                 "?" => Node::Unknown(Reason::Other("later".into())),
                 value => Node::text(value),
             };
             let export = name.starts_with(char::is_uppercase);
-            listing.rows.insert(name.into(), OutputRow { output: name.into(), export, value });
+            listing.entries.insert(name.into(), OutputEntry { output: name.into(), export, value });
         }
         listing
     }
 
-    fn forecast(stacks: &[(&str, &[&str], &[&str])]) -> Forecast {
-        let mut forecast = Forecast::default();
-        for (stack, before, rows) in stacks {
-            let (record, now) = (producer(stack, before), listing(rows));
-            forecast.add(&key(stack), Some(&record), now.export_names());
+    fn planned_stacks(stacks: &[(&str, &[&str], &[&str])]) -> PlannedStacks {
+        let mut planned_stacks = PlannedStacks::default();
+        for (stack, before, entries) in stacks {
+            let (record, now) = (producer(stack, before), listing(entries));
+            planned_stacks.add(&key(stack), Some(&record), now.export_names());
         }
-        forecast
+        planned_stacks
     }
 
     #[test]
     fn e29_what_the_run_gives_up_and_who_has_it_then() {
-        let mut run = forecast(&[("P1", &["X", "Y"], &["Y=y"]), ("P2", &[], &["X=x"])]);
+        let mut run = planned_stacks(&[("P1", &["X", "Y"], &["Y=y"]), ("P2", &[], &["X=x"])]);
         assert_eq!(run.released(), [(key("P1"), "X".to_owned())].into());
         assert_eq!(run.check(), Ok(()));
         // `P2` is not planned yet, so the records decide.
@@ -258,10 +258,10 @@ mod tests {
             FoundValue { producer: key("P2"), value: json!("x"), text: None, provenance: None, patch: false };
         assert_eq!(run.export(&key("C"), "X"), Some(Ahead::Value(value)));
         // Two stacks may also swap their exports.
-        let swap = forecast(&[("P1", &["X"], &["Y=y"]), ("P2", &["Y"], &["X=x"])]);
+        let swap = planned_stacks(&[("P1", &["X"], &["Y=y"]), ("P2", &["Y"], &["X=x"])]);
         assert_eq!((swap.check(), swap.released().len()), (Ok(()), 2));
         // Every output of a record below version 9 can be imported. A new stack has nothing to give up.
-        let mut old = Forecast::default();
+        let mut old = PlannedStacks::default();
         old.add(&key("P"), Some(&record_of(8, "P", json!({"outputs": {"A": 1, "B": 2}}))), ["B"]);
         old.add(&key("N"), None, ["A"]);
         assert_eq!(old.released(), [(key("P"), "A".to_owned())].into());
@@ -269,8 +269,11 @@ mod tests {
 
     #[test]
     fn e4_two_stacks_of_one_run_do_not_export_one_name() {
-        let run =
-            forecast(&[("P1", &["X"], &["X=1", "Y=1"]), ("P2", &[], &["X=2", "Y=2"]), ("P3", &[], &["x=3"])]);
+        let run = planned_stacks(&[
+            ("P1", &["X"], &["X=1", "Y=1"]),
+            ("P2", &[], &["X=2", "Y=2"]),
+            ("P3", &[], &["x=3"]),
+        ]);
         let error = run.check().unwrap_err();
         assert_eq!(error.code(), Code::ExportNameTakenError);
         assert_eq!(
@@ -279,16 +282,16 @@ mod tests {
              `Y` by P1 (us-east-1) and P2 (us-east-1)"
         );
         assert_eq!(error.details()["names"], json!(["X", "Y"]));
-        let mut regions = forecast(&[("P1", &[], &["X=1"])]);
+        let mut regions = planned_stacks(&[("P1", &[], &["X=1"])]);
         regions.add(&RecordKey::parse("P1", "eu-west-1").unwrap(), None, ["X"]);
         assert_eq!(regions.check(), Ok(()));
     }
 
     #[test]
     fn e37_what_is_not_known_yet_is_known_after_the_deploy() {
-        let rows = ["X=?", "o=v", "p=?"];
-        let mut run = forecast(&[("P", &["X"], &rows), ("C", &[], &[])]);
-        run.plan(&key("P"), &listing(&rows));
+        let entries = ["X=?", "o=v", "p=?"];
+        let mut run = planned_stacks(&[("P", &["X"], &entries), ("C", &[], &[])]);
+        run.plan(&key("P"), &listing(&entries));
         let c = key("C");
         assert_eq!(run.export(&c, "X"), Some(Ahead::After(key("P"))));
         // An output that is not exported cannot be imported, nor can an export of the same stack or another
@@ -305,11 +308,11 @@ mod tests {
 
     #[test]
     fn g2_outputs_of_stacks_of_the_run_are_read_ahead_from_any_region() {
-        let rows = ["X=?", "o=v"];
-        let mut run = forecast(&[("P", &["X", "Old"], &rows)]);
+        let entries = ["X=?", "o=v"];
+        let mut run = planned_stacks(&[("P", &["X", "Old"], &entries)]);
         let far = RecordKey::parse("C", "eu-west-1").unwrap();
         assert_eq!(run.output(&far, &key("P"), "o").unwrap(), None);
-        run.plan(&key("P"), &listing(&rows));
+        run.plan(&key("P"), &listing(&entries));
         let value =
             FoundValue { producer: key("P"), value: json!("v"), text: None, provenance: None, patch: false };
         assert_eq!(run.output(&far, &key("P"), "o").unwrap(), Some(Ahead::Value(value)));
@@ -324,7 +327,7 @@ mod tests {
 
     #[test]
     fn e15_stacks_of_the_run_and_those_nested_in_them() {
-        let run = forecast(&[("P", &[], &[])]);
+        let run = planned_stacks(&[("P", &[], &[])]);
         let far = RecordKey::parse("P", "eu-west-1").unwrap();
         for (key, expected) in [(key("P"), true), (key("P~C"), true), (key("P2"), false), (far, false)] {
             assert_eq!(run.has(&key), expected, "{key}");

@@ -16,7 +16,7 @@ use crate::value::{Node, Piece, Reason, Text};
 
 /// What is known of a resource after its step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum PlannedChange {
     Stays,
     /// The resource is updated, or may be. Attributes that are not part of its identity may change.
     MayChange,
@@ -29,7 +29,7 @@ pub(super) enum Fate {
 /// The resources as they will be after a run, as far as that is known.
 pub struct PlannedResources<'a> {
     record: &'a Record,
-    fates: RefCell<HashMap<String, Fate>>,
+    planned_changes: RefCell<HashMap<String, PlannedChange>>,
     updates: RefCell<HashMap<String, Update>>,
     creations: RefCell<HashMap<String, Creation>>,
     /// The least doubt with which a value that the evaluation has used counts as unknown.
@@ -42,7 +42,7 @@ impl<'a> PlannedResources<'a> {
     pub(super) fn nothing(record: &'a Record) -> Self {
         Self {
             record,
-            fates: RefCell::default(),
+            planned_changes: RefCell::default(),
             updates: RefCell::default(),
             creations: RefCell::default(),
             met: Cell::default(),
@@ -63,18 +63,20 @@ impl<'a> PlannedResources<'a> {
     pub(super) fn note(&self, step: &Step, doubt: Option<Doubt>) {
         self.creations.borrow_mut().extend(Creation::of(step, doubt).map(|it| (step.logical_id.clone(), it)));
         let update = Update::of(step, doubt);
-        let fate = match step.operation {
-            Operation::Create | Operation::Adopt | Operation::Replace => Fate::New,
-            _ if step.may_replace || update.as_ref().is_some_and(|it| it.changes_arn) => Fate::MayBeReplaced,
-            Operation::Update | Operation::Check => Fate::MayChange,
-            _ => Fate::Stays,
+        let planned_change = match step.operation {
+            Operation::Create | Operation::Adopt | Operation::Replace => PlannedChange::New,
+            _ if step.may_replace || update.as_ref().is_some_and(|it| it.changes_arn) => {
+                PlannedChange::MayBeReplaced
+            }
+            Operation::Update | Operation::Check => PlannedChange::MayChange,
+            _ => PlannedChange::Stays,
         };
-        self.fates.borrow_mut().insert(step.logical_id.clone(), fate);
+        self.planned_changes.borrow_mut().insert(step.logical_id.clone(), planned_change);
         self.updates.borrow_mut().extend(update.map(|update| (step.logical_id.clone(), update)));
     }
 
-    pub(super) fn fate(&self, logical_id: &str) -> Fate {
-        self.fates.borrow().get(logical_id).copied().unwrap_or(Fate::Stays)
+    pub(super) fn planned_change(&self, logical_id: &str) -> PlannedChange {
+        self.planned_changes.borrow().get(logical_id).copied().unwrap_or(PlannedChange::Stays)
     }
 
     /// Evaluates something as if every value that this doubt covers did change.
@@ -106,7 +108,7 @@ impl<'a> PlannedResources<'a> {
     }
 }
 
-impl Fate {
+impl PlannedChange {
     /// Returns the least doubt with which even the identity of the resource counts as unknown.
     fn doubt(self) -> Option<Doubt> {
         (self == Self::MayBeReplaced).then_some(Doubt::Possible)
@@ -115,45 +117,48 @@ impl Fate {
 
 impl Resources for PlannedResources<'_> {
     fn reference(&self, logical_id: &str) -> Node {
-        let fate = self.fate(logical_id);
-        let Some(row) = self.record.view(logical_id).filter(|_| fate != Fate::New) else {
+        let planned_change = self.planned_change(logical_id);
+        let Some(state) = self.record.view(logical_id).filter(|_| planned_change != PlannedChange::New)
+        else {
             return pending(logical_id, None);
         };
         let in_place = self.updates.borrow().get(logical_id).and_then(|update| {
-            let type_name = row.resource_type();
+            let type_name = state.resource_type();
             let is_version = facts(type_name).versions.contains(&"Ref");
             // An update may give a policy another name.
             is_version
                 .then(|| update.of_any_change())
                 .or(schema::is_expanded(type_name).then_some(Doubt::Remote))
         });
-        if self.is_unknown(in_place.into_iter().chain(fate.doubt())) {
+        if self.is_unknown(in_place.into_iter().chain(planned_change.doubt())) {
             return pending(logical_id, None);
         }
-        reference(row)
+        reference(state)
     }
 
     fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
-        let fate = self.fate(logical_id);
-        let Some(row) = self.record.view(logical_id).filter(|_| fate != Fate::New) else {
+        let planned_change = self.planned_change(logical_id);
+        let Some(state) = self.record.view(logical_id).filter(|_| planned_change != PlannedChange::New)
+        else {
             return Ok(self.given(logical_id, name).unwrap_or_else(|| pending(logical_id, Some(name))));
         };
-        let known = attribute(logical_id, row, name);
+        let known = attribute(logical_id, state, name);
         let may_come = || {
-            let lacks = |name: &str| attribute(logical_id, row, name).is_err();
-            fate != Fate::Stays && may_come_with_update(row.resource_type(), name, &lacks)
+            let lacks = |name: &str| attribute(logical_id, state, name).is_err();
+            planned_change != PlannedChange::Stays
+                && may_come_with_update(state.resource_type(), name, &lacks)
         };
-        if known.is_err() && (may_come() || can_be_read(row, name)) {
+        if known.is_err() && (may_come() || can_be_read(state, name)) {
             self.is_unknown([Doubt::Likely]);
             return Ok(pending(logical_id, Some(name)));
         }
-        let outlook = self.updates.borrow().get(logical_id).map(|update| update.attribute(row, name));
+        let outlook = self.updates.borrow().get(logical_id).map(|update| update.attribute(state, name));
         let (known, in_place) = match outlook {
             Some(Outlook::Becomes(value, doubt)) => (Ok(value), Some(doubt)),
             Some(Outlook::Doubted(doubt)) => (known, Some(doubt)),
             Some(Outlook::Stays) | None => (known, None),
         };
-        if self.is_unknown(in_place.into_iter().chain(fate.doubt())) {
+        if self.is_unknown(in_place.into_iter().chain(planned_change.doubt())) {
             return Ok(pending(logical_id, Some(name)));
         }
         known
