@@ -24,6 +24,16 @@ impl Error {
         Cause { code: code.to_owned(), message: message.into(), hint: None, details: Map::new() }.into()
     }
 
+    /// Creates an error with one of cdkd's codes.
+    pub fn of(code: Code, message: impl Into<String>) -> Self {
+        Self::new(code.name(), message)
+    }
+
+    /// Whether the error has this code.
+    pub fn is(&self, code: Code) -> bool {
+        self.code == code.name()
+    }
+
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.0.hint = Some(hint.into());
@@ -77,11 +87,10 @@ const EXPIRED: &[&str] = &[
 ];
 
 fn no_credentials(doing: &str, why: &str) -> Error {
-    let error = cdkd_core::Error::new(Code::NoCredentials, format!("could not {doing}: {why}")).hint(
+    Error::of(Code::NoCredentials, format!("could not {doing}: {why}")).hint(
         "sign in, for example with `aws login` or `aws sso login`, or set the credentials in the environment; \
          `eval \"$(aws configure export-credentials --format env)\"` uses those of the AWS CLI",
-    );
-    error.into()
+    )
 }
 
 impl From<Cause> for Error {

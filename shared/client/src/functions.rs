@@ -67,7 +67,7 @@ impl Client {
         let payload = json!({ "stack": producer.stack, "region": producer.region });
         match self.invoke("cdkd-strong-ref-scan", &payload).await {
             Ok(response) => Ok((Vec::new(), Vec::deserialize(&response["warnings"]).unwrap_or_default())),
-            Err(error) if error.code == Code::StackHasActiveImportsError.name() => {
+            Err(error) if error.is(Code::StackHasActiveImportsError) => {
                 let named = error.details.get("consumers").and_then(|them| Vec::deserialize(them).ok());
                 Ok((named.unwrap_or_default(), Vec::new()))
             }

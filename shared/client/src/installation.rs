@@ -431,9 +431,7 @@ impl Client {
         });
         let reasons: Vec<String> = reasons.collect();
         let message = format!("CloudFormation could not {verb} the stack `cdkd`:{}", reasons.concat());
-        cdkd_core::Error::new(Code::InstallationFailed, message)
-            .hint("resolve this, and run the command again")
-            .into()
+        Error::of(Code::InstallationFailed, message).hint("resolve this, and run the command again")
     }
 
     /// Removes cdkd, with the results of its runs. State records, asset storage and all deployed stacks stay.
@@ -503,16 +501,13 @@ impl Client {
                 return Ok(());
             }
             let objects = Delete::builder().set_objects(Some(objects)).quiet(true).build();
-            let objects = objects.map_err(|error| Error::new("InternalError", error.to_string()))?;
+            let objects = objects.map_err(|error| Error::of(Code::InternalError, error.to_string()))?;
             let delete = self.s3.delete_objects().bucket(bucket).delete(objects);
             let deleted = delete.expected_bucket_owner(&self.account).send().await;
             let deleted = deleted.map_err(|error| Error::of_sdk(&error, &doing))?;
             if let Some(refused) = deleted.errors().first() {
-                let why = refused.message().unwrap_or_default();
-                return Err(Error::new(
-                    refused.code().unwrap_or_default(),
-                    format!("could not {doing}: {why}"),
-                ));
+                let message = format!("could not {doing}: {}", refused.message().unwrap_or_default());
+                return Err(Error::new(refused.code().unwrap_or_default(), message));
             }
         }
     }

@@ -73,7 +73,7 @@ impl Client {
     /// Fails as [`Client::connect`].
     pub async fn of(config: &SdkConfig) -> Result<Self> {
         let region = config.region().map(ToString::to_string).ok_or_else(|| {
-            cdkd_core::Error::new(Code::NoCredentials, "no region is configured")
+            Error::of(Code::NoCredentials, "no region is configured")
                 .hint("set `AWS_REGION` to the region of cdkd")
         })?;
         let caller = aws_sdk_sts::Client::new(config).get_caller_identity().send().await;
@@ -126,7 +126,7 @@ impl Client {
                 Ok(body) => Ok(Some(body.into_bytes().to_vec())),
                 Err(error) => {
                     let message = format!("could not read `{key}` to its end: {error}");
-                    Err(cdkd_core::Error::new(Code::ServiceUnavailable, message).into())
+                    Err(Error::of(Code::ServiceUnavailable, message))
                 }
             },
             Err(error) => match Failure::of(&error) {
@@ -148,8 +148,7 @@ impl Client {
 
     fn not_installed(&self) -> Error {
         let place = format!("account {}, region {}", self.account, self.region);
-        cdkd_core::Error::new(Code::NotInstalled, format!("cdkd is not installed in {place}"))
+        Error::of(Code::NotInstalled, format!("cdkd is not installed in {place}"))
             .hint("run `cdkdctl install`, or set `AWS_REGION` to the region of an installation")
-            .into()
     }
 }

@@ -42,8 +42,7 @@ impl Package {
             .map_err(|error| error.to_string())
             .and_then(|text| serde_json::from_slice(&text).map_err(|error| error.to_string()));
         let description = description.map_err(|error| {
-            cdkd_core::Error::new(Code::FileUnusable, format!("{}: {error}", path.display()))
-                .hint("name the folder that `cargo xtask package` has written")
+            unusable(&path, &error).hint("name the folder that `cargo xtask package` has written")
         })?;
         let path = folder.join("template.yaml");
         let template = fs::read_to_string(&path).map_err(|error| unusable(&path, &error))?;
@@ -64,7 +63,7 @@ impl Package {
         let hint = nearest(unknown, known.iter().copied())
             .map_or_else(|| format!("it has {}", known.join(", ")), |near| format!("did you mean `{near}`?"));
         let message = format!("the installation of cdkd has no parameter `{unknown}`");
-        Err(cdkd_core::Error::new(Code::UnknownParameter, message).hint(hint).into())
+        Err(Error::of(Code::UnknownParameter, message).hint(hint))
     }
 
     pub fn version(&self) -> &str {
@@ -98,5 +97,5 @@ fn parameters(template: &str) -> BTreeSet<String> {
 }
 
 pub(crate) fn unusable(path: &Path, error: &dyn std::fmt::Display) -> Error {
-    cdkd_core::Error::new(Code::FileUnusable, format!("{}: {error}", path.display())).into()
+    Error::of(Code::FileUnusable, format!("{}: {error}", path.display()))
 }

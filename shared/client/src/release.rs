@@ -30,13 +30,12 @@ use crate::error::{Error, Result};
 const PAUSE: Duration = Duration::from_millis(500);
 
 fn refused(message: String) -> Error {
-    cdkd_core::Error::new(Code::CannotRelease, message).into()
+    Error::of(Code::CannotRelease, message)
 }
 
 fn unknown(key: &RecordKey) -> Error {
-    let error =
-        cdkd_core::Error::new(Code::StackNotFound, format!("neither cdkd nor CloudFormation has {key}"));
-    error.hint("`cdkdctl status` lists all stacks with their regions").into()
+    Error::of(Code::StackNotFound, format!("neither cdkd nor CloudFormation has {key}"))
+        .hint("`cdkdctl status` lists all stacks with their regions")
 }
 
 impl Client {
@@ -85,7 +84,7 @@ impl Client {
         for key in stacks {
             match self.record(key).await {
                 Ok(record) => exports.extend(record.importable()),
-                Err(error) if error.code == Code::StackNotFound.name() => {}
+                Err(error) if error.is(Code::StackNotFound) => {}
                 Err(error) => return Err(error),
             }
         }
@@ -621,10 +620,8 @@ impl ReleasedStack<'_> {
         let message = format!(
             "CloudFormation has imported {self}, but could not give it the template of the app ({reached}): {reasons}"
         );
-        let error = cdkd_core::Error::new(Code::CannotRelease, message);
-        Err(error
-            .hint("resolve this, and run the same command again; do not roll the stack back, because that deletes policies in use")
-            .into())
+        let hint = "resolve this, and run the same command again; do not roll the stack back, because that deletes policies in use";
+        Err(refused(message).hint(hint))
     }
 
     /// Deletes the copies of inline policies that CloudFormation has created again.
@@ -687,7 +684,7 @@ fn refuse_replacements(stack: &ReleasedStack<'_>, changes: &[ResourceChange]) ->
         replaced.join(", ")
     );
     let hint = "deploy the app with fixed names and with the latest values of Parameter Store first";
-    Err(cdkd_core::Error::new(Code::CannotRelease, message).hint(hint).into())
+    Err(refused(message).hint(hint))
 }
 
 fn capabilities() -> Vec<Capability> {

@@ -7,7 +7,7 @@ use cdkd_core::Code;
 use cdkd_core::error::Cause;
 use cdkd_core::input::execution::StartDeploy;
 use cdkd_http::Failure;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use crate::Client;
 use crate::error::{Error, Result};
@@ -170,9 +170,7 @@ impl Client {
         input.options.dry_run = true;
         let input = serde_json::json!(input);
         match self.start_called(PLAN, &input).await {
-            Err(error)
-                if [Code::AccessDenied, Code::NotInstalled].iter().any(|code| code.name() == error.code) =>
-            {
+            Err(error) if error.is(Code::AccessDenied) || error.is(Code::NotInstalled) => {
                 self.start(Machine::Deploy, &input).await
             }
             started => started,
@@ -323,7 +321,7 @@ impl Client {
 pub(crate) fn of_cause(code: String, cause: String) -> Error {
     match serde_json::from_str::<Cause>(&cause) {
         Ok(cause) => Cause { code, ..cause }.into(),
-        Err(_) => Cause { code, message: cause, hint: None, details: Map::new() }.into(),
+        Err(_) => Error::new(&code, cause),
     }
 }
 

@@ -78,13 +78,11 @@ impl Client {
             of_listing(&storage.prefix, &found, &BTreeMap::new()).into_iter().map(|it| it.key).collect();
         match found.as_slice() {
             [one] => Ok(one.clone()),
-            [] => Err(cdkd_core::Error::new(Code::StackNotFound, format!("no stack `{name}` is deployed"))
-                .hint("`cdkdctl status` lists all stacks")
-                .into()),
+            [] => Err(not_found(format!("no stack `{name}` is deployed"))),
             several => {
                 let regions: Vec<&str> = several.iter().map(|key| key.region.as_str()).collect();
                 let message = format!("`{name}` is deployed in {}", regions.join(", "));
-                Err(cdkd_core::Error::new(Code::AmbiguousStack, message).hint("add `--region`").into())
+                Err(Error::of(Code::AmbiguousStack, message).hint("add `--region`"))
             }
         }
     }
@@ -95,13 +93,8 @@ impl Client {
     /// Fails with `StackNotFound` if there is none.
     pub async fn record(&self, key: &RecordKey) -> Result<Record> {
         let storage = self.state_storage().await?;
-        let body = self
-            .object_of(&storage.s3, &storage.bucket, &key.state(&storage.prefix))
-            .await?
-            .ok_or_else(|| {
-                cdkd_core::Error::new(Code::StackNotFound, format!("{key} is not deployed"))
-                    .hint("`cdkdctl status` lists all stacks")
-            })?;
+        let body = self.object_of(&storage.s3, &storage.bucket, &key.state(&storage.prefix)).await?;
+        let body = body.ok_or_else(|| not_found(format!("{key} is not deployed")))?;
         Ok(Record::parse(&body, key)?)
     }
 
@@ -112,7 +105,7 @@ impl Client {
     pub async fn deployed_template(&self, key: &RecordKey) -> Result<Option<Vec<u8>>> {
         let root = lock_of(key);
         let records = match self.records(&root).await {
-            Err(error) if error.code == Code::UnsupportedStateVersion.name() => return Ok(None),
+            Err(error) if error.is(Code::UnsupportedStateVersion) => return Ok(None),
             records => records?,
         };
         let revision = self.revision_of(&root, &records).await?.ok();
@@ -126,7 +119,7 @@ impl Client {
         let (mut records, mut paths) = (BTreeMap::new(), vec![String::new()]);
         while let Some(path) = paths.pop() {
             let record = match self.record(&key_of(root, &path)).await {
-                Err(error) if path.is_empty() && error.code == Code::StackNotFound.name() => break,
+                Err(error) if path.is_empty() && error.is(Code::StackNotFound) => break,
                 record => record?,
             };
             let nested = record.resources().filter(|(_, state)| state.resource_type() == NESTED);
@@ -234,6 +227,10 @@ impl Client {
             }
         }
     }
+}
+
+fn not_found(message: String) -> Error {
+    Error::of(Code::StackNotFound, message).hint("`cdkdctl status` lists all stacks")
 }
 
 /// Reads the stacks from the keys of records, locks and templates with the times at which they were written.

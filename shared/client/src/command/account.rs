@@ -42,7 +42,7 @@ pub async fn connect_in(region: Option<&str>, output: &Output, terminal: &Termin
 
 /// Says that it is the profile which lacks something, because credentials in the environment would not help.
 fn of_profile(error: Error, name: &str) -> Error {
-    if error.code != Code::NoCredentials.name() {
+    if !error.is(Code::NoCredentials) {
         return error;
     }
     Error::new(&error.code, format!("the profile `{name}` cannot be used: {}", error.message)).hint(

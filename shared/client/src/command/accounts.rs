@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cdkd_client::{Client, Machine, Result};
+use cdkd_client::{Client, Error, Machine, Result};
+use cdkd_core::Code;
 use cdkd_core::assembly::accounts::{AccountPlan, AccountRun};
 use cdkd_core::assembly::input::ALL_STACKS;
 use cdkd_core::input::execution::{Adoption, StartDeploy};
 use cdkd_core::name::Account;
 use cdkd_core::run::reports::result::{PlanView, view};
-use cdkd_core::{Code, Error};
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use serde_json::{Map, Value, json};
@@ -31,7 +31,7 @@ impl Installations {
         accounts: impl IntoIterator<Item = &Account>,
         (role_path, only_plans): (&str, bool),
     ) -> Result<(Self, Option<Error>)> {
-        let is_denied = |error: &cdkd_client::Error| error.code == Code::AccessDenied.name();
+        let is_denied = |error: &Error| error.is(Code::AccessDenied);
         let connect = async |account: &Account| {
             if account.as_str() == home.account {
                 return (account.clone(), Ok(home.clone()));
@@ -54,7 +54,7 @@ impl Installations {
         }
         let error = (!closed.is_empty()).then(|| {
             let message = format!("no cdkd in {} of account {} lets {} in", home.region, closed.join(" or "), home.caller);
-            Error::new(Code::WrongAccount, message).hint(format!(
+            Error::of(Code::WrongAccount, message).hint(format!(
                 "run `cdkdctl install --trust {}` there, and allow `sts:AssumeRole` for its roles here; or name only stacks of \
                  this account, with `--exclusively`",
                 home.account
@@ -68,8 +68,7 @@ impl Installations {
     }
 
     fn client(&self, account: &Account) -> Result<&Client> {
-        let unknown =
-            || Error::new(Code::InternalError, format!("account {account} is not connected")).into();
+        let unknown = || Error::of(Code::InternalError, format!("account {account} is not connected"));
         self.0.get(account).ok_or_else(unknown)
     }
 
@@ -155,7 +154,7 @@ async fn in_order<T, Work: Future<Output = Result<Ended>>>(
         }
         let Some((account, ended)) = running.next().await else { return Ok(results) };
         let ended = match ended {
-            Err(error) if error.code == Code::StillRunning.name() => return Err(error),
+            Err(error) if error.is(Code::StillRunning) => return Err(error),
             Err(error) => Ended::new(json!({}), None, Some(error)),
             Ok(ended) => ended,
         };
@@ -174,16 +173,15 @@ fn has_stack(run: &AccountRun, name: &str) -> bool {
 /// Refuses what cannot be assigned to an account.
 pub fn check_input(runs: &[AccountRun], input: &StartDeploy) -> Result<()> {
     if !input.recreate.is_empty() {
-        let error = Error::new(Code::InvalidInput, "`--recreate` works in one account at a time");
-        return Err(error.hint("name only the stack of the resource, with `--exclusively`").into());
+        return Err(Error::of(Code::InvalidInput, "`--recreate` works in one account at a time")
+            .hint("name only the stack of the resource, with `--exclusively`"));
     }
     // Each run sees only its own stacks, so none would notice that another one has the same logical id.
     if let Some(id) = input.allow_data_loss.iter().find(|name| !name.contains(['.', '/'])) {
-        let error = Error::new(
-            Code::InvalidInput,
-            format!("`--allow-data-loss {id}` may mean a resource in each account"),
+        let message = format!("`--allow-data-loss {id}` may mean a resource in each account");
+        return Err(
+            Error::of(Code::InvalidInput, message).hint(format!("write `STACK.{id}`, or its construct path"))
         );
-        return Err(error.hint(format!("write `STACK.{id}`, or its construct path")).into());
     }
     let adopted = match &input.adopt {
         Some(Adoption::Resources(resources)) => resources.keys().collect(),
@@ -191,11 +189,8 @@ pub fn check_input(runs: &[AccountRun], input: &StartDeploy) -> Result<()> {
     };
     let mut stacks = input.parameters.keys().chain(adopted).map(|key| stack_of(key));
     stacks.find(|name| !runs.iter().any(|run| has_stack(run, name))).map_or(Ok(()), |name| {
-        Err(Error::new(
-            Code::UnknownParameter,
-            format!("there are values for stack `{name}`, which is not deployed"),
-        )
-        .into())
+        let message = format!("there are values for stack `{name}`, which is not deployed");
+        Err(Error::of(Code::UnknownParameter, message))
     })
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use cdkd_client::{Client, Machine, Result};
+use cdkd_client::{Client, Error, Machine, Result};
 use cdkd_core::Code;
 use cdkd_core::input::execution::{Adoption, StartDeploy};
 use cdkd_core::input::options::Approval;
@@ -122,9 +122,8 @@ impl Import {
             ids = Box::pin(ask_for_ids(&mut request, terminal)).await?;
         }
         if ids.is_empty() {
-            let error =
-                cdkd_core::Error::new(Code::InvalidInput, "no resource is named that could be imported");
-            return Err(error.hint("add `--resource-mapping FILE`, or `--adopt STACK:LOGICAL_ID=ID`").into());
+            return Err(Error::of(Code::InvalidInput, "no resource is named that could be imported")
+                .hint("add `--resource-mapping FILE`, or `--adopt STACK:LOGICAL_ID=ID`"));
         }
         request.input.adopt = Some(Adoption::Resources(ids));
         if output.print {
@@ -145,11 +144,7 @@ fn only_stack(request: &Request) -> Result<String> {
     if let Some(app) = request.app.as_ref().filter(|_| stacks.is_empty()) {
         stacks.extend(app.all_stacks()?.stacks.into_iter().map(|stack| stack.artifact.name));
     }
-    let error = || {
-        cdkd_core::Error::new(Code::InvalidInput, "a mapping file is about one stack")
-            .hint("name that stack")
-            .into()
-    };
+    let error = || Error::of(Code::InvalidInput, "a mapping file is about one stack").hint("name that stack");
     <[String; 1]>::try_from(stacks).map(|[stack]| stack).map_err(|_| error())
 }
 

@@ -4,7 +4,8 @@ use std::env;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use cdkd_client::Result;
+use cdkd_client::{Error, Result};
+use cdkd_core::Code;
 use cdkd_core::assembly::Request;
 use cdkd_core::assembly::accounts::{Accounts, split};
 use cdkd_core::assembly::manifest::{ArtifactKind, Manifest};
@@ -13,7 +14,6 @@ use cdkd_core::assembly::source::{Source as _, ZipBytes};
 use cdkd_core::assembly::tree::Assembly;
 use cdkd_core::assets::mode::{CDK_JSON, opted_out};
 use cdkd_core::json::to_utf8;
-use cdkd_core::{Code, Error};
 use clap::Args;
 
 use crate::Output;
@@ -69,13 +69,9 @@ impl App {
             Some(app) if is_assembly(app.as_ref()) => PathBuf::from(app),
             None if !is_app(&path) && is_assembly(&path) => path,
             None if !is_app(&path) => {
-                let error = Error::new(
-                    Code::AppNotFound,
-                    "the current folder has neither a `cdk.json` nor a cloud assembly",
-                );
-                return Err(error
-                    .hint("change to the folder of the app, or name it: `cdkdctl deploy path/to/app`")
-                    .into());
+                let message = "the current folder has neither a `cdk.json` nor a cloud assembly";
+                return Err(Error::of(Code::AppNotFound, message)
+                    .hint("change to the folder of the app, or name it: `cdkdctl deploy path/to/app`"));
             }
             _ => return Self::of_source(path, stacks, options),
         };
@@ -144,7 +140,7 @@ impl App {
         let own = source.join("node_modules/.bin").join(name);
         let own = own.canonicalize().ok().filter(|own| own.is_file());
         let program = own.or_else(|| on_path(name)).ok_or_else(|| {
-            Error::new(Code::SynthesisFailed, "the CDK CLI is not installed")
+            Error::of(Code::SynthesisFailed, "the CDK CLI is not installed")
                 .hint("run `npm install --save-dev aws-cdk` in the folder of the app")
         })?;
         let mut synth = Command::new(program);
@@ -206,7 +202,7 @@ impl App {
             let path = resolve(&folder, "manifest.json")?;
             let bytes = self
                 .document(zip, &path)?
-                .ok_or_else(|| Error::new(Code::InvalidAssembly, format!("the assembly has no `{path}`")))?;
+                .ok_or_else(|| Error::of(Code::InvalidAssembly, format!("the assembly has no `{path}`")))?;
             let manifest = Manifest::parse(&to_utf8(bytes), &folder)?;
             let inner = manifest.artifacts.values().filter_map(|artifact| match &artifact.kind {
                 ArtifactKind::Assembly { folder, .. } => Some(folder.clone()),
@@ -219,18 +215,18 @@ impl App {
     }
 }
 
-fn conflict(what: &str, assembly: &Path) -> cdkd_client::Error {
+fn conflict(what: &str, assembly: &Path) -> Error {
     let message =
         format!("{what} cannot be used with `{}`, which is synthesized already", assembly.display());
-    Error::new(Code::InvalidInput, message).hint("name the folder of the app instead").into()
+    Error::of(Code::InvalidInput, message).hint("name the folder of the app instead")
 }
 
 fn run(synth: &mut Command) -> Result<()> {
-    let failed = |message: String| Error::new(Code::SynthesisFailed, message);
+    let failed = |message: String| Error::of(Code::SynthesisFailed, message);
     match synth.status() {
         Ok(status) if status.success() => Ok(()),
-        Ok(_) => Err(failed("`cdk synth` has failed".to_owned()).hint("see its output above").into()),
-        Err(error) => Err(failed(format!("{}: {error}", synth.get_program().display())).into()),
+        Ok(_) => Err(failed("`cdk synth` has failed".to_owned()).hint("see its output above")),
+        Err(error) => Err(failed(format!("{}: {error}", synth.get_program().display()))),
     }
 }
 

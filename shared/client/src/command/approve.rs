@@ -1,10 +1,10 @@
 //! Has the plan of a deploy approved, and deploys exactly that plan.
 
-use cdkd_client::Result;
+use cdkd_client::{Error, Result};
+use cdkd_core::Code;
 use cdkd_core::input::execution::StartDeploy;
 use cdkd_core::input::options::{Approval, OnDataLoss, Options};
 use cdkd_core::plan::show::approval;
-use cdkd_core::{Code, Error};
 use serde_json::json;
 
 use crate::follow::Ended;
@@ -52,14 +52,12 @@ impl Approver {
         if !self.asks(terminal) {
             let Some(reason) = approval::reason(planned.shown(), self.demanded()) else { return Ok(()) };
             show();
-            let error =
-                Error::new(Code::ApprovalRequired, format!("the deploy needs an approval, because {reason}"));
+            let message = format!("the deploy needs an approval, because {reason}");
             let id = planned.plan_id().unwrap_or("ID");
-            return Err(error
-                .hint(format!(
-                    "there is no terminal to prompt on: run `cdkdctl deploy --plan {id}`, or add `--yes`"
-                ))
-                .into());
+            let hint = format!(
+                "there is no terminal to prompt on: run `cdkdctl deploy --plan {id}`, or add `--yes`"
+            );
+            return Err(Error::of(Code::ApprovalRequired, message).hint(hint));
         }
         let mut concerns = approval::concerns(planned.shown(), self.approval);
         concerns.extend((!predictions.is_empty()).then(|| "AWS will probably refuse it".to_owned()));
@@ -71,7 +69,7 @@ impl Approver {
         if terminal.confirm("Deploy it?")? {
             Ok(())
         } else {
-            Err(Error::new(Code::NotConfirmed, "the deploy was not approved, and nothing was changed").into())
+            Err(Error::of(Code::NotConfirmed, "the deploy was not approved, and nothing was changed"))
         }
     }
 }
@@ -95,11 +93,9 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
     loop {
         let planned = Box::pin(plan(request, approver, terminal)).await?;
         if planned.plan_id().is_none() && !planned.shown().is_empty() && needs_review(&request.input) {
-            let error = Error::new(
-                Code::InvalidInput,
-                "the installed cdkd can neither move or recreate resources nor refuse the loss of data",
-            );
-            return Err(error.hint("run `cdkdctl upgrade`").into());
+            let message =
+                "the installed cdkd can neither move or recreate resources nor refuse the loss of data";
+            return Err(Error::of(Code::InvalidInput, message).hint("run `cdkdctl upgrade`"));
         }
         approver.approve(&planned, terminal)?;
         let Some(id) = planned.plan_id() else { return request.deploy(terminal).await };
@@ -107,8 +103,7 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
         let input = std::mem::replace(&mut request.input, of_plan);
         let ended = request.deploy(terminal).await?;
         request.input = input;
-        if tries == TRIES || ended.error.as_ref().is_none_or(|error| error.code != Code::PlanOutdated.name())
-        {
+        if tries == TRIES || ended.error.as_ref().is_none_or(|error| !error.is(Code::PlanOutdated)) {
             return Ok(ended);
         }
         terminal.note("something has changed since the plan was made, so it is made again");

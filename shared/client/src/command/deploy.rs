@@ -3,7 +3,8 @@
 use std::num::NonZero;
 use std::path::PathBuf;
 
-use cdkd_client::{Client, Result};
+use cdkd_client::{Client, Error, Result};
+use cdkd_core::Code;
 use cdkd_core::input::execution::StartDeploy;
 use cdkd_core::input::options::{Approval, LockTimeout, OnDataLoss, Wait};
 use cdkd_core::run::reports::result::{AssetCounts, ResultView};
@@ -139,7 +140,7 @@ impl Deploy {
         let rollback = request.setting(|settings| settings.get("rollback", "true or false"))?;
         let of_environment = variable("CDK_REQUIRE_APPROVAL").map(|text| level(&text)).transpose();
         let of_environment = of_environment
-            .map_err(|why| cdkd_client::Error::new("InvalidInput", format!("CDK_REQUIRE_APPROVAL: {why}")))?;
+            .map_err(|why| Error::of(Code::InvalidInput, format!("CDK_REQUIRE_APPROVAL: {why}")))?;
         let options = &mut request.input.options;
         options.rollback = !self.no_rollback && (self.rollback || rollback != Some(false));
         options.wait = if self.settled { Wait::Settled } else { Wait::Usable };

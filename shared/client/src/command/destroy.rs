@@ -84,9 +84,8 @@ impl Destroy {
         if output.print {
             if self.dry_run && client.plans_destroys().await == Ok(false) {
                 let message = "the installed `cdkd-destroy` has no dry run, and would destroy for real";
-                return Err(cdkd_core::Error::new(Code::InvalidInput, message)
-                    .hint("run `cdkdctl upgrade`, or leave out `--print`")
-                    .into());
+                return Err(Error::of(Code::InvalidInput, message)
+                    .hint("run `cdkdctl upgrade`, or leave out `--print`"));
             }
             print::command(output, terminal, &print::start(&client, Machine::Destroy, &input));
             return Ok(());
@@ -128,20 +127,16 @@ impl Destroy {
         for stack in &self.stacks {
             let root = stack.parse::<StackName>()?.root();
             if root.as_str() != stack {
-                let error = cdkd_core::Error::new(
-                    Code::InvalidInput,
-                    format!("`{stack}` is a nested stack of `{root}`"),
-                );
-                return Err(error
-                    .hint(format!("destroy `{root}`; its nested stacks are destroyed with it"))
-                    .into());
+                let message = format!("`{stack}` is a nested stack of `{root}`");
+                return Err(Error::of(Code::InvalidInput, message)
+                    .hint(format!("destroy `{root}`; its nested stacks are destroyed with it")));
             }
             let found = match client.find_stack(stack, self.region.as_deref()).await {
                 Ok(key) => client.record(&key).await.map(|_| key),
                 other => other,
             };
             match found {
-                Err(error) if error.code == Code::StackNotFound.name() => missing.push(error),
+                Err(error) if error.is(Code::StackNotFound) => missing.push(error),
                 found => keys.push(found?),
             }
         }
@@ -186,7 +181,7 @@ impl Destroy {
                 format!("destroy those first; their importers are not known: {}", error.message)
             }
         };
-        cdkd_core::Error::new(Code::StackHasActiveImportsError, message).hint(hint).into()
+        Error::of(Code::StackHasActiveImportsError, message).hint(hint)
     }
 
     /// The hint of a run names only those that import from its stacks. Replaces it if others import from these in turn.
@@ -283,7 +278,7 @@ impl Blockers {
             if !found.stacks.insert(key.clone()) {
                 continue;
             }
-            if client.record(&key).await.is_err_and(|error| error.code == Code::StackNotFound.name()) {
+            if client.record(&key).await.is_err_and(|error| error.is(Code::StackNotFound)) {
                 found.of_cloudformation.insert(key);
                 continue;
             }
@@ -313,7 +308,7 @@ async fn start_dry_run(client: &Client, input: &Value, terminal: &Terminal) -> R
     };
     let why = match started {
         Ok(None) => "the installed `cdkd-destroy` has no dry run".to_owned(),
-        Err(error) if error.code == Code::AccessDenied.name() => error.message.clone(),
+        Err(error) if error.is(Code::AccessDenied) => error.message.clone(),
         other => return other,
     };
     terminal.note(&format!("only records and imports are checked: {why}"));

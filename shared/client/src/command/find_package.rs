@@ -74,9 +74,8 @@ impl Functions {
 }
 
 pub fn not_built(why: &str) -> Error {
-    let error =
-        cdkd_core::Error::new(Code::FileUnusable, format!("the functions of cdkd are not built: {why}"));
-    error.hint("their build needs git, Rust and Python 3; the archive of a release has them already").into()
+    Error::of(Code::FileUnusable, format!("the functions of cdkd are not built: {why}"))
+        .hint("their build needs git, Rust and Python 3; the archive of a release has them already")
 }
 
 /// Builds the package of a revision. The folder exists only when it is complete.

@@ -188,9 +188,9 @@ async fn earlier_runs(client: Client) -> Estimates {
 async fn leave(client: &Client, execution: &str, terminal: &Terminal) -> Result<()> {
     let name = show::short(execution.rsplit(':').next().unwrap_or_default());
     let goes_on = || {
-        Error::from(cdkd_core::Error::new(Code::StillRunning, "the run continues").hint(format!(
+        Error::of(Code::StillRunning, "the run continues").hint(format!(
             "`cdkdctl logs {name}` shows it again; `aws stepfunctions stop-execution --execution-arn {execution}` stops it"
-        )))
+        ))
     };
     if !std::io::stdin().is_terminal() {
         return Err(goes_on());

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use cdkd_client::{Client, InstallOptions, Installation, Machine, Package, Result};
+use cdkd_client::{Client, Error, InstallOptions, Installation, Machine, Package, Result};
 use cdkd_core::Code;
 use cdkd_core::assets::info::{RegionInfo, StorageInfo};
 use cdkd_core::name::Account;
@@ -196,7 +196,7 @@ async fn refuse_during_runs(client: &Client) -> Result<()> {
     for machine in Machine::ALL {
         let runs = match client.running(machine).await {
             // An installation that was interrupted lacks its state machines.
-            Err(error) if error.code == Code::NotInstalled.name() => continue,
+            Err(error) if error.is(Code::NotInstalled) => continue,
             runs => runs?,
         };
         names.extend(runs.iter().map(|run| format!("{} {}", machine.name(), run.name())));
@@ -205,9 +205,7 @@ async fn refuse_during_runs(client: &Client) -> Result<()> {
         return Ok(());
     }
     let message = format!("runs are in progress: {}", names.join(", "));
-    Err(cdkd_core::Error::new(Code::RunsAtWork, message)
-        .hint("wait until they have ended, or add `--now`")
-        .into())
+    Err(Error::of(Code::RunsAtWork, message).hint("wait until they have ended, or add `--now`"))
 }
 
 #[derive(Args)]
@@ -351,7 +349,7 @@ pub async fn doctor(output: &Output, terminal: &Terminal) -> Result<()> {
         return Ok(());
     }
     let message = format!("{troubles} of {} checks found a problem", findings.len());
-    Err(cdkd_core::Error::new(Code::Unhealthy, message).hint("each line with `!!` says what to do").into())
+    Err(Error::of(Code::Unhealthy, message).hint("each line with `!!` says what to do"))
 }
 
 fn of_stack(installation: Option<&Installation>) -> Finding {

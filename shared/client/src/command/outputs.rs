@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use cdkd_client::Result;
-use cdkd_core::{Code, Error};
+use cdkd_client::{Error, Result};
+use cdkd_core::Code;
 use clap::Args;
 use serde_json::{Map, Value};
 
@@ -86,9 +86,8 @@ fn exports(outputs: &Map<String, Value>, prefix: &str) -> Result<Vec<String>> {
     for (output, value) in outputs {
         let name = format!("{prefix}{}", variable(output));
         let refused = |why: &str, hint: &str| {
-            Err(Error::new(Code::InvalidInput, format!("the output `{output}` would be `{name}`, {why}"))
-                .hint(hint)
-                .into())
+            Err(Error::of(Code::InvalidInput, format!("the output `{output}` would be `{name}`, {why}"))
+                .hint(hint))
         };
         let is_reserved =
             |reserved: &str| name == reserved || reserved.ends_with('_') && name.starts_with(reserved);

@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
-use cdkd_client::Result;
+use cdkd_client::{Error, Result};
 use cdkd_core::input::options::Approval;
 use cdkd_core::plan::show::{approval, page, security};
-use cdkd_core::{Code, Error, Kind};
+use cdkd_core::{Code, Kind};
 use clap::Args;
 
 use crate::approve::level;
@@ -65,7 +65,7 @@ impl Plan {
         }
         if let Some(file) = self.id_file.filter(|_| !shown.is_empty()) {
             let has_none = || {
-                Error::new(Code::InvalidInput, "the installed cdkd keeps no plans")
+                Error::of(Code::InvalidInput, "the installed cdkd keeps no plans")
                     .hint("run `cdkdctl upgrade`")
             };
             write(&file, &format!("{}\n", ended.plan_id().ok_or_else(has_none)?))?;
@@ -81,7 +81,7 @@ impl Plan {
             return Err(fault.into());
         }
         reason.map_or(Ok(()), |reason| {
-            Err(Error::new(Code::PlanHasChanges, format!("the plan fails, because {reason}")).into())
+            Err(Error::of(Code::PlanHasChanges, format!("the plan fails, because {reason}")))
         })
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cdkd_client::{Client, Consumer, Machine, Result};
+use cdkd_client::{Client, Consumer, Error, Machine, Result};
 use cdkd_core::Code;
 use cdkd_core::input::execution::{StartDeploy, StartDestroy};
 use cdkd_core::name::{RecordKey, Region};
@@ -46,9 +46,8 @@ impl Release {
         }
         if output.print {
             let message = "`--print` does not work with `release`, which needs too many commands";
-            return Err(cdkd_core::Error::new(Code::InvalidInput, message)
-                .hint("`--dry-run` shows what it would do, and docs/release.md describes its steps")
-                .into());
+            return Err(Error::of(Code::InvalidInput, message)
+                .hint("`--dry-run` shows what it would do, and docs/release.md describes its steps"));
         }
         let client = connect(output, terminal).await?;
         let region: Region = self.region.as_deref().unwrap_or(client.region.as_str()).parse()?;
@@ -88,9 +87,7 @@ impl Release {
             let now = client.plan_release(key).await?;
             if !now.is_empty() && now != *plan {
                 let message = format!("{key} was deployed while CloudFormation has imported its resources");
-                return Err(cdkd_core::Error::new(Code::CannotRelease, message)
-                    .hint("run the same command again")
-                    .into());
+                return Err(Error::of(Code::CannotRelease, message).hint("run the same command again"));
             }
         }
         if !on_record.is_empty() {
@@ -124,9 +121,8 @@ impl Release {
                     "CloudFormation has the resources of {}, but cannot finish these stacks, because they import from each other in a cycle",
                     names.join(", ")
                 );
-                return Err(cdkd_core::Error::new(Code::CannotRelease, message)
-                    .hint("remove one of the imports from the app, and run `cdk deploy`")
-                    .into());
+                return Err(Error::of(Code::CannotRelease, message)
+                    .hint("remove one of the imports from the app, and run `cdk deploy`"));
             }
             waiting = left;
         }
@@ -148,7 +144,7 @@ impl Release {
         let ran = plan_and_run(&client, input, (self.dry_run, self.yes), &question, (output, terminal)).await;
         ran.map_err(|error| {
             // The run is a deploy, and its hint names the flags of `cdkdctl deploy`.
-            if error.code == Code::StackHasActiveImportsError.name() {
+            if error.is(Code::StackHasActiveImportsError) {
                 error.hint("remove the `Fn::ImportValue` from these stacks and deploy them, or destroy them; then run this again")
             } else {
                 error
@@ -172,7 +168,7 @@ async fn consumers(
             // Nested stacks are released with their parents.
             let stack = stack.split('~').next().unwrap_or_default();
             let is_it = |key: &RecordKey| key.stack.as_str() == stack && key.region.as_str() == region;
-            let is_of_cdkd = !record.is_err_and(|error| error.code == Code::StackNotFound.name());
+            let is_of_cdkd = !record.is_err_and(|error| error.is(Code::StackNotFound));
             if is_of_cdkd && !all.iter().any(is_it) {
                 others.insert(stack.to_owned());
             }
@@ -197,7 +193,7 @@ fn check_consumers(others: &[String], alone: bool, terminal: &Terminal) -> Resul
         "release them together: add {}; or let them import from CloudFormation: add `--alone`",
         others.join(" ")
     );
-    Err(cdkd_core::Error::new(Code::StackHasActiveImportsError, message).hint(hint).into())
+    Err(Error::of(Code::StackHasActiveImportsError, message).hint(hint))
 }
 
 /// Refuses to release stacks that import from others that stay with cdkd, because CloudFormation would not find the exports.
@@ -211,7 +207,7 @@ async fn refuse_producers(
     for need in needs.iter().filter(|need| !all.contains(need)) {
         match client.record(need).await {
             // CloudFormation has it.
-            Err(error) if error.code == Code::StackNotFound.name() => {}
+            Err(error) if error.is(Code::StackNotFound) => {}
             Err(error) => return Err(error),
             Ok(_) => {
                 let message = format!("the stacks import from {need}, which would stay with cdkd");
@@ -220,7 +216,7 @@ async fn refuse_producers(
                 } else {
                     format!("release it first: `cdkdctl release {} --region {}`", need.stack, need.region)
                 };
-                return Err(cdkd_core::Error::new(Code::CannotRelease, message).hint(hint).into());
+                return Err(Error::of(Code::CannotRelease, message).hint(hint));
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use cdkd_client::{Assembly, Client, Machine, Result};
+use cdkd_client::{Assembly, Client, Error, Machine, Result};
 use cdkd_core::Code;
 use cdkd_core::assembly;
 use cdkd_core::assembly::accounts::{AccountPlan, AccountRun, Accounts};
@@ -144,7 +144,7 @@ impl Upload {
             Self::Zip(zip) => client.upload_zip_below(prefix, zip.clone(), &tell).await,
         };
         let address = match below("").await {
-            Err(error) if only_plans && error.code == Code::AccessDenied.name() => below(ONLY_PLANS).await?,
+            Err(error) if only_plans && error.is(Code::AccessDenied) => below(ONLY_PLANS).await?,
             other => other?,
         };
         terminal.detail(&format!("the assembly is {address}"));
@@ -239,12 +239,10 @@ impl PlanArguments {
         match Installations::connect(&request.client, &accounts, roles).await? {
             // If no other account trusts this one, each is probably deployed by a command of its own.
             (reached, Some(error)) if !are_required && reached.are_only(&request.client) => {
-                terminal.announce(&format!(
-                    "Stacks of other accounts are left out, because {}.",
-                    error.message()
-                ));
+                terminal
+                    .announce(&format!("Stacks of other accounts are left out, because {}.", error.message));
             }
-            (_, Some(error)) => return Err(error.into()),
+            (_, Some(error)) => return Err(error),
             (reached, None) => {
                 let runs = runs?;
                 check_input(&runs, &request.input)?;
@@ -275,13 +273,9 @@ impl PlanArguments {
                 ..Self::default()
             })
         {
-            let error = cdkd_core::Error::new(
-                Code::InvalidInput,
-                "a plan has its app, its stacks and its parameters already",
-            );
-            return Err(error
-                .hint("give these arguments to `cdkdctl plan`, and deploy the id that it prints")
-                .into());
+            let message = "a plan has its app, its stacks and its parameters already";
+            return Err(Error::of(Code::InvalidInput, message)
+                .hint("give these arguments to `cdkdctl plan`, and deploy the id that it prints"));
         }
         let client = connect_in(None, output, terminal).await?;
         show::person(&client.caller).clone_into(&mut input.started_by);
@@ -374,10 +368,7 @@ impl Request {
         if let Some(installations) = &self.installations {
             let plans =
                 AccountPlan::parse(self.input.plan_id.as_deref().unwrap_or_default())?.ok_or_else(|| {
-                    cdkd_core::Error::new(
-                        Code::StackNotFound,
-                        "no account has a stack with resources to deploy",
-                    )
+                    Error::of(Code::StackNotFound, "no account has a stack with resources to deploy")
                 })?;
             return Box::pin(installations.deploy(&plans, &self.input, terminal)).await;
         }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use cdkd_client::{Client, Result};
+use cdkd_client::{Client, Error, Result};
+use cdkd_core::Code;
 use cdkd_core::assembly::choice::with_dependencies;
 use cdkd_core::assembly::glob::glob_matches;
 use cdkd_core::assembly::select::{find_stacks, stack_not_found};
 use cdkd_core::assembly::tree::{Assembly, AssemblyStack};
 use cdkd_core::name::RecordKey;
-use cdkd_core::{Code, Error};
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -112,18 +112,16 @@ fn is_own(stack: &AssemblyStack, client: &Client) -> bool {
 /// Returns the construct paths of the stacks that `--all` stands for. As in the CDK command line tool, stages are left out.
 pub fn top_level(app: &App, client: &Client) -> Result<Vec<String>> {
     if !app.stacks.is_empty() {
-        return Err(Error::new(Code::InvalidInput, "`--all` cannot be used with names of stacks")
-            .hint("leave one of them out")
-            .into());
+        return Err(Error::of(Code::InvalidInput, "`--all` cannot be used with names of stacks")
+            .hint("leave one of them out"));
     }
     let stacks =
         app.all_stacks()?.stacks.into_iter().filter(|stack| stack.folder.is_empty() && is_own(stack, client));
     let paths: Vec<String> = stacks.map(|stack| stack.artifact.display_name).collect();
     if paths.is_empty() {
         let message = format!("the app has no stack for account {} outside of stages", client.account);
-        return Err(Error::new(Code::StackNotFound, message)
-            .hint("name a stage, such as `'Dev/*'`, or all of them with `'**'`")
-            .into());
+        return Err(Error::of(Code::StackNotFound, message)
+            .hint("name a stage, such as `'Dev/*'`, or all of them with `'**'`"));
     }
     Ok(paths)
 }
@@ -153,9 +151,8 @@ impl Deployed<'_> {
         app.list(self.region, output, terminal)?;
         let assembly = app.all_stacks()?;
         if app.stacks.is_empty() && !self.all {
-            return Err(Error::new(Code::InvalidInput, "no stack of the app is named")
-                .hint("`cdkdctl list` shows their names")
-                .into());
+            return Err(Error::of(Code::InvalidInput, "no stack of the app is named")
+                .hint("`cdkdctl list` shows their names"));
         }
         let patterns = if self.all { top_level(&app, client)? } else { app.stacks.clone() };
         let deployed = client.stacks().await?;
@@ -180,9 +177,7 @@ impl Deployed<'_> {
         }
         let Some(first) = keys.first() else {
             let message = format!("no stack of the app that matches `{}` is deployed", patterns.join(" "));
-            return Err(Error::new(Code::StackNotFound, message)
-                .hint("`cdkdctl status` lists all stacks")
-                .into());
+            return Err(Error::of(Code::StackNotFound, message).hint("`cdkdctl status` lists all stacks"));
         };
         let region = keys.iter().all(|key| key.region == first.region).then(|| first.region.to_string());
         Ok((keys.iter().map(|key| key.stack.to_string()).collect(), region))

@@ -80,5 +80,5 @@ pub fn write(file: &Path, content: &str) -> Result<()> {
 }
 
 pub fn unusable(file: &Path, why: &str) -> Error {
-    cdkd_core::Error::new(Code::FileUnusable, format!("{}: {why}", file.display())).into()
+    Error::of(Code::FileUnusable, format!("{}: {why}", file.display()))
 }

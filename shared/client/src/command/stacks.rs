@@ -289,7 +289,7 @@ impl Logs {
 }
 
 fn no_run(message: &str) -> Error {
-    cdkd_core::Error::new(Code::InvalidInput, message).hint("`cdkdctl runs` lists the newest ones").into()
+    Error::of(Code::InvalidInput, message).hint("`cdkdctl runs` lists the newest ones")
 }
 
 #[derive(Args)]
@@ -302,13 +302,12 @@ impl Explain {
     pub fn run(self, terminal: &Terminal) -> Result<()> {
         let name = self.error.trim_end_matches(':');
         let Some(code) = Code::ALL.iter().find(|code| code.name().eq_ignore_ascii_case(name)) else {
-            let error = cdkd_core::Error::new(Code::InvalidInput, format!("cdkd has no error `{name}`"));
+            let error = Error::of(Code::InvalidInput, format!("cdkd has no error `{name}`"));
             let names = Code::ALL.iter().map(|code| code.name());
             return Err(match cdkd_core::error::nearest(name, names) {
                 Some(near) => error.hint(format!("did you mean `{near}`?")),
                 None => error.hint("if it is an AWS error, see the documentation of the service"),
-            }
-            .into());
+            });
         };
         terminal.print(code.page());
         Ok(())

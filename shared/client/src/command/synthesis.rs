@@ -6,12 +6,12 @@
 use std::collections::BTreeSet;
 use std::process::Stdio;
 
-use cdkd_client::Result;
+use cdkd_client::{Error, Result};
+use cdkd_core::Code;
 use cdkd_core::assembly::choice::{chosen, with_dependencies, wrongly_skipped};
 use cdkd_core::assembly::select::find_stacks;
 use cdkd_core::assembly::tree::Assembly;
 use cdkd_core::assembly::{AssemblyReader, Request};
-use cdkd_core::{Code, Error};
 
 use crate::Output;
 use crate::app::App;
@@ -75,8 +75,8 @@ impl Synthesis<'_> {
             if let Err(error) = AssemblyReader::read(request.clone(), file)
                 && [Code::AssemblyHasErrors, Code::PolicyValidationFailed].contains(&error.code())
             {
-                let failed = Error::new(Code::SynthesisFailed, error.message());
-                return Err(failed.hint(error.hint_text().unwrap_or_default()).into());
+                let failed = Error::of(Code::SynthesisFailed, error.message());
+                return Err(failed.hint(error.hint_text().unwrap_or_default()));
             }
         }
         let assembly = self.app.assembly.is_dir().then(|| self.app.all_stacks().ok()).flatten();

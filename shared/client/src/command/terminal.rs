@@ -288,9 +288,7 @@ impl Terminal {
 
     /// Asks a question, and returns the response.
     pub fn ask(&self, question: &str) -> Result<String> {
-        let failed = |error: io::Error| {
-            Error::from(cdkd_core::Error::new(Code::FileUnusable, format!("the terminal: {error}")))
-        };
+        let failed = |error: io::Error| Error::of(Code::FileUnusable, format!("the terminal: {error}"));
         self.clear();
         eprint!("{}", self.progress.render(question));
         io::stderr().flush().map_err(failed)?;
@@ -305,8 +303,8 @@ impl Terminal {
     /// Fails with `NotConfirmed` if there is no terminal.
     pub fn confirm(&self, question: &str) -> Result<bool> {
         if self.ci || !io::stdin().is_terminal() {
-            let error = cdkd_core::Error::new(Code::NotConfirmed, "there is no terminal to prompt on");
-            return Err(error.hint("add `--yes`").into());
+            let error = Error::of(Code::NotConfirmed, "there is no terminal to prompt on");
+            return Err(error.hint("add `--yes`"));
         }
         let response = self.ask(&format!("{question} [y/N] "))?.to_lowercase();
         Ok(["y", "yes"].contains(&response.as_str()))

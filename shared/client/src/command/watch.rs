@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use cdkd_client::{Client, FunctionLogs, Result};
+use cdkd_client::{Client, Error, FunctionLogs, Result};
+use cdkd_core::Code;
 use cdkd_core::run::reports::result::ResultView;
-use cdkd_core::{Code, Error};
 
 use crate::Output;
 use crate::deploy::Deploy;
@@ -22,7 +22,7 @@ pub async fn watch(deploy: &Deploy, output: &Output, terminal: &Terminal) -> Res
     let app = deploy.what.which.of.app()?;
     if app.source.is_none() || deploy.plan.is_some() || deploy.dry_run || output.print {
         let message = "`watch` needs an app with a `cdk.json`, and cannot be used with `--plan`, `--dry-run` or `--print`";
-        return Err(Error::new(Code::InvalidInput, message).into());
+        return Err(Error::of(Code::InvalidInput, message));
     }
     let outputs_file = deploy.outputs_file(&app.settings)?;
     let written: Vec<_> = [app.assembly.as_path()].into_iter().chain(outputs_file.as_deref()).collect();
@@ -33,7 +33,7 @@ pub async fn watch(deploy: &Deploy, output: &Output, terminal: &Terminal) -> Res
         match Box::pin(deploy.once(output, terminal)).await {
             Ok(Some((client, result))) if !deploy.no_logs => logs.add(client, &result, terminal).await,
             Ok(_) => {}
-            Err(error) if error.code == Code::StillRunning.name() => return Err(error),
+            Err(error) if error.is(Code::StillRunning) => return Err(error),
             Err(error) => terminal.show_error(&error),
         }
         terminal.clear();
@@ -81,7 +81,7 @@ impl Logs {
         for key in result.stacks.iter().map(|stack| stack.summary.key()) {
             // A stack without resources has no record.
             match self.functions.add_stack(&client, key).await {
-                Err(error) if error.code != Code::StackNotFound.name() => self.tell(error, terminal),
+                Err(error) if !error.is(Code::StackNotFound) => self.tell(error, terminal),
                 _ => {}
             }
         }
@@ -104,7 +104,7 @@ impl Logs {
         }
     }
 
-    fn tell(&mut self, error: cdkd_client::Error, terminal: &Terminal) {
+    fn tell(&mut self, error: Error, terminal: &Terminal) {
         if self.failure.replace(error.code.clone()).as_ref() != Some(&error.code) {
             terminal.show_error(&error.hint("logs may be missing; `--no-logs` turns them off"));
         }

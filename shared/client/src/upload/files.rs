@@ -15,7 +15,7 @@ use cdkd_core::json::to_utf8;
 use serde_json::Value;
 
 use super::asset_in;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::package::unusable;
 
 /// The paths on this machine by those in the assembly. A link or a folder has its mode, and a file has none yet.
@@ -106,11 +106,9 @@ impl Counts {
         let message = format!(
             "the assembly has more than {MAX_ENTRIES} files, including the targets of symbolic links"
         );
-        Err(cdkd_core::Error::new(Code::AssemblyTooLarge, message)
-            .hint(format!(
-                "`{largest}` has {most} of them or more: bundle it, or exclude what it does not need"
-            ))
-            .into())
+        let hint =
+            format!("`{largest}` has {most} of them or more: bundle it, or exclude what it does not need");
+        Err(Error::of(Code::AssemblyTooLarge, message).hint(hint))
     }
 }
 

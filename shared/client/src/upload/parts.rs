@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use aws_sdk_s3::primitives::DateTime;
+use cdkd_core::Code;
 use cdkd_core::assembly::parts::{LIST, Parts, ZipObject, worth_a_part};
 use cdkd_core::format;
 use flate2::Crc;
@@ -83,13 +84,11 @@ impl Client {
                     Err(key) => key,
                 };
                 self.put(bucket, &key, asset.archive(tell)?, tell).await?;
-                let unreadable = || {
-                    Error::new(
-                        "AccessDenied",
-                        format!("`{key}` was uploaded to `{bucket}`, but cannot be read"),
-                    )
+                let Some(part) = self.fresh_part(bucket, &key).await else {
+                    let message = format!("`{key}` was uploaded to `{bucket}`, but cannot be read");
+                    return Err(Error::of(Code::AccessDenied, message));
                 };
-                Ok::<_, Error>((path.clone(), self.fresh_part(bucket, &key).await.ok_or_else(unreadable)?))
+                Ok::<_, Error>((path.clone(), part))
             };
         // A large archive is sent in several pieces at once anyway, each of which takes memory.
         let (small, large): (Vec<_>, Vec<_>) =
