@@ -59,18 +59,11 @@ impl FunctionLogs {
     /// # Errors
     /// Fails if CloudWatch Logs refuses a request. The next call goes on where this one has ended.
     pub async fn read(&mut self, client: &Client, now: i64, tell: impl Fn(&str, &str)) -> Result<()> {
+        let operation = "Logs_20140328.FilterLogEvents";
         for ((region, name), group) in &mut self.groups {
             let mut input = json!({ "logGroupName": name, "startTime": group.since });
             loop {
-                let page = match cdkd_http::json(
-                    &client.config,
-                    region,
-                    "logs",
-                    "Logs_20140328.FilterLogEvents",
-                    &input,
-                )
-                .await
-                {
+                let page = match cdkd_http::json(&client.config, region, "logs", operation, &input).await {
                     // Lambda creates the group when the function logs for the first time.
                     Err(failure) if failure.code == "ResourceNotFoundException" => break,
                     page => page.map_err(|failure| {

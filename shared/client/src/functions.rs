@@ -41,15 +41,15 @@ impl Client {
             body: payload.to_string(),
         };
         let sent = cdkd_http::send(&self.config, Some("lambda"), request, cdkd_http::json_error).await;
+        let doing = format!("invoke `{function}`");
         let response = sent.map_err(|mut failure| {
             // Lambda names the kind of an error only in a header.
             if failure.status == Some(404) {
                 "ResourceNotFoundException".clone_into(&mut failure.code);
             }
-            self.explain(failure, &format!("invoke `{function}`"))
+            self.explain(failure, &doing)
         })?;
-        let body =
-            response.json().map_err(|failure| self.explain(failure, &format!("invoke `{function}`")))?;
+        let body = response.json().map_err(|failure| self.explain(failure, &doing))?;
         if response.headers.get("x-amz-function-error").is_none() {
             return Ok(body);
         }

@@ -335,12 +335,8 @@ impl Client {
         let tags = Some(tags).filter(|tags| !tags.is_empty());
         let (stack_id, earlier) = if let Some(found) = found {
             let earlier = self.event_ids(&found.stack_id).await?;
-            let update = client
-                .update_stack()
-                .stack_name(STACK)
-                .template_url(&template)
-                .set_role_arn(role)
-                .set_tags(tags);
+            let update = client.update_stack().stack_name(STACK).template_url(&template);
+            let update = update.set_role_arn(role).set_tags(tags);
             let update = update.set_parameters(Some(parameters)).capabilities(Capability::CapabilityNamedIam);
             match update.send().await {
                 Ok(_) => (found.stack_id, earlier),
@@ -350,12 +346,8 @@ impl Client {
                 },
             }
         } else {
-            let create = client
-                .create_stack()
-                .stack_name(STACK)
-                .template_url(&template)
-                .set_role_arn(role)
-                .set_tags(tags);
+            let create = client.create_stack().stack_name(STACK).template_url(&template);
+            let create = create.set_role_arn(role).set_tags(tags);
             let create = create.set_parameters(Some(parameters)).capabilities(Capability::CapabilityNamedIam);
             let created = create.on_failure(OnFailure::Delete).send().await;
             let created = created.map_err(|error| Error::of_sdk(&error, "create the stack `cdkd`"))?;
@@ -385,11 +377,7 @@ impl Client {
             // Events cost a request of their own, so only someone who waits for long is told of them.
             if wait > Duration::from_secs(1) {
                 let events = self.events(stack_id).await?;
-                let new =
-                    events.iter().filter(|event| !event.event_id().is_some_and(|id| earlier.contains(id)));
-                let done = new.filter(|event| {
-                    event.resource_status().is_some_and(|it| it.as_str().ends_with("_COMPLETE"))
-                });
+                let done = events.iter().filter(|event| is_new_with_status(event, earlier, "_COMPLETE"));
                 let done = done.filter_map(StackEvent::logical_resource_id).collect::<BTreeSet<_>>().len();
                 if done > told {
                     told = done;
@@ -420,14 +408,11 @@ impl Client {
 
     async fn stack_failure(&self, stack_id: &str, earlier: &BTreeSet<String>, verb: &str) -> Error {
         let events = self.events(stack_id).await.unwrap_or_default();
-        let reasons = events.iter().rev().filter_map(|event| {
-            let status = event.resource_status()?.as_str();
-            let reason = event.resource_status_reason()?;
+        let failed = events.iter().rev().filter(|event| is_new_with_status(event, earlier, "_FAILED"));
+        let reasons = failed.filter_map(|event| {
+            let (id, reason) = (event.logical_resource_id()?, event.resource_status_reason()?);
             // CloudFormation cancels what is under way when something else has failed.
-            let is_cause = status.ends_with("_FAILED") && !reason.contains("cancelled");
-            let is_new = !event.event_id().is_some_and(|id| earlier.contains(id));
-            let id = event.logical_resource_id()?;
-            (is_cause && is_new && id != STACK).then(|| format!("\n  {id}: {reason}"))
+            (id != STACK && !reason.contains("cancelled")).then(|| format!("\n  {id}: {reason}"))
         });
         let reasons: Vec<String> = reasons.collect();
         let message = format!("CloudFormation could not {verb} the stack `cdkd`:{}", reasons.concat());
@@ -511,4 +496,10 @@ impl Client {
             }
         }
     }
+}
+
+/// Whether an event is none of the `earlier` ones, and has a status that ends with `suffix`.
+fn is_new_with_status(event: &StackEvent, earlier: &BTreeSet<String>, suffix: &str) -> bool {
+    !event.event_id().is_some_and(|id| earlier.contains(id))
+        && event.resource_status().is_some_and(|status| status.as_str().ends_with(suffix))
 }

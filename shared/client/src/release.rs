@@ -136,9 +136,8 @@ impl Client {
             for name in record.export_names() {
                 if let Some(other) = exporters.insert((&plan.key.region, name.clone()), &plan.key) {
                     let message = format!("both {other} and {} export `{name}`", plan.key);
-                    return Err(
-                        refused(message).hint("deploy the app first, so that the export has one stack")
-                    );
+                    let hint = "deploy the app first, so that the export has one stack";
+                    return Err(refused(message).hint(hint));
                 }
             }
             if own.is_empty() {
@@ -199,9 +198,8 @@ impl Client {
                 let message = format!(
                     "the proxy stack {stack} exports `{name}` for a nested stack, and exports cannot move"
                 );
-                return Err(
-                    refused(message).hint("deploy the stack with `exports: false` for its proxy stack first")
-                );
+                let hint = "deploy the stack with `exports: false` for its proxy stack first";
+                return Err(refused(message).hint(hint));
             }
         }
         if let Some(found) = &found {
@@ -238,9 +236,8 @@ impl Client {
         stack.wait_until_idle().await?.ok_or_else(|| unknown(key))?;
         let template = stack.template().await?;
         if template.as_ref().is_some_and(proxy::is_proxy) {
-            return Err(refused(format!(
-                "cdkd has forgotten {key}, and CloudFormation has only its proxy stack"
-            )));
+            let message = format!("cdkd has forgotten {key}, and CloudFormation has only its proxy stack");
+            return Err(refused(message));
         }
         // A stack without this metadata has its template already.
         let Some(deployed) = template.as_ref().and_then(Deployed::of_template) else {
@@ -344,10 +341,8 @@ impl ReleasedStack<'_> {
         if self.template().await?.is_some_and(|template| proxy::is_proxy(&template)) {
             return Ok(());
         }
-        Err(refused(format!(
-            "CloudFormation could not make a proxy stack of {self} again: {}",
-            self.reasons().await
-        )))
+        let reasons = self.reasons().await;
+        Err(refused(format!("CloudFormation could not make a proxy stack of {self} again: {reasons}")))
     }
 
     /// Allows or forbids CloudFormation to change resources.
@@ -554,9 +549,8 @@ impl ReleasedStack<'_> {
             self.wait_until_idle().await?;
             if !is_retained(&self.template().await?.unwrap_or_default()) {
                 let reasons = self.reasons().await;
-                return Err(refused(format!(
-                    "CloudFormation could not retain the resource of {self}: {reasons}"
-                )));
+                let message = format!("CloudFormation could not retain the resource of {self}: {reasons}");
+                return Err(refused(message));
             }
         }
         self.delete().await
@@ -638,15 +632,12 @@ impl ReleasedStack<'_> {
     async fn reasons(&self) -> String {
         let events = self.api.describe_stack_events().stack_name(&self.name).send().await;
         let events = events.ok().and_then(|events| events.stack_events).unwrap_or_default();
-        let failed = events.iter().filter(|event| {
-            event.resource_status().is_some_and(|status| status.as_str().ends_with("_FAILED"))
-                && event.resource_status_reason().is_some_and(|reason| !reason.contains("cancelled"))
-        });
-        let told = failed.take(3).map(|event| {
+        let reasons = events.iter().filter_map(|event| {
+            let (status, reason) = (event.resource_status()?.as_str(), event.resource_status_reason()?);
             let id = event.logical_resource_id().unwrap_or_default();
-            format!("{id}: {}", event.resource_status_reason().unwrap_or_default())
+            (status.ends_with("_FAILED") && !reason.contains("cancelled")).then(|| format!("{id}: {reason}"))
         });
-        told.collect::<Vec<_>>().join("; ")
+        reasons.take(3).collect::<Vec<_>>().join("; ")
     }
 }
 

@@ -210,11 +210,11 @@ fn input_of(run: &AccountRun, whole: &StartDeploy) -> StartDeploy {
 /// Adds to the result of a plan why its stacks are there. The run was given all of them by name.
 fn describe(run: &AccountRun, result: &mut Value) {
     for stack in &run.stacks {
-        if let Some(notices) = result["notices"].as_array_mut().filter(|_| !stack.is_named) {
-            notices.push(json!(format!(
-                "stack `{}` is included: other stacks depend on it",
-                stack.display_name
-            )));
+        if let Some(notices) = result["notices"].as_array_mut()
+            && !stack.is_named
+        {
+            let notice = format!("stack `{}` is included: other stacks depend on it", stack.display_name);
+            notices.push(json!(notice));
         }
         let is_stack = |plan: &&mut Value| {
             let plan: PlanView = view(plan);

@@ -70,7 +70,7 @@ pub async fn plan_and_run(
         json!(run)
     };
     if output.print {
-        print::command(output, terminal, &print::start(client, Machine::Deploy, &input(is_dry_run)));
+        print::start(output, terminal, client, Machine::Deploy, &input(is_dry_run));
         return Ok(());
     }
     if is_dry_run || !is_agreed {

@@ -126,10 +126,10 @@ impl App {
 
     /// Runs `cdk synth` for the stacks, which prints their templates.
     pub fn print_templates(&self, output: &Output) -> Result<()> {
-        let mut arguments: Vec<&str> =
-            ["synth"].into_iter().chain(self.stacks.iter().map(String::as_str)).collect();
-        arguments
-            .extend(output.quiet.then_some("--quiet").into_iter().chain(output.json.then_some("--json")));
+        let mut arguments = vec!["synth"];
+        arguments.extend(self.stacks.iter().map(String::as_str));
+        arguments.extend(output.quiet.then_some("--quiet"));
+        arguments.extend(output.json.then_some("--json"));
         run(&mut self.cdk(&arguments, None, output)?)
     }
 
@@ -150,8 +150,7 @@ impl App {
             synth.args(["--profile", output.profile.as_deref().unwrap_or_default()]);
         }
         // The tool has more ways to choose the folder. If it chose another one, an earlier assembly would be deployed.
-        let folder = std::path::absolute(&self.assembly)
-            .map_err(|error| unusable(&self.assembly, &error.to_string()))?;
+        let folder = std::path::absolute(&self.assembly).map_err(|error| unusable(&self.assembly, &error))?;
         synth.arg("--output").arg(folder).env_remove("CDK_OUTPUT");
         synth.args(self.options.app.iter().flat_map(|app| ["--app", app]));
         synth.args(self.options.context.iter().flat_map(|value| ["--context", value]));
@@ -164,8 +163,7 @@ impl App {
         if !self.assembly.is_file() {
             return Ok(None);
         }
-        let zip =
-            std::fs::read(&self.assembly).map_err(|error| unusable(&self.assembly, &error.to_string()))?;
+        let zip = std::fs::read(&self.assembly).map_err(|error| unusable(&self.assembly, &error))?;
         ZipBytes::new(&zip)?;
         Ok(Some(zip))
     }

@@ -57,10 +57,8 @@ fn own_flag<'c>(commands: impl IntoIterator<Item = &'c Command>, name: &str) -> 
     commands.into_iter().flat_map(Command::get_arguments).find(|flag| {
         let longs = flag.get_long().into_iter().chain(flag.get_all_aliases().unwrap_or_default());
         let shorts = flag.get_short().into_iter().chain(flag.get_all_short_aliases().unwrap_or_default());
-        longs
-            .map(|long| format!("--{long}"))
-            .chain(shorts.map(|short| format!("-{short}")))
-            .any(|it| it == name)
+        let longs = longs.map(|long| format!("--{long}"));
+        longs.chain(shorts.map(|short| format!("-{short}"))).any(|it| it == name)
     })
 }
 
@@ -132,10 +130,8 @@ impl<'c> Translator<'c> {
 
     /// Takes a flag that `cdkdctl` has, if this is one.
     fn take_own(&mut self, flag: &Flag, rest: &mut Words) -> bool {
-        let (on, off) = (
-            self.own(&flag.name),
-            self.own(&flag.name.replacen("--", "--no-", 1)).filter(|_| flag.name.starts_with("--")),
-        );
+        let on = self.own(&flag.name);
+        let off = flag.name.strip_prefix("--").and_then(|long| self.own(&format!("--no-{long}")));
         if on.is_some_and(|on| on.get_action().takes_values()) {
             if !flag.is_negated {
                 let value = flag.value.as_ref().map(|value| format!("={value}")).unwrap_or_default();
@@ -155,10 +151,8 @@ impl<'c> Translator<'c> {
     fn take_of_cdk(&mut self, flag: &Flag, word: &str, rest: &mut Words) -> Result<bool, String> {
         let name = &flag.name;
         if name == "-j" {
-            return Ok(self.take_own(
-                &Flag { name: "--json".to_owned(), is_negated: false, value: flag.value.clone() },
-                rest,
-            ));
+            let json = Flag { name: "--json".to_owned(), is_negated: false, value: flag.value.clone() };
+            return Ok(self.take_own(&json, rest));
         }
         let Some(usage) = cdk_flags::use_of(name, self.command.get_name()) else { return Ok(false) };
         let (value, spelling) = if cdk_flags::takes_value(name) && !flag.is_negated {

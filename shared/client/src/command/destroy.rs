@@ -69,7 +69,7 @@ impl Destroy {
             options: &self.app,
         };
         (self.stacks, self.region) = named.find(&client, output, terminal).await?;
-        let input = StartDestroy {
+        let input = json!(StartDestroy {
             stacks: self.stacks.clone(),
             region: self.region.clone(),
             retain: self.retain.clone(),
@@ -79,15 +79,14 @@ impl Destroy {
             stack_concurrency: self.stack_concurrency,
             dry_run: self.dry_run,
             started_by: show::person(&client.caller).to_owned(),
-        };
-        let input = json!(input);
+        });
         if output.print {
             if self.dry_run && client.plans_destroys().await == Ok(false) {
                 let message = "the installed `cdkd-destroy` has no dry run, and would destroy for real";
                 return Err(Error::of(Code::InvalidInput, message)
                     .hint("run `cdkdctl upgrade`, or leave out `--print`"));
             }
-            print::command(output, terminal, &print::start(&client, Machine::Destroy, &input));
+            print::start(output, terminal, &client, Machine::Destroy, &input);
             return Ok(());
         }
         if self.dry_run
@@ -170,11 +169,8 @@ impl Destroy {
     /// Explains that the consumers have to go before or together with the stacks that were named.
     async fn refused(&self, client: &Client, consumers: &BTreeSet<RecordKey>) -> Error {
         let names: Vec<&str> = consumers.iter().map(|key| key.stack.as_str()).collect();
-        let message = format!(
-            "{} cannot be destroyed while others import from it: {}",
-            self.stacks.join(" "),
-            names.join(" ")
-        );
+        let (stacks, names) = (self.stacks.join(" "), names.join(" "));
+        let message = format!("{stacks} cannot be destroyed while others import from it: {names}");
         let hint = match Blockers::find(client, consumers).await {
             Ok(blockers) => self.way_out(client, &blockers).await,
             Err(error) => {

@@ -1,6 +1,6 @@
 //! Estimates how long a run takes, from what earlier runs took.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use cdkd_core::plan::typical_seconds;
 use cdkd_core::run::reports::progress::Progress;
@@ -44,11 +44,10 @@ impl Estimates {
             ends.insert(&step.logical_id, (takes - (now - step.started)).max(0));
         }
         // Every pass finds the end of at least one more step, unless they wait for something that is not listed.
-        let mut waiting: BTreeSet<usize> = (0..progress.waiting.len()).collect();
+        let mut waiting: Vec<_> = progress.waiting.iter().collect();
         while !waiting.is_empty() {
             let before = waiting.len();
-            waiting.retain(|position| {
-                let Some(step) = progress.waiting.get(*position) else { return false };
+            waiting.retain(|&step| {
                 let is_open = |need: &String| {
                     !ends.contains_key(need.as_str())
                         && progress.waiting.iter().any(|other| other.logical_id == *need)

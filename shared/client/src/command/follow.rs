@@ -19,7 +19,7 @@ use serde_json::Value;
 
 use crate::estimate::Estimates;
 use crate::interrupt::Interrupts;
-use crate::show::{self};
+use crate::show;
 use crate::terminal::{Color, Terminal, span, table};
 
 /// The time between two looks at a run that has just begun, and the longest one. All runs of an account share a quota of 10 looks
@@ -97,8 +97,7 @@ pub async fn follow(client: &Client, execution: &str, terminal: &Terminal) -> Re
     terminal.detail(&format!("the execution is {execution}, and its documents are in {folder}/"));
     terminal.note(&terminal.paint(Color::Gray, &format!("run {}", show::short(name))));
     let interrupts = Interrupts::catch();
-    let earlier = tokio::spawn(earlier_runs(client.clone()));
-    let mut earlier = Some(earlier);
+    let mut earlier = Some(tokio::spawn(earlier_runs(client.clone())));
     let mut work = RunView::default();
     let began = Instant::now();
     let [shortest, longest] = INTERVALS;
@@ -255,32 +254,29 @@ impl RunView {
     /// Returns a line for each step that has ended since the last call. If there is no other way to see that a step takes
     /// long, there is a line for that, too.
     fn news(&mut self, stack: &str, progress: &Progress, now: i64, terminal: &Terminal) -> Vec<String> {
-        let ended = progress.ended.iter().map(|step| (step, false));
-        let ended = ended.chain(progress.failed.iter().map(|step| (step, true)));
-        let mut lines: Vec<String> =
-            self.ended(stack, ended, terminal).into_iter().map(|(_, line)| line).collect();
+        let ended = self.ended(stack, &progress.ended, &progress.failed, terminal);
+        let mut lines: Vec<String> = ended.into_iter().map(|(_, line)| line).collect();
         let is_hidden = !terminal.is_interactive();
         for step in progress.running.iter().filter(|step| is_hidden && now - step.started > LONG) {
             if self.told.insert((stack.to_owned(), step.logical_id.clone(), -step.started)) {
                 let type_name = step.type_name.as_deref().unwrap_or_default();
                 let takes = span(self.estimates.step(step.type_name.as_deref(), step.operation) / 1000);
-                let name = name_of(stack);
-                lines.push(format!(
-                    "{name}  working on {} ({type_name}), which takes about {takes}",
-                    self.constructs.name(stack, &step.logical_id)
-                ));
+                let (name, resource) = (name_of(stack), self.constructs.name(stack, &step.logical_id));
+                lines.push(format!("{name}  working on {resource} ({type_name}), which takes about {takes}"));
             }
         }
         lines
     }
 
     /// Returns a line for each of these steps that was not told yet, with the time of its end.
-    fn ended<'s>(
+    fn ended(
         &mut self,
         stack: &str,
-        steps: impl Iterator<Item = (&'s DoneStep, bool)>,
+        done: &[DoneStep],
+        failed: &[DoneStep],
         terminal: &Terminal,
     ) -> Vec<(i64, String)> {
+        let steps = done.iter().map(|step| (step, false)).chain(failed.iter().map(|step| (step, true)));
         let mut steps: Vec<(&DoneStep, bool)> = steps.collect();
         steps.sort_by_key(|(step, _)| step.started + step.milliseconds);
         let new = steps
@@ -296,14 +292,9 @@ impl RunView {
     /// Returns the lines for the remaining steps of the stacks in `result.json`, in the order in which they have ended.
     fn last_news(&mut self, stacks: &[StackResult], terminal: &Terminal) -> Vec<String> {
         let mut lines = Vec::new();
-        for StackResult { summary: row, steps, failed, .. } in stacks {
-            let name = format!("{}/{}", row.stack, row.region);
-            let steps = steps
-                .iter()
-                .flatten()
-                .map(|step| (step, false))
-                .chain(failed.iter().map(|step| (step, true)));
-            lines.extend(self.ended(&name, steps, terminal));
+        for StackResult { summary, steps, failed, .. } in stacks {
+            let name = format!("{}/{}", summary.stack, summary.region);
+            lines.extend(self.ended(&name, steps.as_deref().unwrap_or_default(), failed, terminal));
         }
         lines.sort_by_key(|(ended, _)| *ended);
         lines.into_iter().map(|(_, line)| line).collect()
@@ -331,12 +322,9 @@ impl RunView {
                 let time =
                     if about > 9 { format!("{} of about {}", span(took), span(about)) } else { span(took) };
                 let doing = step.operation.and_then(words).map_or("working on", |(_, _, doing)| doing);
-                let what = format!(
-                    "{}  {}",
-                    self.constructs.name(stack, &step.logical_id),
-                    type_name.unwrap_or_default()
-                );
-                vec![String::new(), doing.to_owned(), time, what]
+                let name = self.constructs.name(stack, &step.logical_id);
+                let resource = format!("{name}  {}", type_name.unwrap_or_default());
+                vec![String::new(), doing.to_owned(), time, resource]
             })
             .collect();
         let others = match running.len().checked_sub(SHOWN) {

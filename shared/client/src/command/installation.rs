@@ -52,8 +52,9 @@ fn account(text: &str) -> std::result::Result<String, String> {
 impl Install {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let mut parameters: BTreeMap<String, String> = self.parameters.iter().cloned().collect();
-        parameters
-            .extend((!self.trust.is_empty()).then(|| ("TrustedAccounts".to_owned(), self.trust.join(","))));
+        if !self.trust.is_empty() {
+            parameters.insert("TrustedAccounts".to_owned(), self.trust.join(","));
+        }
         let may_build = |question: &str| match (output.print, self.yes) {
             (true, _) => Err(not_built("`--print` does not build them")),
             (_, true) => Ok(true),
@@ -77,7 +78,7 @@ impl Install {
                 print::command(output, terminal, &line);
             }
             let bootstrap = json!({ "assets": !self.no_assets });
-            print::command(output, terminal, &print::invoke("cdkd-bootstrap", &bootstrap));
+            print::invoke(output, terminal, "cdkd-bootstrap", &bootstrap);
             return Ok(());
         }
         let verb = if before.is_some() { "Upgrade" } else { "Install" };
@@ -170,11 +171,8 @@ fn commands(client: &Client, package: &Package, options: InstallOptions, is_firs
     parameters.extend(client.parameters_of(package));
     parameters.extend(Client::parameters_of_new(package, &parameters).filter(|_| is_first));
     let pairs = |pairs: &BTreeMap<String, String>| {
-        pairs
-            .iter()
-            .map(|(name, value)| print::quoted(&format!("{name}={value}")))
-            .collect::<Vec<_>>()
-            .join(" ")
+        let words = pairs.iter().map(|(name, value)| print::quoted(&format!("{name}={value}")));
+        words.collect::<Vec<_>>().join(" ")
     };
     let role = role.map(|role| format!(" --role-arn {}", print::quoted(&role))).unwrap_or_default();
     let tags = if tags.is_empty() { String::new() } else { format!(" --tags {}", pairs(&tags)) };
@@ -227,17 +225,11 @@ impl Uninstall {
         let destroy = json!({ "action": "destroy", "includeStateBucket": true });
         if output.print {
             if self.everything {
-                print::command(output, terminal, &print::invoke("cdkd-bootstrap", &destroy));
+                print::invoke(output, terminal, "cdkd-bootstrap", &destroy);
             }
             for purpose in ["runs", "uploads"] {
-                print::command(
-                    output,
-                    terminal,
-                    &format!(
-                        "aws s3 rm --recursive s3://cdkd-{purpose}-{}-{}",
-                        client.account, client.region
-                    ),
-                );
+                let bucket = format!("cdkd-{purpose}-{}-{}", client.account, client.region);
+                print::command(output, terminal, &format!("aws s3 rm --recursive s3://{bucket}"));
             }
             print::command(output, terminal, "aws cloudformation delete-stack --stack-name cdkd");
             return Ok(());
@@ -297,51 +289,52 @@ struct Finding {
     message: String,
 }
 
+impl Finding {
+    fn healthy(message: impl Into<String>) -> Self {
+        Self { is_healthy: true, message: message.into() }
+    }
+
+    fn problem(message: impl Into<String>) -> Self {
+        Self { is_healthy: false, message: message.into() }
+    }
+}
+
 pub async fn doctor(output: &Output, terminal: &Terminal) -> Result<()> {
     let info = json!({ "action": "info" });
     if output.print {
         print::command(output, terminal, "aws sts get-caller-identity");
         print::command(output, terminal, "aws cloudformation describe-stacks --stack-name cdkd");
-        print::command(output, terminal, &print::invoke("cdkd-bootstrap", &info));
-        print::command(
-            output,
-            terminal,
-            "aws cloudwatch describe-alarms --alarm-name-prefix cdkd- --state-value ALARM",
-        );
+        print::invoke(output, terminal, "cdkd-bootstrap", &info);
+        let alarms = "aws cloudwatch describe-alarms --alarm-name-prefix cdkd- --state-value ALARM";
+        print::command(output, terminal, alarms);
         return Ok(());
     }
     let client = connect(output, terminal).await?;
     let place = format!("account {}, region {}, as {}", client.account, client.region, client.caller);
-    let mut findings = vec![Finding { is_healthy: true, message: place }];
+    let mut findings = vec![Finding::healthy(place)];
     let installation = client.installation().await?;
     findings.push(of_stack(installation.as_ref()));
     if installation.is_some() {
         match client.invoke("cdkd-bootstrap", &info).await {
             Ok(info) => findings.extend(of_info(view(&info))),
-            Err(error) => findings.push(Finding { is_healthy: false, message: error.to_string() }),
+            Err(error) => findings.push(Finding::problem(error.to_string())),
         }
         match client.alarms().await {
-            Ok(alarms) if alarms.is_empty() => {
-                findings.push(Finding { is_healthy: true, message: "no alarm is in ALARM state".to_owned() });
-            }
-            Ok(alarms) => findings.extend(alarms.into_iter().map(|(name, description)| Finding {
-                is_healthy: false,
-                message: format!("the alarm `{name}` is in ALARM state: {description}"),
+            Ok(alarms) if alarms.is_empty() => findings.push(Finding::healthy("no alarm is in ALARM state")),
+            Ok(alarms) => findings.extend(alarms.into_iter().map(|(name, description)| {
+                Finding::problem(format!("the alarm `{name}` is in ALARM state: {description}"))
             })),
-            Err(error) => findings.push(Finding { is_healthy: false, message: error.to_string() }),
+            Err(error) => findings.push(Finding::problem(error.to_string())),
         }
     }
     let rows = findings.iter().map(|it| json!({ "healthy": it.is_healthy, "message": it.message }));
     if output.json {
-        terminal.print(&format!("{:#}", Value::from(rows.collect::<Vec<_>>())));
+        terminal.print(&format!("{:#}", rows.collect::<Value>()));
     } else {
         for finding in &findings {
             let (color, word) = if finding.is_healthy { (Color::Green, "ok") } else { (Color::Red, "!!") };
-            terminal.print(&format!(
-                "{}  {}",
-                terminal.paint_result(color, word),
-                finding.message.replace('\n', "\n    ")
-            ));
+            let message = finding.message.replace('\n', "\n    ");
+            terminal.print(&format!("{}  {message}", terminal.paint_result(color, word)));
         }
     }
     let troubles = findings.iter().filter(|finding| !finding.is_healthy).count();
@@ -353,22 +346,14 @@ pub async fn doctor(output: &Output, terminal: &Terminal) -> Result<()> {
 }
 
 fn of_stack(installation: Option<&Installation>) -> Finding {
-    match installation {
-        None => Finding {
-            is_healthy: false,
-            message: "cdkd is not installed there: run `cdkdctl install`, or set `AWS_REGION`".to_owned(),
-        },
-        Some(found) if found.is_complete() => Finding {
-            is_healthy: true,
-            message: format!("the CloudFormation stack `cdkd` is {}", found.status),
-        },
-        Some(found) => Finding {
-            is_healthy: false,
-            message: format!(
-                "the CloudFormation stack `cdkd` is {}: run `cdkdctl install` again",
-                found.status
-            ),
-        },
+    let Some(found) = installation else {
+        return Finding::problem("cdkd is not installed there: run `cdkdctl install`, or set `AWS_REGION`");
+    };
+    let status = format!("the CloudFormation stack `cdkd` is {}", found.status);
+    if found.is_complete() {
+        Finding::healthy(status)
+    } else {
+        Finding::problem(format!("{status}: run `cdkdctl install` again"))
     }
 }
 
@@ -378,25 +363,23 @@ fn of_info(
 ) -> Vec<Finding> {
     let message =
         format!("the functions have version {version}; `{state_bucket}` has the records of {stacks} stacks");
-    let mut findings = vec![Finding { is_healthy: true, message }];
+    let mut findings = vec![Finding::healthy(message)];
     if !unreadable.is_empty() {
         let names = unreadable.join(", ");
         let message = format!(
             "these records cannot be read: {names}; restore an earlier version of their `state.json`"
         );
-        findings.push(Finding { is_healthy: false, message });
+        findings.push(Finding::problem(message));
     }
     for RegionInfo { region, asset_bucket_exists, container_repo_exists, error, .. } in assets {
-        let trouble = match error {
-            Some(error) => format!(": {}", error.message),
+        let storage = format!("asset storage of {region}");
+        findings.push(match error {
+            Some(error) => Finding::problem(format!("{storage}: {}", error.message)),
             None if [asset_bucket_exists, container_repo_exists].contains(&Some(false)) => {
-                format!(": it was deleted; `cdkdctl bootstrap {region}` creates it again")
+                let remedy = format!("`cdkdctl bootstrap {region}` creates it again");
+                Finding::problem(format!("{storage}: it was deleted; {remedy}"))
             }
-            None => String::new(),
-        };
-        findings.push(Finding {
-            is_healthy: trouble.is_empty(),
-            message: format!("asset storage of {region}{trouble}"),
+            None => Finding::healthy(storage),
         });
     }
     findings

@@ -45,7 +45,7 @@ impl Outputs {
             options: &self.app,
         };
         let (stacks, region) = named.find(&client, output, terminal).await?;
-        let mut all = Vec::new();
+        let mut outputs = Map::new();
         for stack in &stacks {
             if output.print {
                 let region = region.as_deref().unwrap_or(client.region.as_str());
@@ -56,16 +56,9 @@ impl Outputs {
             let key = client.find_stack(stack, region.as_deref()).await?;
             // The form of the result must not depend on how many stacks a pattern finds.
             let before = if self.stack.contains(['*', '?']) { format!("{stack}.") } else { String::new() };
-            all.extend(
-                client
-                    .record(&key)
-                    .await?
-                    .outputs_of_template()
-                    .into_iter()
-                    .map(|(name, value)| (format!("{before}{name}"), value)),
-            );
+            let own = client.record(&key).await?.outputs_of_template();
+            outputs.extend(own.into_iter().map(|(name, value)| (format!("{before}{name}"), value)));
         }
-        let outputs = Map::from_iter(all);
         let lines = match (output.json && !output.print, self.env) {
             (true, _) => vec![format!("{:#}", Value::Object(outputs))],
             (false, true) => exports(&outputs, &self.prefix)?,

@@ -15,21 +15,20 @@ pub fn command(output: &Output, terminal: &Terminal, line: &str) {
     }
 }
 
-/// Returns the command that starts a run.
-pub fn start(client: &Client, machine: Machine, input: &Value) -> String {
-    let arn = client.machine(machine);
-    format!(
-        "aws stepfunctions start-execution --state-machine-arn {arn} --input {}",
-        quoted(&input.to_string())
-    )
+/// Prints the command that starts a run.
+pub fn start(output: &Output, terminal: &Terminal, client: &Client, machine: Machine, input: &Value) {
+    let (arn, input) = (client.machine(machine), quoted(&input.to_string()));
+    let line = format!("aws stepfunctions start-execution --state-machine-arn {arn} --input {input}");
+    command(output, terminal, &line);
 }
 
-/// Returns the command that invokes a function.
-pub fn invoke(function: &str, payload: &Value) -> String {
+/// Prints the command that invokes a function.
+pub fn invoke(output: &Output, terminal: &Terminal, function: &str, payload: &Value) {
     let payload = quoted(&payload.to_string());
-    format!(
+    let line = format!(
         "aws lambda invoke --function-name {function} --cli-binary-format raw-in-base64-out --payload {payload} /dev/stdout"
-    )
+    );
+    command(output, terminal, &line);
 }
 
 /// Quotes a text for a shell.

@@ -173,26 +173,14 @@ impl StackSelection {
         input.stacks = if self.all { top_level(&app, &client)? } else { app.stacks.clone() };
         input.region.clone_from(&self.region);
         input.options.exclusively = self.exclusively;
-        let asset_manifests = synthesis.complete(bundled, &selection(&input, &client)?)?;
+        let manifests = synthesis.complete(bundled, &selection(&input, &client)?)?;
         let upload = match zip {
             Some(zip) => Upload::Zip(zip),
-            None => Upload::Folder(Assembly::open_for(
-                &app.assembly,
-                asset_manifests.as_ref(),
-                &terminal.meter(),
-            )?),
+            None => Upload::Folder(Assembly::open_for(&app.assembly, manifests.as_ref(), &terminal.meter())?),
         };
         input.options.use_cdk_bootstrap_assets =
             (self.use_cdk_bootstrap_assets || app.uses_cdk_bootstrap_assets()?).then_some(true);
-        show::person(&client.caller).clone_into(&mut input.started_by);
-        Ok(Request {
-            client,
-            input,
-            app: Some(app),
-            upload: Some(upload),
-            installations: None,
-            runs: Vec::new(),
-        })
+        Ok(Request { app: Some(app), upload: Some(upload), ..Request::new(client, input) })
     }
 }
 
@@ -264,22 +252,19 @@ impl PlanArguments {
             ..StartDeploy::default()
         };
         input.options.on_data_loss = self.on_data_loss();
-        let allow_data_loss = self.allow_data_loss.clone();
-        if *self
-            != (Self {
-                refuse_data_loss: self.refuse_data_loss,
-                allow_data_loss,
-                role_path: self.role_path.clone(),
-                ..Self::default()
-            })
-        {
+        let allowed = Self {
+            refuse_data_loss: self.refuse_data_loss,
+            allow_data_loss: self.allow_data_loss.clone(),
+            role_path: self.role_path.clone(),
+            ..Self::default()
+        };
+        if *self != allowed {
             let message = "a plan has its app, its stacks and its parameters already";
             return Err(Error::of(Code::InvalidInput, message)
                 .hint("give these arguments to `cdkdctl plan`, and deploy the id that it prints"));
         }
         let client = connect_in(None, output, terminal).await?;
-        show::person(&client.caller).clone_into(&mut input.started_by);
-        Ok(Request { client, input, app: None, upload: None, installations: None, runs: Vec::new() })
+        Ok(Request::new(client, input))
     }
 }
 
@@ -310,6 +295,12 @@ fn moves(given: &[String]) -> Result<Option<MoveResources>> {
 }
 
 impl Request {
+    /// Creates a request without an app, in the name of the caller.
+    fn new(client: Client, mut input: StartDeploy) -> Self {
+        show::person(&client.caller).clone_into(&mut input.started_by);
+        Self { client, input, app: None, upload: None, installations: None, runs: Vec::new() }
+    }
+
     fn accounts(&self) -> Result<Option<Accounts>> {
         let Some(app) = &self.app else { return Ok(None) };
         let request = selection(&self.input, &self.client)?;
@@ -346,7 +337,7 @@ impl Request {
             print::command(output, terminal, &format!("aws s3 cp {file} {address}"));
             self.input.assembly = Some(address);
         }
-        print::command(output, terminal, &print::start(&self.client, Machine::Deploy, &json!(self.input)));
+        print::start(output, terminal, &self.client, Machine::Deploy, &json!(self.input));
     }
 
     /// Uploads the app, unless that is done.
@@ -366,10 +357,10 @@ impl Request {
 
     pub async fn deploy(&mut self, terminal: &Terminal) -> Result<Ended> {
         if let Some(installations) = &self.installations {
-            let plans =
-                AccountPlan::parse(self.input.plan_id.as_deref().unwrap_or_default())?.ok_or_else(|| {
-                    Error::of(Code::StackNotFound, "no account has a stack with resources to deploy")
-                })?;
+            let Some(plans) = AccountPlan::parse(self.input.plan_id.as_deref().unwrap_or_default())? else {
+                let message = "no account has a stack with resources to deploy";
+                return Err(Error::of(Code::StackNotFound, message));
+            };
             return Box::pin(installations.deploy(&plans, &self.input, terminal)).await;
         }
         Box::pin(self.upload(terminal)).await?;

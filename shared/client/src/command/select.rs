@@ -53,9 +53,7 @@ impl List {
             with_dependencies(&assembly, named(&assembly, &app.stacks, find_stacks)?)
         };
         let mut rows = Vec::new();
-        for AssemblyStack { artifact, .. } in
-            listed.into_iter().filter_map(|index| assembly.stacks.get(index))
-        {
+        for AssemblyStack { artifact, .. } in listed.into_iter().filter_map(|n| assembly.stacks.get(n)) {
             let (path, name, place) = (&artifact.display_name, &artifact.name, &artifact.environment);
             rows.push(
                 json!({ "path": path, "stack": name, "account": place.account, "region": place.region }),
@@ -99,10 +97,9 @@ fn find_by_path(assembly: &Assembly, pattern: &str) -> Vec<usize> {
     let is_meant = |stack: &AssemblyStack| {
         !pattern.contains(['*', '?']) || glob_matches(pattern, &stack.artifact.display_name)
     };
-    find_stacks(assembly, pattern)
-        .into_iter()
-        .filter(|index| assembly.stacks.get(*index).is_some_and(is_meant))
-        .collect()
+    let mut found = find_stacks(assembly, pattern);
+    found.retain(|index| assembly.stacks.get(*index).is_some_and(is_meant));
+    found
 }
 
 fn is_own(stack: &AssemblyStack, client: &Client) -> bool {
@@ -158,22 +155,14 @@ impl Deployed<'_> {
         let deployed = client.stacks().await?;
         let mut keys = BTreeSet::new();
         let meant = named(&assembly, &patterns, find_by_path)?;
-        for stack in meant
-            .into_iter()
-            .filter_map(|index| assembly.stacks.get(index))
-            .filter(|stack| is_own(stack, client))
-        {
-            let region = stack
-                .artifact
-                .environment
-                .region
-                .as_deref()
-                .or(self.region)
-                .unwrap_or(client.region.as_str());
+        let meant = meant.into_iter().filter_map(|index| assembly.stacks.get(index));
+        let default_region = self.region.unwrap_or(client.region.as_str());
+        for stack in meant.filter(|stack| is_own(stack, client)) {
+            let region = stack.artifact.environment.region.as_deref().unwrap_or(default_region);
             let key = RecordKey::parse(&stack.artifact.name, region)?;
-            let is_meant =
-                self.region.is_none_or(|asked| asked == region) && deployed.iter().any(|it| it.key == key);
-            keys.extend(is_meant.then_some(key));
+            if self.region.is_none_or(|asked| asked == region) && deployed.iter().any(|it| it.key == key) {
+                keys.insert(key);
+            }
         }
         let Some(first) = keys.first() else {
             let message = format!("no stack of the app that matches `{}` is deployed", patterns.join(" "));

@@ -67,7 +67,7 @@ pub fn variable(name: &str) -> Option<String> {
 
 /// Reads a file of JSON, however an editor has saved it.
 pub fn read_json(file: &Path) -> Result<Value> {
-    let bytes = std::fs::read(file).map_err(|error| unusable(file, &error.to_string()))?;
+    let bytes = std::fs::read(file).map_err(|error| unusable(file, &error))?;
     serde_json::from_slice(&json::to_utf8(bytes))
         .map_err(|error| unusable(file, &format!("it is not JSON: {error}")))
 }
@@ -76,9 +76,9 @@ pub fn read_json(file: &Path) -> Result<Value> {
 pub fn write(file: &Path, content: &str) -> Result<()> {
     let written =
         file.parent().map_or(Ok(()), std::fs::create_dir_all).and_then(|()| std::fs::write(file, content));
-    written.map_err(|error| unusable(file, &error.to_string()))
+    written.map_err(|error| unusable(file, &error))
 }
 
-pub fn unusable(file: &Path, why: &str) -> Error {
+pub fn unusable(file: &Path, why: &(impl std::fmt::Display + ?Sized)) -> Error {
     Error::of(Code::FileUnusable, format!("{}: {why}", file.display()))
 }

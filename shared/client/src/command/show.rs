@@ -23,16 +23,11 @@ pub fn result(ended: &Ended, as_json: bool, terminal: &Terminal) -> String {
 /// Describes each stack in a line, with its outputs below.
 pub fn summary(result: &ResultView, terminal: &Terminal) -> String {
     let mut lines = Vec::new();
-    for StackResult { summary: row, account, outputs, .. } in &result.stacks {
-        let (color, outcome) = (color_of(row.outcome), row.outcome.in_words());
-        let counts = counts_in_words(&row.counts.unwrap_or_default());
+    for StackResult { summary, account, outputs, .. } in &result.stacks {
+        let outcome = terminal.paint_result(color_of(summary.outcome), summary.outcome.in_words());
+        let counts = counts_in_words(&summary.counts.unwrap_or_default());
         let account = account.as_ref().map(|account| format!("{account} ")).unwrap_or_default();
-        lines.push(format!(
-            "{} {account}{}: {}{counts}\n",
-            row.stack,
-            row.region,
-            terminal.paint_result(color, outcome)
-        ));
+        lines.push(format!("{} {account}{}: {outcome}{counts}\n", summary.stack, summary.region));
         lines.extend(
             outputs.iter().flatten().map(|(output, value)| format!("  {output} = {}\n", plain(value))),
         );
@@ -139,7 +134,7 @@ pub fn runs(rows: &[RunRow], as_json: bool) -> String {
                 "startedBy": row.input["startedBy"], "stacks": row.input["stacks"], "result": row.result,
             })
         });
-        return format!("{:#}", Value::from(rows.collect::<Vec<_>>()));
+        return format!("{:#}", rows.collect::<Value>());
     }
     let cells = |row: &RunRow| {
         let StartDeploy { stacks, plan_id, options, started_by, .. } = view(&row.input);

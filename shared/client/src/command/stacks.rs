@@ -1,15 +1,13 @@
 //! Commands that show what is deployed and what runs have done. They change nothing.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
-use cdkd_client::{Client, Error, Execution, Machine, Result, StackState};
+use cdkd_client::{Client, Consumer, Error, Execution, Machine, Result, StackState};
 use cdkd_core::Code;
 use cdkd_core::references::picture::PictureView;
 use clap::Args;
 use serde_json::{Value, json};
 
 use crate::account::connect;
-use crate::follow::{folder_of, follow, read_result};
+use crate::follow::{folder_of, follow, now, read_result};
 use crate::show::{self, RunRow, plain};
 use crate::terminal::{Color, Terminal, span, table};
 use crate::{Output, print};
@@ -17,11 +15,8 @@ use crate::{Output, print};
 pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
     let client = connect(output, terminal).await?;
     if output.print {
-        print::command(
-            output,
-            terminal,
-            "aws cloudformation describe-stacks --stack-name cdkd --query 'Stacks[0].Outputs'",
-        );
+        let line = "aws cloudformation describe-stacks --stack-name cdkd --query 'Stacks[0].Outputs'";
+        print::command(output, terminal, line);
         print::command(output, terminal, "aws s3 ls --recursive s3://STATE-BUCKET/STATE-PREFIX/");
         return Ok(());
     }
@@ -36,15 +31,14 @@ pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
             }
             row
         });
-        terminal.print(&format!("{:#}", Value::from(rows.collect::<Vec<_>>())));
+        terminal.print(&format!("{:#}", rows.collect::<Value>()));
         return Ok(());
     }
     if stacks.is_empty() {
         terminal.note("no stack is deployed");
         return Ok(());
     }
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let now = i64::try_from(now).unwrap_or_default();
+    let now = now() / 1000;
     let rows = stacks.iter().map(|stack| {
         let color = match stack.state {
             StackState::Deployed => Color::Green,
@@ -98,7 +92,7 @@ impl OfStack {
     pub async fn uses(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let client = connect(output, terminal).await?;
         if output.print {
-            print::command(output, terminal, &print::invoke("cdkd-strong-ref-scan", &self.payload(&client)));
+            print::invoke(output, terminal, "cdkd-strong-ref-scan", &self.payload(&client));
             return Ok(());
         }
         let key = client.find_stack(&self.stack, self.region.as_deref()).await?;
@@ -107,7 +101,7 @@ impl OfStack {
             let rows = consumers
                 .iter()
                 .map(|it| json!({ "stack": it.stack, "region": it.region, "export": it.export }));
-            terminal.print(&format!("{:#}", Value::from(rows.collect::<Vec<_>>())));
+            terminal.print(&format!("{:#}", rows.collect::<Value>()));
             return Ok(());
         }
         for warning in warnings {
@@ -116,9 +110,8 @@ impl OfStack {
         if consumers.is_empty() {
             terminal.print(&format!("no stack imports from {key}"));
         }
-        for consumer in consumers {
-            terminal
-                .print(&format!("{} ({}) imports `{}`", consumer.stack, consumer.region, consumer.export));
+        for Consumer { stack, region, export } in consumers {
+            terminal.print(&format!("{stack} ({region}) imports `{export}`"));
         }
         Ok(())
     }
@@ -128,7 +121,7 @@ impl OfStack {
         let mut payload = self.payload(&client);
         payload["action"] = json!("unlock");
         if output.print {
-            print::command(output, terminal, &print::invoke("cdkd-save-state", &payload));
+            print::invoke(output, terminal, "cdkd-save-state", &payload);
             return Ok(());
         }
         let key = client.find_stack(&self.stack, self.region.as_deref()).await?;
@@ -154,11 +147,8 @@ impl Graph {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let format = if output.json { "json" } else { &self.format };
         if output.print {
-            print::command(
-                output,
-                terminal,
-                &print::invoke("cdkd-strong-ref-scan", &json!({ "action": "graph", "format": format })),
-            );
+            let payload = json!({ "action": "graph", "format": format });
+            print::invoke(output, terminal, "cdkd-strong-ref-scan", &payload);
             return Ok(());
         }
         terminal.print(&connect(output, terminal).await?.graph(format).await?);
@@ -181,36 +171,24 @@ impl Runs {
         let client = connect(output, terminal).await?;
         if output.print {
             for machine in [Machine::Deploy, Machine::Destroy] {
-                let arn = client.machine(machine);
-                print::command(
-                    output,
-                    terminal,
-                    &format!(
-                        "aws stepfunctions list-executions --max-items {} --state-machine-arn {arn}",
-                        self.number
-                    ),
-                );
+                let (arn, most) = (client.machine(machine), self.number);
+                let line =
+                    format!("aws stepfunctions list-executions --max-items {most} --state-machine-arn {arn}");
+                print::command(output, terminal, &line);
             }
             return Ok(());
         }
         let mut rows = Vec::new();
         for execution in newest(&client, self.number).await? {
             let seen = client.describe(&execution.arn).await?;
-            let outcome = seen.output["outcome"].as_str().map(str::to_owned);
+            let is_plan = execution.arn.contains(":cdkd-plan:");
+            let outcome = seen.output["outcome"].as_str().unwrap_or("at work");
             rows.push(RunRow {
                 name: execution.name().to_owned(),
-                machine: if execution.arn.contains(":cdkd-plan:") {
-                    "cdkd-plan"
-                } else {
-                    execution.machine.name()
-                },
+                machine: if is_plan { "cdkd-plan" } else { execution.machine.name() },
                 started: execution.started,
                 ended: execution.ended,
-                result: match (seen.error, outcome) {
-                    (Some(error), _) => error.code.clone(),
-                    (None, Some(outcome)) => outcome,
-                    (None, None) => "at work".to_owned(),
-                },
+                result: seen.error.map_or_else(|| outcome.to_owned(), |error| error.code.clone()),
                 input: seen.input,
             });
         }
@@ -241,11 +219,8 @@ impl Logs {
         let client = connect(output, terminal).await?;
         let execution = self.find(&client).await?;
         if output.print {
-            print::command(
-                output,
-                terminal,
-                &format!("aws stepfunctions describe-execution --execution-arn {execution}"),
-            );
+            let line = format!("aws stepfunctions describe-execution --execution-arn {execution}");
+            print::command(output, terminal, &line);
             return Ok(());
         }
         let ended = match client.poll(&execution).await? {
@@ -263,27 +238,25 @@ impl Logs {
 
     /// Returns the ARN of the run.
     async fn find(&self, client: &Client) -> Result<String> {
-        match &self.run {
-            Some(run) if run.starts_with("arn:") => Ok(run.clone()),
-            Some(run) => {
-                for machine in Machine::ALL {
-                    let execution = client.execution(machine, run);
-                    if client.describe(&execution).await.is_ok() {
-                        return Ok(execution);
-                    }
-                }
-                let mut alike = newest(client, MOST_RUNS).await?;
-                alike.retain(|execution| execution.name().starts_with(run.as_str()));
-                match alike.as_slice() {
-                    [] => Err(no_run(&format!("there is no run `{run}`"))),
-                    [execution] => Ok(execution.arn.clone()),
-                    _ => Err(no_run(&format!("the names of {} runs begin with `{run}`", alike.len()))),
-                }
+        let Some(run) = &self.run else {
+            let newest = newest(client, 1).await?.into_iter().next();
+            return newest.map(|newest| newest.arn).ok_or_else(|| no_run("there are no runs yet"));
+        };
+        if run.starts_with("arn:") {
+            return Ok(run.clone());
+        }
+        for machine in Machine::ALL {
+            let execution = client.execution(machine, run);
+            if client.describe(&execution).await.is_ok() {
+                return Ok(execution);
             }
-            None => {
-                let newest = newest(client, 1).await?.into_iter().next();
-                newest.map(|newest| newest.arn).ok_or_else(|| no_run("there are no runs yet"))
-            }
+        }
+        let mut alike = newest(client, MOST_RUNS).await?;
+        alike.retain(|execution| execution.name().starts_with(run.as_str()));
+        match alike.as_slice() {
+            [] => Err(no_run(&format!("there is no run `{run}`"))),
+            [execution] => Ok(execution.arn.clone()),
+            _ => Err(no_run(&format!("the names of {} runs begin with `{run}`", alike.len()))),
         }
     }
 }

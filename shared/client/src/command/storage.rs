@@ -40,11 +40,8 @@ impl Bootstrap {
             "containerRepo": self.container_repo, "force": self.force.then_some(true),
         });
         payload.as_object_mut().into_iter().for_each(|fields| fields.retain(|_, value| !value.is_null()));
-        if self.destroy
-            && !self.yes
-            && !output.print
-            && !terminal.confirm("Delete the asset storage of the region?")?
-        {
+        let asks = self.destroy && !self.yes && !output.print;
+        if asks && !terminal.confirm("Delete the asset storage of the region?")? {
             return Ok(());
         }
         invoke(&payload, output, terminal).await.map(drop)
@@ -73,11 +70,8 @@ pub async fn info(output: &Output, terminal: &Terminal) -> Result<()> {
         name.unwrap_or_default() + if exists == Some(false) { " (missing)" } else { "" }
     };
     for it in info.assets {
-        let names = format!(
-            "{}, {}",
-            name(it.asset_bucket, it.asset_bucket_exists),
-            name(it.container_repo, it.container_repo_exists)
-        );
+        let bucket = name(it.asset_bucket, it.asset_bucket_exists);
+        let names = format!("{bucket}, {}", name(it.container_repo, it.container_repo_exists));
         rows.push(vec![format!("assets in {}", it.region), it.error.map_or(names, |error| error.message)]);
     }
     terminal.print(&table(&rows));
@@ -87,7 +81,7 @@ pub async fn info(output: &Output, terminal: &Terminal) -> Result<()> {
 /// Invokes the function until it is done, and prints its message. Returns its response if more may be said to a person.
 async fn invoke(payload: &Value, output: &Output, terminal: &Terminal) -> Result<Option<Value>> {
     if output.print {
-        print::command(output, terminal, &print::invoke(FUNCTION, payload));
+        print::invoke(output, terminal, FUNCTION, payload);
         return Ok(None);
     }
     let client = connect(output, terminal).await?;

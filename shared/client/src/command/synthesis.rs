@@ -131,11 +131,7 @@ impl Synthesis<'_> {
 const IGNORE_ERRORS: &str = "--ignore-errors";
 
 fn paths<'i>(assembly: &Assembly, stacks: impl IntoIterator<Item = &'i usize>) -> Paths {
-    stacks
-        .into_iter()
-        .filter_map(|n| assembly.stacks.get(*n))
-        .map(|it| it.artifact.display_name.clone())
-        .collect()
+    stacks.into_iter().filter_map(|n| Some(assembly.stacks.get(*n)?.artifact.display_name.clone())).collect()
 }
 
 /// Returns the pattern of CDK that matches only this construct path.

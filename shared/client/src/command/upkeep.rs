@@ -33,16 +33,15 @@ pub struct Scrub {
 impl Scrub {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let client = connect(output, terminal).await?;
-        let input = StartScrub {
+        let input = json!(StartScrub {
             stacks: self.stacks.clone(),
             region: None,
             dry_run: self.dry_run,
             fail: self.fail,
             started_by: show::person(&client.caller).to_owned(),
-        };
-        let input = json!(input);
+        });
         if output.print {
-            print::command(output, terminal, &print::start(&client, Machine::Scrub, &input));
+            print::start(output, terminal, &client, Machine::Scrub, &input);
             return Ok(());
         }
         terminal.status("searching what is stored for all stacks");
@@ -101,16 +100,15 @@ impl Drift {
         let named =
             Deployed { names: &self.stacks, region: self.region.as_deref(), all: false, options: &self.app };
         let (stacks, region) = named.find(&client, output, terminal).await?;
-        let input = StartDrift {
+        let input = json!(StartDrift {
             stacks,
             region,
             accept: self.accept,
             fail: self.fail,
             started_by: show::person(&client.caller).to_owned(),
-        };
-        let input = json!(input);
+        });
         if output.print {
-            print::command(output, terminal, &print::start(&client, Machine::Drift, &input));
+            print::start(output, terminal, &client, Machine::Drift, &input);
             return Ok(());
         }
         terminal.status("comparing AWS with what was deployed");
@@ -192,7 +190,7 @@ impl CollectGarbage {
         let region = self.region.as_deref().unwrap_or(client.region.as_str());
         let payload = json!({ "region": region, "olderThan": self.older_than, "dryRun": self.dry_run });
         if output.print {
-            print::command(output, terminal, &print::invoke("cdkd-collect-garbage", &payload));
+            print::invoke(output, terminal, "cdkd-collect-garbage", &payload);
             return Ok(());
         }
         // An invocation that runs out of time is continued by the next one.
@@ -210,14 +208,11 @@ impl CollectGarbage {
         }
         let CollectionSummary { message, counts } = view(&response);
         terminal.print(&message);
-        let row = |(reason, count): (String, cdkd_core::garbage::Count)| {
-            vec![
-                reason,
-                format!("{} assets", count.assets),
-                format!("{} MB", count.bytes.div_ceil(1_000_000)),
-            ]
-        };
-        terminal.print(&table(&counts.into_iter().map(row).collect::<Vec<_>>()));
+        let rows = counts.into_iter().map(|(reason, count)| {
+            let megabytes = count.bytes.div_ceil(1_000_000);
+            vec![reason, format!("{} assets", count.assets), format!("{megabytes} MB")]
+        });
+        terminal.print(&table(&rows.collect::<Vec<_>>()));
         Ok(())
     }
 }

@@ -91,12 +91,9 @@ impl Logs {
     async fn show(&mut self, terminal: &Terminal) {
         let Some(client) = &self.client else { return };
         let tell = |function: &str, message: &str| {
+            let function = terminal.paint_result(Color::Gray, function);
             for line in message.lines() {
-                terminal.print(&format!(
-                    "{}  {}",
-                    terminal.paint_result(Color::Gray, function),
-                    line.replace('\t', " ")
-                ));
+                terminal.print(&format!("{function}  {}", line.replace('\t', " ")));
             }
         };
         if let Err(error) = self.functions.read(client, now(), tell).await {

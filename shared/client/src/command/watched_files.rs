@@ -65,7 +65,7 @@ impl WatchedFiles {
             return Err(unusable(&settings.folder, &why));
         }
         exclude.extend(ALWAYS_EXCLUDED.map(str::to_owned));
-        let full = |path: &Path| absolute(path).map_err(|error| unusable(path, &error.to_string()));
+        let full = |path: &Path| absolute(path).map_err(|error| unusable(path, &error));
         let written = written.iter().map(|path| full(path)).collect::<Result<_>>()?;
         Ok(Self { folder: full(&settings.folder)?, include, exclude, written })
     }

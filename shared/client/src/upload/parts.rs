@@ -110,22 +110,11 @@ impl Client {
 
     /// Returns a part if the bucket has it, and it is younger than [`FRESH`].
     async fn fresh_part(&self, bucket: &str, key: &str) -> Option<ZipObject> {
-        let head = self
-            .s3
-            .head_object()
-            .bucket(bucket)
-            .key(key)
-            .expected_bucket_owner(&self.account)
-            .send()
-            .await
-            .ok()?;
+        let head = self.s3.head_object().bucket(bucket).key(key).expected_bucket_owner(&self.account);
+        let head = head.send().await.ok()?;
         let is_fresh = head.last_modified? > DateTime::from(SystemTime::now().checked_sub(FRESH)?);
-        let part = ZipObject {
-            key: key.to_owned(),
-            etag: head.e_tag?,
-            size: u64::try_from(head.content_length?).ok()?,
-        };
-        is_fresh.then_some(part)
+        let size = u64::try_from(head.content_length?).ok()?;
+        is_fresh.then_some(ZipObject { key: key.to_owned(), etag: head.e_tag?, size })
     }
 }
 
