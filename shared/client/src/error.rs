@@ -1,4 +1,4 @@
-//! Errors of calls to AWS, of runs, and of this crate, in the form in which runs tell theirs.
+//! Errors of calls to AWS, of runs, and of this crate, in the form in which runs report theirs.
 
 use std::fmt;
 use std::ops::Deref;

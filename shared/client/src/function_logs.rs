@@ -44,8 +44,9 @@ impl FunctionLogs {
         while let Some(key) = keys.pop() {
             let record = client.record(&key).await?;
             keys.extend(tree::paths(&record).iter().map(|path| tree::key_of(&key, path)));
-            for (id, row) in record.resources() {
-                let name = log_group_of_function(row.resource_type(), row.physical_id(), row.properties());
+            for (id, state) in record.resources() {
+                let name =
+                    log_group_of_function(state.resource_type(), state.physical_id(), state.properties());
                 let Some(name) = name else { continue };
                 let group = Group { function: id.to_owned(), since: self.began, returned: BTreeSet::new() };
                 self.groups.entry((key.region.clone(), name)).or_insert(group);
@@ -54,11 +55,11 @@ impl FunctionLogs {
         Ok(())
     }
 
-    /// Hands each new message to `tell`, with the logical id of its function.
+    /// Hands each new message to `log`, with the logical id of its function.
     ///
     /// # Errors
     /// Fails if CloudWatch Logs refuses a request. The next call goes on where this one has ended.
-    pub async fn read(&mut self, client: &Client, now: i64, tell: impl Fn(&str, &str)) -> Result<()> {
+    pub async fn read(&mut self, client: &Client, now: i64, log: impl Fn(&str, &str)) -> Result<()> {
         let operation = "Logs_20140328.FilterLogEvents";
         for ((region, name), group) in &mut self.groups {
             let mut input = json!({ "logGroupName": name, "startTime": group.since });
@@ -74,7 +75,7 @@ impl FunctionLogs {
                     let message = event["message"].as_str().unwrap_or_default();
                     let id = event["eventId"].as_str().unwrap_or(message).to_owned();
                     if group.returned.insert((event["timestamp"].as_i64().unwrap_or_default(), id)) {
-                        tell(&group.function, message);
+                        log(&group.function, message);
                     }
                 }
                 let Some(token) = page["nextToken"].as_str() else { break };

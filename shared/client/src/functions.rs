@@ -82,7 +82,7 @@ impl Client {
     pub async fn graph(&self, format: &str) -> Result<String> {
         let response =
             self.invoke("cdkd-strong-ref-scan", &json!({ "action": "graph", "format": format })).await?;
-        // A long answer is an object in the runs bucket.
+        // A long response is an object in the runs bucket.
         if let Some(key) = response["answer"].as_str() {
             let document = self.document(key).await?.unwrap_or_default();
             return Ok(String::from_utf8_lossy(&document).into_owned());

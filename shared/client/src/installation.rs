@@ -23,7 +23,7 @@ const UNFINISHED: &str = "assets-pending";
 /// The parameter with which the template writes the settings that buckets have by default.
 const BUCKET_DEFAULTS: &str = "WriteBucketDefaults";
 
-/// The time between the first two looks at the stack. Later looks are rarer.
+/// The time between the first two polls of the stack. Later polls are rarer.
 const FIRST_POLL: Duration = Duration::from_millis(100);
 const LAST_POLL: Duration = Duration::from_secs(3);
 
@@ -148,7 +148,7 @@ impl Client {
         parameters.map(|(name, value)| (name.to_owned(), value)).into()
     }
 
-    /// Installs a package, or upgrades the installation to it. Parameters that are not given keep their values. `tell` gets
+    /// Installs a package, or upgrades the installation to it. Parameters that are not given keep their values. `log` gets
     /// a line whenever there is something new.
     ///
     /// # Errors
@@ -157,10 +157,10 @@ impl Client {
         &self,
         package: &Package,
         parameters: &BTreeMap<String, String>,
-        tell: &dyn Fn(&str),
+        log: &dyn Fn(&str),
     ) -> Result<Installation> {
         let options = InstallOptions { parameters: parameters.clone(), ..InstallOptions::default() };
-        self.install_with(package, options, tell).await
+        self.install_with(package, options, log).await
     }
 
     /// Does the same as [`Client::install`] with more options.
@@ -171,32 +171,32 @@ impl Client {
         &self,
         package: &Package,
         mut wanted: InstallOptions,
-        tell: &dyn Fn(&str),
+        log: &dyn Fn(&str),
     ) -> Result<Installation> {
         package.check_parameters(wanted.parameters.keys())?;
         wanted.parameters.extend(self.parameters_of(package));
         let found = match self.installation().await? {
             Some(found) if found.is_in_progress() => {
-                tell("waiting for CloudFormation, which is still working on the stack `cdkd`");
-                let found = self.wait_for_stack(&found.stack_id, &BTreeSet::new(), tell).await?;
+                log("waiting for CloudFormation, which is still working on the stack `cdkd`");
+                let found = self.wait_for_stack(&found.stack_id, &BTreeSet::new(), log).await?;
                 found.filter(|found| found.status != "DELETE_COMPLETE")
             }
             found => found,
         };
         let found = match found {
             Some(found) if found.is_fragment() => {
-                self.empty_buckets(tell).await?;
-                self.delete_stack(&found, tell).await?;
+                self.empty_buckets(log).await?;
+                self.delete_stack(&found, log).await?;
                 wanted.inherit(&found, package);
                 None
             }
             Some(found) if found.status == "UPDATE_ROLLBACK_FAILED" => {
-                tell("CloudFormation is continuing the rollback of the last upgrade");
+                log("CloudFormation is continuing the rollback of the last upgrade");
                 let earlier = self.event_ids(&found.stack_id).await?;
-                let goes_on = self.cloudformation().continue_update_rollback().stack_name(&found.stack_id);
-                let goes_on = goes_on.send().await;
-                goes_on.map_err(|error| Error::of_sdk(&error, "roll back the stack `cdkd`"))?;
-                let back = self.wait_for_stack(&found.stack_id, &earlier, tell).await?;
+                let rollback = self.cloudformation().continue_update_rollback().stack_name(&found.stack_id);
+                let rollback = rollback.send().await;
+                rollback.map_err(|error| Error::of_sdk(&error, "roll back the stack `cdkd`"))?;
+                let back = self.wait_for_stack(&found.stack_id, &earlier, log).await?;
                 if !back.as_ref().is_some_and(Installation::is_complete) {
                     return Err(self.stack_failure(&found.stack_id, &earlier, "roll back").await);
                 }
@@ -215,8 +215,8 @@ impl Client {
             wanted.parameters.extend(Self::parameters_of_new(package, &wanted.parameters));
         }
         let storage = self.artifact_storage(package);
-        self.upload_package(package, &storage, tell).await?;
-        self.deploy_stack(found, &storage, wanted, tell).await
+        self.upload_package(package, &storage, log).await?;
+        self.deploy_stack(found, &storage, wanted, log).await
     }
 
     /// Returns the parameter that a first installation gets unless it is `given`. An upgrade must not get it, because
@@ -266,7 +266,7 @@ impl Client {
         &self,
         package: &Package,
         ArtifactStorage { bucket, prefix }: &ArtifactStorage,
-        tell: &dyn Fn(&str),
+        log: &dyn Fn(&str),
     ) -> Result<()> {
         self.create_bucket(bucket).await?;
         let head = self.s3.head_object().bucket(bucket).key(format!("{prefix}{DESCRIPTION}"));
@@ -275,7 +275,7 @@ impl Client {
         }
         let doing = format!("upload the package to `{bucket}`");
         let mut last: Option<(String, Vec<u8>)> = None;
-        tell(&format!("uploading the package to `{bucket}`"));
+        log(&format!("uploading the package to `{bucket}`"));
         for (name, path) in package.files()? {
             let content = fs::read(&path).map_err(|error| unusable(&path, &error))?;
             let key = format!("{prefix}{name}");
@@ -321,7 +321,7 @@ impl Client {
         found: Option<Installation>,
         ArtifactStorage { bucket, prefix }: &ArtifactStorage,
         InstallOptions { parameters, role, tags }: InstallOptions,
-        tell: &dyn Fn(&str),
+        log: &dyn Fn(&str),
     ) -> Result<Installation> {
         let client = self.cloudformation();
         let template = self.object_url(bucket, &format!("{prefix}template.yaml"));
@@ -353,7 +353,7 @@ impl Client {
             let created = created.map_err(|error| Error::of_sdk(&error, "create the stack `cdkd`"))?;
             (created.stack_id.unwrap_or_else(|| STACK.to_owned()), BTreeSet::new())
         };
-        let done = self.wait_for_stack(&stack_id, &earlier, tell).await?;
+        let done = self.wait_for_stack(&stack_id, &earlier, log).await?;
         match done {
             Some(done) if ["CREATE_COMPLETE", "UPDATE_COMPLETE"].contains(&done.status.as_str()) => Ok(done),
             _ => Err(self.stack_failure(&stack_id, &earlier, "create or update").await),
@@ -365,23 +365,23 @@ impl Client {
         &self,
         stack_id: &str,
         earlier: &BTreeSet<String>,
-        tell: &dyn Fn(&str),
+        log: &dyn Fn(&str),
     ) -> Result<Option<Installation>> {
         let mut wait = FIRST_POLL;
-        let mut told = 0;
+        let mut logged = 0;
         loop {
             let found = self.describe_stack(stack_id).await?;
             if found.as_ref().is_none_or(|found| !found.is_in_progress()) {
                 return Ok(found);
             }
-            // Events cost a request of their own, so only someone who waits for long is told of them.
+            // Events cost a request of their own, so they are read only during a long wait.
             if wait > Duration::from_secs(1) {
                 let events = self.events(stack_id).await?;
                 let done = events.iter().filter(|event| is_new_with_status(event, earlier, "_COMPLETE"));
                 let done = done.filter_map(StackEvent::logical_resource_id).collect::<BTreeSet<_>>().len();
-                if done > told {
-                    told = done;
-                    tell(&format!("CloudFormation has finished {done} resources"));
+                if done > logged {
+                    logged = done;
+                    log(&format!("CloudFormation has finished {done} resources"));
                 }
             }
             tokio::time::sleep(wait).await;
@@ -423,10 +423,10 @@ impl Client {
     ///
     /// # Errors
     /// Fails with `NotInstalled`, or with `InstallationFailed` if CloudFormation cannot delete a resource.
-    pub async fn uninstall(&self, tell: &dyn Fn(&str)) -> Result<()> {
+    pub async fn uninstall(&self, log: &dyn Fn(&str)) -> Result<()> {
         let found = self.installation().await?.ok_or_else(|| self.not_installed())?;
-        self.empty_buckets(tell).await?;
-        self.delete_stack(&found, tell).await?;
+        self.empty_buckets(log).await?;
+        self.delete_stack(&found, log).await?;
         // Another bucket may have been chosen for the artifacts, which may contain other things.
         let own = self.bucket("artifacts");
         if found.parameters.get("ArtifactBucket") == Some(&own) {
@@ -438,12 +438,12 @@ impl Client {
         Ok(())
     }
 
-    async fn delete_stack(&self, found: &Installation, tell: &dyn Fn(&str)) -> Result<()> {
-        tell("deleting the CloudFormation stack `cdkd`");
+    async fn delete_stack(&self, found: &Installation, log: &dyn Fn(&str)) -> Result<()> {
+        log("deleting the CloudFormation stack `cdkd`");
         let earlier = self.event_ids(&found.stack_id).await?;
         let deleted = self.cloudformation().delete_stack().stack_name(&found.stack_id).send().await;
         deleted.map_err(|error| Error::of_sdk(&error, "delete the stack `cdkd`"))?;
-        match self.wait_for_stack(&found.stack_id, &earlier, tell).await? {
+        match self.wait_for_stack(&found.stack_id, &earlier, log).await? {
             Some(left) if left.status != "DELETE_COMPLETE" => {
                 Err(self.stack_failure(&found.stack_id, &earlier, "delete").await)
             }
@@ -452,9 +452,9 @@ impl Client {
     }
 
     /// Empties the buckets of the stack, because CloudFormation does not delete a bucket with objects.
-    async fn empty_buckets(&self, tell: &dyn Fn(&str)) -> Result<()> {
+    async fn empty_buckets(&self, log: &dyn Fn(&str)) -> Result<()> {
         for purpose in ["runs", "uploads"] {
-            tell(&format!("emptying the bucket `{}`", self.bucket(purpose)));
+            log(&format!("emptying the bucket `{}`", self.bucket(purpose)));
             self.empty_bucket(&self.bucket(purpose)).await?;
         }
         Ok(())

@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::Client;
 use crate::error::{Error, Result};
 
-/// The time between the first two looks at an execution. Later looks are rarer.
+/// The time between the first two polls of an execution. Later polls are rarer.
 const FIRST_POLL: Duration = Duration::from_millis(200);
 const LAST_POLL: Duration = Duration::from_secs(2);
 
@@ -220,7 +220,7 @@ impl Client {
     /// Waits until an execution has ended. Dropping the future stops only the waiting.
     ///
     /// # Errors
-    /// Fails if Step Functions refuses to tell the status, or has not answered for five minutes.
+    /// Fails if Step Functions refuses to return the status, or has not answered for five minutes.
     pub async fn follow(&self, execution: &str) -> Result<Outcome> {
         let (mut wait, mut seen) = (FIRST_POLL, Instant::now());
         loop {
@@ -245,12 +245,12 @@ impl Client {
             }
             Err(error) => error,
         };
-        let patience = match error.code.as_str() {
+        let timeout = match error.code.as_str() {
             "ExecutionDoesNotExist" => UNKNOWN,
             "AccessDenied" | "InvalidArn" | "NoCredentials" => Duration::ZERO,
             _ => OUTAGE,
         };
-        if seen.elapsed() < patience {
+        if seen.elapsed() < timeout {
             return Ok(None);
         }
         let name = execution.rsplit(':').next().unwrap_or_default();
@@ -262,7 +262,7 @@ impl Client {
     /// Returns how an execution has ended, or `None` if it still runs.
     ///
     /// # Errors
-    /// Fails if Step Functions does not tell the status.
+    /// Fails if Step Functions does not return the status.
     pub async fn poll(&self, execution: &str) -> Result<Option<Outcome>> {
         let outcome = self.describe(execution).await?;
         Ok(Some(outcome).filter(|it| it.status != "RUNNING" && it.status != "PENDING_REDRIVE"))

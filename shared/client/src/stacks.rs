@@ -150,12 +150,12 @@ impl Client {
         Ok(source.read(&objects))
     }
 
-    /// Returns the buckets and repositories of the apps' own from which deployed stacks take their assets. `tell` gets a line for
+    /// Returns the buckets and repositories of the apps' own from which deployed stacks take their assets. `log` gets a line for
     /// each record that is not JSON.
     ///
     /// # Errors
     /// Fails if the installation or the state bucket cannot be read.
-    pub async fn own_asset_storage(&self, tell: &dyn Fn(&str)) -> Result<BTreeSet<String>> {
+    pub async fn own_asset_storage(&self, log: &dyn Fn(&str)) -> Result<BTreeSet<String>> {
         let storage = &self.state_storage().await?;
         let objects = self.times(storage, &format!("{}/", storage.prefix)).await?;
         let read = |key| async move { (key, self.listed_object(storage, key).await) };
@@ -166,7 +166,7 @@ impl Client {
             let Some(body) = body? else { continue };
             match serde_json::from_slice(&body) {
                 Ok(record) => names.extend(own_storage::in_record(&record, &self.account)),
-                Err(_) => tell(&format!("`{key}` is not JSON, so it was not searched for asset storage.")),
+                Err(_) => log(&format!("`{key}` is not JSON, so it was not searched for asset storage.")),
             }
         }
         Ok(names)
@@ -211,7 +211,7 @@ impl Client {
     /// Returns the region of a bucket. The state bucket may be in another region than the installation.
     async fn region_of(&self, bucket: &str) -> Result<Region> {
         let head = self.s3.head_bucket().bucket(bucket).expected_bucket_owner(&self.account).send().await;
-        let told = match &head {
+        let reported = match &head {
             Ok(response) => response.bucket_region().map(str::to_owned),
             // S3 answers requests to another region with 301, and names the region.
             Err(error) => {
@@ -219,7 +219,7 @@ impl Client {
                 headers.and_then(|headers| headers.get("x-amz-bucket-region")).map(str::to_owned)
             }
         };
-        match (told.and_then(|region| region.parse().ok()), head) {
+        match (reported.and_then(|region| region.parse().ok()), head) {
             (Some(region), _) => Ok(region),
             (None, Ok(_)) => Ok(self.region.clone()),
             (None, Err(error)) => {

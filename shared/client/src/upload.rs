@@ -44,7 +44,7 @@ const SMALL: u64 = 64 << 10;
 const PART: u64 = 8 << 20;
 const PARTS_AT_ONCE: usize = 4;
 
-/// Is told what is being done, how many bytes of it are done, and how many there are.
+/// Receives the current activity, how many bytes of it are done, and how many there are.
 pub type OnProgress<'a> = &'a (dyn Fn(&str, u64, u64) + Sync);
 
 /// The bytes of an upload.
@@ -71,13 +71,13 @@ struct Meter<'a> {
     doing: &'static str,
     done: u64,
     total: u64,
-    tell: OnProgress<'a>,
+    report: OnProgress<'a>,
 }
 
 impl Meter<'_> {
     fn add(&mut self, bytes: usize) {
         self.done += bytes as u64;
-        (self.tell)(self.doing, self.done, self.total);
+        (self.report)(self.doing, self.done, self.total);
     }
 }
 
@@ -163,12 +163,12 @@ impl Assembly {
         Self::open_telling(folder, &|_, _, _| ())
     }
 
-    /// Does the same as [`Assembly::open`], and tells how far it is.
+    /// Does the same as [`Assembly::open`], and reports its progress.
     ///
     /// # Errors
     /// Fails as [`Assembly::open`].
-    pub fn open_telling(folder: &Path, tell: OnProgress<'_>) -> Result<Self> {
-        Self::open_for(folder, None, tell)
+    pub fn open_telling(folder: &Path, report: OnProgress<'_>) -> Result<Self> {
+        Self::open_for(folder, None, report)
     }
 
     /// Does the same as [`Assembly::open_telling`]. If there are `asset_manifests`, it reads only the assets that these name.
@@ -179,7 +179,7 @@ impl Assembly {
     pub fn open_for(
         folder: &Path,
         asset_manifests: Option<&BTreeSet<String>>,
-        tell: OnProgress<'_>,
+        report: OnProgress<'_>,
     ) -> Result<Self> {
         let paths = files::to_upload(folder, asset_manifests)?;
         let describe = |(name, (path, special)): (String, (PathBuf, Option<u32>))| {
@@ -187,7 +187,7 @@ impl Assembly {
         };
         let mut files = paths.into_iter().map(describe).collect::<Result<BTreeMap<_, _>>>()?;
         let mut meter =
-            Meter { doing: "hashing", done: 0, total: files.values().map(|file| file.size).sum(), tell };
+            Meter { doing: "hashing", done: 0, total: files.values().map(|file| file.size).sum(), report };
         for file in files.values_mut() {
             file.hash(&mut meter).map_err(|error| unusable(&file.path, &error))?;
         }
@@ -217,20 +217,20 @@ impl Assembly {
         &self,
         offset: u64,
         is_wanted: impl Fn(&str, &File) -> bool,
-        tell: OnProgress<'_>,
+        report: OnProgress<'_>,
     ) -> Result<Vec<u8>> {
         let mut bytes = Vec::new();
-        self.write_zip(&mut bytes, offset, is_wanted, tell)?;
+        self.write_zip(&mut bytes, offset, is_wanted, report)?;
         Ok(bytes)
     }
 
     /// Returns an archive with all files. That of a large assembly is in a temporary file, which has no name.
-    fn archive(&self, tell: OnProgress<'_>) -> Result<Box<dyn Content>> {
+    fn archive(&self, report: OnProgress<'_>) -> Result<Box<dyn Content>> {
         if self.size() <= PART {
-            return Ok(Box::new(Cursor::new(self.zip_at(0, |_, _| true, tell)?)));
+            return Ok(Box::new(Cursor::new(self.zip_at(0, |_, _| true, report)?)));
         }
         let file = tempfile::tempfile().map_err(|error| unusable(&std::env::temp_dir(), &error))?;
-        self.write_zip(&mut BufWriter::new(&file), 0, |_, _| true, tell)?;
+        self.write_zip(&mut BufWriter::new(&file), 0, |_, _| true, report)?;
         Ok(Box::new(file))
     }
 
@@ -239,11 +239,11 @@ impl Assembly {
         out: &mut dyn Write,
         offset: u64,
         is_wanted: impl Fn(&str, &File) -> bool,
-        tell: OnProgress<'_>,
+        report: OnProgress<'_>,
     ) -> Result<()> {
         let wanted = || self.files.iter().filter(|(name, file)| is_wanted(name, file));
         let mut meter =
-            Meter { doing: "compressing", done: 0, total: wanted().map(|(_, file)| file.size).sum(), tell };
+            Meter { doing: "compressing", done: 0, total: wanted().map(|(_, file)| file.size).sum(), report };
         let entries = wanted().map(|(name, file)| (name.as_str(), file.mode, file));
         let zipped = zip_at(out, (offset, LEVEL), entries, |file, writer| {
             file.read(&mut meter, |piece| writer.write_all(piece))
@@ -257,7 +257,7 @@ impl Assembly {
         &self,
         earlier: &ZipIndex,
         offset: u64,
-        tell: OnProgress<'_>,
+        report: OnProgress<'_>,
     ) -> Result<Option<Vec<u8>>> {
         let kept: Vec<&ZipEntry> = self
             .files
@@ -272,7 +272,7 @@ impl Assembly {
         {
             return Ok(None);
         }
-        let mut bytes = self.zip_at(offset, |name, file| !file.is_in(name, earlier), tell)?;
+        let mut bytes = self.zip_at(offset, |name, file| !file.is_in(name, earlier), report)?;
         let size = offset + bytes.len() as u64;
         let end = zip::locate_end(&bytes, size)?;
         if size >= LARGEST_OFFSET {
@@ -343,7 +343,7 @@ impl Client {
         self.upload_below("", assembly, &|_, _, _| ()).await
     }
 
-    /// Does the same as [`Client::upload`] below a prefix of the bucket, and tells how far it is.
+    /// Does the same as [`Client::upload`] below a prefix of the bucket, and reports its progress.
     ///
     /// # Errors
     /// Fails as [`Client::upload`].
@@ -351,9 +351,9 @@ impl Client {
         &self,
         prefix: &str,
         assembly: &Assembly,
-        tell: OnProgress<'_>,
+        report: OnProgress<'_>,
     ) -> Result<String> {
-        let rest = Box::pin(self.upload_assets(prefix, assembly, tell)).await?;
+        let rest = Box::pin(self.upload_assets(prefix, assembly, report)).await?;
         let assembly = rest.as_ref().unwrap_or(assembly);
         let (bucket, key) = (self.bucket("uploads"), format!("{prefix}{}", assembly.key()));
         let address = format!("s3://{bucket}/{key}");
@@ -365,15 +365,15 @@ impl Client {
         if assembly.size() > SMALLEST_PART / 2
             && let Some((earlier, index, offset)) =
                 self.last_archive(&bucket, &format!("{prefix}{}", assembly.app)).await
-            && let Some(rest) = assembly.continue_archive(&index, offset, tell)?
+            && let Some(rest) = assembly.continue_archive(&index, offset, report)?
             && self
-                .upload_parts((&bucket, &key), Some((&earlier, offset)), Box::new(Cursor::new(rest)), tell)
+                .upload_parts((&bucket, &key), Some((&earlier, offset)), Box::new(Cursor::new(rest)), report)
                 .await
                 .is_ok()
         {
             return Ok(address);
         }
-        self.put(&bucket, &key, assembly.archive(tell)?, tell).await?;
+        self.put(&bucket, &key, assembly.archive(report)?, report).await?;
         Ok(address)
     }
 
@@ -390,13 +390,18 @@ impl Client {
         format!("s3://{}/{}.zip", self.bucket("uploads"), Digest::of(zip))
     }
 
-    /// Does the same as [`Client::upload_zip`] below a prefix of the bucket, and tells how far it is.
+    /// Does the same as [`Client::upload_zip`] below a prefix of the bucket, and reports its progress.
     ///
     /// # Errors
     /// Fails as [`Client::upload`].
-    pub async fn upload_zip_below(&self, prefix: &str, zip: Vec<u8>, tell: OnProgress<'_>) -> Result<String> {
+    pub async fn upload_zip_below(
+        &self,
+        prefix: &str,
+        zip: Vec<u8>,
+        report: OnProgress<'_>,
+    ) -> Result<String> {
         let (bucket, key) = (self.bucket("uploads"), format!("{prefix}{}.zip", Digest::of(&zip)));
-        self.put(&bucket, &key, Box::new(Cursor::new(zip)), tell).await?;
+        self.put(&bucket, &key, Box::new(Cursor::new(zip)), report).await?;
         Ok(format!("s3://{bucket}/{key}"))
     }
 
@@ -405,13 +410,13 @@ impl Client {
         bucket: &str,
         key: &str,
         mut body: Box<dyn Content>,
-        tell: OnProgress<'_>,
+        report: OnProgress<'_>,
     ) -> Result<()> {
         let size = body.size()?;
         if size > PART {
-            return self.upload_parts((bucket, key), None, body, tell).await;
+            return self.upload_parts((bucket, key), None, body, report).await;
         }
-        tell("uploading", 0, size);
+        report("uploading", 0, size);
         let put = self.s3.put_object().bucket(bucket).key(key).expected_bucket_owner(&self.account);
         let sent = put.body(ByteStream::from(body.next_part()?)).send().await;
         sent.map(drop)
@@ -442,7 +447,7 @@ impl Client {
         (bucket, key): (&str, &str),
         earlier: Option<(&str, u64)>,
         mut rest: Box<dyn Content>,
-        tell: OnProgress<'_>,
+        report: OnProgress<'_>,
     ) -> Result<()> {
         let doing = &format!("upload the assembly to `{bucket}`");
         let create = self.s3.create_multipart_upload().bucket(bucket).key(key);
@@ -460,7 +465,7 @@ impl Client {
             Ok(Some(part(1, copied.copy_part_result.and_then(|part| part.e_tag))))
         };
         let total = rest.size()?;
-        let mut meter = Meter { doing: "uploading", done: 0, total, tell };
+        let mut meter = Meter { doing: "uploading", done: 0, total, report };
         meter.add(0);
         // A part is read when its turn comes.
         let numbers = (1 + i32::from(earlier.is_some())..).zip(0..total.div_ceil(PART));

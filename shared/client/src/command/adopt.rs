@@ -93,7 +93,7 @@ pub async fn plan_and_run(
 #[derive(Args)]
 pub struct Import {
     #[command(flatten)]
-    pub what: PlanArguments,
+    pub planning: PlanArguments,
     /// The ids of the resources, as `cdk import --record-resource-mapping` writes them. Without it, you are prompted for them
     #[arg(long, short = 'm', value_name = "FILE")]
     resource_mapping: Option<PathBuf>,
@@ -104,7 +104,7 @@ pub struct Import {
 
 impl Import {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let mut request = Box::pin(self.what.request(output, terminal)).await?;
+        let mut request = Box::pin(self.planning.request(output, terminal)).await?;
         let mut ids = match request.input.adopt.take() {
             Some(Adoption::Resources(ids)) => ids,
             _ => Map::new(),

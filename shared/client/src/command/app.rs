@@ -213,9 +213,9 @@ impl App {
     }
 }
 
-fn conflict(what: &str, assembly: &Path) -> Error {
+fn conflict(argument: &str, assembly: &Path) -> Error {
     let message =
-        format!("{what} cannot be used with `{}`, which is synthesized already", assembly.display());
+        format!("{argument} cannot be used with `{}`, which is synthesized already", assembly.display());
     Error::of(Code::InvalidInput, message).hint("name the folder of the app instead")
 }
 

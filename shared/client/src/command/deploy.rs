@@ -27,7 +27,7 @@ const HOTSWAP: &str = "`--hotswap` is not needed: each deploy sends new code of 
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub struct Deploy {
     #[command(flatten)]
-    pub what: PlanArguments,
+    pub planning: PlanArguments,
     /// Deploys exactly the plan with this id, or nothing if the plan is out of date
     #[arg(long, value_name = "ID", conflicts_with = "dry_run")]
     pub plan: Option<String>,
@@ -90,7 +90,7 @@ impl Deploy {
         if self.watch {
             Box::pin(watch(&self, output, terminal)).await
         } else if self.dry_run {
-            Box::pin(Plan { what: self.what, ..Plan::default() }.run(output, terminal)).await
+            Box::pin(Plan { planning: self.planning, ..Plan::default() }.run(output, terminal)).await
         } else {
             Box::pin(self.once(output, terminal)).await.map(drop)
         }
@@ -99,8 +99,8 @@ impl Deploy {
     /// Deploys, and prints what became of it. Returns the client and the result of the run, unless only commands are printed.
     pub async fn once(&self, output: &Output, terminal: &Terminal) -> Result<Option<(Client, ResultView)>> {
         let mut request = match self.plan.clone() {
-            Some(id) => Box::pin(self.what.request_of_plan(id, output, terminal)).await?,
-            None => Box::pin(self.what.request(output, terminal)).await?,
+            Some(id) => Box::pin(self.planning.request_of_plan(id, output, terminal)).await?,
+            None => Box::pin(self.planning.request(output, terminal)).await?,
         };
         let outputs_file = request.setting(|settings| self.outputs_file(settings))?;
         let approver = self.complete(&mut request)?;
@@ -114,7 +114,7 @@ impl Deploy {
             return Ok(None);
         }
         if !self.watch {
-            Box::pin(self.what.reach_accounts(&mut request, terminal)).await?;
+            Box::pin(self.planning.reach_accounts(&mut request, terminal)).await?;
         }
         let ended = Box::pin(deploy(&mut request, approver, terminal)).await?;
         let outputs = show::outputs_of_stacks(&ended.view);
@@ -151,10 +151,10 @@ impl Deploy {
     }
 }
 
-pub async fn publish_assets(which: &StackSelection, output: &Output, terminal: &Terminal) -> Result<()> {
+pub async fn publish_assets(selection: &StackSelection, output: &Output, terminal: &Terminal) -> Result<()> {
     let mut input = StartDeploy::default();
     input.options.publish_only = true;
-    let mut request = Box::pin(which.request(input, output, terminal)).await?;
+    let mut request = Box::pin(selection.request(input, output, terminal)).await?;
     if output.print {
         request.print(output, terminal);
         return Ok(());

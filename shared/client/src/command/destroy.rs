@@ -226,23 +226,23 @@ impl Destroy {
     ) -> Result<(String, BTreeSet<RecordKey>)> {
         let record = client.record(key).await?;
         let (consumers, warnings) = client.consumers(key).await?;
-        let rows: Vec<_> = record.resources().collect();
+        let resources: Vec<_> = record.resources().collect();
         let stays = |id: &str, policy: Option<DeletionPolicy>| {
             self.retain_all
                 || self.retain.iter().any(|retained| retained == id)
                 || policy.is_some_and(DeletionPolicy::retains)
         };
-        let mut lines = vec![format!("{key}: {} resources", rows.len())];
-        for (id, row) in rows.iter().take(LISTED) {
-            let line = if stays(id, row.deletion_policy()) {
-                format!("  = {id}  {}  stays in AWS", row.resource_type())
+        let mut lines = vec![format!("{key}: {} resources", resources.len())];
+        for (id, state) in resources.iter().take(LISTED) {
+            let line = if stays(id, state.deletion_policy()) {
+                format!("  = {id}  {}  stays in AWS", state.resource_type())
             } else {
-                terminal.paint_result(Color::Red, &format!("  - {id}  {}", row.resource_type()))
+                terminal.paint_result(Color::Red, &format!("  - {id}  {}", state.resource_type()))
             };
             lines.push(line);
         }
-        if rows.len() > LISTED {
-            lines.push(format!("  and {} more", rows.len() - LISTED));
+        if resources.len() > LISTED {
+            lines.push(format!("  and {} more", resources.len() - LISTED));
         }
         let mut imports: BTreeMap<RecordKey, BTreeSet<&str>> = BTreeMap::new();
         for consumer in &consumers {

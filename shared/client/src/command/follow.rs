@@ -22,16 +22,17 @@ use crate::interrupt::Interrupts;
 use crate::show;
 use crate::terminal::{Color, Terminal, span, table};
 
-/// The time between two looks at a run that has just begun, and the longest one. All runs of an account share a quota of 10 looks
-/// per second (AWS Step Functions Developer Guide, "Service quotas", `DescribeExecution`).
+/// The time between two polls of a run that has just begun, and the longest one. All runs of an account share
+/// a quota of 10 polls per second (AWS Step Functions Developer Guide, "Service quotas",
+/// `DescribeExecution`).
 const INTERVALS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(5)];
 /// The shortest time between two reads of the progress.
 const PROGRESS: Duration = Duration::from_millis(500);
-/// How many earlier runs tell how long this one will take.
+/// From how many earlier runs the duration of this one is estimated.
 const EARLIER: i32 = 5;
-/// How many resources running are shown. The others are counted.
+/// How many resources in progress are shown. The others are counted.
 const SHOWN: usize = 8;
-/// Without a terminal, a resource is told only when it has ended, unless it takes longer than this. Some pipelines stop jobs
+/// Without a terminal, a resource is shown only when it has ended, unless it takes longer than this. Some pipelines stop jobs
 /// that say nothing for long.
 const LONG: i64 = 20_000;
 
@@ -238,12 +239,12 @@ struct RunView {
     progress: BTreeMap<String, Progress>,
     estimates: Estimates,
     constructs: Constructs,
-    /// The steps that were told, as stack, logical id and start.
-    told: BTreeSet<(String, String, i64)>,
+    /// The steps that were printed, as stack, logical id and start.
+    printed: BTreeSet<(String, String, i64)>,
 }
 
 impl RunView {
-    /// Takes what `progress.json` of a stack says, and tells what is new.
+    /// Takes what `progress.json` of a stack says, and prints what is new.
     fn update(&mut self, stack: &str, progress: Progress, terminal: &Terminal) {
         for line in self.news(stack, &progress, now(), terminal) {
             terminal.row(&line);
@@ -258,7 +259,7 @@ impl RunView {
         let mut lines: Vec<String> = ended.into_iter().map(|(_, line)| line).collect();
         let is_hidden = !terminal.is_interactive();
         for step in progress.running.iter().filter(|step| is_hidden && now - step.started > LONG) {
-            if self.told.insert((stack.to_owned(), step.logical_id.clone(), -step.started)) {
+            if self.printed.insert((stack.to_owned(), step.logical_id.clone(), -step.started)) {
                 let type_name = step.type_name.as_deref().unwrap_or_default();
                 let takes = span(self.estimates.step(step.type_name.as_deref(), step.operation) / 1000);
                 let (name, resource) = (name_of(stack), self.constructs.name(stack, &step.logical_id));
@@ -268,7 +269,7 @@ impl RunView {
         lines
     }
 
-    /// Returns a line for each of these steps that was not told yet, with the time of its end.
+    /// Returns a line for each of these steps that was not printed yet, with the time of its end.
     fn ended(
         &mut self,
         stack: &str,
@@ -279,9 +280,9 @@ impl RunView {
         let steps = done.iter().map(|step| (step, false)).chain(failed.iter().map(|step| (step, true)));
         let mut steps: Vec<(&DoneStep, bool)> = steps.collect();
         steps.sort_by_key(|(step, _)| step.started + step.milliseconds);
-        let new = steps
-            .into_iter()
-            .filter(|(step, _)| self.told.insert((stack.to_owned(), step.logical_id.clone(), step.started)));
+        let new = steps.into_iter().filter(|(step, _)| {
+            self.printed.insert((stack.to_owned(), step.logical_id.clone(), step.started))
+        });
         new.filter_map(|(step, has_failed)| {
             let names = (name_of(stack), self.constructs.name(stack, &step.logical_id));
             Some((step.started + step.milliseconds, line(names, step, has_failed, terminal)?))
@@ -300,8 +301,8 @@ impl RunView {
         lines.into_iter().map(|(_, line)| line).collect()
     }
 
-    /// Describes what is done at the moment: the resources running, of which the one that has begun first stands at the
-    /// top, and how far the run is.
+    /// Describes what is done at the moment: the resources in progress, the oldest at the top, and how far
+    /// the run is.
     fn status(&self, elapsed: Duration, terminal: &Terminal) -> String {
         let elapsed = i64::try_from(elapsed.as_secs()).unwrap_or_default();
         let now = now();
@@ -379,7 +380,7 @@ fn line(
     terminal: &Terminal,
 ) -> Option<String> {
     let (past, present, _) = words(step.operation)?;
-    // Columns of the same width stand at the front, because rows are told one by one.
+    // Columns of the same width stand at the front, because rows are printed one by one.
     let did = if has_failed {
         terminal.paint(Color::Red, &format!("could not {present}"))
     } else {

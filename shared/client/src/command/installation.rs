@@ -66,7 +66,7 @@ impl Install {
         let client = connect(output, terminal).await?;
         let found = client.installation().await;
         let is_first = found.as_ref().is_ok_and(|found| found.as_ref().is_none_or(Installation::is_fragment));
-        // Whoever only prints the commands may lack the permission to look.
+        // Whoever only prints the commands may lack the permission to describe the stack.
         let before = if output.print { found.unwrap_or_default() } else { found? };
         if let Some(before) = &before {
             carry_asset_storage(&client, before, &mut parameters, terminal).await;
@@ -107,7 +107,7 @@ impl Install {
         if is_first && !self.no_assets {
             client.ask_for_asset_storage().await?;
         }
-        let installed = client.install_with(&package, options, &|line| tell(terminal, line)).await?;
+        let installed = client.install_with(&package, options, &|line| show_step(terminal, line)).await?;
         terminal.status("creating the state bucket and asset storage");
         let bootstrap = client.finish_installation(self.no_assets).await?;
         terminal.clear();
@@ -159,7 +159,7 @@ async fn carry_asset_storage(
 }
 
 /// Shows a step of the installation. Pipelines need only some of them.
-fn tell(terminal: &Terminal, line: &str) {
+fn show_step(terminal: &Terminal, line: &str) {
     if terminal.is_interactive() { terminal.status(line) } else { terminal.note(line) }
 }
 
@@ -259,7 +259,7 @@ impl Uninstall {
         if self.everything {
             destroy_storage(&client, terminal).await?;
         }
-        client.uninstall(&|line| tell(terminal, line)).await?;
+        client.uninstall(&|line| show_step(terminal, line)).await?;
         terminal.clear();
         terminal.print("cdkd is removed.");
         Ok(())
@@ -283,7 +283,7 @@ async fn destroy_storage(client: &Client, terminal: &Terminal) -> Result<()> {
     Ok(())
 }
 
-/// Something that `doctor` has looked at.
+/// The result of one check of `doctor`.
 struct Finding {
     is_healthy: bool,
     message: String,

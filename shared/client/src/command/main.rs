@@ -183,10 +183,10 @@ fn profile(command: &Command, given: Option<String>) -> Result<Option<String>> {
     }
     let named = match command {
         Command::Explain(_) | Command::Completions { .. } => return Ok(None),
-        Command::Deploy(deploy::Deploy { what, plan: None, .. })
-        | Command::Watch(deploy::Deploy { what, .. })
-        | Command::Plan(plan::Plan { what, .. })
-        | Command::Import(adopt::Import { what, .. }) => what.which.of.app()?.source,
+        Command::Deploy(deploy::Deploy { planning, plan: None, .. })
+        | Command::Watch(deploy::Deploy { planning, .. })
+        | Command::Plan(plan::Plan { planning, .. })
+        | Command::Import(adopt::Import { planning, .. }) => planning.selection.of.app()?.source,
         Command::PublishAssets(request::StackSelection { of, .. })
         | Command::List(select::List { of, .. })
         | Command::Synth(of) => of.app()?.source,
@@ -206,7 +206,9 @@ async fn run(command: Command, given: Output, terminal: &Terminal) -> Result<()>
         Command::Destroy(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::List(arguments) => arguments.run(output, terminal),
         Command::Synth(of) => of.app()?.print_templates(output),
-        Command::PublishAssets(which) => Box::pin(deploy::publish_assets(&which, output, terminal)).await,
+        Command::PublishAssets(selection) => {
+            Box::pin(deploy::publish_assets(&selection, output, terminal)).await
+        }
         Command::Import(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::State(storage::State::Info) => storage::info(output, terminal).await,
         Command::Adopt(arguments) => Box::pin(arguments.run(output, terminal)).await,

@@ -17,7 +17,7 @@ use crate::{Output, show};
 #[derive(Args, Default)]
 pub struct Plan {
     #[command(flatten)]
-    pub what: PlanArguments,
+    pub planning: PlanArguments,
     /// Fails if there are changes
     #[arg(long)]
     pub fail: bool,
@@ -40,14 +40,14 @@ pub struct Plan {
 
 impl Plan {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let mut request = Box::pin(self.what.request(output, terminal)).await?;
+        let mut request = Box::pin(self.planning.request(output, terminal)).await?;
         request.input.options.dry_run = true;
         request.input.options.fail = self.fail && !self.security_only;
         if output.print {
             request.print(output, terminal);
             return Ok(());
         }
-        Box::pin(self.what.reach_accounts(&mut request, terminal)).await?;
+        Box::pin(self.planning.reach_accounts(&mut request, terminal)).await?;
         let ended = Box::pin(request.plan(terminal)).await?;
         let shown = ended.shown();
         // The plan of a run that fails because of changes is in its documents all the same.

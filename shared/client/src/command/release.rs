@@ -231,13 +231,13 @@ fn described(plan: &HandBack) -> String {
         lines.push("  and creates these again:".to_owned());
     }
     lines.extend(plan.anew.iter().map(|(id, type_name)| {
-        let what = if is_expanded(type_name) {
+        let effect = if is_expanded(type_name) {
             // The new policy has the same name, and takes the place of the old one.
             "replaces the old one without an interruption"
         } else {
             "the old one stays in AWS"
         };
-        format!("  + {id}  {type_name}  {what}")
+        format!("  + {id}  {type_name}  {effect}")
     }));
     lines.join("\n")
 }

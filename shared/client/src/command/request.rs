@@ -50,7 +50,7 @@ pub struct StackSelection {
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub struct PlanArguments {
     #[command(flatten)]
-    pub which: StackSelection,
+    pub selection: StackSelection,
     /// A value for a parameter of one stack, or of all
     #[arg(long = "parameter", visible_alias = "parameters", short, value_name = "[STACK:]NAME=VALUE", value_parser = parameter)]
     parameters: Vec<(String, String)>,
@@ -138,10 +138,10 @@ impl Upload {
     /// Uploads the app, and returns its address.
     pub async fn send(&self, client: &Client, only_plans: bool, terminal: &Terminal) -> Result<String> {
         terminal.status("uploading the cloud assembly");
-        let tell = terminal.meter();
+        let meter = terminal.meter();
         let below = async |prefix: &str| match self {
-            Self::Folder(assembly) => client.upload_below(prefix, assembly, &tell).await,
-            Self::Zip(zip) => client.upload_zip_below(prefix, zip.clone(), &tell).await,
+            Self::Folder(assembly) => client.upload_below(prefix, assembly, &meter).await,
+            Self::Zip(zip) => client.upload_zip_below(prefix, zip.clone(), &meter).await,
         };
         let address = match below("").await {
             Err(error) if only_plans && error.is(Code::AccessDenied) => below(ONLY_PLANS).await?,
@@ -193,7 +193,7 @@ impl PlanArguments {
             recreate: self.recreate.clone(),
             allow_data_loss: self.allow_data_loss.clone(),
             stack_tags: if self.tags.is_empty() {
-                self.which.of.app()?.settings.tags()?
+                self.selection.of.app()?.settings.tags()?
             } else {
                 self.tags.iter().cloned().collect()
             },
@@ -209,7 +209,7 @@ impl PlanArguments {
             input.options.on_export_removal = OnExportRemoval::Retire;
         }
         input.options.on_data_loss = self.on_data_loss();
-        self.which.request(input, output, terminal).await
+        self.selection.request(input, output, terminal).await
     }
 
     /// Extends a request to the other accounts that its stacks or its plan concern, and makes sure that all can be reached.

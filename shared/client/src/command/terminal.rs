@@ -326,7 +326,7 @@ pub fn table(rows: &[Vec<String>]) -> String {
     rows.iter().map(line).collect()
 }
 
-/// Tells a time span in at most two units.
+/// Formats a time span in at most two units.
 pub fn span(seconds: i64) -> String {
     match seconds.max(0) {
         seconds @ ..60 => format!("{seconds} s"),

@@ -12,14 +12,14 @@ use crate::follow::now;
 use crate::terminal::{Color, Terminal};
 use crate::watched_files::{Stamps, WatchedFiles, changed};
 
-/// The time between two looks at the files. They have to stay the same for as long, because an editor may save several.
+/// The time between two polls of the files. They have to stay the same for as long, because an editor may save several.
 const FILES: Duration = Duration::from_millis(200);
-/// The time between two looks at the logs.
+/// The time between two polls of the logs.
 const LOGS: Duration = Duration::from_secs(2);
 
 /// Returns only with an error. One deploy runs at a time, and the next one has everything that was saved meanwhile.
 pub async fn watch(deploy: &Deploy, output: &Output, terminal: &Terminal) -> Result<()> {
-    let app = deploy.what.which.of.app()?;
+    let app = deploy.planning.selection.of.app()?;
     if app.source.is_none() || deploy.plan.is_some() || deploy.dry_run || output.print {
         let message = "`watch` needs an app with a `cdk.json`, and cannot be used with `--plan`, `--dry-run` or `--print`";
         return Err(Error::of(Code::InvalidInput, message));
@@ -72,7 +72,7 @@ async fn next_change(
 struct Logs {
     functions: FunctionLogs,
     client: Option<Client>,
-    /// The code of the last failure, so that one which lasts is told once.
+    /// The code of the last failure, so that one which lasts is shown once.
     failure: Option<String>,
 }
 
@@ -81,7 +81,7 @@ impl Logs {
         for key in result.stacks.iter().map(|stack| stack.summary.key()) {
             // A stack without resources has no record.
             match self.functions.add_stack(&client, key).await {
-                Err(error) if !error.is(Code::StackNotFound) => self.tell(error, terminal),
+                Err(error) if !error.is(Code::StackNotFound) => self.show_failure(error, terminal),
                 _ => {}
             }
         }
@@ -90,18 +90,18 @@ impl Logs {
 
     async fn show(&mut self, terminal: &Terminal) {
         let Some(client) = &self.client else { return };
-        let tell = |function: &str, message: &str| {
+        let print = |function: &str, message: &str| {
             let function = terminal.paint_result(Color::Gray, function);
             for line in message.lines() {
                 terminal.print(&format!("{function}  {}", line.replace('\t', " ")));
             }
         };
-        if let Err(error) = self.functions.read(client, now(), tell).await {
-            self.tell(error, terminal);
+        if let Err(error) = self.functions.read(client, now(), print).await {
+            self.show_failure(error, terminal);
         }
     }
 
-    fn tell(&mut self, error: Error, terminal: &Terminal) {
+    fn show_failure(&mut self, error: Error, terminal: &Terminal) {
         if self.failure.replace(error.code.clone()).as_ref() != Some(&error.code) {
             terminal.show_error(&error.hint("logs may be missing; `--no-logs` turns them off"));
         }

@@ -59,19 +59,19 @@ impl Client {
         &self,
         prefix: &str,
         assembly: &Assembly,
-        tell: OnProgress<'_>,
+        report: OnProgress<'_>,
     ) -> Result<Option<Assembly>> {
         let (mut rest, assets) = assembly.split();
         if assets.is_empty() {
             return Ok(None);
         }
         let bucket = &self.bucket("uploads");
-        let looks = assets.iter().map(|(path, asset)| async move {
+        let lookups = assets.iter().map(|(path, asset)| async move {
             let key = format!("{prefix}{}", asset.key());
             (path, asset, self.fresh_part(bucket, &key).await.ok_or(key))
         });
         let (found, reads_parts) = futures::join!(
-            stream::iter(looks).buffered(LOOKUPS_AT_ONCE).collect::<Vec<_>>(),
+            stream::iter(lookups).buffered(LOOKUPS_AT_ONCE).collect::<Vec<_>>(),
             self.reads_parts()
         );
         if !reads_parts {
@@ -83,7 +83,7 @@ impl Client {
                     Ok(part) => return Ok((path.clone(), part)),
                     Err(key) => key,
                 };
-                self.put(bucket, &key, asset.archive(tell)?, tell).await?;
+                self.put(bucket, &key, asset.archive(report)?, report).await?;
                 let Some(part) = self.fresh_part(bucket, &key).await else {
                     let message = format!("`{key}` was uploaded to `{bucket}`, but cannot be read");
                     return Err(Error::of(Code::AccessDenied, message));
