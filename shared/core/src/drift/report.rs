@@ -46,6 +46,11 @@ pub struct NotCompared {
 }
 
 /// What was found in a stack and its nested stacks.
+#[serde_with::apply(
+    Vec => #[serde(default, skip_serializing_if = "Vec::is_empty")],
+    bool => #[serde(default, skip_serializing_if = "std::ops::Not::not")],
+    Option => #[serde(default, skip_serializing_if = "Option::is_none")],
+)]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CheckedStack {
@@ -53,24 +58,17 @@ pub struct CheckedStack {
     pub key: RecordKey,
     /// How many resources were compared.
     pub compared: usize,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changed: Vec<ChangedResource>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub not_compared: Vec<NotCompared>,
     /// Whether the next deploy undoes the changes.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accepted: bool,
     /// Whether the next deploy undoes changes that an earlier check has found.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accepted_earlier: bool,
     /// The stacks that import from this one, if anything has changed.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub consumers: Vec<RecordKey>,
     /// Whether a run was running on the stack, so that it was not compared.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub busy: bool,
     /// Why the stack could not be checked.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<Cause>,
 }
 

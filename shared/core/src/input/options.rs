@@ -6,53 +6,47 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The options of a deploy. The checks of an input follow from this struct, and every step finds it in `run.json`.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent switches of the input")]
 pub struct Options {
     /// Only plan the deploy.
-    #[serde(skip_serializing_if = "is_default")]
     pub dry_run: bool,
     /// Fail if the plan contains changes. This needs `dry_run`.
-    #[serde(skip_serializing_if = "is_default")]
     pub fail: bool,
     /// Only publish the assets.
-    #[serde(skip_serializing_if = "is_default")]
     pub publish_only: bool,
     /// Roll back a stack whose deploy fails. This is the default.
+    #[serde_with(skip_apply)]
     #[serde(skip_serializing_if = "is_on")]
     pub rollback: bool,
     /// Ask CloudFormation for exports and outputs that no record has. This is the default.
+    #[serde_with(skip_apply)]
     #[serde(skip_serializing_if = "is_on")]
     pub cfn_fallback: bool,
     /// Leave the assets in the storage of `cdk bootstrap`. With `None` the app decides (see
     /// [`crate::assets::mode`]).
-    #[serde(skip_serializing_if = "is_default")]
     pub use_cdk_bootstrap_assets: Option<bool>,
     /// Do not add the stacks on which the requested ones depend.
-    #[serde(skip_serializing_if = "is_default")]
     pub exclusively: bool,
-    #[serde(skip_serializing_if = "is_default")]
     pub on_export_change: OnExportChange,
-    #[serde(skip_serializing_if = "is_default")]
     pub on_export_removal: OnExportRemoval,
-    #[serde(skip_serializing_if = "is_default")]
     pub wait: Wait,
     /// Whether resources are created through the APIs of their services, if the installation allows it.
+    #[serde_with(skip_apply)]
     #[serde(skip_serializing_if = "is_on")]
     pub service_calls: bool,
     /// Which changes are refused unless the input names a plan.
-    #[serde(skip_serializing_if = "is_default")]
     pub require_approval: Approval,
-    #[serde(skip_serializing_if = "is_default")]
     pub on_data_loss: OnDataLoss,
     /// A parameter without a value gets that of the last deploy. This is the default.
+    #[serde_with(skip_apply)]
     #[serde(skip_serializing_if = "is_on")]
     pub previous_parameters: bool,
     /// How many stacks are deployed at the same time. Only the state machine reads it.
-    #[serde(skip_serializing_if = "is_default")]
     pub stack_concurrency: Option<NonZero<u32>>,
-    #[serde(flatten, skip_serializing_if = "is_default")]
+    #[serde(flatten)]
     pub patience: LockTimeout,
 }
 

@@ -26,6 +26,10 @@ pub fn place(prefix: &str, region: &Region) -> String {
 }
 
 /// What a record says about references. Empty fields are not stored.
+#[serde_with::apply(
+    Map => #[serde(default, skip_serializing_if = "Map::is_empty")],
+    Vec => #[serde(default, skip_serializing_if = "Vec::is_empty")],
+)]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RecordReferences {
@@ -39,31 +43,23 @@ pub struct RecordReferences {
     #[serde(with = "reads")]
     pub reads: Result<Reads>,
     /// The exports that other stacks can import now, with their values in stored form.
-    #[serde(default, skip_serializing_if = "Map::is_empty")]
     pub exports: Map<String, Value>,
     /// The record's notes about the secrets in these values, by the name of the export.
-    #[serde(default, skip_serializing_if = "Map::is_empty")]
     pub texts: Map<String, Value>,
     /// The exports that a run has begun to take away, in the order of the record.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub withdrawing: Vec<String>,
     /// The names that a run is about to export.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub claims: Vec<String>,
     /// The exports of which consumers may still have an earlier value.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub superseded: Vec<String>,
     /// The values of `withdrawing`.
-    #[serde(default, skip_serializing_if = "Map::is_empty")]
     pub withdrawn: Map<String, Value>,
     /// The lists of the values of `superseded`.
-    #[serde(default, skip_serializing_if = "Map::is_empty")]
     pub earlier: Map<String, Value>,
     /// Where the values come from.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub origins: Provenances,
     /// The other names that the stack owns: exports without an output.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub others: Vec<String>,
     /// The [`digest`] of the value that the stack was deployed with, by imported export, as far as it is known.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

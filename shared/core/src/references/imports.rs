@@ -13,14 +13,12 @@ use crate::error::Result;
 use crate::state::{CfnImport, Entry, Import, OutputRead, Provenances, Record};
 
 /// What a stack reads from other stacks.
+#[serde_with::apply(BTreeSet => #[serde(skip_serializing_if = "BTreeSet::is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Reads {
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub imports: BTreeSet<Import>,
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub output_reads: BTreeSet<OutputRead>,
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub cfn_imports: BTreeSet<CfnImport>,
     /// The imported values, as far as they are known.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

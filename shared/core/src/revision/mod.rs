@@ -25,27 +25,25 @@ use crate::state::tree::{NESTED, id};
 use crate::template::parse_document;
 
 /// All that a stack was deployed from. Secrets are references, as in the record.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Revision {
     /// The templates by their paths, not evaluated. They name each asset by its place and its hash.
+    #[serde_with(skip_apply)]
     pub templates: BTreeMap<String, Value>,
     /// The values of the parameters of the root, in stored form.
-    #[serde(skip_serializing_if = "is_default")]
     pub parameters: Map<String, Value>,
     /// The storage to which the assets were redirected.
+    #[serde_with(skip_apply)]
     #[serde(skip_serializing_if = "AssetRedirections::is_empty")]
     pub assets: AssetRedirections,
-    #[serde(skip_serializing_if = "is_default")]
     pub tags: Map<String, Value>,
-    #[serde(skip_serializing_if = "is_default")]
     pub termination_protection: bool,
-    #[serde(skip_serializing_if = "is_default")]
     pub notification_arns: Vec<String>,
     /// The role that changes the resources, if it is not that of cdkd.
-    #[serde(skip_serializing_if = "is_default")]
     pub role: Option<RoleArn>,
-    #[serde(rename = "proxyStack", skip_serializing_if = "is_default")]
+    #[serde(rename = "proxyStack")]
     pub proxy: ProxySettings,
 }
 

@@ -29,7 +29,6 @@ pub mod reports;
 pub mod steps;
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -39,8 +38,9 @@ use crate::format::Unreadable;
 use crate::name::{RecordKey, Region, StackName};
 
 /// What a run does to its stacks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display, strum::IntoStaticStr)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase", const_into_str)]
 pub enum RunOperation {
     Deploy,
     Destroy,
@@ -53,23 +53,12 @@ pub enum RunOperation {
 impl RunOperation {
     /// Returns the word that locks and payloads use.
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Deploy => "deploy",
-            Self::Destroy => "destroy",
-            Self::Scrub => "scrub",
-            Self::Drift => "drift",
-        }
+        self.into_str()
     }
 
     /// Whether the run only examines stacks. It may correct a record, and holds its lock for a moment then.
     pub const fn only_examines(self) -> bool {
         matches!(self, Self::Scrub | Self::Drift)
-    }
-}
-
-impl fmt::Display for RunOperation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
     }
 }
 
@@ -91,18 +80,16 @@ pub struct Run {
 }
 
 /// The stack that a function works on.
+#[serde_with::apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StackRef {
     pub stack: StackName,
     pub region: Region,
     /// The token of the run's lock on the stack. There is none in a dry run and before `begin`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nonce: Option<String>,
     /// The number of the next object in the journal when the step before has ended. It is only a hint, which saves a round trip.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub journal: Option<u64>,
     /// The revision that the record has named when the stack was locked, until the stack is planned. It is only a hint too.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Digest>,
     /// The digests of the documents about this stack that were written so far, by the names of the documents.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

@@ -3,8 +3,7 @@
 //!
 //! Read them from JSON text ([`convert`]). Deserializing from a [`Value`] reformats some numbers, and fails on very long ones.
 
-use std::ops::{Deref, DerefMut};
-
+use derive_more::{Deref, DerefMut};
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Value, json};
@@ -97,7 +96,7 @@ impl<T> List<T> {
 }
 
 /// A JSON object. A plain [`Map`] would also accept a fraction, which `serde_json` passes on as a map to keep its digits.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deref, DerefMut)]
 #[serde(transparent)]
 pub struct Object(pub Map<String, Value>);
 
@@ -110,23 +109,10 @@ impl<'de> Deserialize<'de> for Object {
     }
 }
 
-impl Deref for Object {
-    type Target = Map<String, Value>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.0
-    }
-}
-
-impl DerefMut for Object {
-    fn deref_mut(&mut self) -> &mut Self::Target {
-        &mut self.0
-    }
-}
-
 /// A small object that is written back as it was read, until it is replaced. So `T` can be a plain struct with defaults.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Deref)]
 pub struct Verbatim<T> {
+    #[deref]
     value: T,
     json: Box<Value>,
 }
@@ -134,14 +120,6 @@ pub struct Verbatim<T> {
 impl<T: Serialize> From<T> for Verbatim<T> {
     fn from(value: T) -> Self {
         Self { json: Box::new(json!(value)), value }
-    }
-}
-
-impl<T> Deref for Verbatim<T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        &self.value
     }
 }
 

@@ -17,76 +17,60 @@ pub(super) struct Metadata {
 }
 
 /// The field `metadata.cdkd` of a resource state. A flag counts as set if it is there.
+#[serde_with::apply(
+    Field => #[serde(default, skip_serializing_if = "Field::is_absent")],
+    List => #[serde(default, skip_serializing_if = "Field::is_absent")],
+)]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct OwnMetadata {
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub generation: Field<u64>,
     /// The mark of the create, which is the tag `cdkd:token` of the resource.
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub token: Field<String>,
     /// The name of the single-resource stack.
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub stack: Field<String>,
     /// The logical id that a moved resource has in its single-resource stack.
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub id_in_stack: Field<String>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub parts: List<Part>,
     /// Which parts of the properties are secrets, where the texts alone do not say so ([`crate::secrets::placeholders::lift`]).
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub texts: Option<Value>,
     /// The client token of the call that the attributes of a custom resource come from. While the run lasts, it leads to
     /// secret values of the response, which the record does not contain.
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub answered: Field<String>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub unfinished: Field<bool>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub settling: Field<String>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub incomplete: Field<bool>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub doubtful: Field<bool>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub rank: Field<u64>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub changed_by_hand: List<String>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub attempted: Field<Attempted>,
     /// The properties that a rollback could not take back, because AWS keeps their values.
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub residue: List<String>,
     /// It is there if the resource state is only to be thrown away.
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub remnant: Field<Remnant>,
     /// The digest of what a snapshot has captured. Without it, nothing would tell that a run has changed a source and has ended
     /// before it made the next snapshot.
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub source_digest: Field<String>,
     /// It is there in a pending delete that stands for a resource which leaves for another stack.
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub departure: Field<Verbatim<Departure>>,
     /// It is there in a moved resource state until a deploy of its stack has succeeded.
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub arrival: Field<Verbatim<Arrival>>,
     /// The last other stack to which the resource has belonged.
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub former_stack: Field<StackName>,
     #[serde(flatten)]
     unknown: Object,
 }
 
 /// A resource of Cloud Control that is a part of a resource of an expanded type.
+#[serde_with::apply(Field => #[serde(default, skip_serializing_if = "Field::is_absent")])]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Part {
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     key: Field<String>,
     #[serde(rename = "type")]
     pub type_name: String,
     pub identifier: String,
     /// Whether it may not have the properties on record.
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub stale: Field<bool>,
     #[serde(flatten)]
     unknown: Object,
@@ -105,16 +89,14 @@ impl Part {
 }
 
 /// The last call that has failed to update a resource.
+#[serde_with::apply(Field => #[serde(default, skip_serializing_if = "Field::is_absent")])]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Attempted {
     /// Its client token.
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub call: Field<String>,
     /// The properties that it may have changed.
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub properties: Field<Object>,
     /// The nonce of the last run that could not undo it.
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub undo: Field<String>,
     #[serde(flatten)]
     pub unknown: Object,

@@ -1,7 +1,8 @@
 //! The policies of a resource, as templates and records name them.
 
 /// What happens to a resource that is removed from its stack or replaced.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize, strum::IntoStaticStr)]
+#[strum(const_into_str)]
 pub enum DeletionPolicy {
     Delete,
     Retain,
@@ -14,12 +15,7 @@ impl DeletionPolicy {
 
     /// Returns the name that templates and records use.
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Delete => "Delete",
-            Self::Retain => "Retain",
-            Self::RetainExceptOnCreate => "RetainExceptOnCreate",
-            Self::Snapshot => "Snapshot",
-        }
+        self.into_str()
     }
 
     /// Whether the resource stays in AWS as it is.

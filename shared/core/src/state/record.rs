@@ -26,60 +26,49 @@ pub const CURRENT_VERSION: u64 = 9;
 const NEWEST_KNOWN_VERSION: u64 = 16;
 
 /// The record of a stack.
+#[serde_with::apply(
+    Field => #[serde(default, skip_serializing_if = "Field::is_absent")],
+    List => #[serde(default, skip_serializing_if = "Field::is_absent")],
+)]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Record {
     version: u64,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     stack_name: Field<String>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     region: Field<String>,
-    #[serde(default, deserialize_with = "Field::strict", skip_serializing_if = "Field::is_absent")]
+    #[serde(deserialize_with = "Field::strict")]
     pub(super) resources: Field<IndexMap<String, ResourceState>>,
-    #[serde(default, deserialize_with = "Field::strict", skip_serializing_if = "Field::is_absent")]
+    #[serde(deserialize_with = "Field::strict")]
     pub(super) outputs: Field<Object>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub(super) output_texts: Field<Object>,
-    #[serde(default, deserialize_with = "Field::strict", skip_serializing_if = "Field::is_absent")]
+    #[serde(deserialize_with = "Field::strict")]
     pub(super) imports: List<Verbatim<Import>>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub(super) parent_stack: Field<String>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub(super) parent_logical_id: Field<String>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub(super) parent_region: Field<String>,
-    #[serde(default, deserialize_with = "Field::strict", skip_serializing_if = "Field::is_absent")]
+    #[serde(deserialize_with = "Field::strict")]
     pub(super) output_reads: List<Verbatim<OutputRead>>,
-    #[serde(default, deserialize_with = "Field::strict", skip_serializing_if = "Field::is_absent")]
+    #[serde(deserialize_with = "Field::strict")]
     pub(super) cfn_imports: List<Verbatim<CfnImport>>,
-    #[serde(default, deserialize_with = "Field::strict", skip_serializing_if = "Field::is_absent")]
+    #[serde(deserialize_with = "Field::strict")]
     pub(super) export_names: List<String>,
-    #[serde(default, deserialize_with = "Field::strict", skip_serializing_if = "Field::is_absent")]
+    #[serde(deserialize_with = "Field::strict")]
     pub(super) withdrawing: Field<Object>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub(super) superseded: Field<Object>,
-    #[serde(default, deserialize_with = "Field::strict", skip_serializing_if = "Field::is_absent")]
+    #[serde(deserialize_with = "Field::strict")]
     pub(super) claims: List<String>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub(super) retired: Field<Verbatim<RetiredExports>>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub(super) origins: Field<Verbatim<Provenances>>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub(super) exposed: List<String>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub(super) holds: Field<Verbatim<Provenances>>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub(super) proxy_stack: Field<Verbatim<ProxySettings>>,
-    #[serde(default, deserialize_with = "Field::strict", skip_serializing_if = "Field::is_absent")]
+    #[serde(deserialize_with = "Field::strict")]
     pending_deletes: List<StoredDelete>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     deploy: Field<Verbatim<Deploy>>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub(super) checksum: Field<Digest>,
     #[serde(flatten)]
     unknown: Object,
     /// The command line tool writes this field last.
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     last_modified: Field<i64>,
 }
 
@@ -103,6 +92,12 @@ pub struct PendingDelete {
 }
 
 /// What cdkd remembers of a stack between deploys (the field `deploy`).
+#[serde_with::apply(
+    Option => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Option::is_none")],
+    Map => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Map::is_empty")],
+    Vec => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")],
+    bool => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "std::ops::Not::not")],
+)]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
@@ -111,46 +106,35 @@ pub struct Deploy {
     pub stack_id: String,
     /// Whether a deploy has ever succeeded. Until then, a run that is rolled back to nothing leaves no
     /// record.
+    #[serde_with(skip_apply)]
     #[serde(default, deserialize_with = "or_default")]
     pub deployed: bool,
     /// The digest of the [revision](crate::revision) that was published last. Only the record of a root has it. The next four fields are
     /// copies from the revision.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Option::is_none")]
     pub revision: Option<Digest>,
     /// The parameter values, in stored form.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Map::is_empty")]
     pub parameters: Map<String, Value>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Map::is_empty")]
     pub tags: Map<String, Value>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "std::ops::Not::not")]
     pub termination_protection: bool,
     /// The role of the stack, if it is not that of cdkd (rule U9).
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Option::is_none")]
     pub role: Option<RoleArn>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Option::is_none")]
     pub attempt: Option<Attempt>,
     /// The ids of the resources that the revision does not have, and that its deploy has yet to delete. Pending deletes
     /// have a [`Deploy::pending_id`].
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
     pub left_over: Vec<String>,
     /// Whether another tool has deployed the stack, and cdkd has published no revision since.
     #[serde(rename = "takenOver")]
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "std::ops::Not::not")]
     pub is_taken_over: bool,
     /// For each export that the last successful deploy imported, the
     /// [`digest`](crate::references::extract::digest) of the value that the stack was built on.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Map::is_empty")]
     pub built_on: Map<String, Value>,
     /// Whether changes made by hand were accepted since the last successful deploy, so that the next one undoes them.
     #[serde(rename = "acceptedChanges")]
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "std::ops::Not::not")]
     pub has_accepted_changes: bool,
     /// The generated names of resources that were deleted by hand, by logical id and type. The next deploy gives them again.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Map::is_empty")]
     pub former_names: Map<String, Value>,
     /// Whether the resources have moved to other stacks, so that the record is deleted once it is empty.
     #[serde(rename = "dissolving")]
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "std::ops::Not::not")]
     pub is_dissolving: bool,
     /// The fields of later releases.
     #[serde(flatten)]

@@ -15,24 +15,22 @@ use crate::schema;
 use crate::schema::{changed, does_harm_again};
 
 /// A resource state of a record. It stands for one resource.
+#[serde_with::apply(
+    Field => #[serde(default, skip_serializing_if = "Field::is_absent")],
+    List => #[serde(default, skip_serializing_if = "Field::is_absent")],
+    Option => #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")],
+)]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ResourceState {
     physical_id: String,
     resource_type: String,
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     properties: Option<Value>,
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     attributes: Option<Value>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     dependencies: List<String>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     pub(super) deletion_policy: Field<DeletionPolicy>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     update_replace_policy: Field<DeletionPolicy>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     provisioned_by: Field<ProvisionedBy>,
-    #[serde(default, skip_serializing_if = "Field::is_absent")]
     metadata: Field<Box<Metadata>>,
     #[serde(flatten)]
     unknown: Object,

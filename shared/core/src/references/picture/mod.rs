@@ -20,7 +20,8 @@ use crate::name::RecordKey;
 use crate::state::{CfnImport, Import, OutputRead};
 
 /// The form in which a picture is returned.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase", const_into_str)]
 pub enum Format {
     #[default]
     Json,
@@ -34,12 +35,7 @@ impl Format {
 
     /// Returns the name that inputs use for the format. It is also the extension of such files.
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Json => "json",
-            Self::Dot => "dot",
-            Self::Mermaid => "mermaid",
-            Self::Html => "html",
-        }
+        self.into_str()
     }
 
     pub fn parse(name: &str) -> Option<Self> {

@@ -103,6 +103,7 @@ impl StackOfLevel {
 }
 
 /// What the assembly and the run's input say about a stack.
+#[serde_with::apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StackConfig {
@@ -113,17 +114,14 @@ pub struct StackConfig {
     pub termination_protection: bool,
     pub notification_arns: Vec<String>,
     /// The role that changes the resources, if it is not that of cdkd.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<RoleArn>,
     pub templates: Templates,
     /// What CloudFormation has created, if the run takes the stack over.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adopted: Option<AdoptedStack>,
     /// The physical ids of existing resources that become part of the stack, by the ids of the resources.
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     pub existing: IndexMap<String, String>,
     /// The digest of the revision that the run [repeats](crate::run::planning::repeat), unless the stack comes from an app.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repeated_revision: Option<Digest>,
     /// Whether the stack is in the run only as a [follower](crate::run::planning::followers).
     #[serde(default, skip_serializing_if = "is_default")]

@@ -14,7 +14,8 @@ use crate::state::stack_records::StackRecords;
 use crate::state::{Change, Deploy, Record, tree};
 
 /// The state in which an unfinished stack was left.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "camelCase")]
 pub enum UnfinishedState {
     /// The stack is as it was before the run.
     RolledBack,
@@ -39,11 +40,7 @@ impl UnfinishedState {
 
     /// Returns the word that errors have in `details.outcome`.
     pub fn name(self) -> &'static str {
-        match self {
-            Self::RolledBack => "rolledBack",
-            Self::DeletesPending => "deletesPending",
-            Self::Failed => "failed",
-        }
+        self.into()
     }
 
     pub fn outcome(self) -> Outcome {

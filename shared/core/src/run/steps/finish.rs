@@ -65,19 +65,17 @@ impl Outcome {
 
 /// The summary of a stack in the response: a summary of what happened to it. It has at most 500 bytes, because one
 /// payload holds the summaries of all stacks.
+#[serde_with::apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StackSummary {
     pub stack: StackName,
     pub region: Region,
     pub outcome: Outcome,
     /// Only in a dry run: whether a deploy would change anything.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changes: Option<bool>,
     /// How many steps the plan had. Stacks that failed or were not started have no counts.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub counts: Option<Counts>,
     /// A text such as `8→9` if the record was raised to the current version.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub migrated: Option<String>,
 }
 
@@ -108,11 +106,11 @@ pub struct Ended {
 document!(Ended, "ended.json", execution);
 
 /// The details that are too long for a summary. `result.json` has them, and the response of the execution does not.
+#[serde_with::apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct StackReport {
     pub warnings: Vec<String>,
     /// The outputs in stored form. Stacks that failed or were destroyed have none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outputs: Option<Map<String, Value>>,
     /// The resources on which AWS still works (rule P31).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -122,11 +120,11 @@ pub struct StackReport {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failed: Vec<DoneStep>,
     /// Only failed stacks have one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<Cause>,
 }
 
 /// The output of an execution that succeeded.
+#[serde_with::apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ExecutionOutput {
     pub outcome: Outcome,
@@ -136,25 +134,23 @@ pub struct ExecutionOutput {
     /// The key of `result.json` in the runs bucket.
     pub result: String,
     /// Only in a dry run: the key of `plan.txt`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<String>,
     /// Only in the dry run of a deploy from an upload: the id under which exactly this plan can be deployed.
-    #[serde(default, rename = "planId", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "planId")]
     pub plan_id: Option<String>,
     /// Only in the dry run of a deploy: the errors that a real one would meet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refusals: Vec<Cause>,
     /// Only in the dry run of a destroy: what a real one would do.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub destroy: Option<DestroyOutlook>,
 }
 
 /// The document `result.json`: the complete result of a run.
+#[serde_with::apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RunResult {
     pub run: Run,
     /// The output of the execution. A failed run has none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "answer")]
     pub response: Option<ExecutionOutput>,
     pub outcome: Outcome,
@@ -162,43 +158,35 @@ pub struct RunResult {
     pub notices: Vec<String>,
     pub warnings: Vec<String>,
     /// The key of the page that shows where the time went ([`timeline`]). Only runs that did anything have one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeline: Option<String>,
     /// Only in a dry run: the plans as text ([`crate::plan::show`]).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shown: Option<Vec<Value>>,
     /// Only in a dry run: the plans themselves.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plans: Option<Vec<PlanDocument>>,
     /// Only in the dry run of a destroy: what a real one would do.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub destroy: Option<DestroyOutlook>,
     /// Only failed runs have one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<Cause>,
 }
 
 document!(RunResult, "result.json", run.execution);
 
 /// The summary of a stack together with its report, as `result.json` has them.
+#[serde_with::apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StackResult {
     #[serde(flatten)]
     pub summary: StackSummary,
     /// Only in a result that `cdkdctl` has merged from the runs in several accounts.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outputs: Option<Map<String, Value>>,
     /// See [`StackReport::settling`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settling: Vec<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub steps: Option<Vec<DoneStep>>,
     /// The steps that failed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failed: Vec<DoneStep>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<Cause>,
 }
 

@@ -1,7 +1,6 @@
 //! The entries of mapping files, as they concern one account and region.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use crate::error::{Code, Error, Result};
 use crate::input::moves::{Environment, MoveResources};
@@ -9,7 +8,8 @@ use crate::name::{Account, Region, StackName};
 use crate::state::{Record, ResourceLocation};
 
 /// One line of a mapping file. If it renames a whole stack, both logical ids are empty.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("`{from}` to `{to}`")]
 pub struct Entry {
     pub from: ResourceLocation,
     pub to: ResourceLocation,
@@ -29,12 +29,6 @@ impl Entry {
 
     pub fn renames_stack(&self) -> bool {
         self.from.logical_id.is_empty()
-    }
-}
-
-impl fmt::Display for Entry {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "`{}` to `{}`", self.from, self.to)
     }
 }
 
