@@ -116,24 +116,32 @@ impl Report {
         self.changed().filter(|resource| resource.has_drifted()).count()
     }
 
+    fn compared(&self) -> usize {
+        self.stacks.iter().map(|stack| stack.compared).sum()
+    }
+
+    fn not_compared(&self) -> usize {
+        self.stacks.iter().map(|stack| stack.not_compared.len()).sum()
+    }
+
     fn counts(&self) -> Value {
         let deleted = self.changed().filter(|resource| resource.deleted).count();
         json!({
             "stacks": self.stacks.len(),
-            "compared": self.stacks.iter().map(|stack| stack.compared).sum::<usize>(),
+            "compared": self.compared(),
             "changed": self.drifted() - deleted,
             "deleted": deleted,
             "others": self.changed().filter(|resource| !resource.has_drifted()).count(),
-            "notCompared": self.stacks.iter().map(|stack| stack.not_compared.len()).sum::<usize>(),
+            "notCompared": self.not_compared(),
         })
     }
 
     /// Returns the report in full, as it is stored. Stacks about which there is nothing to say are left out.
     pub fn document(&self, execution: &str) -> Value {
-        let is_told = |stack: &&CheckedStack| {
+        let has_findings = |stack: &&CheckedStack| {
             *stack != &CheckedStack { compared: stack.compared, ..CheckedStack::new(stack.key.clone()) }
         };
-        let stacks: Vec<&CheckedStack> = self.stacks.iter().filter(is_told).collect();
+        let stacks: Vec<&CheckedStack> = self.stacks.iter().filter(has_findings).collect();
         json!({ "execution": execution, "counts": self.counts(), "stacks": stacks, "warnings": self.warnings })
     }
 
@@ -156,25 +164,19 @@ impl Report {
         let failed = self.stacks.iter().filter_map(|stack| Some((&stack.key, stack.error.as_ref()?)));
         let failed: Vec<String> = failed.map(|(key, error)| format!("{key}: {}", error.message)).collect();
         if !failed.is_empty() {
-            let message = format!(
-                "{} could not be checked: {}",
-                several(failed.len(), "stack"),
-                abridged(&failed, 5, "; ")
-            );
+            let stacks = several(failed.len(), "stack");
+            let message = format!("{stacks} could not be checked: {}", abridged(&failed, 5, "; "));
             return Err(Error::new(Code::DriftCheckIncomplete, message)
                 .hint("all others were checked; resolve the cause, and run `cdkdctl drift` again")
                 .detail("answer", response));
         }
         if fail && !drifted.is_empty() {
             let names: Vec<String> = drifted.iter().map(|stack| stack.key.to_string()).collect();
-            let message = format!(
-                "{} not as deployed, in {}",
-                match self.drifted() {
-                    1 => "1 resource is".to_owned(),
-                    number => format!("{number} resources are"),
-                },
-                abridged(&names, 5, ", ")
-            );
+            let resources = match self.drifted() {
+                1 => "1 resource is".to_owned(),
+                number => format!("{number} resources are"),
+            };
+            let message = format!("{resources} not as deployed, in {}", abridged(&names, 5, ", "));
             let stacks: Vec<String> = drifted.iter().map(|stack| stack.key.stack.to_string()).collect();
             let hint = format!(
                 "`cdkdctl drift {}` shows the changes, and with `--revert`, it undoes them",
@@ -188,76 +190,58 @@ impl Report {
     /// Returns the report as a text for people.
     pub fn text(&self) -> String {
         let mut out = String::new();
-        let counts = self.counts();
-        let drifted = self.drifted();
-        let first = match drifted {
-            0 => format!(
-                "All {} that were compared are as deployed.",
-                several(count(&counts, "compared"), "resource")
-            ),
-            _ => format!(
-                "{drifted} of {} are not as deployed.",
-                several(count(&counts, "compared"), "resource")
-            ),
+        let compared = several(self.compared(), "resource");
+        let first = match self.drifted() {
+            0 => format!("All {compared} that were compared are as deployed."),
+            drifted => format!("{drifted} of {compared} are not as deployed."),
         };
         wrap(&mut out, 0, &first);
-        let not_compared = count(&counts, "notCompared");
+        let not_compared = self.not_compared();
         if not_compared > 0 {
             let resources = several(not_compared, "resource");
             wrap(&mut out, 0, &format!("{resources} could not be compared; the JSON report says why."));
         }
         for stack in &self.stacks {
-            stack.tell(&mut out);
+            stack.write_text(&mut out);
         }
         for warning in &self.warnings {
             wrap(&mut out, 0, &format!("Warning: {warning}"));
         }
         if out.contains(HIDDEN) {
-            wrap(&mut out, 0, "");
-            wrap(&mut out, 0, &format!("{HIDDEN} stands for values that may be secrets."));
+            paragraph(&mut out, &format!("{HIDDEN} stands for values that may be secrets."));
         }
         out
     }
 }
 
 impl CheckedStack {
-    fn tell(&self, out: &mut String) {
+    fn write_text(&self, out: &mut String) {
         if let Some(error) = &self.error {
-            wrap(out, 0, "");
-            wrap(out, 0, &format!("{} could not be checked: {}", self.key, error.message));
+            paragraph(out, &format!("{} could not be checked: {}", self.key, error.message));
         }
         if self.busy {
-            wrap(out, 0, "");
-            wrap(out, 0, &format!("{} was not compared, because a run was in progress on it", self.key));
+            paragraph(out, &format!("{} was not compared, because a run was in progress on it", self.key));
         }
         if self.accepted_earlier && !self.accepted {
-            wrap(out, 0, "");
-            wrap(
-                out,
-                0,
-                &format!("{}: the next deploy undoes changes that an earlier check has noted", self.key),
-            );
+            let note = "the next deploy undoes changes that an earlier check has noted";
+            paragraph(out, &format!("{}: {note}", self.key));
         }
         if !self.changed.is_empty() {
-            wrap(out, 0, "");
-            let accepted = if self.accepted && self.has_drifted() {
-                ": the next deploy undoes these changes"
-            } else {
-                ""
-            };
-            wrap(out, 0, &format!("{}{accepted}", self.key));
+            let is_undone = self.accepted && self.has_drifted();
+            let note = if is_undone { ": the next deploy undoes these changes" } else { "" };
+            paragraph(out, &format!("{}{note}", self.key));
         }
         for resource in &self.changed {
             let deleted = if resource.deleted { " does not exist any more" } else { "" };
             wrap(out, 2, &format!("{} ({}){deleted}", resource.resource, resource.r#type));
             for difference in &resource.differences.deployed {
-                wrap(out, 4, &told(difference));
+                wrap(out, 4, &describe(difference));
             }
             if !resource.differences.others.is_empty() {
                 wrap(out, 4, "AWS or other resources may have changed this, so it is not undone:");
             }
             for difference in &resource.differences.others {
-                wrap(out, 6, &told(difference));
+                wrap(out, 6, &describe(difference));
             }
         }
         if !self.consumers.is_empty() {
@@ -267,11 +251,13 @@ impl CheckedStack {
     }
 }
 
-fn count(counts: &Value, name: &str) -> usize {
-    counts[name].as_u64().and_then(|count| usize::try_from(count).ok()).unwrap_or_default()
+/// Writes a text after an empty line.
+fn paragraph(out: &mut String, text: &str) {
+    wrap(out, 0, "");
+    wrap(out, 0, text);
 }
 
-fn told(difference: &Difference) -> String {
+fn describe(difference: &Difference) -> String {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     match (&difference.before, &difference.now) {
         (Some(before), Some(now)) => format!("{}: {} → {}", difference.property, text(before), text(now)),

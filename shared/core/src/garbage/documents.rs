@@ -56,8 +56,9 @@ impl StateObject {
 pub fn hashes_in_document(key: &str, body: &[u8]) -> Result<BTreeSet<ShortHash>> {
     if !matches!(key.rsplit('.').next(), Some("txt" | "html")) {
         serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(body).map_err(|error| {
-            let what = format!("`{key}` cannot be parsed, so it is unknown which assets it names: {error}");
-            Error::new(Code::InvalidState, what)
+            let message =
+                format!("`{key}` cannot be parsed, so it is unknown which assets it names: {error}");
+            Error::new(Code::InvalidState, message)
                 .hint("restore an earlier version of the object, or delete it if the stack is gone")
                 .detail("key", key)
         })?;

@@ -2,49 +2,39 @@
 
 use super::Form;
 use super::execution::{StartDeploy, StartDestroy, StartDrift, StartScrub};
-use super::fields::{named, of};
+use super::fields::{Field, named, of};
 
-pub const DEPLOY: Form =
-    Form { name: "the input of `cdkd-deploy`", fields: of::<StartDeploy>, only_reads: false };
+/// Describes the input of an operation that may change something.
+const fn form(name: &'static str, fields: fn() -> Vec<Field>) -> Form {
+    Form { name, fields, only_reads: false }
+}
 
-pub const DESTROY: Form =
-    Form { name: "the input of `cdkd-destroy`", fields: of::<StartDestroy>, only_reads: false };
+pub const DEPLOY: Form = form("the input of `cdkd-deploy`", of::<StartDeploy>);
 
-pub const DRIFT: Form =
-    Form { name: "the input of `cdkd-drift`", fields: of::<StartDrift>, only_reads: false };
+pub const DESTROY: Form = form("the input of `cdkd-destroy`", of::<StartDestroy>);
 
-pub const SCRUB: Form =
-    Form { name: "the input of `cdkd-scrub`", fields: of::<StartScrub>, only_reads: false };
+pub const DRIFT: Form = form("the input of `cdkd-drift`", of::<StartDrift>);
 
-pub const BOOTSTRAP: Form = Form {
-    name: "the payload of `cdkd-bootstrap`",
-    fields: || {
-        named(&[
-            "action",
-            "region",
-            "assets",
-            "assetBucket",
-            "containerRepo",
-            "blobMounting",
-            "force",
-            "dryRun",
-            "includeStateBucket",
-        ])
-    },
-    only_reads: false,
-};
+pub const SCRUB: Form = form("the input of `cdkd-scrub`", of::<StartScrub>);
 
-pub const COLLECT_GARBAGE: Form = Form {
-    name: "the payload of `cdkd-collect-garbage`",
-    fields: || named(&["region", "olderThan", "dryRun", "keep"]),
-    only_reads: false,
-};
+pub const BOOTSTRAP: Form = form("the payload of `cdkd-bootstrap`", || {
+    named(&[
+        "action",
+        "region",
+        "assets",
+        "assetBucket",
+        "containerRepo",
+        "blobMounting",
+        "force",
+        "dryRun",
+        "includeStateBucket",
+    ])
+});
 
-pub const REBUILD_INDEX: Form = Form {
-    name: "the payload of `cdkd-rebuild-index`",
-    fields: || named(&["region", "all"]),
-    only_reads: false,
-};
+pub const COLLECT_GARBAGE: Form =
+    form("the payload of `cdkd-collect-garbage`", || named(&["region", "olderThan", "dryRun", "keep"]));
+
+pub const REBUILD_INDEX: Form = form("the payload of `cdkd-rebuild-index`", || named(&["region", "all"]));
 
 pub const SCAN: Form = Form {
     name: "the payload of `cdkd-strong-ref-scan`",
@@ -52,20 +42,8 @@ pub const SCAN: Form = Form {
     only_reads: true,
 };
 
-pub const UNLOCK: Form = Form {
-    name: "the payload of `cdkd-save-state`",
-    fields: || named(&["action", "stack", "region"]),
-    only_reads: false,
-};
+pub const UNLOCK: Form = form("the payload of `cdkd-save-state`", || named(&["action", "stack", "region"]));
 
-pub const SWEEP: Form = Form {
-    name: "the payload of the action `sweep`",
-    fields: || named(&["action", "execution"]),
-    only_reads: false,
-};
+pub const SWEEP: Form = form("the payload of the action `sweep`", || named(&["action", "execution"]));
 
-pub const NOTIFY: Form = Form {
-    name: "the payload of the action `notify`",
-    fields: || named(&["action", "execution"]),
-    only_reads: false,
-};
+pub const NOTIFY: Form = form("the payload of the action `notify`", || named(&["action", "execution"]));

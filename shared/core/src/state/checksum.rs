@@ -1,7 +1,7 @@
 //! The checksum ties a record to its [revision](crate::revision). cdkd renews it with every write. Other tools and earlier releases drop
 //! it or keep it as it is, so it shows whether one of them has deployed the stack since.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::Record;
@@ -25,17 +25,11 @@ impl Record {
         states.sort_by_key(|(logical_id, _)| *logical_id);
         for (logical_id, state) in states {
             let policies = [state.deletion_policy(), state.update_replace_policy()];
-            add(
-                &mut hash,
-                &serde_json::json!([logical_id, state.resource_type(), state.physical_id(), policies]),
-            );
+            add(&mut hash, &json!([logical_id, state.resource_type(), state.physical_id(), policies]));
             add(&mut hash, state.properties());
         }
         let flags = [deploy.termination_protection, proxy.exports, proxy.imports, proxy.outputs];
-        add(
-            &mut hash,
-            &serde_json::json!([self.outputs(), deploy.parameters, deploy.tags, deploy.role, flags]),
-        );
+        add(&mut hash, &json!([self.outputs(), deploy.parameters, deploy.tags, deploy.role, flags]));
         hash.into()
     }
 }

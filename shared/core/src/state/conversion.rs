@@ -110,11 +110,8 @@ fn obstacles(key: &RecordKey, document: &Value) -> Vec<Error> {
     for (output, references) in fields(&document["outputReferenceProvenance"]) {
         if fields(references).any(is_from_elsewhere) {
             let hint = "it passes on a secret of another region; name that secret by its ARN, and deploy once with the tool";
-            found.push(obstacle(
-                &format!("the output `{output}` of {key}"),
-                "outputReferenceProvenance",
-                hint,
-            ));
+            let place = format!("the output `{output}` of {key}");
+            found.push(obstacle(&place, "outputReferenceProvenance", hint));
         }
     }
     found

@@ -63,30 +63,30 @@ pub struct LockOwner {
 pub enum Decision {
     /// There is no lock. Create one with `If-None-Match: *`.
     Create,
-    /// The lock belongs to this run, and an earlier answer was lost. Continue with the nonce of the lock.
+    /// The lock belongs to this run, and an earlier response was lost. Continue with the nonce of the lock.
     Ours {
         nonce: String,
     },
-    /// The holder is an execution that may have ended. Ask Step Functions, then decide again.
+    /// The owner is an execution that may have ended. Ask Step Functions, then decide again.
     Ask {
         execution: String,
     },
-    /// The holder is gone. Replace the lock with `If-Match`.
+    /// The owner is gone. Replace the lock with `If-Match`.
     TakeOver,
     Refuse(Error),
 }
 
 impl Lock {
-    /// Creates a lock that `holder` has from `now` on.
-    pub fn new(holder: &LockOwner, now: i64) -> Self {
-        let name = holder.execution.rsplit(':').next().unwrap_or_default();
+    /// Creates a lock that `owner` has from `now` on.
+    pub fn new(owner: &LockOwner, now: i64) -> Self {
+        let name = owner.execution.rsplit(':').next().unwrap_or_default();
         Self {
             owner: Some(format!("cdkd@{name}")),
             timestamp: Some(now),
             expires_at: now + HOLDS_FOR,
-            operation: Some(holder.operation.clone()),
-            execution: Some(holder.execution.clone()),
-            nonce: Some(holder.nonce.clone()),
+            operation: Some(owner.operation.clone()),
+            execution: Some(owner.execution.clone()),
+            nonce: Some(owner.nonce.clone()),
             unknown: Map::new(),
         }
     }
@@ -159,7 +159,7 @@ impl Lock {
     /// it (rule L6).
     pub fn refusal(&self, key: &RecordKey) -> Error {
         let since = self.since();
-        let holder = self.execution().unwrap_or_else(|| self.owner());
+        let owner = self.execution().unwrap_or_else(|| self.owner());
         let hint = if self.execution().is_some() {
             "wait for that execution or stop it; the lock of an execution that has ended is free at once"
         } else {
@@ -168,7 +168,7 @@ impl Lock {
         Error::new(
             Code::StackLocked,
             format!(
-                "{key} is locked by `{holder}` ({}) since {} until {}",
+                "{key} is locked by `{owner}` ({}) since {} until {}",
                 self.operation().unwrap_or("no operation named"),
                 format_time(since),
                 format_time(self.expires_at()),
@@ -177,7 +177,7 @@ impl Lock {
         .hint(hint)
         .detail("stack", key.stack.as_str())
         .detail("region", key.region.as_str())
-        .detail("holder", holder)
+        .detail("holder", owner)
         .detail("operation", self.operation().unwrap_or_default())
         .detail("since", since)
         .detail("until", self.expires_at())
@@ -185,30 +185,28 @@ impl Lock {
 }
 
 /// Decides what to do about a lock. `asked` is an execution that Step Functions was asked about, with the
-/// answer. The response says nothing about another execution that may have taken over the lock meanwhile.
+/// response. That says nothing about another execution that may have taken over the lock meanwhile.
 ///
-/// The time at which a lock expires counts only if nobody can tell whether its holder still works. A run may
+/// The time at which a lock expires counts only if nobody can tell whether its owner still works. A run may
 /// wait for hours, for other stacks or for a slow resource (rules L12, L15).
 pub fn decide(
     found: Option<&Lock>,
-    holder: &LockOwner,
+    owner: &LockOwner,
     key: &RecordKey,
     now: i64,
     asked: Option<(&str, Liveness)>,
 ) -> Decision {
     let Some(lock) = found else { return Decision::Create };
-    if lock.execution() == Some(holder.execution.as_str()) {
+    if lock.execution() == Some(owner.execution.as_str()) {
         return match lock.nonce() {
             Some(nonce) => Decision::Ours { nonce: nonce.to_owned() },
             None => Decision::TakeOver,
         };
     }
-    let liveness = match lock.execution() {
-        None => Liveness::Unknown,
-        Some(execution) => match asked.filter(|(asked, _)| *asked == execution) {
-            Some((_, liveness)) => liveness,
-            None => return Decision::Ask { execution: execution.to_owned() },
-        },
+    let liveness = match (lock.execution(), asked) {
+        (None, _) => Liveness::Unknown,
+        (Some(execution), Some((asked, liveness))) if asked == execution => liveness,
+        (Some(execution), _) => return Decision::Ask { execution: execution.to_owned() },
     };
     match liveness {
         Liveness::Ended => Decision::TakeOver,

@@ -1,4 +1,4 @@
-//! What cdkd notes in a row about its resource: the field `metadata.cdkd` (`docs/state-documents.md`).
+//! What cdkd notes in the state of a resource: the field `metadata.cdkd` (`docs/state-documents.md`).
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -214,8 +214,8 @@ impl Record {
             return Ok(record);
         }
         // The rest finds out what is wrong. The version comes first, because a newer record may have another form.
-        let invalid = |what: String| {
-            Error::new(Code::InvalidState, format!("the record of {key} {what}"))
+        let invalid = |problem: String| {
+            Error::new(Code::InvalidState, format!("the record of {key} {problem}"))
                 .hint("restore an earlier version of the object from the state bucket, which is versioned")
                 .detail("stack", key.stack.as_str())
                 .detail("region", key.region.as_str())
@@ -224,35 +224,29 @@ impl Record {
             invalid(format!("is not JSON (line {}, column {})", error.line(), error.column()))
         })?;
         let Value::Object(document) = document else { return Err(invalid("is not a JSON object".into())) };
-        let version = match document.get("version") {
-            None => return Err(invalid("has no `version`".into())),
-            Some(version) => {
-                version.as_u64().ok_or_else(|| invalid("has a `version` that is not a number".into()))?
-            }
-        };
+        let version = document.get("version").ok_or_else(|| invalid("has no `version`".into()))?;
+        let version =
+            version.as_u64().ok_or_else(|| invalid("has a `version` that is not a number".into()))?;
         if version > newest {
             let hint = if version > NEWEST_KNOWN_VERSION {
                 "a newer tool has deployed this stack: upgrade cdkd; the record was not touched"
             } else {
                 "the cdkd command line tool has deployed this stack: take it over with `cdkdctl adopt`; the record was not touched"
             };
-            return Err(Error::new(
-                Code::UnsupportedStateVersion,
-                format!("the record of {key} has version {version}; this cdkd reads up to {newest}"),
-            )
-            .hint(hint)
-            .detail("stack", key.stack.as_str())
-            .detail("region", key.region.as_str())
-            .detail("version", version));
+            let message =
+                format!("the record of {key} has version {version}; this cdkd reads up to {newest}");
+            return Err(Error::new(Code::UnsupportedStateVersion, message)
+                .hint(hint)
+                .detail("stack", key.stack.as_str())
+                .detail("region", key.region.as_str())
+                .detail("version", version));
         }
         if version == 0 {
             return Err(invalid("has version 0, which never existed".into()));
         }
-        for (field, kind) in
-            [("resources", "object"), ("outputs", "object"), ("withdrawing", "object"), ("deploy", "object")]
-        {
+        for field in ["resources", "outputs", "withdrawing", "deploy"] {
             if document.get(field).is_some_and(|value| !value.is_object() && !value.is_null()) {
-                return Err(invalid(format!("has a `{field}` that is no {kind}")));
+                return Err(invalid(format!("has a `{field}` that is no object")));
             }
         }
         for field in ["imports", "outputReads", "cfnImports", "exportNames", "claims", "pendingDeletes"] {
@@ -260,14 +254,10 @@ impl Record {
                 return Err(invalid(format!("has a `{field}` that is not a list")));
             }
         }
-        if let Some(resources) = document.get("resources").and_then(Value::as_object) {
-            for (logical_id, state) in resources {
-                let ok = state["physicalId"].is_string() && state["resourceType"].is_string();
-                if !ok {
-                    return Err(invalid(format!(
-                        "has a resource `{logical_id}` without physical id or type"
-                    )));
-                }
+        for (logical_id, state) in document.get("resources").and_then(Value::as_object).into_iter().flatten()
+        {
+            if !state["physicalId"].is_string() || !state["resourceType"].is_string() {
+                return Err(invalid(format!("has a resource `{logical_id}` without physical id or type")));
             }
         }
         // A field that occurs twice has its last value in `document`.
@@ -278,8 +268,7 @@ impl Record {
     /// known form. It tells what that stack owns, and must never be stored.
     pub fn resources_of_newer(body: &[u8], key: &RecordKey) -> Option<Self> {
         let newer: Value = serde_json::from_slice(body).ok()?;
-        let states =
-            serde_json::json!({ "version": CURRENT_VERSION, "resources": newer["resources"].as_object()? });
+        let states = json!({ "version": CURRENT_VERSION, "resources": newer["resources"].as_object()? });
         Self::parse(states.to_string().as_bytes(), key).ok()
     }
 
@@ -369,10 +358,7 @@ impl Record {
                 || name.chars().all(|letter| letter.is_ascii_alphanumeric())
                     && !all.iter().any(|(other, twin)| !is_export(other) && same(twin, value))
         };
-        all.iter()
-            .filter(|(name, value)| is_output(name, value))
-            .map(|(name, value)| (name.clone(), value.clone()))
-            .collect()
+        all.clone().into_iter().filter(|(name, value)| is_output(name, value)).collect()
     }
 
     pub fn pending_deletes(&self) -> Vec<PendingDelete> {
@@ -437,7 +423,7 @@ impl Record {
 
     /// Whether both records have the same content, apart from the order of keys and the last write (rule E6).
     pub fn says_the_same(&self, other: &Record) -> bool {
-        // Most records are equal or differ in a row, which shows without making documents of them.
+        // Most records are equal or differ in a resource, which shows without serializing them.
         let has_resource = |(id, state): (&str, &ResourceState)| {
             other.view(id).is_some_and(|it| it == state || same(&it.to_value(), &state.to_value()))
         };

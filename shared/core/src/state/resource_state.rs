@@ -1,4 +1,4 @@
-//! A resource state of a record: one resource, as it was deployed.
+//! The state of one resource in a record, as it was deployed.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -14,7 +14,7 @@ use crate::resource_types::facts;
 use crate::schema;
 use crate::schema::{changed, does_harm_again};
 
-/// A resource state of a record. It stands for one resource.
+/// The entry of a record for one resource.
 #[serde_with::apply(
     Field => #[serde(default, skip_serializing_if = "Field::is_absent")],
     List => #[serde(default, skip_serializing_if = "Field::is_absent")],
@@ -280,7 +280,7 @@ impl ResourceState {
         self.change_own(|own| own.changed_by_hand.set_items(all));
     }
 
-    /// Notes that a call has failed to make this resource state into `attempted`.
+    /// Notes that a call has failed to update the resource to `attempted`.
     pub fn note_failed_update(&mut self, attempted: &ResourceState, call: &str) {
         let (before, desired) = (self.properties(), attempted.properties());
         let schema = schema::lookup(self.resource_type()).unwrap_or_default();
@@ -322,16 +322,16 @@ impl ResourceState {
     }
 
     /// See [`Self::is_incomplete`].
-    pub fn set_incomplete(&mut self, is_so: bool) {
-        self.change_own(|own| own.incomplete.set(is_so.then_some(true)));
+    pub fn set_incomplete(&mut self, is_incomplete: bool) {
+        self.change_own(|own| own.incomplete.set(is_incomplete.then_some(true)));
     }
 
     /// See [`Self::is_doubtful`].
-    pub fn set_doubtful(&mut self, is_so: bool) {
-        self.change_own(|own| own.doubtful.set(is_so.then_some(true)));
+    pub fn set_doubtful(&mut self, is_doubtful: bool) {
+        self.change_own(|own| own.doubtful.set(is_doubtful.then_some(true)));
     }
 
-    /// Of several resource states that stand for one thing, the one with the highest rank has written it last.
+    /// Of several resource states of one physical resource, that with the highest rank has written it last.
     pub fn rank(&self) -> u64 {
         self.own().rank.get().copied().unwrap_or(0)
     }
@@ -420,12 +420,8 @@ impl ResourceState {
         if !self.lists_parts() {
             return self.may_deviate();
         }
-        self.changed_by_hand().next().is_some()
-            || self
-                .own()
-                .parts
-                .items()
-                .any(|part| part.identifier == identifier && part.stale.get() == Some(&true))
+        let is_stale = |part: &Part| part.identifier == identifier && part.stale.get() == Some(&true);
+        self.changed_by_hand().next().is_some() || self.own().parts.items().any(is_stale)
     }
 
     /// Whether two resource states of one logical id are versions of the same resource. An expanded one stays the same

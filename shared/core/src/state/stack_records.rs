@@ -81,11 +81,8 @@ impl StackRecords {
             }
             record
         };
-        !earlier.keys().eq(self.stored.keys())
-            || earlier
-                .values()
-                .zip(self.stored.values())
-                .any(|(one, other)| !untied(one).says_the_same(&untied(other)))
+        let differs = |(one, other): (&Record, &Record)| !untied(one).says_the_same(&untied(other));
+        !earlier.keys().eq(self.stored.keys()) || earlier.values().zip(self.stored.values()).any(differs)
     }
 
     /// Returns the record of the stack at a path as it is stored in S3.
@@ -129,7 +126,7 @@ impl StackRecords {
     }
 
     /// Returns the writes in their order: those of all records that differ from the stored ones. With `all`,
-    /// stored records are always written again, so that a delayed write of an earlier lock holder fails.
+    /// stored records are always written again, so that a delayed write of an earlier lock owner fails.
     pub fn writes(&mut self, all: bool) -> Vec<Write> {
         self.sync();
         let mut root = extract(&self.record, "", self.record.clone());

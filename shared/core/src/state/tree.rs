@@ -10,8 +10,6 @@
 
 use std::collections::BTreeMap;
 
-use indexmap::IndexMap;
-
 use super::{Deploy, PendingDelete, Record, ResourceState};
 use crate::name::RecordKey;
 
@@ -50,9 +48,8 @@ pub fn key_of(root: &RecordKey, path: &str) -> RecordKey {
 
 /// Returns the path of a nested stack, or `None` if `key` is not nested in `root`.
 pub fn path_of<'k>(root: &RecordKey, key: &'k RecordKey) -> Option<&'k str> {
-    (key.region == root.region)
-        .then(|| key.stack.as_str().strip_prefix(root.stack.as_str())?.strip_prefix('~'))
-        .flatten()
+    let path = key.stack.as_str().strip_prefix(root.stack.as_str())?.strip_prefix('~')?;
+    (key.region == root.region).then_some(path)
 }
 
 /// Returns the paths of the nested stacks that resource states lead to: each has a resource state, and so has every
@@ -84,10 +81,8 @@ pub fn merge(mut record: Record, nested: &BTreeMap<String, Record>) -> Record {
                 record.put_resource(&id, prefixed(state.clone(), &path));
             }
             for PendingDelete { logical_id, state } in child.pending_deletes() {
-                record.add_pending_delete(&PendingDelete {
-                    logical_id: id(&path, &logical_id),
-                    state: prefixed(state, &path),
-                });
+                let (logical_id, state) = (id(&path, &logical_id), prefixed(state, &path));
+                record.add_pending_delete(&PendingDelete { logical_id, state });
             }
         }
         waiting = next;
@@ -98,25 +93,13 @@ pub fn merge(mut record: Record, nested: &BTreeMap<String, Record>) -> Record {
 /// Returns the record of the stack at a path: `own`, with the resource states and pending deletes that `merged` has for
 /// this stack.
 pub fn extract(merged: &Record, path: &str, mut own: Record) -> Record {
-    let mut states = IndexMap::new();
-    for (id, state) in merged.resources() {
+    let of_stack = |(id, state): (&str, &ResourceState)| {
         let (at, logical_id) = parts(id);
-        if at == path {
-            states.insert(logical_id.to_owned(), stripped(state.clone(), path));
-        }
-    }
-    own.resources.set(Some(states));
-    let waiting: Vec<PendingDelete> = merged
-        .pending_deletes()
-        .into_iter()
-        .filter_map(|pending| {
-            let (at, logical_id) = parts(&pending.logical_id);
-            (at == path).then(|| PendingDelete {
-                logical_id: logical_id.to_owned(),
-                state: stripped(pending.state, path),
-            })
-        })
-        .collect();
+        (at == path).then(|| (logical_id.to_owned(), stripped(state.clone(), path)))
+    };
+    own.resources.set(Some(merged.resources().filter_map(of_stack).collect()));
+    let waiting = merged.pending_states().filter_map(of_stack);
+    let waiting: Vec<_> = waiting.map(|(logical_id, state)| PendingDelete { logical_id, state }).collect();
     // An unchanged list stays as it was written.
     if waiting != own.pending_deletes() {
         own.set_pending_deletes(&waiting);
@@ -157,11 +140,8 @@ pub fn unfinished_resources(record: &Record) -> Vec<String> {
 
 /// Returns the resources on which AWS still worked when their run ended (rule P31).
 pub fn stabilizing_resources(record: &Record) -> Vec<String> {
-    record
-        .resources()
-        .filter(|(_, state)| state.stabilizing().is_some())
-        .map(|(id, _)| id.to_owned())
-        .collect()
+    let states = record.resources().filter(|(_, state)| state.stabilizing().is_some());
+    states.map(|(id, _)| id.to_owned()).collect()
 }
 
 /// Returns resource states for the nested stacks that are not on record yet, by path. They go on record before anything
@@ -178,20 +158,20 @@ pub fn missing<'n>(
 /// be removed. `busy` says whether the resource state of a stack has to stay all the same, for example because a call in
 /// it may be under way.
 pub fn empty_unfinished(record: &Record, busy: impl Fn(&str) -> bool) -> Vec<String> {
-    let mut hollow: Vec<String> = Vec::new();
+    let mut empty: Vec<String> = Vec::new();
     for path in paths(record).into_iter().rev() {
         let state = record.resource(&path);
         let filled =
-            record.resources().any(|(id, _)| is_inside(id, &path) && !hollow.iter().any(|it| it == id))
+            record.resources().any(|(id, _)| is_inside(id, &path) && !empty.iter().any(|it| it == id))
                 || record.pending_deletes().iter().any(|pending| is_inside(&pending.logical_id, &path));
         if state.is_some_and(|state| state.is_unfinished()) && !filled && !busy(&path) {
-            hollow.push(path);
+            empty.push(path);
         }
     }
-    hollow
+    empty
 }
 
-/// Creates the record of the nested stack at a path. `stack_id` is the physical id of its state.
+/// Creates the record of the nested stack at a path. `stack_id` is its physical id.
 pub fn new_record(root: &RecordKey, path: &str, stack_id: &str) -> Record {
     let (parent, logical_id) = parts(path);
     let parent = key_of(root, parent);
@@ -214,12 +194,8 @@ fn prefixed(mut state: ResourceState, path: &str) -> ResourceState {
 /// Reduces the dependencies of a resource state to those in its own stack, by logical id, as its record has them.
 fn stripped(mut state: ResourceState, path: &str) -> ResourceState {
     let all = state.dependencies();
-    let own: Vec<String> = all
-        .iter()
-        .map(|needed| parts(needed))
-        .filter(|(at, _)| *at == path)
-        .map(|(_, logical_id)| logical_id.to_owned())
-        .collect();
+    let in_stack = all.iter().map(|needed| parts(needed)).filter(|(at, _)| *at == path);
+    let own: Vec<String> = in_stack.map(|(_, logical_id)| logical_id.to_owned()).collect();
     if own != all {
         state.set_dependencies(&own);
     }
