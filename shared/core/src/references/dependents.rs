@@ -61,7 +61,7 @@ impl UntracedValue {
     }
 }
 
-/// The result of a search for holders.
+/// The result of a search for dependent stacks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Dependents {
     pub dependents: Vec<DependentStack>,
@@ -208,9 +208,8 @@ impl<'s> Search<'s> {
                 found.dependents.extend(self.named(held).map(|named| dependent(import.0, how, named)));
                 for &(export, exporter) in &sources {
                     if held.is_partial && self.is_own(exporter) {
-                        found
-                            .untraced
-                            .insert(UntracedValue { export: export.to_owned(), value: held.value.clone() });
+                        let (export, value) = (export.to_owned(), held.value.clone());
+                        found.untraced.insert(UntracedValue { export, value });
                     }
                     let Some((how, (resource, mut chain))) = self.through(exporter, export, held) else {
                         continue;
@@ -289,7 +288,7 @@ impl<'s> Search<'s> {
 }
 
 impl DependentStack {
-    /// Returns the stacks from the producer to the holder.
+    /// Returns the stacks from the producer to the dependent stack.
     fn stacks(&self, producer: &RecordKey) -> Vec<String> {
         let mut stacks: Vec<String> = self.chain.iter().rev().cloned().collect();
         if stacks.first().is_none_or(|first| first.split('~').next() != Some(producer.stack.as_str())) {
@@ -301,7 +300,7 @@ impl DependentStack {
 
     fn in_words(&self, producer: &RecordKey) -> String {
         let Self { consumer: Consumer { key, export }, resource, .. } = self;
-        let what = match self.how {
+        let relation = match self.how {
             How::Imports => format!("imports `{export}`, and `{export}` names"),
             How::ImportedEarlier => format!("has an earlier value of `{export}` that names"),
             How::MayHold => {
@@ -309,15 +308,13 @@ impl DependentStack {
             }
             How::Exports => format!("exports `{export}`, and `{export}` names"),
         };
-        format!(
-            "{key} {what} `{resource}`, which is replaced or deleted ({})",
-            self.stacks(producer).join(" → ")
-        )
+        let chain = self.stacks(producer).join(" → ");
+        format!("{key} {relation} `{resource}`, which is replaced or deleted ({chain})")
     }
 }
 
 impl Dependents {
-    /// Removes the holders for which `passes` is true, and returns them.
+    /// Removes the dependent stacks for which `passes` is true, and returns them.
     pub fn take(&mut self, passes: impl Fn(&DependentStack) -> bool) -> Vec<DependentStack> {
         self.dependents.extract_if(.., |dependent| passes(dependent)).collect()
     }
@@ -325,7 +322,7 @@ impl Dependents {
     /// Refuses to remove the resources if any stack holds one.
     ///
     /// # Errors
-    /// Returns `StackHasActiveImportsError`, which names each holder with its chain of stacks.
+    /// Returns `StackHasActiveImportsError`, which names each dependent stack with its chain of stacks.
     pub fn refuse(&self, producer: &RecordKey) -> Result<()> {
         if self.dependents.is_empty() {
             return Ok(());
@@ -334,10 +331,8 @@ impl Dependents {
             self.dependents.iter().map(|dependent| dependent.in_words(producer)).collect();
         let message =
             format!("{producer} cannot remove what other stacks still use: {}", abridged(&list, 50, "; "));
-        let scan = Scan {
-            consumers: self.dependents.iter().map(|it| it.consumer.clone()).collect(),
-            ..Scan::default()
-        };
+        let consumers = self.dependents.iter().map(|it| it.consumer.clone()).collect();
+        let scan = Scan { consumers, ..Scan::default() };
         let chains: Vec<_> = self.dependents.iter().take(scan::NAMED).map(|it| it.stacks(producer)).collect();
         let hint = format!(
             "deploy these stacks first, so that they get other values; in a deploy, `--update-consumers` does that for those that \

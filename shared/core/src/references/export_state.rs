@@ -3,8 +3,8 @@
 //! record and then look at that of the other. S3 is strongly consistent, so one of the two always sees the
 //! other (`docs/decisions/record-intent-before-looking.md`).
 //!
-//! The consumer's second look compares the value and not only the name, because the producer may have been
-//! destroyed and deployed again between the two looks (rule E25).
+//! The consumer's second read compares the value and not only the name, because the producer may have been
+//! destroyed and deployed again between the two reads (rule E25).
 
 use std::collections::BTreeSet;
 
@@ -232,70 +232,61 @@ pub fn conflicts<'r>(
             owner.stack
         )
     };
-    let list: Vec<String> = taken
-        .iter()
-        .map(|(name, key, claimed)| {
-            let verb = if *claimed { "is claimed" } else { "is exported" };
-            format!("`{name}` {verb} by {key}")
-        })
-        .collect();
-    Err(Error::new(
-        Code::ExportNameTakenError,
-        format!("{own} cannot export what another stack of the region has: {}", abridged(&list, 20, "; ")),
-    )
-    .hint(hint)
-    .detail("names", taken.iter().map(|(name, ..)| name.as_str()).collect::<Vec<_>>())
-    .detail("owner", owner.stack.as_str())
-    .detail("region", owner.region.as_str()))
+    let describe = |(name, key, claimed): &(String, &RecordKey, bool)| {
+        format!("`{name}` is {} by {key}", if *claimed { "claimed" } else { "exported" })
+    };
+    let list = abridged(&taken.iter().map(describe).collect::<Vec<_>>(), 20, "; ");
+    let message = format!("{own} cannot export what another stack of the region has: {list}");
+    Err(Error::new(Code::ExportNameTakenError, message)
+        .hint(hint)
+        .detail("names", taken.iter().map(|(name, ..)| name.as_str()).collect::<Vec<_>>())
+        .detail("owner", owner.stack.as_str())
+        .detail("region", owner.region.as_str()))
 }
 
 /// The response when a consumer reads the record of its producer for the second time, with the `ETag` of the
 /// first time as `If-None-Match`.
 #[derive(Clone, Copy, Debug)]
 pub enum Producer<'r> {
-    /// S3 has answered 304: the record is still the same.
+    /// S3 has returned 304: the record is still the same.
     NotModified,
-    /// S3 has answered 200 with the current record.
+    /// S3 has returned 200 with the current record.
     Now(&'r Record),
-    /// S3 has answered 404: there is no record any more.
+    /// S3 has returned 404: there is no record any more.
     Gone,
 }
 
-/// Checks an export at the consumer's second look, after the import is on record and before the value is first used.
+/// Checks an export at the consumer's second read, after the import is on record and before the value is first used.
 ///
 /// # Errors
 /// Returns [`Code::ProducerBeingDestroyedError`] unless the export is still there with the same stored value
 /// (rules E22, E25).
 pub fn recheck_export(key: &RecordKey, name: &str, value: &Value, producer: Producer<'_>) -> Result<()> {
-    let what = match producer {
+    let why = match producer {
         Producer::NotModified => return Ok(()),
-        Producer::Gone => "the stack has been destroyed".to_owned(),
+        Producer::Gone => "the stack has been destroyed",
         Producer::Now(record) => match record.export(name) {
             Some(now) if same(&now, value) => return Ok(()),
-            Some(_) => "its value has changed since it was read".to_owned(),
+            Some(_) => "its value has changed since it was read",
             None if record.withdrawing().contains_key(name) => {
-                "a run is removing it, or a destroy has failed half way".to_owned()
+                "a run is removing it, or a destroy has failed half way"
             }
-            None => "the stack does not export it any more".to_owned(),
+            None => "the stack does not export it any more",
         },
     };
-    Err(being_destroyed(key, &[name], &what))
+    Err(being_destroyed(key, &[name], why))
 }
 
 /// Returns the stack whose lock covers a record. Nested stacks are covered by the lock of their root.
 pub fn lock_of(key: &RecordKey) -> RecordKey {
-    let mut root = key.clone();
-    while let Some(parent) = root.stack.parent() {
-        root.stack = parent;
-    }
-    root
+    RecordKey::new(key.stack.root(), key.region.clone())
 }
 
 /// Checks whether another tool is destroying the producer. `lock` is the one that covers its record ([`lock_of`]).
 ///
 /// Another tool writes no intent into the record, so the lock has to be read *before* the record. In the
 /// other order, a destroy could end between the two reads and go unnoticed. An expired lock still counts,
-/// because its holder may be running.
+/// because its owner may be running.
 ///
 /// # Errors
 /// Returns [`Code::ProducerBeingDestroyedError`] while another tool destroys the producer.
@@ -307,10 +298,10 @@ pub fn check_producer_lock(key: &RecordKey, names: &[&str], lock: Option<&Lock>)
     Err(being_destroyed(key, names, &format!("`{}` is destroying the stack", lock.owner())))
 }
 
-fn being_destroyed(key: &RecordKey, names: &[&str], what: &str) -> Error {
+fn being_destroyed(key: &RecordKey, names: &[&str], why: &str) -> Error {
     Error::new(
         Code::ProducerBeingDestroyedError,
-        format!("{} of {key} cannot be imported: {what}", quoted(names.iter().copied())),
+        format!("{} of {key} cannot be imported: {why}", quoted(names.iter().copied())),
     )
     .hint("nothing was deployed with it; start the run again once no run of that stack is in progress")
     .detail("producer", key.stack.as_str())

@@ -65,8 +65,8 @@ pub struct Published {
 pub fn listing(outputs: &IndexMap<String, OutputValue>) -> OutputEntries {
     let mut listing = OutputEntries::default();
     for (name, output) in outputs {
-        let line = |export| OutputEntry { output: name.clone(), export, value: output.value.clone() };
-        listing.entries.insert(name.clone(), line(output.export_name.as_ref() == Some(name)));
+        let entry = |export| OutputEntry { output: name.clone(), export, value: output.value.clone() };
+        listing.entries.insert(name.clone(), entry(output.export_name.as_ref() == Some(name)));
         if let Some(masked) = &output.masked_export_name {
             listing.warnings.push(format!(
                 "output `{name}` is not exported as `{masked}`: that name holds a secret, which would stay in \
@@ -79,7 +79,7 @@ pub fn listing(outputs: &IndexMap<String, OutputValue>) -> OutputEntries {
                 "output `{name}` is not exported as `{export}`: output `{export}` has that name; rename one of them"
             ));
         } else {
-            listing.entries.insert(export.clone(), line(true));
+            listing.entries.insert(export.clone(), entry(true));
         }
     }
     listing
@@ -92,15 +92,15 @@ pub fn listing(outputs: &IndexMap<String, OutputValue>) -> OutputEntries {
 pub fn publish(outputs: &IndexMap<String, OutputValue>) -> Result<Published> {
     let listing = listing(outputs);
     let mut published = Published { warnings: listing.warnings, ..Published::default() };
-    for (key, line) in listing.entries {
-        let value = line.value.stored().map_err(|reason| {
-            let message = format!("output `{}` is not known after the deploy: {reason}", line.output);
+    for (key, entry) in listing.entries {
+        let value = entry.value.stored().map_err(|reason| {
+            let message = format!("output `{}` is not known after the deploy: {reason}", entry.output);
             Error::new(Code::InternalError, message)
         })?;
-        if line.export {
+        if entry.export {
             published.export_names.push(key.clone());
         }
-        if let Some(note) = placeholders::note(&line.value) {
+        if let Some(note) = placeholders::note(&entry.value) {
             published.texts.insert(key.clone(), note);
         }
         published.outputs.insert(key, value);
@@ -125,33 +125,30 @@ impl OutputEntries {
 
     /// Returns the names that are exported.
     pub fn export_names(&self) -> impl Iterator<Item = &str> {
-        self.entries.iter().filter(|(_, line)| line.export).map(|(key, _)| key.as_str())
+        self.entries.iter().filter(|(_, entry)| entry.export).map(|(key, _)| key.as_str())
     }
 
     /// Whether the outputs or exports on record differ from these, so that they have to be published. In a
     /// record below version 9 only the outputs are compared, because others can import all of them.
     pub fn differs(&self, record: &Record) -> bool {
         let outputs = record.outputs();
-        let told = self.entries.len() == outputs.len()
-            && self.entries.iter().all(|(key, line)| {
-                let stored = line.value.stored().ok();
+        let has_same_values = self.entries.len() == outputs.len()
+            && self.entries.iter().all(|(key, entry)| {
+                let stored = entry.value.stored().ok();
                 outputs.get(key).is_some_and(|known| stored.is_some_and(|stored| same(&stored, known)))
             });
         let exported: BTreeSet<String> = record.export_names().into_iter().collect();
         let names = self.export_names().map(str::to_owned).collect();
-        !told || (record.says_exports() && exported != names)
+        !has_same_values || (record.says_exports() && exported != names)
     }
 
     /// Returns the logical ids to which the value of each key refers. `outputs` has the ids for each output
     /// ([`crate::template::Template::output_references`]).
     pub fn references(&self, outputs: &IndexMap<&str, BTreeSet<&str>>) -> References {
         let owned = |ids: &BTreeSet<&str>| ids.iter().map(|id| (*id).to_owned()).collect();
-        References(
-            self.entries
-                .iter()
-                .filter_map(|(key, line)| Some((key.clone(), owned(outputs.get(line.output.as_str())?))))
-                .collect(),
-        )
+        let entries = self.entries.iter();
+        let entries = entries.filter_map(|(key, entry)| Some((key, outputs.get(entry.output.as_str())?)));
+        References(entries.map(|(key, ids)| (key.clone(), owned(ids))).collect())
     }
 }
 
@@ -211,7 +208,7 @@ pub struct Withdrawal {
 }
 
 impl Withdrawal {
-    /// Whether every stack that imports the name is affected, and not only [those that hold a resource](super::holders).
+    /// Whether every stack that imports the name is affected, and not only [those that hold a resource](super::dependents).
     pub const fn affects_all_importers(&self) -> bool {
         !matches!(self.why, Why::Names(_))
     }
@@ -300,11 +297,8 @@ pub fn difference(
         } else if let Some(id) = resource {
             Why::Names(id.to_owned())
         } else {
-            let same = now
-                .entries
-                .get(name)
-                .and_then(|line| line.value.stored().ok())
-                .is_some_and(|stored| same(&stored, value));
+            let stored = now.entries.get(name).and_then(|entry| entry.value.stored().ok());
+            let same = stored.is_some_and(|stored| same(&stored, value));
             // An earlier run may have replaced the resource, and ended before it published the new value.
             let replaced = references.of(name).find(|id| doomed.logical_ids().any(|old| old == *id));
             let replaced = replaced.filter(|_| origins::find(origins, name, value).is_none());

@@ -74,9 +74,7 @@ pub struct RecordReferences {
 
 /// Returns 16 hexadecimal digits of the SHA-256 of a value in stored form, to tell values apart.
 pub fn digest(value: &Value) -> String {
-    let hash = Sha256::digest(value.to_string());
-    let first = hash.iter().take(8).fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
-    format!("{first:016x}")
+    hex::encode(&Sha256::digest(value.to_string())[..8])
 }
 
 impl RecordReferences {
@@ -92,6 +90,7 @@ impl RecordReferences {
                 || claims.contains(name)
         };
         let built_on = record.deploy().map(|deploy| deploy.built_on).unwrap_or_default();
+        let as_text = |(name, digest): (String, Value)| Some((name, digest.as_str()?.to_owned()));
         let others = record.owned_names().into_iter().filter(|name| !known(name)).collect();
         Self {
             says_imports: record.says_imports(),
@@ -108,10 +107,7 @@ impl RecordReferences {
             origins: record.origins().clone(),
             others,
             has_proxy: record.proxy().has_any(),
-            built_on: built_on
-                .into_iter()
-                .filter_map(|(name, digest)| Some((name, digest.as_str()?.to_owned())))
-                .collect(),
+            built_on: built_on.into_iter().filter_map(as_text).collect(),
         }
     }
 
@@ -152,10 +148,7 @@ impl References {
 
     /// Removes the extract of a stack and returns it, if it was taken from the record with this `ETag`.
     pub fn take(&mut self, stack: &StackName, etag: &str) -> Option<RecordReferences> {
-        match self.entries.remove(stack) {
-            Some((known, extract)) if known == etag => Some(extract),
-            _ => None,
-        }
+        self.entries.remove(stack).filter(|(known, _)| known == etag).map(|(_, extract)| extract)
     }
 
     /// Sets the extract of a record and returns whether that changes anything. A record that could not be

@@ -16,7 +16,7 @@ pub(super) struct Remaining(Vec<(String, String)>);
 impl Remaining {
     pub fn new(record: &Record, is_removed: impl Fn(&str) -> bool) -> Self {
         let mut ids = Vec::new();
-        // A handler may answer with the id of any resource.
+        // A handler may respond with the id of any resource.
         for (id, state) in
             record.resources().filter(|(id, it)| !is_removed(id) && !schema::is_custom(it.resource_type()))
         {

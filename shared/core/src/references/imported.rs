@@ -146,12 +146,9 @@ impl Imported {
 
     /// Returns where the value of an import comes from.
     pub fn provenance(&self, export: &str) -> Option<Provenance> {
-        let foreign = || {
-            self.foreign_exports
-                .get(export)
-                .map(|it| Provenance::unknown(Some(digest(&it.value.as_str().into()))))
-        };
-        self.exports.get(export).map(FoundValue::passed_on).or_else(foreign)
+        let foreign = |it: &Foreign| Provenance::unknown(Some(digest(&it.value.as_str().into())));
+        let own = self.exports.get(export).map(FoundValue::passed_on);
+        own.or_else(|| self.foreign_exports.get(export).map(foreign))
     }
 
     /// Returns the digests of the imported values, for the exports that the record lists as imports.
@@ -238,7 +235,11 @@ impl From<FoundEntry> for FoundValue {
 
 impl From<Imported> for Document {
     fn from(imported: Imported) -> Self {
-        let outputs = imported.outputs.into_iter();
+        let outputs = imported.outputs.into_iter().map(|(read, found)| OutputEntry {
+            output: read.output,
+            role: read.role,
+            found: found.into(),
+        });
         let foreign_exports = imported.foreign_exports.into_iter().map(|(name, one)| ForeignEntry::Export {
             export: name,
             region: one.region,
@@ -250,13 +251,7 @@ impl From<Imported> for Document {
         });
         Self {
             exports: imported.exports.into_iter().map(|(name, found)| (name, found.into())).collect(),
-            outputs: outputs
-                .map(|(read, found)| OutputEntry {
-                    output: read.output,
-                    role: read.role,
-                    found: found.into(),
-                })
-                .collect(),
+            outputs: outputs.collect(),
             cloud_formation: foreign_exports.chain(foreign_outputs).collect(),
         }
     }

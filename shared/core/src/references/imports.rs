@@ -110,21 +110,13 @@ fn unite(record: &mut Record, now: &Reads, leftovers: Option<&BTreeSet<String>>,
 /// release does not know, so that an unchanged list stays the same. New ones follow in the order of their names.
 fn merge<E: Entry>(record: &mut Record, now: &BTreeSet<E>, replace: bool) {
     let mut missing: BTreeSet<&E> = now.iter().collect();
-    let mut list: Vec<Value> = record
-        .raw_reads::<E>()
-        .into_iter()
-        .filter(|raw| {
-            let entry = E::from_value(raw);
-            match &entry {
-                Some(entry) => {
-                    // An entry that is listed twice is kept once.
-                    missing.remove(entry) || (!replace && !now.contains(entry))
-                }
-                // The entry has an unknown form, but a resource may still use what it names.
-                None => !replace,
-            }
-        })
-        .collect();
+    let mut list: Vec<Value> = record.raw_reads::<E>();
+    list.retain(|raw| match E::from_value(raw) {
+        // An entry that is listed twice is kept once.
+        Some(entry) => missing.remove(&entry) || (!replace && !now.contains(&entry)),
+        // The entry has an unknown form, but a resource may still use what it names.
+        None => !replace,
+    });
     list.extend(missing.into_iter().map(Entry::to_value));
     record.set_raw_reads::<E>(list);
 }

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::extract::RecordReferences;
 use crate::error::{Code, Error, Result};
-use crate::name::{RecordKey, Region, StackName};
+use crate::name::{RecordKey, Region};
 use crate::value::same;
 
 /// The version of the index that this release writes, and the only one that it reads.
@@ -66,14 +66,12 @@ impl Index {
         if version.as_u64() != Some(INDEX_VERSION) {
             // Every greater number is a newer version, however it is written. Anything else never was one.
             if version.as_f64().is_some_and(|version| version > 1.0) {
-                return Err(Error::new(
-                    Code::UnsupportedIndexVersion,
-                    format!(
-                        "the index of exports of {region} has version {version}; this cdkd reads {INDEX_VERSION}"
-                    ),
-                )
-                .hint("a newer tool has written it: upgrade cdkd; the index was not touched")
-                .detail("region", region.as_str()));
+                let message = format!(
+                    "the index of exports of {region} has version {version}; this cdkd reads {INDEX_VERSION}"
+                );
+                return Err(Error::new(Code::UnsupportedIndexVersion, message)
+                    .hint("a newer tool has written it: upgrade cdkd; the index was not touched")
+                    .detail("region", region.as_str()));
             }
             return Ok(ParsedIndex::Corrupt);
         }
@@ -94,9 +92,7 @@ impl Index {
         records: impl IntoIterator<Item = (&'r RecordKey, &'r RecordReferences, Option<&'r str>)>,
     ) -> Self {
         let mut records: Vec<_> = records.into_iter().filter(|(key, ..)| key.region == *region).collect();
-        records.sort_by(|(a, old, _), (b, new, _)| {
-            precedence(a, old.says_exports).cmp(&precedence(b, new.says_exports))
-        });
+        records.sort_by_key(|&(key, record, _)| precedence(key, record.says_exports));
         let mut index = Self::new(region);
         for (key, record, etag) in records {
             for (name, value) in &record.exports {
@@ -141,8 +137,8 @@ impl Index {
         }
         self.retain(|name, entry| entry.producer != *key || record.exports.contains_key(name));
         for (name, value) in &record.exports {
-            let holder = self.lookup(name).map(|entry| entry.producer);
-            if holder.is_none_or(|holder| holder == *key || record.says_exports) {
+            let owner = self.lookup(name).map(|entry| entry.producer);
+            if owner.is_none_or(|owner| owner == *key || record.says_exports) {
                 let (value, etag) = (value.clone(), etag.map(str::to_owned));
                 self.patch(name, &IndexEntry { value, producer: key.clone(), etag });
             }
@@ -165,13 +161,9 @@ impl Index {
         fields.insert("producerStack".into(), json!(entry.producer.stack.as_str()));
         fields.insert("producerRegion".into(), json!(entry.producer.region.as_str()));
         match &entry.etag {
-            Some(etag) => {
-                fields.insert("producerEtag".into(), json!(etag));
-            }
-            None => {
-                fields.shift_remove("producerEtag");
-            }
-        }
+            Some(etag) => fields.insert("producerEtag".into(), json!(etag)),
+            None => fields.shift_remove("producerEtag"),
+        };
         exports.insert(name.to_owned(), Value::Object(fields));
     }
 
@@ -216,12 +208,11 @@ pub(super) fn precedence(key: &RecordKey, says_exports: bool) -> (bool, &RecordK
 }
 
 fn read(entry: &Value) -> Option<IndexEntry> {
-    let stack: StackName = entry.get("producerStack")?.as_str()?.parse().ok()?;
-    let region: Region = entry.get("producerRegion")?.as_str()?.parse().ok()?;
+    let text = |field: &str| entry.get(field).and_then(Value::as_str);
     Some(IndexEntry {
         value: entry.get("value")?.clone(),
-        producer: RecordKey::new(stack, region),
-        etag: entry.get("producerEtag").and_then(Value::as_str).map(str::to_owned),
+        producer: RecordKey::parse(text("producerStack")?, text("producerRegion")?).ok()?,
+        etag: text("producerEtag").map(str::to_owned),
     })
 }
 

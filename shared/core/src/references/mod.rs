@@ -7,7 +7,7 @@
 //! [handshake](crate::protocol::handshake) does the steps of both sides in a safe order.
 //!
 //! A value knows the resources that it comes from: [`origins`] keeps them in the producer's record, and [`holds`] in the
-//! consumer's. With these, [`holders`] finds the stacks that hold a [`removed`] resource, wherever it is by now.
+//! consumer's. With these, [`dependents`] finds the stacks that hold a [`removed`] resource, wherever it is by now.
 //!
 //! [`extract`] reduces a record to its references, for code that reads many records. [`index`] gives a hint
 //! where an export is. [`picture`] shows all references to people. [`proxy`] lets CloudFormation take part.
@@ -42,13 +42,11 @@ fn quoted<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
 /// Joins the first `most` of `parts` and says how many more there are. An error has to fit into the history
 /// of an execution.
 pub(crate) fn abridged(parts: &[String], most: usize, separator: &str) -> String {
-    let mut parts = parts.to_vec();
+    let mut shown: Vec<String> = parts.iter().take(most).cloned().collect();
     if parts.len() > most {
-        let more = format!("and {} more", parts.len() - most);
-        parts.truncate(most);
-        parts.push(more);
+        shown.push(format!("and {} more", parts.len() - most));
     }
-    parts.join(separator)
+    shown.join(separator)
 }
 
 #[cfg(test)]

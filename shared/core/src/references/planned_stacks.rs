@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::export_state::{ReleasedExports, is_within};
 use super::exports::{OutputEntries, OutputEntry};
-use super::resolve::FoundValue;
+use super::resolve::{FoundValue, missing_output};
 use super::{abridged, origins};
-use crate::error::{Code, Error, Result, nearest};
+use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, Region};
 use crate::secrets::placeholders;
 use crate::state::{Provenances, Record};
@@ -141,12 +141,8 @@ impl PlannedStacks {
         let mut all = BTreeMap::new();
         for member in &self.stacks {
             if let Planned::Listing(listing) = &member.plan {
-                all.extend(
-                    listing
-                        .may_change
-                        .iter()
-                        .map(|(name, doubt)| ((member.key.clone(), name.clone()), *doubt)),
-                );
+                let doubts = listing.may_change.iter();
+                all.extend(doubts.map(|(name, doubt)| ((member.key.clone(), name.clone()), *doubt)));
             }
         }
         all
@@ -162,7 +158,7 @@ impl PlannedStacks {
             Planned::NotYet => None,
             Planned::Failed => Some(Ahead::After(member.key.clone())),
             Planned::Listing(listing) => {
-                listing.entries.get(name).filter(|line| line.export).map(|line| ahead(member, name, line))
+                listing.entries.get(name).filter(|entry| entry.export).map(|entry| ahead(member, name, entry))
             }
         }
     }
@@ -182,32 +178,21 @@ impl PlannedStacks {
             Planned::Failed => return Ok(Some(Ahead::After(member.key.clone()))),
             Planned::Listing(listing) => listing,
         };
-        if let Some(line) = listing.entries.get(name) {
-            return Ok(Some(ahead(member, name, line)));
+        if let Some(entry) = listing.entries.get(name) {
+            return Ok(Some(ahead(member, name, entry)));
         }
-        let names: Vec<String> = listing.entries.keys().map(|name| format!("`{name}`")).collect();
-        let has = if names.is_empty() { "none".to_owned() } else { abridged(&names, 50, ", ") };
-        let error = Error::new(
-            Code::OutputNotFound,
-            format!("{source} has no output `{name}` once this run has deployed it: it will have {has}"),
-        )
-        .detail("stack", source.stack.as_str())
-        .detail("region", source.region.as_str())
-        .detail("output", name);
-        Err(match nearest(name, listing.entries.keys().map(String::as_str)) {
-            Some(near) => error.hint(format!("did you mean `{near}`?")),
-            None => error,
-        })
+        let names = listing.entries.keys().map(String::as_str);
+        Err(missing_output(source, name, " once this run has deployed it: it will have", names))
     }
 }
 
-fn ahead(Member { key, origins, .. }: &Member, name: &str, line: &OutputEntry) -> Ahead {
-    match line.value.stored() {
+fn ahead(Member { key, origins, .. }: &Member, name: &str, entry: &OutputEntry) -> Ahead {
+    match entry.value.stored() {
         Ok(value) => Ahead::Value(FoundValue {
             producer: key.clone(),
             provenance: origins::find(origins, name, &value).cloned(),
             value,
-            text: placeholders::note(&line.value),
+            text: placeholders::note(&entry.value),
             patch: false,
         }),
         Err(_) => Ahead::After(key.clone()),

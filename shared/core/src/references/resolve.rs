@@ -197,11 +197,8 @@ impl Resolver {
     /// Returns the names to search for in the records of the region. A hit whose producer could not be read
     /// is one of them.
     pub fn misses(&self) -> Vec<&str> {
-        self.names
-            .iter()
-            .filter(|(_, state)| matches!(state, State::Hit { .. } | State::Miss))
-            .map(|(name, _)| name.as_str())
-            .collect()
+        let misses = self.names.iter().filter(|(_, state)| matches!(state, State::Hit { .. } | State::Miss));
+        misses.map(|(name, _)| name.as_str()).collect()
     }
 
     /// Searches the records for the missing names.
@@ -249,10 +246,7 @@ impl Resolver {
             }
         }
         for name in misses {
-            let state = match found.remove(&name) {
-                Some((_, found)) => State::Found(found),
-                None => State::Absent,
-            };
+            let state = found.remove(&name).map_or(State::Absent, |(_, found)| State::Found(found));
             self.names.insert(name, state);
         }
         Ok(())
@@ -260,17 +254,14 @@ impl Resolver {
 
     fn incomplete(&self, key: &RecordKey, names: &BTreeSet<String>, error: &Error) -> Error {
         let names = quoted(names.iter().map(String::as_str));
-        Error::new(
-            Code::ExportScanIncomplete,
-            format!(
-                "whether {key} exports {names} for {} cannot be determined: {}",
-                self.own,
-                error.message()
-            ),
-        )
-        .hint("repair the record, from an earlier version of the object if need be, and start the run again")
-        .detail("stack", key.stack.as_str())
-        .detail("region", key.region.as_str())
+        let (own, why) = (&self.own, error.message());
+        let message = format!("whether {key} exports {names} for {own} cannot be determined: {why}");
+        let hint =
+            "repair the record, from an earlier version of the object if need be, and start the run again";
+        Error::new(Code::ExportScanIncomplete, message)
+            .hint(hint)
+            .detail("stack", key.stack.as_str())
+            .detail("region", key.region.as_str())
     }
 
     pub fn found(&self, name: &str) -> Option<&FoundValue> {
@@ -279,47 +270,34 @@ impl Resolver {
 
     /// Returns everything that was found, with its name.
     pub fn all_found(&self) -> impl Iterator<Item = (&str, &FoundValue)> {
-        self.names.iter().filter_map(|(name, state)| {
-            if let State::Found(found) = state { Some((name.as_str(), found)) } else { None }
-        })
+        self.names.keys().filter_map(|name| Some((name.as_str(), self.found(name)?)))
     }
 
     /// Returns the names that no record of the region exports. CloudFormation may have them.
     pub fn absent(&self) -> Vec<&str> {
-        self.names
-            .iter()
-            .filter(|(_, state)| **state == State::Absent)
-            .map(|(name, _)| name.as_str())
-            .collect()
+        let absent = self.names.iter().filter(|(_, state)| **state == State::Absent);
+        absent.map(|(name, _)| name.as_str()).collect()
     }
 
     /// Returns the error for a name that nothing exports, with the most similar name that is exported.
     pub fn not_found(&self, name: &str) -> Error {
-        let own = &self.own;
-        let error = Error::new(
-            Code::ExportNotFound,
-            format!("no stack of {} exports `{name}`, which {} imports", own.region, own.stack),
-        )
-        .detail("export", name)
-        .detail("region", own.region.as_str());
-        if self.own_names.contains(name) {
-            return error.hint(format!(
-                "`{}` exports it itself; use `Ref` or `Fn::GetAtt` inside a stack",
-                own.stack
-            ));
-        }
-        let gives_up = |(key, given): &&(RecordKey, String)| given == name && key.region == own.region;
-        if let Some((key, _)) = self.released.iter().find(gives_up) {
-            return Error::new(
-                Code::ExportNotFound,
-                format!(
-                    "{} imports `{name}`, which {key} no longer exports once this run has deployed it",
-                    own.stack
-                ),
-            )
+        let RecordKey { stack, region } = &self.own;
+        let message = format!("no stack of {region} exports `{name}`, which {stack} imports");
+        let error = Error::new(Code::ExportNotFound, message)
             .detail("export", name)
-            .detail("region", own.region.as_str())
-            .hint(format!("keep the export in `{}`, or remove the import in the same execution", key.stack));
+            .detail("region", region.as_str());
+        if self.own_names.contains(name) {
+            return error
+                .hint(format!("`{stack}` exports it itself; use `Ref` or `Fn::GetAtt` inside a stack"));
+        }
+        let gives_up = |(key, given): &&(RecordKey, String)| given == name && key.region == *region;
+        if let Some((key, _)) = self.released.iter().find(gives_up) {
+            let message = format!(
+                "{stack} imports `{name}`, which {key} no longer exports once this run has deployed it"
+            );
+            let hint =
+                format!("keep the export in `{}`, or remove the import in the same execution", key.stack);
+            return error.with_message(message).hint(hint);
         }
         match nearest(name, self.exported.iter().map(String::as_str)) {
             Some(near) => error.hint(format!("did you mean `{near}`?")),
@@ -367,7 +345,7 @@ pub fn output_of(source: &RecordKey, name: &str, record: &Record) -> Result<Foun
     }
     if withdrawing.contains_key(name) {
         let why = "a run is removing it, or a destroy has failed half way";
-        return Err(lacks(source, name, why));
+        return Err(output_not_found(source, name, format!("{source} has no output `{name}`: {why}")));
     }
     Err(no_such_output(source, name, outputs.keys().map(String::as_str)))
 }
@@ -378,20 +356,27 @@ pub fn no_such_output<'n>(
     name: &str,
     names: impl Iterator<Item = &'n str> + Clone,
 ) -> Error {
+    missing_output(source, name, ": it has", names)
+}
+
+/// Returns the error for a missing output. In its message, `lead_in` stands before the list of `names`.
+pub(super) fn missing_output<'n>(
+    source: &RecordKey,
+    name: &str,
+    lead_in: &str,
+    names: impl Iterator<Item = &'n str> + Clone,
+) -> Error {
     let quoted: Vec<String> = names.clone().map(|name| format!("`{name}`")).collect();
-    let error = if quoted.is_empty() {
-        lacks(source, name, "it has none")
-    } else {
-        lacks(source, name, &format!("it has {}", super::abridged(&quoted, 50, ", ")))
-    };
+    let list = if quoted.is_empty() { "none".to_owned() } else { super::abridged(&quoted, 50, ", ") };
+    let error = output_not_found(source, name, format!("{source} has no output `{name}`{lead_in} {list}"));
     match nearest(name, names) {
         Some(near) => error.hint(format!("did you mean `{near}`?")),
         None => error,
     }
 }
 
-fn lacks(source: &RecordKey, name: &str, why: &str) -> Error {
-    Error::new(Code::OutputNotFound, format!("{source} has no output `{name}`: {why}"))
+fn output_not_found(source: &RecordKey, name: &str, message: String) -> Error {
+    Error::new(Code::OutputNotFound, message)
         .detail("stack", source.stack.as_str())
         .detail("region", source.region.as_str())
         .detail("output", name)
@@ -399,11 +384,8 @@ fn lacks(source: &RecordKey, name: &str, why: &str) -> Error {
 
 /// Returns the error for an `Fn::GetStackOutput` of a stack that has no record and that CloudFormation does not have.
 pub fn no_such_stack(source: &RecordKey, name: &str) -> Error {
-    Error::new(Code::OutputNotFound, format!("there is no stack {source} to read output `{name}` of"))
+    output_not_found(source, name, format!("there is no stack {source} to read output `{name}` of"))
         .hint("deploy that stack first, or in the same execution")
-        .detail("stack", source.stack.as_str())
-        .detail("region", source.region.as_str())
-        .detail("output", name)
 }
 
 #[cfg(test)]

@@ -109,11 +109,7 @@ impl Scan {
 
     /// Returns the exports that consumers `inside` the run import.
     pub fn exports_within(&self, inside: impl Fn(&Consumer) -> bool) -> BTreeSet<String> {
-        self.consumers
-            .iter()
-            .filter(|consumer| inside(consumer))
-            .map(|consumer| consumer.export.clone())
-            .collect()
+        self.consumers.iter().filter(|it| inside(it)).map(|it| it.export.clone()).collect()
     }
 
     /// Returns the warning that names the records that do not say what their stacks import.
@@ -131,13 +127,13 @@ impl Scan {
     }
 }
 
-/// Returns the warning about records below version 4, if there are any. `what` is its beginning, such as
+/// Returns the warning about records below version 4, if there are any. `subject` is its beginning, such as
 /// "what these import".
-pub(super) fn cannot_say(what: &str, records: &[RecordKey]) -> Option<String> {
+pub(super) fn cannot_say(subject: &str, records: &[RecordKey]) -> Option<String> {
     let names: Vec<String> = records.iter().map(ToString::to_string).collect();
     (!names.is_empty()).then(|| {
         let names = abridged(&names, 20, ", ");
-        format!("{what} is not on record, since they were last deployed before version 4: {names}")
+        format!("{subject} is not on record, since they were last deployed before version 4: {names}")
     })
 }
 
@@ -168,34 +164,20 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
     let message = match intent {
         Intent::Destroy => format!("{producer} cannot be destroyed while others import from it: {list}"),
         Intent::Withdraw(withdrawals) => {
-            let gone: Vec<String> = withdrawals
-                .iter()
-                .filter(|gone| scan.consumers.iter().any(|consumer| consumer.export == gone.name))
-                .map(|gone| match &gone.why {
-                    Why::NotExported => format!("`{}` is no longer exported", gone.name),
-                    Why::Moves => format!("`{}` moves to another nested stack, or to its parent", gone.name),
-                    Why::Names(id) => {
-                        format!("`{}` names `{id}`, which is replaced or deleted", gone.name)
-                    }
-                    Why::Changes => format!(
-                        "the value of `{}` changes, which `onExportChange` of this run forbids",
-                        gone.name
-                    ),
-                })
-                .collect();
-            let why = abridged(&gone, NAMED, "; ");
+            let is_imported = |gone: &&Withdrawal| scan.consumers.iter().any(|it| it.export == gone.name);
+            let imported: Vec<&Withdrawal> = withdrawals.iter().filter(is_imported).collect();
+            let why = abridged(&imported.iter().copied().map(reason).collect::<Vec<_>>(), NAMED, "; ");
             let why = if why.is_empty() { why } else { format!(" ({why})") };
-            let verb = if only_values_change(withdrawals, scan) { "change" } else { "remove" };
-            format!("{producer} cannot {verb} what others import: {list}{why}")
+            // The consumers keep all exports, and the run refuses only to change their values (`onExportChange`).
+            if !imported.is_empty() && imported.iter().all(|gone| gone.why == Why::Changes) {
+                let message = format!("{producer} cannot change what others import: {list}{why}");
+                return Err(refusal(producer, scan, message).hint(
+                    "deploy these stacks in the same execution, so that they get the new values, or leave out `onExportChange`",
+                ));
+            }
+            format!("{producer} cannot remove what others import: {list}{why}")
         }
     };
-    if let Intent::Withdraw(withdrawals) = intent
-        && only_values_change(withdrawals, scan)
-    {
-        return Err(refusal(producer, scan, message).hint(
-            "deploy these stacks in the same execution, so that they get the new values, or leave out `onExportChange`",
-        ));
-    }
     let mut hint = format!(
         "either destroy the consumers first: {commands}; \
          or remove their `Fn::ImportValue`, deploy them, and start this run again"
@@ -228,11 +210,14 @@ pub(super) fn destroy_commands<'k>(stacks: impl Iterator<Item = &'k RecordKey>) 
     regions.iter().map(command).collect::<Vec<_>>().join(" and ")
 }
 
-/// Whether the consumers keep all exports, and the run refuses only to change their values (`onExportChange`).
-fn only_values_change(withdrawals: &[Withdrawal], scan: &Scan) -> bool {
-    let imported = |gone: &&Withdrawal| scan.consumers.iter().any(|consumer| consumer.export == gone.name);
-    let mut reasons = withdrawals.iter().filter(imported).map(|gone| &gone.why).peekable();
-    reasons.peek().is_some() && reasons.all(|why| *why == Why::Changes)
+/// Says why an export is taken away.
+fn reason(Withdrawal { name, why }: &Withdrawal) -> String {
+    match why {
+        Why::NotExported => format!("`{name}` is no longer exported"),
+        Why::Moves => format!("`{name}` moves to another nested stack, or to its parent"),
+        Why::Names(id) => format!("`{name}` names `{id}`, which is replaced or deleted"),
+        Why::Changes => format!("the value of `{name}` changes, which `onExportChange` of this run forbids"),
+    }
 }
 
 pub(super) fn refusal(producer: &RecordKey, scan: &Scan, message: String) -> Error {
@@ -306,12 +291,8 @@ pub fn check_locks<'r>(
         if key == producer || lock.execution().is_some() || now > lock.expires_at() + SKEW {
             continue;
         }
-        return Err(incomplete(
-            producer,
-            key,
-            &format!("`{}`, another tool, is working on {key}", lock.owner()),
-        )
-        .hint("start the run again once that tool is done"));
+        let why = format!("`{}`, another tool, is working on {key}", lock.owner());
+        return Err(incomplete(producer, key, &why).hint("start the run again once that tool is done"));
     }
     Ok(())
 }
@@ -356,14 +337,7 @@ pub fn refuse_destroy(scans: &BTreeMap<RecordKey, Scan>) -> Result<()> {
         abridged(&producers, 20, ", "),
         abridged(&consumers, 50, "; ")
     );
-    let mut whole = Error::new(Code::StackHasActiveImportsError, message);
-    if let Some(hint) = error.hint_text() {
-        whole = whole.hint(hint);
-    }
-    for (name, value) in error.details() {
-        whole = whole.detail(name, value.clone());
-    }
-    Err(whole)
+    Err(error.with_message(message))
 }
 
 #[cfg(test)]

@@ -161,12 +161,8 @@ fn order(rows: &mut [Vec<usize>], near: &BTreeMap<usize, Vec<usize>>) {
             let number = if sweep % 2 == 0 { number } else { rows.len() - 1 - number };
             let Some(row) = rows.get_mut(number) else { continue };
             let wish = |at: &usize| {
-                let all: Vec<f64> = near
-                    .get(at)
-                    .into_iter()
-                    .flatten()
-                    .filter_map(|other| height.get(other).copied())
-                    .collect();
+                let others = near.get(at).into_iter().flatten();
+                let all: Vec<f64> = others.filter_map(|other| height.get(other).copied()).collect();
                 let count = f64::from(u32::try_from(all.len()).unwrap_or(u32::MAX)).max(1.0);
                 all.iter().sum::<f64>() / count
             };

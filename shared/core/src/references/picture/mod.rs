@@ -90,11 +90,8 @@ struct StackView {
 impl PictureView {
     /// Returns the retired exports of a stack and of its nested stacks.
     pub fn retired(&self, root: &RecordKey) -> Vec<&Retired> {
-        self.stacks
-            .iter()
-            .filter(|stack| lock_of(&stack.key) == *root)
-            .flat_map(|stack| &stack.retired)
-            .collect()
+        let tree = self.stacks.iter().filter(|stack| lock_of(&stack.key) == *root);
+        tree.flat_map(|stack| &stack.retired).collect()
     }
 }
 
@@ -168,37 +165,21 @@ pub fn of<'r>(
             let superseded = producer.is_some_and(|producer| producer.superseded.contains(export_name));
             let withdrawn = producer.is_some_and(|producer| producer.withdrawing.contains(export_name));
             all.push(Read {
-                kind: Kind::Strong,
-                name: export_name.clone(),
                 stale: value
                     .is_some_and(|value| built_on.map_or(superseded, |built_on| digest(value) != *built_on)),
                 missing: value.is_none() && !withdrawn,
                 retired: producer.is_some_and(|producer| producer.retired.contains_key(export_name)),
-                source,
+                ..Read::new(Kind::Strong, export_name, source)
             });
         }
         for OutputRead { source_stack, source_region, output_name } in &reads.output_reads {
             let source = source(source_stack, source_region);
             let missing = of(&source).is_none();
-            all.push(Read {
-                kind: Kind::Weak,
-                name: output_name.clone(),
-                source,
-                stale: false,
-                missing,
-                retired: false,
-            });
+            all.push(Read { missing, ..Read::new(Kind::Weak, output_name, source) });
         }
         for CfnImport { export_name, source_region } in &reads.cfn_imports {
             let source = VertexId::CloudFormation(source_region.clone());
-            all.push(Read {
-                kind: Kind::Foreign,
-                name: export_name.clone(),
-                source,
-                stale: false,
-                missing: false,
-                retired: false,
-            });
+            all.push(Read::new(Kind::Foreign, export_name, source));
         }
         if !record.says_imports {
             silent.push((*key).clone());
@@ -241,10 +222,8 @@ impl Picture {
     /// Returns the retired exports that stacks of CloudFormation may import, each with its stack and its importers so far.
     pub fn retired_in_proxies(&mut self) -> Vec<(RecordKey, String, &mut BTreeSet<RecordKey>)> {
         let of_stacks = self.stacks.iter_mut().flat_map(|StackNode { key, retired, .. }| {
-            retired
-                .iter_mut()
-                .filter(|it| it.is_in_proxy)
-                .map(|it| (key.clone(), it.export.clone(), &mut it.importers))
+            let in_proxy = retired.iter_mut().filter(|it| it.is_in_proxy);
+            in_proxy.map(|it| (key.clone(), it.export.clone(), &mut it.importers))
         });
         of_stacks.collect()
     }
@@ -294,6 +273,10 @@ impl StackNode {
 }
 
 impl Read {
+    fn new(kind: Kind, name: &str, source: VertexId) -> Self {
+        Self { kind, name: name.to_owned(), source, stale: false, missing: false, retired: false }
+    }
+
     fn to_json(&self) -> Value {
         let name = if self.kind == Kind::Weak { "output" } else { "export" };
         let mut document = match &self.source {
@@ -378,12 +361,8 @@ impl<'p> Drawing<'p> {
             for read in &stack.reads {
                 let to = positions.get(&Vertex::source(&read.source)).copied().unwrap_or_default();
                 let trouble = read.trouble();
-                let line = lines.entry((from, to, read.kind, trouble)).or_insert_with(|| Line {
-                    kind: read.kind,
-                    trouble,
-                    names: Vec::new(),
-                });
-                line.names.push(&read.name);
+                let new = Line { kind: read.kind, trouble, names: Vec::new() };
+                lines.entry((from, to, read.kind, trouble)).or_insert(new).names.push(&read.name);
             }
         }
         Self { places: places.into_iter().collect(), lines }

@@ -1,5 +1,6 @@
 //! Writes the picture as a page for browsers. The page fetches nothing, and shows everything without its script.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use super::layout::{HEIGHT, ends, spots};
@@ -37,11 +38,9 @@ fn summary(picture: &Picture, drawing: &Drawing<'_>) -> String {
         counted(reads(Kind::Weak) + reads(Kind::Foreign), "weak read")
     );
     for (word, said) in [("old value", "held in an old value"), ("missing", "missing")] {
-        match trouble(word) {
-            0 => {}
-            count => {
-                let _ = write!(text, " {count} {said}.");
-            }
+        let count = trouble(word);
+        if count > 0 {
+            let _ = write!(text, " {count} {said}.");
         }
     }
     text.push_str(" Arrows go from a stack to what it reads. Choose a stack to see what depends on it; Escape shows all.");
@@ -166,31 +165,23 @@ fn rows(drawing: &Drawing<'_>) -> String {
 }
 
 fn withdrawing(picture: &Picture) -> String {
-    let going: Vec<&StackNode> =
-        picture.stacks.iter().filter(|stack| !stack.withdrawing.is_empty()).collect();
-    if going.is_empty() {
-        return String::new();
-    }
-    let line = |stack: &&StackNode| {
+    let going = picture.stacks.iter().filter(|stack| !stack.withdrawing.is_empty());
+    let line = |stack: &StackNode| {
         format!("<li>{}: {}</li>\n", escaped(&stack.key.to_string()), escaped(&stack.withdrawing.join(", ")))
     };
-    let items: String = going.iter().map(line).collect();
+    let items: String = going.map(line).collect();
+    if items.is_empty() {
+        return String::new();
+    }
     format!("<h2>Taken away by a run, or by one that died</h2>\n<ul class=\"bad\">\n{items}</ul>\n")
 }
 
 /// Lists the stacks that no line touches.
 fn alone(drawing: &Drawing<'_>) -> String {
-    let mut linked = vec![false; drawing.places.len()];
-    for (from, to, ..) in drawing.lines.keys() {
-        for at in [from, to] {
-            if let Some(linked) = linked.get_mut(*at) {
-                *linked = true;
-            }
-        }
-    }
-    let names = drawing.places.iter().zip(linked).filter(|(_, linked)| !linked);
+    let linked: BTreeSet<usize> = drawing.lines.keys().flat_map(|(from, to, ..)| [*from, *to]).collect();
+    let names = drawing.places.iter().enumerate().filter(|(at, _)| !linked.contains(at));
     let mut items = String::new();
-    for ((place, _), _) in names {
+    for (_, (place, _)) in names {
         let _ = writeln!(items, "<li>{} ({})</li>", escaped(&place.name), escaped(&place.region));
     }
     if items.is_empty() {

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::{Drawing, Kind, Line, Picture, StackNode};
+use super::{Drawing, Kind, Line, Picture};
 
 /// Returns a graph in DOT, for Graphviz.
 pub(super) fn dot(picture: &Picture) -> String {
@@ -14,12 +14,12 @@ pub(super) fn dot(picture: &Picture) -> String {
     );
     for (index, (place, stack)) in drawing.places.iter().enumerate() {
         let label = quoted(&format!("{} ({})", place.name, place.region));
-        let look = match stack {
+        let style = match stack {
             None => ", style=\"rounded,dashed\"",
             Some(stack) if !stack.withdrawing.is_empty() => ", color=red",
             Some(_) => "",
         };
-        let _ = writeln!(out, "  n{index} [label={label}{look}];");
+        let _ = writeln!(out, "  n{index} [label={label}{style}];");
     }
     for ((from, to, ..), line) in &drawing.lines {
         let style = match line.kind {
@@ -52,11 +52,10 @@ pub(super) fn mermaid(picture: &Picture) -> String {
     };
     let drawing = Drawing::of(picture);
     let mut out = String::from("flowchart RL\n");
-    let withdrawing = |stack: Option<&StackNode>| stack.is_some_and(|stack| !stack.withdrawing.is_empty());
     for (index, (place, stack)) in drawing.places.iter().enumerate() {
-        let class = match *stack {
+        let class = match stack {
             None => ":::absent",
-            stack if withdrawing(stack) => ":::withdrawing",
+            Some(stack) if !stack.withdrawing.is_empty() => ":::withdrawing",
             Some(_) => "",
         };
         let label = quoted(&format!("{} ({})", place.name, place.region));
