@@ -98,15 +98,8 @@ pub struct StackRef {
 
 impl From<&RecordKey> for StackRef {
     fn from(key: &RecordKey) -> Self {
-        let documents = BTreeMap::new();
-        Self {
-            stack: key.stack.clone(),
-            region: key.region.clone(),
-            nonce: None,
-            journal: None,
-            revision: None,
-            documents,
-        }
+        let RecordKey { stack, region } = key.clone();
+        Self { stack, region, nonce: None, journal: None, revision: None, documents: BTreeMap::new() }
     }
 }
 
@@ -141,10 +134,8 @@ impl Run {
         let operation = match machine {
             "deploy" => RunOperation::Deploy,
             "plan" => {
-                return Some(Self {
-                    dry_run: true,
-                    ..Self::new(arn.to_owned(), format!("plan~{name}"), RunOperation::Deploy)
-                });
+                let run = Self::new(arn.to_owned(), format!("plan~{name}"), RunOperation::Deploy);
+                return Some(Self { dry_run: true, ..run });
             }
             "destroy" => RunOperation::Destroy,
             "scrub" => RunOperation::Scrub,

@@ -172,12 +172,10 @@ pub fn missing_assets<'f>(assets: &BTreeSet<String>, files: impl Iterator<Item =
             missing.remove(file.get(..end).unwrap_or_default());
         }
     }
-    missing
-        .iter()
-        .map(|path| {
-            format!("the assembly lacks the asset `{path}`: a deploy fails unless it is published already")
-        })
-        .collect()
+    let warning = |path: &str| {
+        format!("the assembly lacks the asset `{path}`: a deploy fails unless it is published already")
+    };
+    missing.into_iter().map(warning).collect()
 }
 
 /// Returns the error for an upload that was changed after an earlier step had read it. `address` is that of

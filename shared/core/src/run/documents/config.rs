@@ -222,13 +222,9 @@ impl RunConfig {
     }
 
     fn wrong_task(&self) -> Error {
-        Error::new(
-            Code::InternalError,
-            format!(
-                "the run `{}` is a {}, and a step took it for the other",
-                self.run.name, self.run.operation
-            ),
-        )
+        let Run { name, operation, .. } = &self.run;
+        let message = format!("the run `{name}` is a {operation}, and a step took it for the other");
+        Error::new(Code::InternalError, message)
     }
 }
 

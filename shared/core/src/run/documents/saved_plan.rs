@@ -70,24 +70,14 @@ pub fn requested_id(input: &Value) -> Result<Option<String>> {
 
 /// Leaves out of an input what only decides how a plan is carried out.
 fn planned_part(given: StartDeploy) -> StartDeploy {
-    let Options {
-        cfn_fallback,
-        use_cdk_bootstrap_assets,
-        exclusively,
-        on_export_change,
-        on_export_removal,
-        on_data_loss,
-        previous_parameters,
-        ..
-    } = given.options;
     let options = Options {
-        cfn_fallback,
-        use_cdk_bootstrap_assets,
-        exclusively,
-        on_export_change,
-        on_export_removal,
-        on_data_loss,
-        previous_parameters,
+        cfn_fallback: given.options.cfn_fallback,
+        use_cdk_bootstrap_assets: given.options.use_cdk_bootstrap_assets,
+        exclusively: given.options.exclusively,
+        on_export_change: given.options.on_export_change,
+        on_export_removal: given.options.on_export_removal,
+        on_data_loss: given.options.on_data_loss,
+        previous_parameters: given.options.previous_parameters,
         ..Options::default()
     };
     StartDeploy { options, plan_id: None, started_by: String::new(), ..given }
@@ -117,11 +107,8 @@ impl SavedPlan {
         let (id, body) = self.write();
         let has_values =
             ["parameters", "stackTags", "adopt"].iter().any(|field| self.input.get(field).is_some());
-        let stacks = self
-            .stacks
-            .keys()
-            .filter(|_| has_values)
-            .map(|stack| (format!("runs/~{id}/{stack}/planned.json"), "{}".to_owned()));
+        let stacks = self.stacks.keys().filter(|_| has_values);
+        let stacks = stacks.map(|stack| (format!("runs/~{id}/{stack}/planned.json"), "{}".to_owned()));
         let objects = stacks.chain([(Self::key(&id), String::from_utf8_lossy(&body).into_owned())]).collect();
         (id, objects)
     }
@@ -129,11 +116,9 @@ impl SavedPlan {
     /// Parses the object at the key of an id, if there is one.
     pub fn read(id: &str, body: Option<&[u8]>) -> Result<Self> {
         let Some(body) = body.filter(|body| id_of(body) == id) else {
-            return Err(Error::new(
-                Code::PlanNotFound,
-                format!("no plan `{id}` is kept in this account and region"),
-            )
-            .hint("plans are kept for 14 days; make a new one with `cdkdctl plan`"));
+            let message = format!("no plan `{id}` is kept in this account and region");
+            return Err(Error::new(Code::PlanNotFound, message)
+                .hint("plans are kept for 14 days; make a new one with `cdkdctl plan`"));
         };
         format::read(body)
             .map_err(|why| why.into_error(&format!("the plan `{id}`"), "make a new one with `cdkdctl plan`"))

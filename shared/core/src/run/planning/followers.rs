@@ -48,11 +48,8 @@ impl Producers {
             let chains = reads.holds.values().flatten().flat_map(|held| held.resources.values()).flatten();
             let sources = sources.chain(chains.map(|stack| (stack.as_str(), key.region.as_str())));
             let sources = sources.filter_map(|(stack, region)| RecordKey::parse(stack, region).ok());
-            let names = reads
-                .imports
-                .iter()
-                .map(|it| &it.export_name)
-                .chain(reads.cfn_imports.iter().map(|it| &it.export_name));
+            let names = reads.imports.iter().map(|it| &it.export_name);
+            let names = names.chain(reads.cfn_imports.iter().map(|it| &it.export_name));
             let owners =
                 names.filter_map(|name| exporters.get(&(&key.region, name.as_str()))).flatten().cloned();
             let owners = owners.filter(|_| Safeguard::FollowExportNames.is_on());

@@ -77,11 +77,8 @@ pub fn destroy_intent(
     let importable = records.values().any(export_state::has_exports);
     let takes = if importable { ExportLoss::All } else { ExportLoss::Nothing };
     let (exposure, mut removed) = (Exposure::of(records.values()), RemovedResources::default());
-    if records
-        .values()
-        .flat_map(|it| it.resources().chain(it.pending_states()))
-        .any(|(_, state)| exposure.covers(state))
-    {
+    let mut states = records.values().flat_map(|it| it.resources().chain(it.pending_states()));
+    if states.any(|(_, state)| exposure.covers(state)) {
         let record = StackRecords::new(key, records.clone()).record;
         // A destroy that cannot be planned deletes nothing, and says why in its own step.
         let mut deletes = plan::destroy(key, &record, retained).map(|plan| plan.deletes).unwrap_or_default();
@@ -98,10 +95,8 @@ pub fn remove_empty_nested(record: &Record, found: &BTreeMap<String, Record>) ->
         let (parent, logical_id) = parts(path);
         found.get(parent).is_some_and(|record| record.resource(logical_id).is_some())
     };
-    tree::empty_unfinished(record, was_there)
-        .into_iter()
-        .map(|logical_id| Change::Remove { logical_id })
-        .collect()
+    let empty = tree::empty_unfinished(record, was_there);
+    empty.into_iter().map(|logical_id| Change::Remove { logical_id }).collect()
 }
 
 /// Takes the intent back. A run that was refused before its first call leaves the records as it found them

@@ -8,9 +8,9 @@ use crate::references::proxy::{self, ProxyPlan};
 use crate::run::steps::resolve::{Planned, UnplannedStack, before};
 use crate::template::Template;
 
-fn is_secret(state: &OutputEntry) -> bool {
-    !state.value.secrets().is_empty()
-        || state.value.as_plain().is_some_and(|text| text.contains("{{resolve:"))
+fn is_secret(entry: &OutputEntry) -> bool {
+    !entry.value.secrets().is_empty()
+        || entry.value.as_plain().is_some_and(|text| text.contains("{{resolve:"))
 }
 
 impl UnplannedStack {
@@ -30,8 +30,8 @@ impl UnplannedStack {
             self.records().flat_map(|(_, record)| before(record).importable()).map(|(name, _)| name);
         let plan =
             ProxyPlan::new((on_record, settings), exported.collect(), &planned.difference(), &root.listing);
-        let states = planned.parts.values().flat_map(|part| &part.listing.entries);
-        let secrets = states.filter(|(_, state)| settings.exports && state.export && is_secret(state));
+        let entries = planned.parts.values().flat_map(|part| &part.listing.entries);
+        let secrets = entries.filter(|(_, entry)| settings.exports && entry.export && is_secret(entry));
         planned.plan.warnings.extend(secrets.map(|(name, _)| {
             format!(
                 "stacks of CloudFormation cannot import `{name}` from {key}, because it contains a secret"

@@ -166,12 +166,12 @@ impl UnplannedStack {
             return Err(Error::new(Code::StackHasActiveImportsError, message)
                 .hint("deploy the stacks that import it without that import first"));
         }
-        plan.warnings.extend((!kept.is_empty()).then(|| {
-            format!(
-                "retired exports of {key} keep {}; the first deploy without importers removes them",
-                kept.join(", ")
-            )
-        }));
+        if !kept.is_empty() {
+            let kept = kept.join(", ");
+            plan.warnings.push(format!(
+                "retired exports of {key} keep {kept}; the first deploy without importers removes them"
+            ));
+        }
         Ok(())
     }
 
@@ -188,10 +188,8 @@ impl UnplannedStack {
             for (name, value) in record.importable() {
                 let ids = self.named_by(path, &record, &all, (&name, &value));
                 let resources = all.fingerprints(&ids).map(|it| (it.clone(), Vec::new())).collect();
-                inferred.insert(
-                    name,
-                    vec![Provenance { resources, ..Provenance::unknown(Some(digest(&value))) }],
-                );
+                let provenance = Provenance { resources, ..Provenance::unknown(Some(digest(&value))) };
+                inferred.insert(name, vec![provenance]);
             }
         }
         inferred
@@ -234,11 +232,8 @@ impl UnplannedStack {
         let new =
             imported.exports.iter().filter(|(name, _)| imported.retired.contains(*name) && !is_known(name));
         let errors = new.map(|(name, found)| {
-            let message = format!(
-                "{} cannot begin to import `{name}`, because {} has retired it",
-                self.key(),
-                found.producer
-            );
+            let (key, producer) = (self.key(), &found.producer);
+            let message = format!("{key} cannot begin to import `{name}`, because {producer} has retired it");
             Error::new(Code::ExportNotFound, message)
                 .hint("import what has taken its place")
                 .detail("export", name.as_str())

@@ -21,7 +21,7 @@ use crate::state::CURRENT_VERSION;
 use crate::state::stack_records::StackRecords;
 use crate::state::tree::{extract, key_of, stabilizing_resources};
 
-/// The document `unchanged.json`: the resource states and reports of the stacks that skip their steps.
+/// The document `unchanged.json`: the summaries and reports of the stacks that skip their steps.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct UnchangedStacks {
     pub execution: String,
@@ -32,7 +32,7 @@ document!(UnchangedStacks, "unchanged.json", execution);
 
 impl UnchangedStacks {
     pub fn of(&self, key: &RecordKey) -> Option<&(StackSummary, StackReport)> {
-        self.stacks.iter().find(|(state, _)| state.stack == key.stack && state.region == key.region)
+        self.stacks.iter().find(|(summary, _)| summary.stack == key.stack && summary.region == key.region)
     }
 
     /// Takes the unchanged stacks out of the order of the run. Returns, for each changed stack that needs an unchanged one,
@@ -116,7 +116,7 @@ fn waits(planned: &Planned) -> bool {
     !imports.later_exports.is_empty() || !imports.later_outputs.is_empty()
 }
 
-/// Returns the resource state and the report of a stack if its plan has nothing to do, and its commit would write
+/// Returns the summary and the report of a stack if its plan has nothing to do, and its commit would write
 /// neither a record nor a revision.
 ///
 /// # Errors

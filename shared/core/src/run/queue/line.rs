@@ -17,10 +17,10 @@ use crate::run::RunOperation;
 use crate::state::lock::Liveness;
 use crate::text::format_time;
 
-/// The shortest and the longest pause between two looks, in seconds.
+/// The shortest and the longest pause between two polls, in seconds.
 const PAUSES: (i64, i64) = (2, 60);
 
-/// How long a run counts after its time is over, in milliseconds. It looks once more at the end of its time,
+/// How long a run counts after its time is over, in milliseconds. It polls once more at the end of its time,
 /// and then it is gone, unless its document could not be removed.
 const GRACE: i64 = 5 * 60 * 1000;
 
@@ -77,7 +77,7 @@ pub enum Turn {
     TakeLocks,
     /// Ask Step Functions whether this execution still runs, and decide again.
     Ask(Position),
-    /// Pause, and look again.
+    /// Pause, and poll again.
     Wait { seconds: u32 },
     /// The run ends with `StackLocked` or `Superseded`.
     End(Error),
@@ -93,11 +93,11 @@ impl WaitingRun {
         place: Position,
         operation: RunOperation,
         stacks: Vec<RecordKey>,
-        patience: LockTimeout,
+        timeout: LockTimeout,
         now: i64,
     ) -> Self {
-        let until = now + i64::from(patience.lock_wait_seconds) * 1000;
-        let supersede = patience.supersede;
+        let until = now + i64::from(timeout.lock_wait_seconds) * 1000;
+        let supersede = timeout.supersede;
         Self { place, operation, stacks, since: now, until, supersede, superseded_by: None }
     }
 
@@ -125,13 +125,13 @@ impl WaitingRun {
             && now < other.until + GRACE
     }
 
-    /// Returns the time until the next look, in seconds. It grows with the time waited so far, so that a day
+    /// Returns the time until the next poll, in seconds. It grows with the time waited so far, so that a day
     /// of waiting fits into the history of an execution (rule F2). Only the first in line can get its stacks,
-    /// so it looks more often.
+    /// so it polls more often.
     fn pause(&self, is_first: bool, now: i64) -> u32 {
         let waited = (now - self.since) / 1000;
         let pause = (waited / if is_first { 60 } else { 30 }).clamp(PAUSES.0, PAUSES.1);
-        // The run looks once more when its time is over.
+        // The run polls once more when its time is over.
         let left = (self.until - now + 999) / 1000;
         u32::try_from(pause.min(left)).unwrap_or(1)
     }

@@ -4,6 +4,7 @@
 //! The references in templates may differ. They decide the order in which a deploy creates and updates, which
 //! is the order of the assembly.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::name::RecordKey;
@@ -69,22 +70,16 @@ impl Uses {
             consumers_and_owners(&stacks, &records).into_iter().filter(|_| Safeguard::OrderByHolds.is_on());
         for (user, record) in records {
             let imports = record.reads::<Import>().unwrap_or_default();
-            strong.extend(
-                imports
-                    .iter()
-                    .filter_map(|import| Some((user, source(&import.source_stack, &import.source_region)?))),
-            );
+            let sources = imports.iter().filter_map(|it| source(&it.source_stack, &it.source_region));
+            strong.extend(sources.map(|producer| (user, producer)));
             // The old stack of a move has to let go before the new one may delete the resource.
             let destinations = record.departures().into_iter().map(|(_, to)| to.stack);
-            let region = stacks.get(user).map_or("", |key| key.region.as_str());
+            let region = stacks[user].region.as_str();
             moving.extend(destinations.filter_map(|to| Some((user, source(to.as_str(), region)?))));
             if reads == Reads::All {
                 let outputs = record.reads::<OutputRead>().unwrap_or_default();
-                weak.extend(
-                    outputs
-                        .iter()
-                        .filter_map(|read| Some((user, source(&read.source_stack, &read.source_region)?))),
-                );
+                let sources = outputs.iter().filter_map(|it| source(&it.source_stack, &it.source_region));
+                weak.extend(sources.map(|producer| (user, producer)));
             }
         }
         let empty = vec![BTreeSet::new(); stacks.len()];
@@ -102,48 +97,42 @@ impl Uses {
     /// Returns the stacks of the run that use this one, and its rank.
     pub fn of(&self, key: &RecordKey) -> (Vec<&RecordKey>, usize) {
         let Ok(at) = self.stacks.binary_search(key) else { return (Vec::new(), 0) };
-        (self.named(self.users.get(at)), self.ranks.get(at).copied().unwrap_or_default())
+        (self.named(&self.users[at]), self.ranks[at])
     }
 
     /// Returns the stacks in levels, consumers first. A level has the stacks of one rank in the order of
     /// their keys, each with the stacks that it uses. Those that it also uses through others are left out.
     pub fn levels(&self) -> Vec<Vec<Needs<'_>>> {
-        let mut levels: Vec<Vec<Needs<'_>>> = Vec::new();
+        let mut levels = vec![Vec::new(); self.ranks.iter().max().map_or(0, |highest| highest + 1)];
         for (at, key) in self.stacks.iter().enumerate() {
-            let rank = self.ranks.get(at).copied().unwrap_or_default();
-            while levels.len() <= rank {
-                levels.push(Vec::new());
-            }
-            if let Some(level) = levels.get_mut(rank) {
-                level.push((key, self.named(Some(&self.direct(at)))));
-            }
+            levels[self.ranks[at]].push((key, self.named(&self.direct(at))));
         }
         levels
     }
 
-    fn named(&self, places: Option<&BTreeSet<usize>>) -> Vec<&RecordKey> {
-        places.into_iter().flatten().filter_map(|at| self.stacks.get(*at)).collect()
+    fn named(&self, places: &BTreeSet<usize>) -> Vec<&RecordKey> {
+        places.iter().map(|at| &self.stacks[*at]).collect()
     }
 
     /// Returns the stacks that a stack uses, without those that it also uses through others.
     fn direct(&self, at: usize) -> BTreeSet<usize> {
-        let Some(all) = self.producers.get(at) else { return BTreeSet::new() };
+        let all = &self.producers[at];
         let indirect = |it: usize| all.iter().any(|other| *other != it && self.reaches(*other, it));
         all.iter().copied().filter(|it| !indirect(*it)).collect()
     }
 
     /// Whether both are the same stack, or the first one uses the other, directly or through others.
     fn reaches(&self, from: usize, to: usize) -> bool {
-        from == to || self.reach.get(from).is_some_and(|reach| reach.contains(&to))
+        from == to || self.reach[from].contains(&to)
     }
 
     fn add(&mut self, user: usize, producer: usize) {
-        insert(&mut self.producers, user, producer);
-        insert(&mut self.users, producer, user);
+        self.producers[user].insert(producer);
+        self.users[producer].insert(user);
         if self.reaches(user, producer) {
             return;
         }
-        let mut below = self.reach.get(producer).cloned().unwrap_or_default();
+        let mut below = self.reach[producer].clone();
         below.insert(producer);
         for (at, reach) in self.reach.iter_mut().enumerate() {
             if at == user || reach.contains(&user) {
@@ -153,23 +142,12 @@ impl Uses {
     }
 
     fn rank(&self) -> Vec<usize> {
-        let mut ranks = vec![0; self.stacks.len()];
-        let mut waits: Vec<usize> = self.users.iter().map(BTreeSet::len).collect();
-        let mut ready: Vec<usize> =
-            waits.iter().enumerate().filter(|(_, count)| **count == 0).map(|(at, _)| at).collect();
-        while let Some(at) = ready.pop() {
-            let below = ranks.get(at).copied().unwrap_or_default() + 1;
-            for producer in self.producers.get(at).into_iter().flatten() {
-                if let Some(rank) = ranks.get_mut(*producer) {
-                    *rank = below.max(*rank);
-                }
-                if let Some(left) = waits.get_mut(*producer) {
-                    *left -= 1;
-                    if *left == 0 {
-                        ready.push(*producer);
-                    }
-                }
-            }
+        // A stack reaches more stacks than any that it uses. So in this order, its users come before it.
+        let mut order: Vec<usize> = (0..self.stacks.len()).collect();
+        order.sort_by_key(|at| Reverse(self.reach[*at].len()));
+        let mut ranks = vec![0_usize; self.stacks.len()];
+        for at in order {
+            ranks[at] = self.users[at].iter().map(|user| ranks[*user] + 1).max().unwrap_or(0);
         }
         ranks
     }
@@ -201,12 +179,6 @@ fn consumers_and_owners(stacks: &[RecordKey], records: &[(usize, &Record)]) -> B
         pairs.extend(of_resources.chain(of_names).map(|owner| (at, *owner)));
     }
     pairs
-}
-
-fn insert(sets: &mut [BTreeSet<usize>], at: usize, value: usize) {
-    if let Some(set) = sets.get_mut(at) {
-        set.insert(value);
-    }
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Tells what the steps of a plan have done, for the result of a run.
+//! Reports what the steps of a plan have done, for the result of a run.
 
 use crate::plan::{Counts, Operation, Plan, Step};
 use crate::provider::identifiers;
@@ -23,7 +23,7 @@ impl Plan {
         });
         let waiting = record.pending_deletes();
         let deleted = self.deletes.iter().filter(|step| !step.is_on_record(record, &waiting)).map(|step| {
-            // A thing stays if another summary stands for it, or if it is somebody else's.
+            // A physical resource stays if another resource state names it, or if it is somebody else's.
             Some(match ended.iter().rfind(|it| it.logical_id == step.id).map(|it| it.operation) {
                 Some(Work::Retain) => Operation::Retain,
                 Some(Work::Note) => Operation::Note,

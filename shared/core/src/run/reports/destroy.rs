@@ -57,15 +57,8 @@ pub fn unfinished_move(
                 && !(is_destroyed_too && state.arrival().is_some_and(|it| it.published))
         })
     };
-    record.arrivals().find(is_held).map(|id| {
-        Error::new(
-            Code::CannotMove,
-            format!("{key} cannot be destroyed, because the move of `{id}` from {former} is not finished"),
-        )
-        .hint(
-            "finish the move, or undo it: first deploy an app that has the resource in one of the two stacks",
-        )
-    })
+    let id = record.arrivals().find(is_held)?;
+    Some(move_not_finished(key, &format!("`{id}` from {former}")))
 }
 
 /// Refuses to destroy the source stack of a move until the destination has been deployed. Until then, the moved resource may depend
@@ -77,15 +70,15 @@ pub fn unfinished_departure(
     let is_waiting = |state: &ResourceState| {
         record.has_departure_of(state) && state.arrival().is_some_and(|it| !it.published)
     };
-    there.resources().find(|(_, state)| is_waiting(state)).map(|(id, _)| {
-        Error::new(
-            Code::CannotMove,
-            format!("{key} cannot be destroyed, because the move of `{id}` to {new} is not finished"),
-        )
-        .hint(
-            "finish the move, or undo it: first deploy an app that has the resource in one of the two stacks",
-        )
-    })
+    let (id, _) = there.resources().find(|(_, state)| is_waiting(state))?;
+    Some(move_not_finished(key, &format!("`{id}` to {new}")))
+}
+
+fn move_not_finished(key: &RecordKey, moved: &str) -> Error {
+    let message = format!("{key} cannot be destroyed, because the move of {moved} is not finished");
+    Error::new(Code::CannotMove, message).hint(
+        "finish the move, or undo it: first deploy an app that has the resource in one of the two stacks",
+    )
 }
 
 impl DestroyOutlook {
@@ -116,12 +109,8 @@ impl DestroyOutlook {
                 _ => continue,
             };
             let RecordKey { stack, region } = key.clone();
-            list.push(Resource {
-                stack,
-                region,
-                logical_id: step.logical_id.clone(),
-                type_name: step.type_name.clone(),
-            });
+            let (logical_id, type_name) = (step.logical_id.clone(), step.type_name.clone());
+            list.push(Resource { stack, region, logical_id, type_name });
         }
         plan.warnings.extend(open.iter().map(|id| {
             format!("a call for `{id}` of {key} has no outcome yet; a destroy also covers what it creates")

@@ -1,4 +1,4 @@
-//! What topics are told when a run has ended. Chat tools, people who get emails, and programs all get the same facts.
+//! The notification at the end of a run. Chat tools, people who get emails, and programs all get the same facts.
 //!
 //! Chat tools read the form of Amazon Q Developer (its Administrator Guide, "Custom notifications").
 
@@ -27,8 +27,7 @@ pub struct EndedExecution {
 impl EndedExecution {
     /// Whether somebody has to look at the run: it has failed, was not only a plan, and no newer run has replaced it.
     pub fn needs_attention(&self) -> bool {
-        let input: Value =
-            self.input.as_deref().and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        let input = parse(self.input.as_deref());
         let is_superseded = self.error.as_deref() == Some(Code::Superseded.name());
         let has_failed = ["FAILED", "TIMED_OUT"].contains(&self.status.as_str());
         has_failed && !is_superseded && !asks_for_dry_run(&input)
@@ -49,20 +48,17 @@ impl Notice {
     /// Describes how a run has ended. Returns `None` for a run that could change nothing: a dry run, or a search for
     /// secrets or changes, which has alarms of its own.
     pub fn of(run: &Run, ended: &EndedExecution) -> Option<Self> {
-        let parse = |text: &Option<String>| -> Value {
-            text.as_deref().and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
-        };
-        let (input, output) = (parse(&ended.input), parse(&ended.output));
+        let (input, output) = (parse(ended.input.as_deref()), parse(ended.output.as_deref()));
         if run.operation.only_examines() || asks_for_dry_run(&input) {
             return None;
         }
-        let cause: Option<Cause> = serde_json::from_value(parse(&ended.cause)).ok();
+        let cause: Option<Cause> = serde_json::from_value(parse(ended.cause.as_deref())).ok();
         let details = cause.as_ref().map(|cause| json!(cause.details)).unwrap_or_default();
         let summaries = if output["stacks"].is_array() { &output["stacks"] } else { &details["stacks"] };
         let summaries = summaries.as_array().map(Vec::as_slice).unwrap_or_default();
         let word = |summary: &Value, field: &str| summary[field].as_str().unwrap_or_default().to_owned();
 
-        // A run that failed early has told nothing of its stacks, but the input names them.
+        // A run that failed early has reported nothing about its stacks, but the input names them.
         let mut names: Vec<String> = summaries.iter().map(|summary| word(summary, "stack")).collect();
         if names.is_empty() {
             let asked = input["stacks"].as_array().into_iter().flatten();
@@ -78,17 +74,9 @@ impl Notice {
         };
         let title = cut(&format!("{verb} {}", named(&names)), TITLE);
 
-        let mut lines: Vec<String> = summaries
-            .iter()
-            .map(|summary| {
-                format!(
-                    "{} ({}): {}",
-                    word(summary, "stack"),
-                    word(summary, "region"),
-                    word(summary, "outcome")
-                )
-            })
-            .collect();
+        let line =
+            |it: &Value| format!("{} ({}): {}", word(it, "stack"), word(it, "region"), word(it, "outcome"));
+        let mut lines: Vec<String> = summaries.iter().map(line).collect();
         let code = ended.error.clone().or_else(|| has_failed.then(|| ended.status.clone()));
         if let Some(code) = &code {
             let message = cause.as_ref().map(|cause| cause.message.clone()).or_else(|| ended.cause.clone());
@@ -124,6 +112,11 @@ impl Notice {
         let is_printable = |letter: &char| (' '..='~').contains(letter);
         Some(Self { title: title.chars().filter(is_printable).collect(), text: text.join("\n"), chat })
     }
+}
+
+/// Returns `null` for a text that is missing or is no JSON.
+fn parse(text: Option<&str>) -> Value {
+    text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
 }
 
 /// Whether the input of a deploy or a destroy asks for a dry run. With the field in the wrong one of the two places, the

@@ -29,8 +29,8 @@ impl UnfinishedState {
     /// Reads the state of the stack from the error that ended its deploy. A run that lost the lock cannot
     /// know it.
     pub fn of_error(error: &Error) -> Self {
-        let told = error.details().get("outcome").and_then(Value::as_str);
-        match told {
+        let outcome = error.details().get("outcome").and_then(Value::as_str);
+        match outcome {
             _ if error.code() == Code::LockLostError => Self::Failed,
             Some("rolledBack") => Self::RolledBack,
             Some("deletesPending") => Self::DeletesPending,
@@ -83,7 +83,7 @@ pub fn abort_all(parts: &[StackProgress], error: &Error) -> Vec<(StackSummary, K
             && (details["region"].is_null() || details["region"] == key.region.as_str())
     };
     let summary = |part: &StackProgress| match &part.ended {
-        Some(state) => (state.clone(), Keep::Truth),
+        Some(summary) => (summary.clone(), Keep::Truth),
         None if named(&part.key) || parts.len() == 1 => {
             let left = UnfinishedState::of_error(error);
             (StackSummary::new(&part.key, left.outcome()), Keep::Attempt(left))

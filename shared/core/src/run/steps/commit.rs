@@ -39,7 +39,7 @@ pub fn warnings(
     warnings
 }
 
-/// The facts from which the resource state of a deployed stack is made.
+/// The facts from which the summary of a deployed stack is made.
 #[derive(Clone, Debug)]
 pub struct Committed<'a> {
     pub plan: &'a Plan,
@@ -82,11 +82,8 @@ pub fn check_destroyed(key: &RecordKey, record: &Record) -> Result<()> {
     if record.is_empty() {
         return Ok(());
     }
-    Err(Error::new(
-        Code::ProvisioningFailed,
-        format!("{} resources of {key} are still in the state", record.len()),
-    )
-    .hint("start the run again"))
+    let message = format!("{} resources of {key} are still in the state", record.len());
+    Err(Error::new(Code::ProvisioningFailed, message).hint("start the run again"))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `finish` decides how a run ends: what its execution answers or fails with, and `result.json`, which has
+//! `finish` decides how a run ends: what its execution returns or fails with, and `result.json`, which has
 //! all the details.
 
 use std::collections::BTreeSet;
@@ -63,7 +63,7 @@ impl Outcome {
     }
 }
 
-/// The summary of a stack in the response: a summary of what happened to it. It has at most 500 bytes, because one
+/// What happened to a stack, as the response reports it. It has at most 500 bytes, because one
 /// payload holds the summaries of all stacks.
 #[serde_with::apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -299,11 +299,10 @@ fn fewer_errors(
 ) -> Map<String, Value> {
     let mut details = details.clone();
     while !fits(&details) {
-        let Some(Value::Array(errors)) = details.get_mut("errors") else { break };
-        if errors.is_empty() {
-            break;
+        match details.get_mut("errors") {
+            Some(Value::Array(errors)) if !errors.is_empty() => errors.truncate(errors.len() / 2),
+            _ => break,
         }
-        errors.truncate(errors.len() / 2);
     }
     details
 }
@@ -316,21 +315,15 @@ fn fewer_errors(
 /// many there are. `result.json` has all of it.
 pub fn cause(error: &Error, summaries: &[StackSummary], limit: usize) -> String {
     let whole = Cause::from(error);
-    let build_cause = |message: &str,
-                       hint: Option<&str>,
-                       details: &Map<String, Value>,
-                       summaries: &[StackSummary],
-                       cut: bool| {
-        let mut details = details.clone();
-        if !summaries.is_empty() {
-            details.insert("stacks".into(), json!(summaries));
-        }
-        if cut {
-            details.insert("stackCount".into(), json!(summaries.len()));
-        }
-        let hint = hint.map(str::to_owned);
-        json!(Cause { code: whole.code.clone(), message: message.to_owned(), hint, details })
-    };
+    let build_cause =
+        |message: &str, hint: Option<&str>, details: &Map<String, Value>, summaries: &[StackSummary]| {
+            let mut details = details.clone();
+            if !summaries.is_empty() {
+                details.insert("stacks".into(), json!(summaries));
+            }
+            let hint = hint.map(str::to_owned);
+            json!(Cause { code: whole.code.clone(), message: message.to_owned(), hint, details })
+        };
     let fits = |cause: &Value| length(&cause.to_string()) <= limit;
     let (message, all) = (whole.message.as_str(), &whole.details);
     let none = Map::new();
@@ -338,14 +331,14 @@ pub fn cause(error: &Error, summaries: &[StackSummary], limit: usize) -> String 
         summaries.iter().map(|summary| StackSummary::new(&summary.key(), summary.outcome)).collect();
     let hint = whole.hint.as_deref().map(|hint| cut(hint, limit / 8));
     let with_fewer = |details: &Map<String, Value>| {
-        build_cause(&cut(message, limit / 4), hint.as_deref(), details, summaries, false)
+        build_cause(&cut(message, limit / 4), hint.as_deref(), details, summaries)
     };
     let tries = [
-        build_cause(message, whole.hint.as_deref(), all, summaries, false),
-        build_cause(&cut(message, limit / 2), whole.hint.as_deref(), all, summaries, false),
+        build_cause(message, whole.hint.as_deref(), all, summaries),
+        build_cause(&cut(message, limit / 2), whole.hint.as_deref(), all, summaries),
         with_fewer(&fewer_errors(all, |details| fits(&with_fewer(details)))),
-        build_cause(&cut(message, limit / 4), hint.as_deref(), &none, summaries, false),
-        build_cause(&cut(message, limit / 4), hint.as_deref(), &none, &short, false),
+        build_cause(&cut(message, limit / 4), hint.as_deref(), &none, summaries),
+        build_cause(&cut(message, limit / 4), hint.as_deref(), &none, &short),
     ];
     if let Some(cause) = tries.into_iter().find(fits) {
         return cause.to_string();
@@ -356,21 +349,13 @@ pub fn cause(error: &Error, summaries: &[StackSummary], limit: usize) -> String 
         let (message, hint) = (cut(message, room), hint.as_deref().map(|hint| cut(hint, room / 2)));
         let with = |count: usize| {
             let short = short.get(..count).unwrap_or(&short);
-            let mut cause = build_cause(&message, hint.as_deref(), &none, short, true);
+            let mut cause = build_cause(&message, hint.as_deref(), &none, short);
             cause["details"]["stackCount"] = json!(summaries.len());
             cause
         };
         if fits(&with(0)) || room == 0 {
-            let (mut least, mut most) = (0, short.len());
-            while least < most {
-                let middle = (least + most).div_ceil(2);
-                if fits(&with(middle)) {
-                    least = middle;
-                } else {
-                    most = middle - 1;
-                }
-            }
-            return with(least).to_string();
+            let counts: Vec<usize> = (1..=short.len()).collect();
+            return with(counts.partition_point(|count| fits(&with(*count)))).to_string();
         }
         room /= 2;
     }

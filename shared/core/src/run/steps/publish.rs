@@ -204,16 +204,13 @@ pub(crate) fn record_reads(records: &mut StackRecords, plan: &Plan, evaluation: 
     let nothing = Reads::default();
     for (path, record) in records.own_mut() {
         let reads = evaluation.stacks.get(path).map_or(&nothing, |stack| &stack.reads);
-        let states: BTreeSet<String> = record.resources().map(|(id, _)| id.to_owned()).collect();
+        let ids: BTreeSet<String> = record.ids().map(str::to_owned).collect();
         let own = evaluation.leftovers.iter().map(|id| parts(id)).filter(|(at, _)| *at == path);
         // A nested stack may pass a value on to leftovers elsewhere in the tree, which the empty id stands for.
         let leftovers =
             own.map(|(_, id)| id).chain(evaluation.left_over.then_some("")).map(str::to_owned).collect();
-        let save = if complete {
-            Save::Success { wanted: &states }
-        } else {
-            Save::Applied { leftovers: &leftovers }
-        };
+        let save =
+            if complete { Save::Success { wanted: &ids } } else { Save::Applied { leftovers: &leftovers } };
         record_imports(record, reads, save);
         export_state::forget_superseded(record, &plan.untraced);
         origins::update(record, &Provenances::new(), &Provenances::new());

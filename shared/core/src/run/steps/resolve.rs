@@ -369,24 +369,20 @@ impl UnplannedStack {
     pub fn names(&self) -> Result<Vec<ExportNames>> {
         let tree = self.tree()?;
         let known = ValueSources { resources: &Unknown, imports: &Unknown };
-        let mut names = Vec::new();
+        let of = |path: &str, names: Vec<String>| ExportNames {
+            key: key_of(self.key(), path),
+            before: self.before(path),
+            names,
+        };
+        let mut all = Vec::new();
         for (path, _) in tree.stacks() {
             let listing = exports::listing(&tree.outputs(path, known)?);
-            let names_of = listing.export_names().map(str::to_owned).collect();
-            names.push(ExportNames {
-                key: key_of(self.key(), path),
-                before: self.before(path),
-                names: names_of,
-            });
+            all.push(of(path, listing.export_names().map(str::to_owned).collect()));
         }
         for path in self.nested.keys().filter(|path| tree.stack(path).is_err()) {
-            names.push(ExportNames {
-                key: key_of(self.key(), path),
-                before: self.before(path),
-                names: Vec::new(),
-            });
+            all.push(of(path, Vec::new()));
         }
-        Ok(names)
+        Ok(all)
     }
 
     /// Plans the stack with the values that it reads from others.
@@ -454,13 +450,8 @@ impl UnplannedStack {
             });
         for path in self.nested.keys().filter(|path| tree.stack(path).is_err()) {
             let Some(before) = self.before(path) else { continue };
-            let gone = StackChanges::new(
-                &before,
-                OutputEntries::default(),
-                &References::default(),
-                &doomed,
-                imports::Reads::default(),
-            );
+            let (listing, references) = (OutputEntries::default(), References::default());
+            let gone = StackChanges::new(&before, listing, &references, &doomed, imports::Reads::default());
             parts.insert(path.clone(), gone);
         }
         note_moving_exports(&mut parts);
@@ -504,7 +495,7 @@ impl UnplannedStack {
             let now = |name: &str| part.listing.preview(name);
             // An output is shown under its own name. The name under which it is exported is shown among the
             // exports.
-            let own = |name: &str| part.listing.entries.get(name).is_none_or(|line| line.output == name);
+            let own = |name: &str| part.listing.entries.get(name).is_none_or(|entry| entry.output == name);
             let names: IndexSet<&String> = part.listing.entries.keys().chain(outputs.keys()).collect();
             around.outputs.extend(
                 names.into_iter().filter(|name| own(name) && !exports.contains_key(*name)).map(|name| {
@@ -518,7 +509,7 @@ impl UnplannedStack {
             let exported = part.listing.export_names().map(str::to_owned);
             let names: IndexSet<String> = exported.chain(exports.keys().cloned()).collect();
             around.exports.extend(names.into_iter().map(|name| {
-                let is_export = part.listing.entries.get(&name).is_some_and(|line| line.export);
+                let is_export = part.listing.entries.get(&name).is_some_and(|entry| entry.export);
                 let gone = part.difference.withdrawn.iter().find(|gone| gone.name == name);
                 show::Exported {
                     names: gone.and_then(|gone| match &gone.why {
@@ -555,7 +546,7 @@ fn find_doubts(
     listing: &mut OutputEntries,
     evaluate: impl Fn(Doubt) -> Result<IndexMap<String, template::OutputValue>>,
 ) -> BTreeSet<String> {
-    let known = listing.entries.iter().filter(|(_, state)| state.value.stored().is_ok());
+    let known = listing.entries.iter().filter(|(_, entry)| entry.value.stored().is_ok());
     let mut certain: BTreeSet<String> = known.map(|(key, _)| key.clone()).collect();
     for doubt in [Doubt::Remote, Doubt::Possible, Doubt::Likely] {
         let doubting = evaluate(doubt).map(|outputs| exports::listing(&outputs)).unwrap_or_default();
@@ -659,11 +650,8 @@ impl Planned {
     pub fn released(&self) -> ReleasedExports {
         let of = |(path, part): (&String, &StackChanges)| {
             let key = key_of(&self.plan.key, path);
-            let gone = part
-                .difference
-                .withdrawn
-                .iter()
-                .filter(|gone| matches!(gone.why, Why::NotExported | Why::Moves));
+            let withdrawn = part.difference.withdrawn.iter();
+            let gone = withdrawn.filter(|gone| matches!(gone.why, Why::NotExported | Why::Moves));
             gone.map(|gone| (key.clone(), gone.name.clone())).collect::<Vec<_>>()
         };
         self.parts.iter().flat_map(of).collect()
@@ -694,12 +682,12 @@ impl Planned {
 
     /// Returns the plan as a document, with the outputs that the deploy will publish.
     pub fn document(&self, execution: &str) -> PlanDocument {
-        let states = self.parts.iter().flat_map(|(path, part)| {
-            part.listing.entries.iter().map(move |(key, line)| (id(path, key), line))
+        let entries = self.parts.iter().flat_map(|(path, part)| {
+            part.listing.entries.iter().map(move |(key, entry)| (id(path, key), entry))
         });
-        let outputs = states.map(|(key, line)| {
-            let (value, output) = (line.value.preview(), line.output.clone());
-            (key, PlannedOutput { value, output, export: line.export })
+        let outputs = entries.map(|(key, entry)| {
+            let (value, output) = (entry.value.preview(), entry.output.clone());
+            (key, PlannedOutput { value, output, export: entry.export })
         });
         PlanDocument::new(execution, self.plan.clone(), Some(outputs.collect()))
     }

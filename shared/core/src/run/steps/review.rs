@@ -198,13 +198,8 @@ impl Review {
         let mut deployed = Vec::new();
         for (at, (names, stack)) in stacks.iter().enumerate() {
             let tree = stack.tree()?;
-            deployed.extend(
-                stack
-                    .record
-                    .resources()
-                    .filter(|(id, _)| is_wanted_in(&tree, id))
-                    .map(|(id, state)| (at, names, id, state)),
-            );
+            let wanted = stack.record.resources().filter(|(id, _)| is_wanted_in(&tree, id));
+            deployed.extend(wanted.map(|(id, state)| (at, names, id, state)));
         }
         for name in &self.recreate {
             let refused = |why: &str, hint: String| {
@@ -226,15 +221,11 @@ impl Review {
                     return refused("several stacks have it", format!("write `{}`", names.qualified(id)));
                 }
             };
-            provider::schema_of(state.resource_type())?;
+            let type_name = state.resource_type();
+            provider::schema_of(type_name)?;
             // The old one would be deleted last, and take along what the new one stands for.
-            if facts(state.resource_type()).is_attachment
-                || !provider::choose(Subject::Type(state.resource_type())).has_schema()
-            {
-                let why = format!(
-                    "a new {} may be the same physical resource as the old one",
-                    state.resource_type()
-                );
+            if facts(type_name).is_attachment || !provider::choose(Subject::Type(type_name)).has_schema() {
+                let why = format!("a new {type_name} may be the same physical resource as the old one");
                 return refused(&why, "remove it from the app, deploy, and add it again".to_owned());
             }
             if let Some(of_stack) = found.get_mut(*at) {
@@ -268,17 +259,11 @@ fn data_loss(names: &Names<'_>, step: &Step, offered: &[Move], flags: &str) -> E
 
 /// Whether a record imports from a stack, or reads its outputs.
 pub fn is_downstream(record: &Record, of: &RecordKey) -> bool {
-    let imports = record
-        .reads::<Import>()
-        .unwrap_or_default()
-        .into_iter()
-        .map(|it| (it.source_stack, it.source_region));
-    let reads = record
-        .reads::<OutputRead>()
-        .unwrap_or_default()
-        .into_iter()
-        .map(|it| (it.source_stack, it.source_region));
-    imports
-        .chain(reads)
-        .any(|(stack, region)| RecordKey::parse(&stack, &region).is_ok_and(|source| lock_of(&source) == *of))
+    let is_source = |stack: &str, region: &str| {
+        RecordKey::parse(stack, region).is_ok_and(|source| lock_of(&source) == *of)
+    };
+    let imports = record.reads::<Import>().unwrap_or_default();
+    let outputs = record.reads::<OutputRead>().unwrap_or_default();
+    imports.iter().any(|it| is_source(&it.source_stack, &it.source_region))
+        || outputs.iter().any(|it| is_source(&it.source_stack, &it.source_region))
 }

@@ -112,19 +112,14 @@ impl Mover {
             || self.stacks.iter().any(|it| it.successor.is_some() || it.record.has_unfinished_moves());
         let leaving = self.leaving_types();
         let is_candidate = |type_name: &str| leaving.contains(type_name) && counts(type_name);
-        is_asked
-            && self
-                .stacks
-                .iter()
-                .any(|stack| stack.wanted.keys().any(|id| stack.vacancy(id).is_some_and(is_candidate)))
+        let has_vacancy =
+            |it: &MovingStack| it.wanted.keys().any(|id| it.vacancy(id).is_some_and(is_candidate));
+        is_asked && self.stacks.iter().any(has_vacancy)
     }
 
     fn leaving_types(&self) -> BTreeSet<String> {
-        self.stacks
-            .iter()
-            .flat_map(MovingStack::leavers)
-            .map(|(_, state)| state.resource_type().to_owned())
-            .collect()
+        let leavers = self.stacks.iter().flat_map(MovingStack::leavers);
+        leavers.map(|(_, state)| state.resource_type().to_owned()).collect()
     }
 
     /// Evaluates a stack after the moves so far. Returns what it would create, and what it and its nested stacks would publish.
@@ -143,12 +138,8 @@ impl Mover {
             let (properties, tags) = (tree.properties(id, known).ok()?, tree.tags(parts(id).0, known).ok()?);
             let mut desired = plan::with_stack_tags(&schema, properties.into_preview(), &tags);
             schema::coerce(&schema, &mut desired);
-            Some(Newcomer {
-                key: own.key.clone(),
-                id: id.clone(),
-                desired,
-                needs: needs.get(id).cloned().unwrap_or_default(),
-            })
+            let needs = needs.get(id).cloned().unwrap_or_default();
+            Some(Newcomer { key: own.key.clone(), id: id.clone(), desired, needs })
         };
         let listings = tree
             .stacks()
@@ -270,10 +261,9 @@ impl Mover {
 fn choose(mut pairs: Vec<Pair<'_>>) -> (Vec<Move>, Vec<Ambiguity>, Vec<(Move, String)>) {
     let (mut moves, mut ambiguities, mut blocked) = (Vec::new(), Vec::new(), Vec::new());
     while let Some(strongest) = pairs.iter().map(|pair| pair.rank).min() {
-        let (now, later): (Vec<_>, Vec<_>) = pairs.into_iter().partition(|pair| pair.rank == strongest);
-        let meet = |a: &Move, b: &Move| a.region == b.region && (a.from == b.from || a.to == b.to);
+        let now: Vec<_> = pairs.extract_if(.., |pair| pair.rank == strongest).collect();
         for pair in &now {
-            if now.iter().filter(|other| meet(&pair.found, &other.found)).count() == 1 {
+            if now.iter().filter(|other| pair.found.overlaps(&other.found)).count() == 1 {
                 match &pair.obstacle {
                     Some(why) => blocked.push((pair.found.clone(), why.clone())),
                     None => moves.push(pair.found.clone()),
@@ -282,10 +272,7 @@ fn choose(mut pairs: Vec<Pair<'_>>) -> (Vec<Move>, Vec<Ambiguity>, Vec<(Move, St
                 note(&mut ambiguities, pair);
             }
         }
-        pairs = later
-            .into_iter()
-            .filter(|pair| now.iter().all(|other| !meet(&pair.found, &other.found)))
-            .collect();
+        pairs.retain(|pair| now.iter().all(|other| !pair.found.overlaps(&other.found)));
     }
     (moves, ambiguities, blocked)
 }

@@ -59,6 +59,11 @@ impl Move {
         self.from.stack != self.to.stack
     }
 
+    /// Whether both moves have the same old place or the same new one.
+    fn overlaps(&self, other: &Self) -> bool {
+        self.region == other.region && (self.from == other.from || self.to == other.to)
+    }
+
     /// Returns the move as the document of a plan has it.
     pub fn shown(&self) -> serde_json::Value {
         serde_json::json!({ "from": self.from, "to": self.to, "type": self.type_name, "physicalId": self.physical_id })
@@ -66,18 +71,14 @@ impl Move {
 
     /// Refuses a move to a stack whose plan replaces the resource at once. Its former stack may still use the old one.
     pub fn check(&self, plan: &Plan) -> Result<()> {
-        let step = plan
-            .applies
-            .iter()
-            .find(|step| step.id == self.to.logical_id && step.operation == Operation::Replace);
-        match step.filter(|_| self.crosses() && self.enters(&plan.key)) {
-            Some(step) => Err(refused(
-                &self.from,
-                &self.to,
-                &format!("a change of {} would replace it", step.why.join(", ")),
-            )
-            .hint("move it as it is, and change it with the next deploy")),
-            None => Ok(()),
+        let mut steps = plan.applies.iter().filter(|step| step.id == self.to.logical_id);
+        match steps.find(|step| step.operation == Operation::Replace) {
+            Some(step) if self.crosses() && self.enters(&plan.key) => {
+                let why = format!("a change of {} would replace it", step.why.join(", "));
+                Err(refused(&self.from, &self.to, &why)
+                    .hint("move it as it is, and change it with the next deploy"))
+            }
+            _ => Ok(()),
         }
     }
 }
@@ -282,13 +283,8 @@ impl Mover {
                     "deploy it together with its new stack, and list its move with `--moves FILE`, {}",
                     let_go(&from)
                 );
-                Some(
-                    Error::new(
-                        Code::CannotMove,
-                        format!("`{from}` was to become `{to}`, and has not arrived"),
-                    )
-                    .hint(hint),
-                )
+                let message = format!("`{from}` was to become `{to}`, and has not arrived");
+                Some(Error::new(Code::CannotMove, message).hint(hint))
             }));
         }
         errors.extend(self.refusals_of_former_stacks(allowed));

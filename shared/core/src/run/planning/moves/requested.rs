@@ -44,9 +44,7 @@ impl Mover {
                 }
                 let is_listed = |id: &str| mapping.own.iter().any(|it| it.from == source.place(id));
                 for new in self.listed(source, &entry.from.logical_id, &to, is_listed)? {
-                    let meets =
-                        |it: &Move| it.region == new.region && (it.from == new.from || it.to == new.to);
-                    if moves.iter().any(|it| meets(it) && *it != new) {
+                    if moves.iter().any(|it| it.overlaps(&new) && *it != new) {
                         return Err(refused(&new.from, &new.to, "another move has one of these places")
                             .hint("name each place once"));
                     }
@@ -55,10 +53,9 @@ impl Mover {
             }
         }
         for (key, name) in successors {
-            self.stacks
-                .iter_mut()
-                .filter(|it| it.key == key)
-                .for_each(|it| it.successor = Some(name.clone()));
+            for stack in self.stacks.iter_mut().filter(|it| it.key == key) {
+                stack.successor = Some(name.clone());
+            }
         }
         self.make(moves);
         Ok(())

@@ -105,12 +105,10 @@ impl Mover {
             }
             let missed = mapping.foreign.iter().filter(|(entry, _)| self.would_move(region, entry));
             errors.extend(missed.map(|(Entry { from, to }, environment)| {
-                refused(
-                    from,
-                    to,
-                    &format!("the mapping file lists that for {environment}, and this is {account}/{region}"),
-                )
-                .hint("correct `account` and `region` in the file, or deploy without it")
+                let why =
+                    format!("the mapping file lists that for {environment}, and this is {account}/{region}");
+                refused(from, to, &why)
+                    .hint("correct `account` and `region` in the file, or deploy without it")
             }));
         }
         Error::all(errors)?;

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use crate::run::documents::config::StackOfLevel;
 use crate::run::queue::order::id;
 use crate::run::steps::apply::DoneStep;
-use crate::run::steps::finish::RunResult;
+use crate::run::steps::finish::{RunResult, StackResult};
 use crate::schedule::reachable;
 
 /// The last part of the key of the page.
@@ -48,9 +48,9 @@ impl Bar<'_> {
 impl<'r> Timeline<'r> {
     fn of(result: &'r RunResult, levels: &[Vec<StackOfLevel>]) -> Self {
         let mut bars = Vec::new();
-        for (stack, summary) in result.stacks.iter().enumerate() {
-            let done = summary.steps.iter().flatten().map(|step| (step, false));
-            let failed = summary.failed.iter().map(|step| (step, true));
+        for (stack, of_stack) in result.stacks.iter().enumerate() {
+            let done = of_stack.steps.iter().flatten().map(|step| (step, false));
+            let failed = of_stack.failed.iter().map(|step| (step, true));
             bars.extend(done.chain(failed).map(|(step, failed)| Bar { step, failed, stack }));
         }
         bars.sort_by_key(|bar| (bar.step.started, bar.end()));
@@ -73,15 +73,12 @@ type Pairs = BTreeSet<(usize, usize)>;
 /// Returns the stacks of which one needs the other, directly or through others. Only those wait for each other.
 fn related(result: &RunResult, levels: &[Vec<StackOfLevel>]) -> Pairs {
     let ids: Vec<String> = result.stacks.iter().map(|stack| id(&stack.summary.key())).collect();
-    let needs = |position: &usize| {
-        let summary = result.stacks.get(*position).map(|stack| &stack.summary);
-        let is_it = |it: &&StackOfLevel| {
-            summary.is_some_and(|summary| summary.stack == it.stack && summary.region == it.region)
-        };
+    let needs = |stack: &StackResult| {
+        let is_it = |it: &&StackOfLevel| stack.summary.stack == it.stack && stack.summary.region == it.region;
         let needs = levels.iter().flatten().filter(is_it).flat_map(|stack| &stack.needs);
         needs.filter_map(|need| ids.iter().position(|id| id == need)).collect()
     };
-    let direct: Vec<Vec<usize>> = (0..ids.len()).map(|position| needs(&position)).collect();
+    let direct: Vec<Vec<usize>> = result.stacks.iter().map(needs).collect();
     let of = |stack: usize| {
         let others = reachable([stack], |it: &usize| direct.get(*it).cloned().unwrap_or_default());
         others.into_iter().flat_map(move |other| [(stack, other), (other, stack)])

@@ -56,32 +56,12 @@ impl Scale {
         const SECOND: i64 = 1000;
         const MINUTE: i64 = 60 * SECOND;
         const HOUR: i64 = 60 * MINUTE;
-        let round = [
-            10,
-            20,
-            50,
-            100,
-            200,
-            500,
-            SECOND,
-            2 * SECOND,
-            5 * SECOND,
-            10 * SECOND,
-            15 * SECOND,
-            30 * SECOND,
-            MINUTE,
-            2 * MINUTE,
-            5 * MINUTE,
-            10 * MINUTE,
-            15 * MINUTE,
-            30 * MINUTE,
-            HOUR,
-            2 * HOUR,
-            6 * HOUR,
-            12 * HOUR,
-        ];
+        let seconds = [1, 2, 5, 10, 15, 30].map(|count| count * SECOND);
+        let minutes = [1, 2, 5, 10, 15, 30].map(|count| count * MINUTE);
+        let hours = [1, 2, 6, 12].map(|count| count * HOUR);
+        let mut round = [10, 20, 50, 100, 200, 500].into_iter().chain(seconds).chain(minutes).chain(hours);
         let fits = |step: &i64| self.length / step < 8;
-        round.into_iter().find(fits).unwrap_or(24 * HOUR * (self.length / (8 * 24 * HOUR) + 1))
+        round.find(fits).unwrap_or(24 * HOUR * (self.length / (8 * 24 * HOUR) + 1))
     }
 }
 
@@ -242,7 +222,7 @@ fn link(scale: &Scale, bar: &Bar<'_>, before: &Bar<'_>, rows: usize) -> String {
 
 /// Says what a step did, and why it did not start earlier.
 fn explanation(bar: &Bar<'_>, before: Option<&Bar<'_>>, scale: &Scale, is_critical: bool) -> String {
-    let what = match bar.step.operation {
+    let action = match bar.step.operation {
         Work::Create => "Create",
         Work::Adopt => "Taken over from CloudFormation",
         Work::Update => "Update",
@@ -255,7 +235,7 @@ fn explanation(bar: &Bar<'_>, before: Option<&Bar<'_>>, scale: &Scale, is_critic
     };
     let began = duration(bar.step.started - scale.start);
     let mut out = format!(
-        "{what}{}: {}, from {began} on.",
+        "{action}{}: {}, from {began} on.",
         if bar.failed { " failed" } else { "" },
         duration(bar.step.milliseconds)
     );
