@@ -7,8 +7,8 @@
 //! 2. AWS also returns properties that no template sets. The first check after a deploy [remembers](observations) them, and later
 //!    checks report what has changed since.
 //!
-//! What AWS returns may have secrets that people have typed there. So a value is only reported, and only kept, if it cannot be
-//! one ([`crate::plan::live::shown`]).
+//! What AWS returns may have secrets that people have typed there. So a value is only reported, and only
+//! kept, if it cannot be one ([`crate::plan::live::shown`]).
 
 pub mod observations;
 pub mod report;

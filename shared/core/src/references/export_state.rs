@@ -256,7 +256,8 @@ pub enum Producer<'r> {
     Gone,
 }
 
-/// Checks an export at the consumer's second read, after the import is on record and before the value is first used.
+/// Checks an export at the consumer's second read, after the import is on record and before the value is
+/// first used.
 ///
 /// # Errors
 /// Returns [`Code::ProducerBeingDestroyedError`] unless the export is still there with the same stored value

@@ -208,7 +208,8 @@ pub struct Withdrawal {
 }
 
 impl Withdrawal {
-    /// Whether every stack that imports the name is affected, and not only [those that hold a resource](super::dependents).
+    /// Whether every stack that imports the name is affected, and not only
+    /// [those that hold a resource](super::dependents).
     pub const fn affects_all_importers(&self) -> bool {
         !matches!(self.why, Why::Names(_))
     }

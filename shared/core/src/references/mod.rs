@@ -6,8 +6,9 @@
 //! [`resolve`] finds the values, and [`imports`] writes the imports into the record. The
 //! [handshake](crate::protocol::handshake) does the steps of both sides in a safe order.
 //!
-//! A value knows the resources that it comes from: [`origins`] keeps them in the producer's record, and [`holds`] in the
-//! consumer's. With these, [`dependents`] finds the stacks that hold a [`removed`] resource, wherever it is by now.
+//! A value knows the resources that it comes from: [`origins`] keeps them in the producer's record, and
+//! [`holds`] in the consumer's. With these, [`dependents`] finds the stacks that hold a [`removed`] resource,
+//! wherever it is by now.
 //!
 //! [`extract`] reduces a record to its references, for code that reads many records. [`index`] gives a hint
 //! where an export is. [`picture`] shows all references to people. [`proxy`] lets CloudFormation take part.

@@ -30,8 +30,8 @@ struct Removed {
 }
 
 impl RemovedResources {
-    /// `ids` are the resource states of the record whose resources go. `removed` are all resources that go, each with
-    /// its logical id and its fingerprint.
+    /// `ids` are the resource states of the record whose resources go. `removed` are all resources that go,
+    /// each with its logical id and its fingerprint.
     pub(crate) fn new(
         record: &Record,
         ids: BTreeSet<String>,

@@ -168,7 +168,8 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
             let imported: Vec<&Withdrawal> = withdrawals.iter().filter(is_imported).collect();
             let why = abridged(&imported.iter().copied().map(reason).collect::<Vec<_>>(), NAMED, "; ");
             let why = if why.is_empty() { why } else { format!(" ({why})") };
-            // The consumers keep all exports, and the run refuses only to change their values (`onExportChange`).
+            // The consumers keep all exports, and the run refuses only to change their values
+            // (`onExportChange`).
             if !imported.is_empty() && imported.iter().all(|gone| gone.why == Why::Changes) {
                 let message = format!("{producer} cannot change what others import: {list}{why}");
                 return Err(refusal(producer, scan, message).hint(

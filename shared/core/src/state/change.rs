@@ -27,8 +27,8 @@ pub enum Change {
         #[serde(rename = "remove")]
         logical_id: String,
     },
-    /// Notes that an update has failed, after which the resource was to have this resource state. It may have changed
-    /// some properties.
+    /// Notes that an update has failed, after which the resource was to have this resource state. It may have
+    /// changed some properties.
     #[serde(untagged)]
     FailedUpdate {
         #[serde(rename = "failedUpdate")]

@@ -1,4 +1,5 @@
-//! What resource states say about the moves of their resources. `docs/moves.md` describes the steps of a move.
+//! What resource states say about the moves of their resources. `docs/moves.md` describes the steps of a
+//! move.
 
 use std::fmt;
 
@@ -61,8 +62,8 @@ impl ResourceState {
         self.change_own(|own| own.arrival.set(arrival.map(Into::into)));
     }
 
-    /// Returns the resource state that stays behind as a pending delete. Its policy retains the resource, so that a
-    /// release which knows no moves does not delete it either.
+    /// Returns the resource state that stays behind as a pending delete. Its policy retains the resource, so
+    /// that a release which knows no moves does not delete it either.
     #[must_use]
     pub fn departed(mut self, to: &ResourceLocation) -> Self {
         self.restore_policy();

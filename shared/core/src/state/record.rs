@@ -21,8 +21,8 @@ use crate::value::same;
 /// The version of the records that cdkd writes.
 pub const CURRENT_VERSION: u64 = 9;
 
-/// The newest version of the command line tool in which resource states, outputs, exports and imports are known to mean
-/// what they mean in [`CURRENT_VERSION`]. `docs/cdkd-cli.md` lists what each version adds.
+/// The newest version of the command line tool in which resource states, outputs, exports and imports are
+/// known to mean what they mean in [`CURRENT_VERSION`]. `docs/cdkd-cli.md` lists what each version adds.
 const NEWEST_KNOWN_VERSION: u64 = 16;
 
 /// The record of a stack.
@@ -264,8 +264,8 @@ impl Record {
         convert(&Value::Object(document)).ok_or_else(|| invalid("does not have the documented form".into()))
     }
 
-    /// Returns a record with only the resource states of one that a newer tool has written, if they still have the
-    /// known form. It tells what that stack owns, and must never be stored.
+    /// Returns a record with only the resource states of one that a newer tool has written, if they still
+    /// have the known form. It tells what that stack owns, and must never be stored.
     pub fn resources_of_newer(body: &[u8], key: &RecordKey) -> Option<Self> {
         let newer: Value = serde_json::from_slice(body).ok()?;
         let states = json!({ "version": CURRENT_VERSION, "resources": newer["resources"].as_object()? });
@@ -459,8 +459,9 @@ impl PendingDelete {
         self.logical_id == other.logical_id && self.state.is_same_resource(&other.state)
     }
 
-    /// Whether a resource state has the same physical resource. Handlers may give several custom resources the same
-    /// physical id, and delete each of them. An attachment still has to be handed over to that resource state.
+    /// Whether a resource state has the same physical resource. Handlers may give several custom resources
+    /// the same physical id, and delete each of them. An attachment still has to be handed over to that
+    /// resource state.
     pub fn is_held_by(&self, logical_id: &str, state: &ResourceState) -> bool {
         let type_name = state.resource_type();
         crate::state::is_same(&self.state, state)

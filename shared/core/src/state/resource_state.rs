@@ -166,8 +166,8 @@ impl ResourceState {
         self.metadata.get().and_then(|metadata| metadata.cdkd.get()).unwrap_or(&NONE)
     }
 
-    /// Changes `metadata.cdkd`. A resource state does not get this field only to say nothing in it, because that would
-    /// be a change.
+    /// Changes `metadata.cdkd`. A resource state does not get this field only to say nothing in it, because
+    /// that would be a change.
     pub(crate) fn change_own(&mut self, change: impl FnOnce(&mut OwnMetadata)) {
         if let Some(own) = self.metadata.get_mut().and_then(|metadata| metadata.cdkd.get_mut()) {
             return change(own);
@@ -356,8 +356,8 @@ impl ResourceState {
         self.change_own(|own| own.generation.set(Some(generation)));
     }
 
-    /// Returns the resources of Cloud Control behind this resource state, each with type and identifier: the resource
-    /// itself, or the parts of an expanded type.
+    /// Returns the resources of Cloud Control behind this resource state, each with type and identifier: the
+    /// resource itself, or the parts of an expanded type.
     pub fn cloud_control_resources(&self) -> Vec<(String, String)> {
         if !self.lists_parts() {
             return vec![(self.resource_type().to_owned(), self.physical_id().to_owned())];
@@ -365,7 +365,8 @@ impl ResourceState {
         self.own().parts.items().map(|part| (part.type_name.clone(), part.identifier.clone())).collect()
     }
 
-    /// Whether the resource state lists the parts that exist. It does not if another tool has created the resource.
+    /// Whether the resource state lists the parts that exist. It does not if another tool has created the
+    /// resource.
     pub fn lists_parts(&self) -> bool {
         self.own().parts.get().is_some()
     }
@@ -424,15 +425,15 @@ impl ResourceState {
         self.changed_by_hand().next().is_some() || self.own().parts.items().any(is_stale)
     }
 
-    /// Whether two resource states of one logical id are versions of the same resource. An expanded one stays the same
-    /// under another name.
+    /// Whether two resource states of one logical id are versions of the same resource. An expanded one stays
+    /// the same under another name.
     pub fn is_same_resource(&self, other: &ResourceState) -> bool {
         (self.resource_type(), self.generation()) == (other.resource_type(), other.generation())
             && (schema::is_expanded(self.resource_type()) || self.has_same_id(other))
     }
 
-    /// Whether a later resource state of the same logical id has another resource, also within the same single-resource
-    /// stack.
+    /// Whether a later resource state of the same logical id has another resource, also within the same
+    /// single-resource stack.
     pub fn is_replaced_by(&self, later: &ResourceState) -> bool {
         !self.is_same_resource(later) || later.stack().is_some() && self.physical_id() != later.physical_id()
     }
@@ -448,8 +449,8 @@ impl ResourceState {
     }
 }
 
-/// Whether two resource states of a logical id stand for the very same resource, so that neither replaces the other
-/// (rule P8).
+/// Whether two resource states of a logical id stand for the very same resource, so that neither replaces the
+/// other (rule P8).
 pub fn is_same(one: &ResourceState, other: &ResourceState) -> bool {
     let scope = |state: &ResourceState| facts(state.resource_type()).hidden_scope(state.properties());
     !schema::is_expanded(one.resource_type()) && one.has_same_id(other) && scope(one) == scope(other)

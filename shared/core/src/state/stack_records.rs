@@ -99,8 +99,8 @@ impl StackRecords {
         key_of(&self.root, path)
     }
 
-    /// Returns the records by path, that of the root first. The record of the root has the resource states of the whole
-    /// tree, and each of the others has those of its own stack.
+    /// Returns the records by path, that of the root first. The record of the root has the resource states of
+    /// the whole tree, and each of the others has those of its own stack.
     pub fn own(&self) -> impl Iterator<Item = (&str, &Record)> {
         let nested = self.nested.iter().map(|(path, record)| (path.as_str(), record));
         std::iter::once(("", &self.record)).chain(nested)
@@ -112,7 +112,8 @@ impl StackRecords {
         std::iter::once(("", &mut self.record)).chain(nested)
     }
 
-    /// Updates the records of nested stacks from the resource states of the whole tree, and creates missing ones.
+    /// Updates the records of nested stacks from the resource states of the whole tree, and creates missing
+    /// ones.
     pub fn sync(&mut self) {
         for path in paths(&self.record) {
             if let (false, Some(state)) = (self.nested.contains_key(&path), self.record.resource(&path)) {

@@ -3,8 +3,8 @@
 //! Each nested stack has a record of its own, `Parent~LogicalId`, as in the cdkd command line tool. A run
 //! works on all of them under one lock and one journal. So in memory their states are in the record of the
 //! root, under ids that begin with the nested stacks around them: `Child~Queue`, `Child~Grand~Queue`. Logical
-//! ids are alphanumeric, so `~` separates them clearly. All fields other than resource states and pending deletes
-//! (outputs, exports, imports) stay in the record of their stack.
+//! ids are alphanumeric, so `~` separates them clearly. All fields other than resource states and pending
+//! deletes (outputs, exports, imports) stay in the record of their stack.
 //!
 //! A *path* is the id of a nested stack, such as `Child~Grand`. The path of the root is empty.
 
@@ -52,8 +52,8 @@ pub fn path_of<'k>(root: &RecordKey, key: &'k RecordKey) -> Option<&'k str> {
     (key.region == root.region).then_some(path)
 }
 
-/// Returns the paths of the nested stacks that resource states lead to: each has a resource state, and so has every
-/// stack around it. Parents come before their children.
+/// Returns the paths of the nested stacks that resource states lead to: each has a resource state, and so has
+/// every stack around it. Parents come before their children.
 pub fn paths(record: &Record) -> Vec<String> {
     let nested = |id: &str| record.view(id).is_some_and(|state| state.resource_type() == NESTED);
     let mut paths: Vec<String> = record
@@ -65,8 +65,9 @@ pub fn paths(record: &Record) -> Vec<String> {
     paths
 }
 
-/// Adds the resource states and pending deletes of nested stacks to the record of their root. `nested` has the records
-/// by path. A record that no resource state leads to is ignored: it belongs to a nested stack that was retained.
+/// Adds the resource states and pending deletes of nested stacks to the record of their root. `nested` has
+/// the records by path. A record that no resource state leads to is ignored: it belongs to a nested stack
+/// that was retained.
 pub fn merge(mut record: Record, nested: &BTreeMap<String, Record>) -> Record {
     let mut waiting = paths(&record);
     while !waiting.is_empty() {
@@ -90,8 +91,8 @@ pub fn merge(mut record: Record, nested: &BTreeMap<String, Record>) -> Record {
     record
 }
 
-/// Returns the record of the stack at a path: `own`, with the resource states and pending deletes that `merged` has for
-/// this stack.
+/// Returns the record of the stack at a path: `own`, with the resource states and pending deletes that
+/// `merged` has for this stack.
 pub fn extract(merged: &Record, path: &str, mut own: Record) -> Record {
     let of_stack = |(id, state): (&str, &ResourceState)| {
         let (at, logical_id) = parts(id);
@@ -107,8 +108,8 @@ pub fn extract(merged: &Record, path: &str, mut own: Record) -> Record {
     own
 }
 
-/// Removes the resource states and pending deletes that no resource state leads to. They belong to nested stacks that were
-/// retained, and stay in the records of those.
+/// Removes the resource states and pending deletes that no resource state leads to. They belong to nested
+/// stacks that were retained, and stay in the records of those.
 pub fn prune(record: &mut Record) {
     let reachable = paths(record);
     let lost = |id: &str| ancestors(id).any(|path| !reachable.iter().any(|known| known == path));
@@ -123,8 +124,9 @@ pub fn prune(record: &mut Record) {
     }
 }
 
-/// Creates the resource state of a nested stack whose resources a run is about to create. It goes on record first, so
-/// that these resources are found whatever happens to the run. It contains only the id of the stack.
+/// Creates the resource state of a nested stack whose resources a run is about to create. It goes on record
+/// first, so that these resources are found whatever happens to the run. It contains only the id of the
+/// stack.
 pub fn unfinished(stack_id: &str) -> ResourceState {
     let mut state = ResourceState::new(NESTED, stack_id);
     state.set_unfinished();
@@ -144,8 +146,8 @@ pub fn stabilizing_resources(record: &Record) -> Vec<String> {
     states.map(|(id, _)| id.to_owned()).collect()
 }
 
-/// Returns resource states for the nested stacks that are not on record yet, by path. They go on record before anything
-/// is created in these stacks. `nested` has the id of each stack by path.
+/// Returns resource states for the nested stacks that are not on record yet, by path. They go on record
+/// before anything is created in these stacks. `nested` has the id of each stack by path.
 pub fn missing<'n>(
     record: &Record,
     nested: impl IntoIterator<Item = (&'n String, &'n String)>,
@@ -154,9 +156,9 @@ pub fn missing<'n>(
     absent.map(|(path, stack_id)| (path.clone(), unfinished(stack_id))).collect()
 }
 
-/// Returns the nested stacks that a run has begun and that contain nothing, innermost first. Their resource states can
-/// be removed. `busy` says whether the resource state of a stack has to stay all the same, for example because a call in
-/// it may be under way.
+/// Returns the nested stacks that a run has begun and that contain nothing, innermost first. Their resource
+/// states can be removed. `busy` says whether the resource state of a stack has to stay all the same, for
+/// example because a call in it may be under way.
 pub fn empty_unfinished(record: &Record, busy: impl Fn(&str) -> bool) -> Vec<String> {
     let mut empty: Vec<String> = Vec::new();
     for path in paths(record).into_iter().rev() {
@@ -191,7 +193,8 @@ fn prefixed(mut state: ResourceState, path: &str) -> ResourceState {
     state
 }
 
-/// Reduces the dependencies of a resource state to those in its own stack, by logical id, as its record has them.
+/// Reduces the dependencies of a resource state to those in its own stack, by logical id, as its record has
+/// them.
 fn stripped(mut state: ResourceState, path: &str) -> ResourceState {
     let all = state.dependencies();
     let in_stack = all.iter().map(|needed| parts(needed)).filter(|(at, _)| *at == path);

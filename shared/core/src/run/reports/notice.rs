@@ -1,4 +1,5 @@
-//! The notification at the end of a run. Chat tools, people who get emails, and programs all get the same facts.
+//! The notification at the end of a run. Chat tools, people who get emails, and programs all get the same
+//! facts.
 //!
 //! Chat tools read the form of Amazon Q Developer (its Administrator Guide, "Custom notifications").
 

@@ -97,8 +97,8 @@ pub fn stack_id_of(record: &Record, made: &str) -> String {
     record.deploy().map_or_else(|| made.to_owned(), |deploy| deploy.stack_id)
 }
 
-/// Notes the first deploy of a stack that has resource states, but no stored record yet. Otherwise it would pass for a
-/// stack of another tool.
+/// Notes the first deploy of a stack that has resource states, but no stored record yet. Otherwise it would
+/// pass for a stack of another tool.
 pub fn note_first_deploy(records: &mut StackRecords, stack_id: &str) {
     if records.stored("").is_none() && !records.record.is_empty() {
         note_deploy(&mut records.record, false, stack_id);

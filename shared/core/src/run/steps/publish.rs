@@ -79,8 +79,8 @@ impl Evaluation {
         }
     }
 
-    /// Evaluates outputs, parameters and tags. `record` has the resource states of the whole tree, and `stack_id` is for
-    /// a stack that has no id on record.
+    /// Evaluates outputs, parameters and tags. `record` has the resource states of the whole tree, and
+    /// `stack_id` is for a stack that has no id on record.
     ///
     /// # Errors
     /// Returns the errors of [`StackTree::outputs`] and [`exports::publish`].

@@ -224,8 +224,8 @@ impl DeployedTemplates {
 /// A stack with all that its plan is made from, except what it reads from other stacks.
 pub struct UnplannedStack {
     pub stack: BoundStack,
-    /// The record as the run found it, with the resource states of nested stacks. It is a new one if the stack is not on
-    /// record.
+    /// The record as the run found it, with the resource states of nested stacks. It is a new one if the
+    /// stack is not on record.
     pub record: Record,
     nested: BTreeMap<String, Record>,
     on_record: bool,

@@ -164,8 +164,8 @@ impl Mover {
         let is_current = |(_, id, state): Leaver<'_>, (target, new): Vacancy<'_>, _| {
             let keeps_id = parts(id).1 == parts(&new.id).1;
             let is_of_api = snapshot(state.resource_type()).is_some_and(|it| it.parent.is_some());
-            // If the resource state does not tell what it has captured, only a move of something else explains its new
-            // logical id.
+            // If the resource state does not tell what it has captured, only a move of something else
+            // explains its new logical id.
             let is_comparable = snapshots::knows_sources(state) || !self.moves.is_empty();
             let plan = plans
                 .iter()

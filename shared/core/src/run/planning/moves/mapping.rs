@@ -90,8 +90,8 @@ impl Mapping {
         pairs.into_iter().collect()
     }
 
-    /// Whether there is something left to do for a stack that the app no longer has. `record` has the resource states
-    /// of its nested stacks too.
+    /// Whether there is something left to do for a stack that the app no longer has. `record` has the
+    /// resource states of its nested stacks too.
     pub fn concerns(&self, stack: &StackName, record: &Record) -> bool {
         let has_left = |id: &str| record.departures().iter().any(|(left, _)| left.logical_id == id);
         let is_open = |Entry { from, .. }: &Entry| {

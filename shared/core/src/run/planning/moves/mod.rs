@@ -121,7 +121,8 @@ struct MovingStack {
     wanted: IndexMap<String, String>,
     /// The `AWS::StackId` of each nested stack, by its path.
     nested: IndexMap<String, String>,
-    /// The resource states that have left and have arrived nowhere, by their ids. The templates do not have these ids.
+    /// The resource states that have left and have arrived nowhere, by their ids. The templates do not have
+    /// these ids.
     strays: Vec<(String, ResourceState)>,
 }
 
