@@ -218,7 +218,7 @@ codes! {
     NotInstalled: Input,
     /// CloudFormation could not install, upgrade or remove cdkd.
     InstallationFailed: Service,
-    /// Runs are running, which an upgrade or the removal of cdkd would disturb.
+    /// Runs are in progress, which an upgrade or the removal of cdkd would disturb.
     RunsAtWork: Refused,
     /// The folder has neither a CDK app nor a cloud assembly.
     AppNotFound: Input,
@@ -362,6 +362,15 @@ impl Error {
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.0.hint = Some(hint.into());
         self
+    }
+
+    /// Sets a hint with the candidate that is spelled most like `wanted`. If none is similar, the hint stays.
+    #[must_use]
+    pub fn suggest<'a>(self, wanted: &str, candidates: impl IntoIterator<Item = &'a str>) -> Self {
+        match nearest(wanted, candidates) {
+            Some(near) => self.hint(format!("did you mean `{near}`?")),
+            None => self,
+        }
     }
 
     /// Adds a machine-readable fact. It must never be the value of a property, because causes end up in

@@ -28,7 +28,7 @@ impl Unreadable {
                 format!("{document} has format version {version}, which a later release of cdkd has written"),
             )
             .hint("upgrade this installation"),
-            // The text of the parser may quote values, so only the place is told.
+            // The text of the parser may quote values, so only the place is reported.
             Self::Malformed(error) => Error::new(
                 Code::InvalidState,
                 format!(

@@ -1,5 +1,5 @@
 //! This module reads JSON that others write: templates, documents of an assembly, models of resources,
-//! answers of handlers.
+//! responses of handlers.
 //!
 //! All of it ends up in records and journals, which have to stay readable. Therefore one limit applies to the
 //! nesting of every such document. It leaves room for the levels that records and journals add around a
@@ -53,9 +53,9 @@ pub fn to_utf8(file: Vec<u8>) -> Vec<u8> {
     text.ok().filter(|_| rest.is_empty()).map_or(file, String::into_bytes)
 }
 
-/// Builds the sentence that says that something is nested too deep. `what` is its subject.
-pub fn too_deep(what: &str) -> String {
-    format!("{what} is nested deeper than {MAX_DEPTH} levels, which is the limit")
+/// Builds the sentence that says that something is nested too deep.
+pub fn too_deep(subject: &str) -> String {
+    format!("{subject} is nested deeper than {MAX_DEPTH} levels, which is the limit")
 }
 
 /// Counts the levels of a value. A value that is neither a list nor an object has none.
@@ -85,6 +85,40 @@ fn depth_of_text(bytes: &[u8]) -> usize {
         }
     }
     deepest
+}
+
+/// Returns the items of a field that is a list or a single value.
+pub(crate) fn listed(value: &Value) -> &[Value] {
+    match value {
+        Value::Null => &[],
+        Value::Array(items) => items,
+        one => std::slice::from_ref(one),
+    }
+}
+
+/// Returns the strings in a value at any depth, without the keys and in no particular order.
+pub(crate) fn strings(value: &Value) -> impl Iterator<Item = &str> {
+    let mut to_visit = vec![value];
+    std::iter::from_fn(move || {
+        loop {
+            match to_visit.pop()? {
+                Value::String(text) => return Some(text.as_str()),
+                Value::Array(items) => to_visit.extend(items),
+                Value::Object(fields) => to_visit.extend(fields.values()),
+                _ => {}
+            }
+        }
+    })
+}
+
+/// Calls `edit` with each string in a value at any depth, except for the keys.
+pub(crate) fn edit_strings(value: &mut Value, edit: &mut dyn FnMut(&mut String)) {
+    match value {
+        Value::String(text) => edit(text),
+        Value::Array(items) => items.iter_mut().for_each(|item| edit_strings(item, edit)),
+        Value::Object(fields) => fields.values_mut().for_each(|field| edit_strings(field, edit)),
+        _ => {}
+    }
 }
 
 /// Returns a string, number or boolean as text.

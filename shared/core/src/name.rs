@@ -5,14 +5,15 @@ use std::fmt;
 use std::str::FromStr;
 
 use serde::de::Error as _;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::error::{Code, Error};
 
 macro_rules! name {
     ($(#[$doc:meta])* $name:ident, $parse:expr, $form:literal) => {
         $(#[$doc])*
-        #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+        #[serde(transparent)]
         pub struct $name(String);
 
         impl $name {
@@ -29,12 +30,6 @@ macro_rules! name {
                 parse(text).map(Self).ok_or_else(|| {
                     Error::new(Code::InvalidInput, format!("`{text}` is not a valid {}", $form))
                 })
-            }
-        }
-
-        impl Serialize for $name {
-            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                serializer.serialize_str(&self.0)
             }
         }
 
@@ -200,7 +195,10 @@ impl Region {
 
 /// The key of a record: its stack and its region. Keys sort in the same order as the objects in the state
 /// bucket.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display,
+)]
+#[display("{stack} ({region})")]
 pub struct RecordKey {
     pub stack: StackName,
     pub region: Region,
@@ -264,12 +262,6 @@ impl RecordKey {
     /// Returns the key of the template of a deploy that failed.
     pub fn attempted_template(&self, prefix: &str) -> String {
         format!("{}attempted.json", self.templates(prefix))
-    }
-}
-
-impl fmt::Display for RecordKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({})", self.stack, self.region)
     }
 }
 

@@ -14,13 +14,13 @@ thread_local! {
 pub enum Safeguard {
     /// A delete needs proof that the stack owns the resource.
     ProveOwnership,
-    /// A create that would overwrite looks first.
+    /// A create that would overwrite comes after an existence check.
     CheckBeforeCreate,
-    /// A thing stays while another resource state stands for it.
+    /// A physical resource stays while another resource state stands for it.
     KeepSharedResources,
     /// It then gets the properties of that resource state.
     HandOver,
-    /// Only one step at a time works on a thing.
+    /// Only one step at a time works on a physical resource.
     LockIdentities,
     KeepForeignTags,
     /// Only what the plan names is replaced.
@@ -60,7 +60,7 @@ pub enum Safeguard {
     SpareCurrentConsumers,
     /// Stacks that hold a resource go before its owner, however they have got it.
     OrderByHolds,
-    /// `strong-ref-scan` looks for holders again before a clean-up.
+    /// `strong-ref-scan` searches for dependent stacks again before a clean-up.
     ScanBeforeCleanUp,
     /// A revision is not used once another tool has changed the record.
     VerifyChecksum,

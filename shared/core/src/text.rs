@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 const WIDTH: usize = 80;
 
 /// Returns a number with what it counts, in the plural if it has to be.
-pub(crate) fn several(number: usize, what: &str) -> String {
-    format!("{number} {what}{}", if number == 1 { "" } else { "s" })
+pub(crate) fn several(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 /// Adds a text in lines of 80 characters. A word that is longer has a line of its own.

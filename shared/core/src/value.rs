@@ -44,7 +44,7 @@ pub const MASK: &str = "***";
 pub struct GeneratedSecret {
     pub type_name: String,
     /// The identifier of the resource for Cloud Control. For a custom resource it is the call whose response
-    /// contained the secret (`metadata.cdkd.answered` of its state).
+    /// contained the secret (`metadata.cdkd.answered` of its resource state).
     pub identifier: String,
     /// The name of the attribute for `Fn::GetAtt`.
     pub attribute: String,
@@ -130,6 +130,11 @@ impl Text {
         // `push` would reserve memory for four pieces, and most strings have one.
         let text = text.into();
         Self(if text.is_empty() { Vec::new() } else { vec![Piece::Plain(text)] })
+    }
+
+    /// Creates a string of which nothing is known.
+    pub fn of_unknown(reason: Reason) -> Self {
+        Self(vec![Piece::Unknown(reason)])
     }
 
     pub fn pieces(&self) -> &[Piece] {
@@ -292,11 +297,7 @@ impl Node {
             Node::Text(text) => Some(text.clone()),
             Node::Bool(flag) => Some(Text::plain(flag.to_string())),
             Node::Number(number) => Some(Text::plain(number.to_string())),
-            Node::Unknown(reason) => {
-                let mut text = Text::default();
-                text.push(Piece::Unknown(reason.clone()));
-                Some(text)
-            }
+            Node::Unknown(reason) => Some(Text::of_unknown(reason.clone())),
             Node::Null | Node::NoValue | Node::List(_) | Node::Map(_) => None,
         }
     }
@@ -327,17 +328,12 @@ impl Node {
 
     /// Returns all secrets in this value, in order.
     pub fn secrets(&self) -> Vec<&Secret> {
-        fn walk<'a>(node: &'a Node, found: &mut Vec<&'a Secret>) {
-            match node {
-                Node::Text(text) => found.extend(text.secrets()),
-                Node::List(items) => items.iter().for_each(|item| walk(item, found)),
-                Node::Map(map) => map.values().for_each(|item| walk(item, found)),
-                _ => {}
-            }
+        match self {
+            Node::Text(text) => text.secrets().collect(),
+            Node::List(items) => items.iter().flat_map(Node::secrets).collect(),
+            Node::Map(map) => map.values().flat_map(Node::secrets).collect(),
+            _ => Vec::new(),
         }
-        let mut found = Vec::new();
-        walk(self, &mut found);
-        found
     }
 
     /// Returns how many levels the document form has ([`Node::to_document`]). A value that is neither a list
@@ -359,32 +355,10 @@ impl Node {
     /// # Errors
     /// Returns the reason of the first unknown part.
     pub fn stored(&self) -> Result<Value, Reason> {
-        Ok(match self {
-            Node::Null | Node::NoValue => Value::Null,
-            Node::Bool(flag) => Value::Bool(*flag),
-            Node::Number(number) => Value::Number(number.clone()),
-            Node::Text(text) => match text.stored() {
-                Some(text) => Value::String(text),
-                None => return Err(text.unknown().cloned().unwrap_or(Reason::Other("unknown".into()))),
-            },
-            Node::List(items) => Value::Array(
-                items
-                    .iter()
-                    .filter(|item| **item != Node::NoValue)
-                    .map(Node::stored)
-                    .collect::<Result<Vec<_>, _>>()?,
-            ),
-            Node::Map(map) => {
-                let mut out = Map::new();
-                for (key, item) in map {
-                    if *item != Node::NoValue {
-                        out.insert(key.clone(), item.stored()?);
-                    }
-                }
-                Value::Object(out)
-            }
-            Node::Unknown(reason) => return Err(reason.clone()),
-        })
+        match self.unknown() {
+            Some(reason) => Err(reason.clone()),
+            None => Ok(self.preview()),
+        }
     }
 
     /// Returns the stored form with the reason in parentheses in the place of each unknown part. Plans show
@@ -538,19 +512,17 @@ fn piece_to_document(piece: &Piece) -> Value {
     match piece {
         Piece::Plain(text) => json!(text),
         Piece::Secret(secret) => {
-            let mut out = Map::new();
-            out.insert("secret".into(), json!(secret.token));
+            let mut out = json!({ "secret": secret.token });
             if let Some(GeneratedSecret { type_name, identifier, attribute }) = &secret.minted {
-                let of = json!({ "type": type_name, "identifier": identifier, "attribute": attribute });
-                out.insert("minted".into(), of);
+                out["minted"] =
+                    json!({ "type": type_name, "identifier": identifier, "attribute": attribute });
             }
-            if let Some(account) = &secret.account {
-                out.insert("account".into(), json!(account));
+            for (key, place) in [("account", &secret.account), ("region", &secret.region)] {
+                if let Some(place) = place {
+                    out[key] = json!(place);
+                }
             }
-            if let Some(region) = &secret.region {
-                out.insert("region".into(), json!(region));
-            }
-            Value::Object(out)
+            out
         }
         Piece::Unknown(reason) => json!({ "unknown": reason_to_document(reason) }),
     }

@@ -69,7 +69,7 @@ impl<'a> Fields<'a> {
     /// booleans become text, as AWS takes them too.
     pub fn text_map(&self, key: &str) -> Result<IndexMap<String, String>> {
         let map = |value: &'a Value| {
-            value.as_object()?.iter().map(|(key, item)| Some((key.clone(), scalar_text(item)?))).collect()
+            value.as_object()?.iter().map(|(key, item)| Some((key.clone(), json::scalar(item)?))).collect()
         };
         Ok(self.field(key, "a map of strings", map)?.unwrap_or_default())
     }
@@ -131,16 +131,6 @@ impl<'a> Fields<'a> {
     /// The path of a field from the root of the document.
     fn path_of(&self, key: &str) -> String {
         if self.path.is_empty() { key.to_owned() } else { format!("{}.{key}", self.path) }
-    }
-}
-
-/// Returns a string, number or boolean as text.
-pub(super) fn scalar_text(value: &Value) -> Option<String> {
-    match value {
-        Value::String(text) => Some(text.clone()),
-        Value::Number(number) => Some(number.to_string()),
-        Value::Bool(flag) => Some(flag.to_string()),
-        _ => None,
     }
 }
 

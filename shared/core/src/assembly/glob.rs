@@ -7,29 +7,23 @@ pub fn glob_matches(pattern: &str, text: &str) -> bool {
     // `reached[t]` says whether the part of the pattern that was read so far matches the first `t` characters
     // of the text.
     let mut reached = vec![false; text.len() + 1];
-    if let Some(start) = reached.first_mut() {
-        *start = true;
-    }
+    reached[0] = true;
     let mut position = 0;
     while let Some(&wanted) = pattern.get(position) {
         let stars = pattern.iter().skip(position).take_while(|c| **c == '*').count();
-        let mut next = Vec::with_capacity(reached.len());
-        for (t, &here) in reached.iter().enumerate() {
-            let before = t.checked_sub(1);
-            let character = before.and_then(|b| text.get(b)).copied();
+        let mut next = vec![stars > 0 && reached[0]];
+        for (t, &character) in text.iter().enumerate() {
             let matches = if stars > 0 {
-                let continues = before.and_then(|b| next.get(b)).copied().unwrap_or(false);
-                here || continues && (stars > 1 || character != Some('/'))
+                reached[t + 1] || next[t] && (stars > 1 || character != '/')
             } else {
-                let reached_before = before.and_then(|b| reached.get(b)).copied().unwrap_or(false);
-                reached_before && character.is_some_and(|c| c == wanted || wanted == '?' && c != '/')
+                reached[t] && (character == wanted || wanted == '?' && character != '/')
             };
             next.push(matches);
         }
         reached = next;
         position += stars.max(1);
     }
-    reached.last().copied().unwrap_or(false)
+    reached[text.len()]
 }
 
 #[cfg(test)]

@@ -9,14 +9,14 @@ use std::fmt;
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
-use super::fields::scalar_text;
 use super::selection::Selection;
-use crate::error::{Code, Error, Result, nearest};
+use crate::error::{Code, Error, Result};
 use crate::input::execution::{Adoption, StartDeploy, StartDestroy, StartDrift, StartScrub, read};
 use crate::input::moves::MoveResources;
 use crate::input::options::{LONGEST_WAIT, Options};
 use crate::input::pending::PendingOutputs;
 use crate::input::{Form, forms, selection};
+use crate::json::scalar;
 use crate::name::{LogicalId, Region, StackName};
 
 /// The input of `cdkd-deploy`.
@@ -241,12 +241,11 @@ impl StackValues {
             if let Value::Object(values) = value {
                 let of_stack = all.entry(key.clone()).or_default();
                 for (name, value) in values {
-                    of_stack
-                        .insert(name.clone(), scalar_text(value).ok_or_else(|| wrong("a map of strings"))?);
+                    of_stack.insert(name.clone(), scalar(value).ok_or_else(|| wrong("a map of strings"))?);
                 }
                 continue;
             }
-            let (Some((stack, name)), Some(value)) = (key.split_once(':'), scalar_text(value)) else {
+            let (Some((stack, name)), Some(value)) = (key.split_once(':'), scalar(value)) else {
                 return Err(wrong("an object of strings: `{\"Stack\": {\"Name\": \"value\"}}`"));
             };
             all.entry(stack.to_owned()).or_default().insert(name.to_owned(), value);
@@ -262,27 +261,22 @@ impl StackValues {
         given.map(|(name, value)| (name.clone(), value.clone())).collect()
     }
 
-    /// Refuses values for a stack that the run does not deploy. `what` says what they are, after the code of the error.
+    /// Refuses values for a stack that the run does not deploy. `label` is what the message calls them.
     ///
     /// # Errors
     /// Returns an error with the code.
-    pub fn check(&self, selection: &Selection, (code, what): (Code, &str)) -> Result<()> {
+    pub fn check(&self, selection: &Selection, (code, label): (Code, &str)) -> Result<()> {
         let unknown = self
             .0
             .keys()
             .filter(|key| *key != ALL_STACKS)
             .find(|key| !selection.stacks.iter().any(|stack| stack.names().contains(&key.as_str())));
         let Some(key) = unknown else { return Ok(()) };
-        let error = Error::new(
-            code,
-            format!("the input has {what} for stack `{key}`, which this run does not deploy"),
-        )
-        .detail("stack", key.as_str());
-        let names = selection.stacks.iter().map(|stack| stack.name.as_str());
-        Err(match nearest(key, names) {
-            Some(near) => error.hint(format!("did you mean `{near}`?")),
-            None => error.hint("remove them, or deploy that stack too"),
-        })
+        let message = format!("the input has {label} for stack `{key}`, which this run does not deploy");
+        Err(Error::new(code, message)
+            .detail("stack", key.as_str())
+            .hint("remove them, or deploy that stack too")
+            .suggest(key, selection.stacks.iter().map(|stack| stack.name.as_str())))
     }
 }
 
@@ -376,8 +370,9 @@ fn check_wait(form: &Form, field: &str, seconds: u32) -> Result<()> {
 }
 
 fn check_options(options: &Options) -> Result<()> {
-    let refuse =
-        |what: &str, hint| Err(Error::new(Code::InvalidInput, format!("{DEPLOY} has {what}")).hint(hint));
+    let refuse = |problem: &str, hint| {
+        Err(Error::new(Code::InvalidInput, format!("{DEPLOY} has {problem}")).hint(hint))
+    };
     if options.dry_run && options.publish_only {
         return refuse(
             "both `options.dryRun` and `options.publishOnly`: a dry run publishes nothing",

@@ -202,11 +202,9 @@ fn read_artifact(id: &str, fields: &Fields<'_>, folder: &str) -> Result<Artifact
 }
 
 fn read_stack(id: &str, fields: &Fields<'_>, properties: &Fields<'_>, folder: &str) -> Result<StackArtifact> {
-    let expected = "`aws://account/region`";
+    let environment = fields.text("environment")?.and_then(Environment::parse);
     let environment =
-        fields.text("environment")?.ok_or_else(|| fields.wrong_field("environment", expected))?;
-    let environment =
-        Environment::parse(environment).ok_or_else(|| fields.wrong_field("environment", expected))?;
+        environment.ok_or_else(|| fields.wrong_field("environment", "`aws://account/region`"))?;
     let metadata = fields.object("metadata")?.map(|metadata| Metadata::read(&metadata)).unwrap_or_default();
     let metadata_file = fields.text("additionalMetadataFile")?;
     Ok(StackArtifact {
@@ -244,12 +242,12 @@ impl TemplateFacts {
         let value = parse_json(bytes, Code::InvalidTemplate, &document)?;
         let fields = Fields::root(&value, Code::InvalidTemplate, &document)?;
         let section = |key: &str| fields.get(key).and_then(Value::as_object);
+        // A section of the wrong form does not count as empty: the parser of templates reports what is
+        // wrong with it.
+        let is_filled = |resources: &Value| resources.as_object().is_none_or(|it| !it.is_empty());
         Ok(Self {
-            // A section of the wrong form does not count as empty: the parser of templates reports what is
-            // wrong with it.
-            has_resources: fields.get("Resources").is_some_and(|resources| {
-                !resources.is_null() && resources.as_object().is_none_or(|resources| !resources.is_empty())
-            }) || section("Metadata").is_some_and(|metadata| metadata.contains_key(FORGOTTEN)),
+            has_resources: fields.get("Resources").is_some_and(is_filled)
+                || section("Metadata").is_some_and(|metadata| metadata.contains_key(FORGOTTEN)),
             legacy_asset_parameters: section("Parameters")
                 .into_iter()
                 .flat_map(serde_json::Map::keys)

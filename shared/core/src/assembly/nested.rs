@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::asset_manifest::AssetManifest;
 use super::path::resolve;
 use crate::error::Result;
+use crate::json::strings;
 use crate::state::tree::NESTED;
 
 /// The template of a nested stack, with the bytes that the assembly has.
@@ -51,8 +52,7 @@ pub(super) fn nested_template_paths(
 
 /// Finds the file that an asset manifest publishes under the key at the end of `url`.
 pub(super) fn file_published_at(url: &Value, manifests: &[AssetManifest]) -> Option<String> {
-    let mut texts = Vec::new();
-    collect_texts(url, &mut texts);
+    let texts: Vec<&str> = strings(url).collect();
     let is_url_of = |key: &str| {
         texts.iter().any(|text| text.strip_suffix(key).is_some_and(|before| before.ends_with('/')))
     };
@@ -62,15 +62,6 @@ pub(super) fn file_published_at(url: &Value, manifests: &[AssetManifest]) -> Opt
         .find(|file| file.destinations.values().any(|destination| is_url_of(&destination.key)))
         .and_then(|file| file.path())
         .map(str::to_owned)
-}
-
-fn collect_texts<'v>(value: &'v Value, texts: &mut Vec<&'v str>) {
-    match value {
-        Value::String(text) => texts.push(text),
-        Value::Array(items) => items.iter().for_each(|item| collect_texts(item, texts)),
-        Value::Object(fields) => fields.values().for_each(|item| collect_texts(item, texts)),
-        _ => {}
-    }
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use super::metadata::{Level, Metadata};
 use super::nested::{NestedTemplate, nested_template_paths};
 use super::path::{folder, resolve};
 use super::select::{Request, StackSelector, StackToDeploy, unnamed_stage};
-use super::selection::{MAX_LISTED, SelectedStack, Selection, pluralize, pseudo, sources};
+use super::selection::{MAX_LISTED, SelectedStack, Selection, pseudo, sources};
 use super::tree::{Assembly, AssemblyStack};
 use super::{constructs, validation};
 use crate::error::{Code, Error, Kind, Result, TemplateLocation};
@@ -27,6 +27,7 @@ use crate::json::to_utf8;
 use crate::name::Account;
 use crate::state::tree::{id, key_of};
 use crate::template::{Links, ParameterSources, Template, links, yaml};
+use crate::text::several;
 
 /// Reads one assembly.
 ///
@@ -256,9 +257,10 @@ impl AssemblyReader {
                 (!self.request.publish_only).then(|| (validation::REPORT.to_owned(), Purpose::Report)),
             );
             let mut assembly = Assembly::from_manifests(&self.manifests)?;
-            for environment in assembly.stacks.iter_mut().map(|stack| &mut stack.artifact.environment) {
-                environment.account =
-                    environment.account.take().or_else(|| self.home.as_ref().map(Account::to_string));
+            if let Some(home) = &self.home {
+                for stack in &mut assembly.stacks {
+                    stack.artifact.environment.account.get_or_insert_with(|| home.to_string());
+                }
             }
             StackSelector::start(assembly, self.request.clone())?
         };
@@ -309,9 +311,10 @@ impl AssemblyReader {
     /// Puts the files that the templates of a stack include in their places. Returns those that have to be read first.
     fn include_files(&mut self, stack: &AssemblyStack) -> Result<BTreeSet<String>> {
         let mut missing = BTreeSet::new();
-        let Some(manifests) = self.asset_manifests(stack).filter(|_| !self.request.publish_only) else {
+        if self.request.publish_only {
             return Ok(missing);
-        };
+        }
+        let Some(manifests) = self.asset_manifests(stack) else { return Ok(missing) };
         let nested = self.nested_templates(stack)?.0.into_values().map(|nested| nested.file);
         let templates: BTreeSet<String> = nested.chain([stack.artifact.template.clone()]).collect();
         for path in templates {
@@ -519,7 +522,7 @@ fn check_context(stacks: &[&AssemblyStack]) -> Result<()> {
     let listed = shown.iter().map(|key| format!("`{key}`")).collect::<Vec<_>>().join(", ");
     Err(Error::new(
         Code::MissingContext,
-        format!("the assembly was synthesized without {}: {listed}", pluralize(keys.len(), "context value")),
+        format!("the assembly was synthesized without {}: {listed}", several(keys.len(), "context value")),
     )
     .hint(
         "run `cdk synth` once with credentials of the account, commit `cdk.context.json`, synthesize and \

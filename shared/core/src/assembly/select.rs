@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::glob::glob_matches;
 use super::input::StackValues;
 use super::order::{Dependencies, add_without_circles, sort_into_levels};
+use super::selection::MAX_LISTED;
 use super::tree::{Assembly, AssemblyStack};
 use crate::error::{Code, Error, Result, nearest};
 use crate::name::{Account, RecordKey, Region, StackName};
@@ -230,7 +231,7 @@ impl StackSelector {
         let keys: BTreeMap<usize, RecordKey> =
             self.selected.iter().filter_map(|n| Some((*n, self.key(*n)?))).collect();
         let stacks: BTreeMap<&RecordKey, usize> = keys.iter().map(|(n, key)| (key, *n)).collect();
-        let exporters = self.exporters(&keys);
+        let exporters = self.by_name(&keys, |links| &links.exports);
         for (n, key) in &keys {
             let Some(links) = self.links.get(n) else { continue };
             let imported = links
@@ -262,14 +263,6 @@ impl StackSelector {
         reads
     }
 
-    /// Returns the selected stacks that export a name, by region and name.
-    fn exporters<'a>(
-        &'a self,
-        keys: &'a BTreeMap<usize, RecordKey>,
-    ) -> BTreeMap<(&'a Region, &'a str), Vec<usize>> {
-        self.by_name(keys, |links| &links.exports)
-    }
-
     /// Returns the selected stacks by region and by the names in one of their lists.
     fn by_name<'a>(
         &'a self,
@@ -290,7 +283,7 @@ impl StackSelector {
     fn unresolved_imports(&self) -> Vec<(usize, RecordKey, &str)> {
         let keys: BTreeMap<usize, RecordKey> =
             self.selected.iter().filter_map(|n| Some((*n, self.key(*n)?))).collect();
-        let exporters = self.exporters(&keys);
+        let exporters = self.by_name(&keys, |links| &links.exports);
         let mut unresolved = Vec::new();
         for (n, key) in &keys {
             for import in self.links.get(n).into_iter().flat_map(|links| &links.imports) {
@@ -397,9 +390,7 @@ pub fn find_stacks(assembly: &Assembly, pattern: &str) -> Vec<usize> {
 /// and lists the stacks.
 pub fn stack_not_found(assembly: &Assembly, pattern: &str) -> Error {
     let labels: Vec<String> = assembly.stacks.iter().map(AssemblyStack::label).collect();
-    let names = assembly.stacks.iter().flat_map(|AssemblyStack { artifact, .. }| {
-        [artifact.name.as_str(), artifact.display_name.as_str(), artifact.id.as_str()]
-    });
+    let names = assembly.stacks.iter().flat_map(|stack| stack.artifact.names());
     let listed = list(&labels);
     let hint = match nearest(pattern, names) {
         Some(similar) => format!("did you mean `{similar}`? The assembly has {listed}"),
@@ -412,9 +403,6 @@ pub fn stack_not_found(assembly: &Assembly, pattern: &str) -> Error {
         .detail("stack", pattern)
         .detail("stacks", names)
 }
-
-/// How many names a message lists at most.
-const MAX_LISTED: usize = 20;
 
 fn list(labels: &[String]) -> String {
     let shown = labels.get(..MAX_LISTED).unwrap_or(labels).join(", ");
@@ -498,13 +486,13 @@ fn foreign_account<'a>(assembly: &'a Assembly, request: &Request, n: usize) -> O
     (account != request.account.as_str()).then_some(account)
 }
 
-fn wrong_account(assembly: &Assembly, request: &Request, found: &[usize], what: &str) -> Error {
+fn wrong_account(assembly: &Assembly, request: &Request, found: &[usize], subject: &str) -> Error {
     let accounts: BTreeSet<&str> =
         found.iter().filter_map(|n| foreign_account(assembly, request, *n)).collect();
     let listed = accounts.iter().copied().collect::<Vec<_>>().join(", ");
     Error::new(
         Code::WrongAccount,
-        format!("{what} belongs to account {listed}; this cdkd deploys to {}", request.account),
+        format!("{subject} belongs to account {listed}; this cdkd deploys to {}", request.account),
     )
     .hint("start the run in that account's cdkd, as `cdkdctl deploy` does, or synthesize with this account as `env.account`")
     .detail("accounts", accounts.into_iter().collect::<Vec<_>>())

@@ -173,7 +173,7 @@ pub(super) fn sources(run: IndexMap<String, String>, manifest: IndexMap<String, 
 
 /// Returns the pseudo parameters of a stack before its record has been read. Instead of the real stack id
 /// they have one of the same form, because templates split it.
-pub(super) fn pseudo(key: &RecordKey, account: &Account, notification_arns: &[String]) -> PseudoParameters {
+pub(crate) fn pseudo(key: &RecordKey, account: &Account, notification_arns: &[String]) -> PseudoParameters {
     let partition = key.region.partition();
     PseudoParameters {
         account: account.to_string(),
@@ -286,11 +286,6 @@ impl SelectedStack {
 
 /// How many items a message lists at most.
 pub(super) const MAX_LISTED: usize = 20;
-
-/// Writes a number with its noun in the singular or plural.
-pub(super) fn pluralize(n: usize, identity: &str) -> String {
-    if n == 1 { format!("1 {identity}") } else { format!("{n} {identity}s") }
-}
 
 #[cfg(test)]
 mod tests {

@@ -5,6 +5,7 @@
 use serde_json::Value;
 
 use crate::error::{Code, Error, Result};
+use crate::json::listed;
 
 /// Forbids CloudFormation to update any resource of a stack.
 pub const DENY_ALL: &str =
@@ -35,15 +36,6 @@ pub fn check(stack: &str, policy: &str, is_retained: bool) -> Result<()> {
     )))
 }
 
-/// Returns the items of a field that is a list or one value.
-fn listed(value: &Value) -> &[Value] {
-    match value {
-        Value::Null => &[],
-        Value::Array(items) => items,
-        one => std::slice::from_ref(one),
-    }
-}
-
 fn denials(policy: &Value) -> Vec<String> {
     let (allows, denies): (Vec<&Value>, Vec<&Value>) =
         listed(&policy["Statement"]).iter().partition(|statement| statement["Effect"] == "Allow");
@@ -54,7 +46,7 @@ fn denials(policy: &Value) -> Vec<String> {
             has_action && has("Resource", "*") && statement.get("Condition").is_none()
         })
     };
-    let told = |statement: &&Value| {
+    let describe = |statement: &&Value| {
         let parts = ["Action", "NotAction", "Resource", "NotResource", "Condition"].into_iter();
         let parts = parts.filter_map(|field| Some(format!("{field} {}", statement.get(field)?)));
         parts.collect::<Vec<_>>().join(", ")
@@ -62,7 +54,7 @@ fn denials(policy: &Value) -> Vec<String> {
     let unnamed: Vec<&str> = ACTIONS.into_iter().filter(|action| !is_allowed(action)).collect();
     let implied =
         (!unnamed.is_empty()).then(|| format!("{} wherever no statement allows it", unnamed.join(", ")));
-    denies.iter().map(told).chain(implied).collect()
+    denies.iter().map(describe).chain(implied).collect()
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! This module combines the manifests of an assembly and its nested assemblies into one list of stacks.
 
-use indexmap::IndexMap;
+use indexmap::{IndexMap, IndexSet};
 
 use super::manifest::{ArtifactKind, Manifest, MissingContext, StackArtifact};
-use crate::error::{Code, Error, Result, nearest};
+use crate::error::{Code, Error, Result};
 
 /// All stacks of an assembly, including those of nested assemblies, with their dependencies.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -49,8 +49,8 @@ impl Assembly {
     pub fn from_manifests(manifests: &IndexMap<String, Manifest>) -> Result<Self> {
         let mut walk = ManifestWalk { manifests, stacks: Vec::new(), folders: IndexMap::new() };
         walk.collect_stacks()?;
-        let mut assembly = Assembly { stacks: walk.stacks.iter().map(|found| found.stack.clone()).collect() };
-        for (n, found) in walk.stacks.iter().enumerate() {
+        let mut stacks = Vec::new();
+        for found in &walk.stacks {
             let mut dependencies = walk.stacks_of_artifacts(&found.stack.folder, &found.dependencies)?;
             // The dependencies of a stage apply to all stacks in it.
             let mut folder = found.stack.folder.as_str();
@@ -58,15 +58,10 @@ impl Assembly {
                 dependencies.extend(walk.stacks_of_artifacts(&stage.outer_folder, stage.dependencies)?);
                 folder = &stage.outer_folder;
             }
-            if let Some(stack) = assembly.stacks.get_mut(n) {
-                for dependency in dependencies {
-                    if !stack.dependencies.contains(&dependency) {
-                        stack.dependencies.push(dependency);
-                    }
-                }
-            }
+            let dependencies = dependencies.into_iter().collect::<IndexSet<usize>>().into_iter().collect();
+            stacks.push(AssemblyStack { dependencies, ..found.stack.clone() });
         }
-        Ok(assembly)
+        Ok(Self { stacks })
     }
 }
 
@@ -169,17 +164,11 @@ impl ManifestWalk<'_> {
                 Some(ArtifactKind::Assembly { folder: inner, .. }) => found.extend(self.stacks_below(inner)),
                 Some(ArtifactKind::AssetManifest { .. } | ArtifactKind::Other(_)) => {}
                 None => {
-                    let ids = manifest.artifacts.keys().map(String::as_str);
-                    let mut error = Error::new(
-                        Code::InvalidAssembly,
-                        format!("an artifact depends on `{id}`, which its manifest does not have"),
-                    )
-                    .detail("artifact", id.as_str())
-                    .detail("folder", folder);
-                    if let Some(near) = nearest(id, ids) {
-                        error = error.hint(format!("did you mean `{near}`?"));
-                    }
-                    return Err(error);
+                    let message = format!("an artifact depends on `{id}`, which its manifest does not have");
+                    return Err(Error::new(Code::InvalidAssembly, message)
+                        .detail("artifact", id.as_str())
+                        .detail("folder", folder)
+                        .suggest(id, manifest.artifacts.keys().map(String::as_str)));
                 }
             }
         }

@@ -179,7 +179,7 @@ pub fn read_directory(tail: &[u8], object_size: u64) -> Result<ZipIndex> {
         let path = record.file_path();
         let mode = record.mode();
         // The Finder of macOS packs resource forks beside the files.
-        if path.as_bytes().starts_with(b"__MACOSX/") || is_archive_root(path.as_bytes()) {
+        if path.as_bytes().starts_with(b"__MACOSX/") || matches!(path.as_bytes(), b"./" | b".") {
             continue;
         }
         let canonical_path = canonical(path.as_bytes())?;
@@ -308,10 +308,6 @@ fn content_offset(bytes: &[u8]) -> Option<usize> {
     Some(header.len() + u16_at(26)? + u16_at(28)?)
 }
 
-fn is_archive_root(path: &[u8]) -> bool {
-    matches!(path, b"./" | b".")
-}
-
 /// Refuses paths below a file or link, because whoever extracts the archive would write through the link.
 fn check_no_path_below_a_file(entries: &BTreeMap<String, ZipEntry>) -> Result<()> {
     for path in entries.keys() {
@@ -375,8 +371,8 @@ fn invalid_zip(why: &str) -> Error {
         .hint("archive the content of `cdk.out` as a zip and upload it again")
 }
 
-fn too_large(what: String) -> Error {
-    Error::new(Code::AssemblyTooLarge, what).hint(
+fn too_large(message: String) -> Error {
+    Error::new(Code::AssemblyTooLarge, message).hint(
         "check that this is a zip of `cdk.out` as `cdk synth` wrote it; if it is, upload the folder itself \
          to a prefix",
     )

@@ -164,9 +164,9 @@ impl Writer {
         let numbers = [size, compressed, entry.offset];
         let long: Vec<u64> = numbers.into_iter().filter(|number| *number >= IN_ZIP64_32).collect();
         let directory = &mut self.directory;
-        // The number 3 stands for Unix, which makes the mode count.
-        let made_by = 3 << 8 | needed_version(entry.content.needs_zip64() || !long.is_empty());
         let needed = needed_version(entry.content.needs_zip64() || !long.is_empty());
+        // The number 3 stands for Unix, which makes the mode count.
+        let made_by = 3 << 8 | needed;
         put_u16s(directory, &[0x4b50, 0x0201, made_by, needed, flags, method, 0, EARLIEST_DATE]);
         put_u32(directory, crc32);
         put_u32(directory, as_u32_field(compressed));

@@ -1,8 +1,8 @@
 //! This module lists the files that a stack needs published, and where (rule A6).
 //!
 //! The list of a stack is complete, even if another stack of the run has the same asset. Stacks are deployed
-//! in parallel, and each of them needs its assets first. A list has one resource state for each destination, not for
-//! each asset id, because two stacks may have the same asset in two buckets.
+//! in parallel, and each of them needs its assets first. A list has one entry for each destination, not
+//! for each asset id, because two stacks may have the same asset in two buckets.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -47,23 +47,19 @@ impl Marker {
     ///
     /// Fails with `InvalidBootstrapMarker`.
     pub fn parse(bytes: &[u8], region: &Region) -> Result<Self> {
-        let invalid_marker = |what: &str| {
-            Error::new(
-                Code::InvalidBootstrapMarker,
-                format!("the marker of {region} in the state bucket {what}"),
-            )
-            .detail("region", region.as_str())
-            .detail("key", key(region))
-        };
         let restore_hint = format!(
             "restore an earlier version of the object, or delete it and run `cdkdctl bootstrap {region}` with \
              the names that it had"
         );
-        let document: Value = serde_json::from_slice(bytes)
-            .map_err(|_| invalid_marker("is not JSON").hint(restore_hint.as_str()))?;
-        let fields = document
-            .as_object()
-            .ok_or_else(|| invalid_marker("is not a JSON object").hint(restore_hint.as_str()))?;
+        let invalid_marker = |problem: &str| {
+            let message = format!("the marker of {region} in the state bucket {problem}");
+            Error::new(Code::InvalidBootstrapMarker, message)
+                .detail("region", region.as_str())
+                .detail("key", key(region))
+                .hint(restore_hint.as_str())
+        };
+        let document: Value = serde_json::from_slice(bytes).map_err(|_| invalid_marker("is not JSON"))?;
+        let fields = document.as_object().ok_or_else(|| invalid_marker("is not a JSON object"))?;
         match fields.get("assetSupportVersion").map(Value::as_u64) {
             Some(Some(version)) if version <= SUPPORTED_VERSION => {}
             Some(Some(version)) => {
@@ -73,18 +69,15 @@ impl Marker {
                 ))
                 .hint("upgrade cdkd"));
             }
-            _ => return Err(invalid_marker("has no `assetSupportVersion`").hint(restore_hint)),
+            _ => return Err(invalid_marker("has no `assetSupportVersion`")),
         }
         let text = |name: &str| {
             let found = fields.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
-            found
-                .map(str::to_owned)
-                .ok_or_else(|| invalid_marker(&format!("has no `{name}`")).hint(restore_hint.as_str()))
+            found.map(str::to_owned).ok_or_else(|| invalid_marker(&format!("has no `{name}`")))
         };
         let storage = Storage { bucket: text("assetBucket")?, repository: text("containerRepo")? };
-        check_names(&storage).map_err(|error| {
-            invalid_marker(&format!("has a wrong name: {}", error.message())).hint(restore_hint.as_str())
-        })?;
+        check_names(&storage)
+            .map_err(|error| invalid_marker(&format!("has a wrong name: {}", error.message())))?;
         let created_at = fields.get("createdAt").and_then(Value::as_str).unwrap_or_default().to_owned();
         Ok(Self { storage, created_at, fields: fields.clone() })
     }
@@ -215,21 +208,9 @@ fn is_bucket_name(name: &str) -> bool {
 }
 
 fn is_repository_name(name: &str) -> bool {
-    let is_path_component = |is_path_component: &str| {
-        let mut last = b'-';
-        for c in is_path_component.bytes() {
-            let is_separator = matches!(c, b'-' | b'_' | b'.');
-            if !(c.is_ascii_lowercase() || c.is_ascii_digit() || is_separator) {
-                return false;
-            }
-            if is_separator && matches!(last, b'-' | b'_' | b'.') {
-                return false;
-            }
-            last = c;
-        }
-        !matches!(last, b'-' | b'_' | b'.')
-    };
-    (2..=256).contains(&name.len()) && name.split('/').all(is_path_component)
+    let fits = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let is_word = |word: &str| !word.is_empty() && word.bytes().all(fits);
+    (2..=256).contains(&name.len()) && name.split(['/', '-', '_', '.']).all(is_word)
 }
 
 #[cfg(test)]

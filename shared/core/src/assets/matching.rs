@@ -44,8 +44,6 @@ pub(super) struct KnownAssets<'s> {
 /// What happens to an occurrence of a name of the old storage.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Action<'t> {
-    /// Nothing, because it is only a part of another name.
-    Ignore,
     /// It is replaced by the name of the new storage.
     Redirect(&'t Redirection),
     /// It stays, because it refers to an object or image that is not an asset of the assembly. The text is
@@ -53,16 +51,15 @@ pub(super) enum Action<'t> {
     Keep(String),
 }
 
-/// Decides what happens to the name `known.from` at the range `at` of a text between two neighbours.
+/// Decides what happens to the name `redirection.from` at the range `at` of a text between two neighbours.
+/// Returns `None` if it is only a part of another name.
 pub(super) fn decide<'t>(
     known_assets: &KnownAssets<'_>,
     redirection: &'t Redirection,
     (before, text, after): (&Neighbour<'_>, &str, &Neighbour<'_>),
     at: Range<usize>,
-) -> Action<'t> {
-    let (Some(text_before), Some(text_after)) = (text.get(..at.start), text.get(at.end..)) else {
-        return Action::Ignore;
-    };
+) -> Option<Action<'t>> {
+    let (text_before, text_after) = (text.get(..at.start)?, text.get(at.end..)?);
     // Nearly always there is nothing beside the text.
     let text_before: Cow<'_, str> = if before.text.is_empty() {
         text_before.into()
@@ -74,13 +71,13 @@ pub(super) fn decide<'t>(
     if !name_may_begin_after(&text_before, before.continues_unknown)
         || !name_may_end_before(&text_after, after.continues_unknown)
     {
-        return Action::Ignore;
+        return None;
     }
     match key_or_tag(redirection.kind, &text_after, after.continues_unknown) {
         Some(key) if is_not_an_asset(known_assets, redirection, key) => {
-            Action::Keep(format!("{}/{key}", redirection.from))
+            Some(Action::Keep(format!("{}/{key}", redirection.from)))
         }
-        _ => Action::Redirect(redirection),
+        _ => Some(Action::Redirect(redirection)),
     }
 }
 

@@ -20,6 +20,7 @@ use serde_json::Value;
 use super::matching::{Action, KnownAssets, Neighbour, decide};
 use crate::assembly::asset_manifest::AssetManifest;
 use crate::error::{Code, Error, TemplateLocation};
+use crate::json::edit_strings;
 use crate::name::{Account, Region};
 use crate::template::MovedAssets;
 use crate::value::Node;
@@ -274,10 +275,7 @@ impl AssetRedirections {
                 if text.as_bytes().get(start..end)? != known.from.as_bytes() {
                     return None;
                 }
-                match decide(&self.known_assets(), known, (before, text, after), start..end) {
-                    Action::Ignore => None,
-                    action => Some((start..end, action)),
-                }
+                Some((start..end, decide(&self.known_assets(), known, (before, text, after), start..end)?))
             },
         )
     }
@@ -287,32 +285,11 @@ impl AssetRedirections {
         if self.is_empty() {
             return None;
         }
-        match value {
-            Value::String(text) => {
-                let mut text = text.clone();
-                let moved = self.redirect(&mut text, &Neighbour::NOTHING, &Neighbour::NOTHING, |_| ());
-                (!moved.is_empty()).then_some(Value::String(text))
-            }
-            Value::Array(items) => {
-                let moved: Vec<Option<Value>> = items.iter().map(|item| self.repoint(item)).collect();
-                moved.iter().any(Option::is_some).then(|| {
-                    let pairs = moved.into_iter().zip(items);
-                    pairs.map(|(moved, item)| moved.unwrap_or_else(|| item.clone())).collect()
-                })
-            }
-            Value::Object(fields) => {
-                let mut moved = fields.clone();
-                let mut any = false;
-                for (key, field) in fields {
-                    if let Some(value) = self.repoint(field) {
-                        any = true;
-                        moved.insert(key.clone(), value);
-                    }
-                }
-                any.then_some(Value::Object(moved))
-            }
-            _ => None,
-        }
+        let (mut moved, mut any) = (value.clone(), false);
+        edit_strings(&mut moved, &mut |text| {
+            any |= !self.redirect(text, &Neighbour::NOTHING, &Neighbour::NOTHING, |_| ()).is_empty();
+        });
+        any.then_some(moved)
     }
 
     /// Replaces the names of the old storage in a text. Returns the ranges at which they were, and the
@@ -329,7 +306,6 @@ impl AssetRedirections {
             match action {
                 Action::Redirect(known) => found.push((range, known)),
                 Action::Keep(reference) => keep(reference),
-                Action::Ignore => {}
             }
         }
         // Replacing from the end keeps the ranges of earlier names valid.

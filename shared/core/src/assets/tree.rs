@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use crate::assembly::limits::MAX_ENTRIES;
+use crate::assembly::parts::is_within;
 use crate::assembly::path::link_target;
 use crate::error::{Code, Error, Result};
 
@@ -162,7 +163,7 @@ impl<T> FileTree<T> {
         });
         let is_empty = |folder: &str| {
             let mut inside = self.entries.range(format!("{folder}/")..).skip(1);
-            !self.is_folder(folder) && inside.next().is_none_or(|(path, _)| !within(path, folder))
+            !self.is_folder(folder) && inside.next().is_none_or(|(path, _)| !is_within(path, folder))
         };
         let others = self.entries.iter().filter_map(|(path, entry)| {
             let name = path.strip_prefix(&below)?;
@@ -192,12 +193,6 @@ fn too_many_files() -> Error {
         format!("an asset has more than {MAX_ENTRIES} files, including the targets of symbolic links"),
     )
     .hint("exclude files from the asset that it does not need, such as links to whole packages")
-}
-
-/// Whether a path is the folder itself or is below it.
-fn within(path: &str, folder: &str) -> bool {
-    folder.is_empty()
-        || path.strip_prefix(folder).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 #[cfg(test)]

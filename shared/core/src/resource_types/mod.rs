@@ -82,16 +82,16 @@ static SERVICES: &[&[TypeFacts]] = &[
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub struct TypeFacts {
     pub name: &'static str,
-    /// Another type whose resources are the same things in AWS.
+    /// Another type whose resources are the same physical resources in AWS.
     pub same_as: Option<&'static str>,
-    /// The properties that say which thing a resource is, if its identifier does not.
+    /// The properties that say which physical resource is meant, if the identifier does not.
     pub identified_by: &'static [&'static str],
     /// The properties that name a parent within which the name is unique, unless the identifier has them.
     pub name_scope: &'static [&'static str],
     /// A parent that the identifier lacks, and the one value of it in which Cloud Control finds resources (rule P23).
     pub scope_outside_identifier: Option<(&'static str, &'static str)>,
-    /// Whether a resource is only a setting of another one, such as a policy, and has no data of its own. Several
-    /// resource states of a stack may stand for it.
+    /// Whether a resource is only a setting of another one, such as a policy, and has no data of its own.
+    /// Several resource states of a stack may stand for it.
     pub is_attachment: bool,
     pub embedded: Option<Embedded>,
     /// Whether AWS releases a resource only some time after the delete of what has used it, such as a function with its network
@@ -249,7 +249,7 @@ pub struct TypeFacts {
     /// The form of the physical id that only the command line tool uses. Source: `src/provisioning/providers`
     /// and `src/deployment/intrinsic-function-resolver.ts` in go-to-k/cdkd.
     pub tool_id: Option<ToolId>,
-    /// Makes the ARN that Cloud Control wants, for resource states in which the command line tool has not recorded it.
+    /// Makes the ARN that Cloud Control wants, if the command line tool has not recorded it.
     pub unrecorded_arn: Option<UnrecordedArn>,
     /// Whether only EC2 can tell the identifier for a physical id of CloudFormation, such as a public address or the name of a
     /// security group.

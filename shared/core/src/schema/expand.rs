@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 use super::lookup;
 use super::name::{NameSeed, plain_name};
 use super::reference::identifier;
-use crate::json::scalar;
+use crate::json::{listed, scalar};
 use crate::resource_types::{Expansion, facts};
 
 /// A resource of Cloud Control that is a part of a resource in the template.
@@ -49,13 +49,8 @@ pub fn expand(type_name: &str, properties: &Value) -> Option<Vec<ExpandedPart>> 
     let expansion = expansion(type_name)?;
     let mut parts: Vec<ExpandedPart> = Vec::new();
     for &(list, type_name, property) in expansion.targets {
-        let targets = match properties.get(list) {
-            None | Some(Value::Null) => &[],
-            Some(Value::Array(targets)) => targets.as_slice(),
-            // CloudFormation accepts a single value instead of a list with one item.
-            Some(one) => std::slice::from_ref(one),
-        };
-        for (position, target) in targets.iter().enumerate() {
+        // CloudFormation accepts a single value instead of a list with one item.
+        for (position, target) in listed(&properties[list]).iter().enumerate() {
             let key = match scalar(target) {
                 Some(name) => format!("{property}:{name}"),
                 None => format!("{property}#{position}"),

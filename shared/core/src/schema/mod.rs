@@ -48,7 +48,8 @@ pub use tags::{TagShape, Tagging};
 
 /// An operation that Cloud Control may offer for a resource type. Without the handler in the schema, it does
 /// not.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub enum Handler {
     Create,
     Read,
@@ -62,24 +63,12 @@ impl Handler {
 
     /// The key of the schema's `handlers`.
     fn key(self) -> &'static str {
-        match self {
-            Self::Create => "create",
-            Self::Read => "read",
-            Self::Update => "update",
-            Self::Delete => "delete",
-            Self::List => "list",
-        }
+        self.into()
     }
 
     /// The letter that stands for the handler in the table.
-    fn letter(self) -> char {
-        match self {
-            Self::Create => 'c',
-            Self::Read => 'r',
-            Self::Update => 'u',
-            Self::Delete => 'd',
-            Self::List => 'l',
-        }
+    fn letter(self) -> &'static str {
+        &self.key()[..1]
     }
 }
 

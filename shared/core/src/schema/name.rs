@@ -68,6 +68,10 @@ pub fn physical_name(
 }
 
 impl NameRule {
+    fn new(property: String, max_length: usize, lower_case: bool, separator: Option<char>) -> Self {
+        Self { property, max_length, lower_case, separator, suffix: None, reserved: &[], unless: &[] }
+    }
+
     fn compose(&self, seed: &NameSeed<'_>, properties: &Value) -> Option<String> {
         let suffix = self
             .suffix
@@ -161,15 +165,7 @@ impl NameRule {
         if max_length < SHORTEST_NAME || limit("minLength").is_some_and(|min| min > SHORTEST_NAME) {
             return None;
         }
-        Some(Self {
-            property: (*property).clone(),
-            max_length,
-            lower_case: pattern.lower_case,
-            separator: pattern.separator,
-            suffix: None,
-            reserved: &[],
-            unless: &[],
-        })
+        Some(Self::new((*property).clone(), max_length, pattern.lower_case, pattern.separator))
     }
 
     /// Reads the text that [`fmt::Display`] writes.
@@ -178,9 +174,7 @@ impl NameRule {
         let property = words.next()?.to_owned();
         let max_length = words.next()?.parse().ok()?;
         let form = words.next()?;
-        let lower_case = form.starts_with('a');
-        let separator = form.chars().nth(1);
-        Some(Self { property, max_length, lower_case, separator, suffix: None, reserved: &[], unless: &[] })
+        Some(Self::new(property, max_length, form.starts_with('a'), form.chars().nth(1)))
     }
 }
 
@@ -324,15 +318,8 @@ pub(super) fn apply_reviewed_rules(schema: &mut TypeSchema) {
         Naming::BySchema => {}
         Naming::Never => schema.name = None,
         Naming::AnyCase(property, max_length) | Naming::LowerCase(property, max_length) => {
-            schema.name = Some(NameRule {
-                property: property.to_owned(),
-                max_length,
-                lower_case: matches!(facts.naming, Naming::LowerCase(..)),
-                separator: Some('-'),
-                suffix: None,
-                reserved: &[],
-                unless: &[],
-            });
+            let lower_case = matches!(facts.naming, Naming::LowerCase(..));
+            schema.name = Some(NameRule::new(property.to_owned(), max_length, lower_case, Some('-')));
         }
     }
     if let Some(rule) = &mut schema.name {

@@ -39,16 +39,12 @@ impl PropertyPath {
 
     /// Whether `other` is this path or lies below it. `*` matches any segment, including an index.
     pub fn covers(&self, other: &Self) -> bool {
-        self.0.len() <= other.0.len() && self.shared_segments_match(other)
+        self.0.len() <= other.0.len() && self.touches(other)
     }
 
     /// Whether a change at `other` may change the values at this path, because `other` is this path or lies
     /// below or above it.
     pub fn touches(&self, other: &Self) -> bool {
-        self.shared_segments_match(other)
-    }
-
-    fn shared_segments_match(&self, other: &Self) -> bool {
         self.0.iter().zip(&other.0).all(|(a, b)| a == "*" || b == "*" || a == b)
     }
 

@@ -113,7 +113,7 @@ pub fn identifier_after_update(type_name: &str, identifier: String, properties: 
         return identifier;
     }
     let TypeSchema { primary_identifier: names, required, .. } = lookup(type_name).unwrap_or_default();
-    // A resource state of another tool may lack its properties.
+    // A resource state that another tool has written may lack its properties.
     if required.iter().any(|name| properties.get(name).is_none()) {
         return identifier;
     }

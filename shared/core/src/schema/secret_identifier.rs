@@ -60,7 +60,8 @@ pub fn concealed(type_name: &str, id: &str) -> String {
     SecretIdentifier::parse(type_name, id).map_or_else(|| id.to_owned(), |secret| secret.conceal(id))
 }
 
-/// The fields with the type and the id of a resource: in a row, and in a note about a secret that AWS has generated.
+/// The fields with the type and the id of a resource: in a resource state, and in a note about a secret that
+/// AWS has generated.
 const FIELDS: [(&str, &str); 2] = [("resourceType", "physicalId"), ("type", "identifier")];
 
 /// Conceals the identifiers in a part of a record, which an earlier release or another tool has written. `found` gets the type

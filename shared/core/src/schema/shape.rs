@@ -2,7 +2,6 @@
 //! it.
 
 use std::collections::{BTreeMap, HashMap};
-use std::fmt;
 
 use serde_json::Value;
 
@@ -29,7 +28,7 @@ use serde_json::Value;
 /// other names, as in a map. For example, `Enabled?,Rules[:1;Id,Days#` has a boolean, and a list of objects
 /// that have a string and an integer. Objects may refer to each other in a circle, as the statements of a web
 /// ACL do.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, derive_more::Display)]
 pub struct Shapes(String);
 
 /// A shape in the text of [`Shapes`].
@@ -82,7 +81,7 @@ impl Shapes {
         Self(layout.write())
     }
 
-    /// Reads the text that [`fmt::Display`] writes.
+    /// Reads the text that `Display` writes.
     pub(super) fn parse_field(text: &str) -> Self {
         Self(text.to_owned())
     }
@@ -120,12 +119,6 @@ impl Shapes {
     /// Returns the objects. Shapes refer to them by their positions.
     pub(super) fn objects(&self) -> Vec<&str> {
         self.0.split(';').collect()
-    }
-}
-
-impl fmt::Display for Shapes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

@@ -8,26 +8,16 @@ use super::path::PropertyPath;
 use super::{is_type, resolve};
 
 /// The form in which a type has its tags.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, strum::EnumString)]
+#[strum(serialize_all = "lowercase")]
 pub enum TagShape {
     /// `[{"Key": …, "Value": …}]`
     List,
     /// Like `List`, but every tag also needs `"PropagateAtLaunch"` (Auto Scaling groups).
+    #[strum(serialize = "propagating")]
     PropagatingList,
     /// `{key: value}`
     Map,
-}
-
-impl TagShape {
-    const ALL: [Self; 3] = [Self::List, Self::PropagatingList, Self::Map];
-
-    fn word(self) -> &'static str {
-        match self {
-            Self::List => "list",
-            Self::PropagatingList => "propagating",
-            Self::Map => "map",
-        }
-    }
 }
 
 /// The tags of a resource type.
@@ -80,8 +70,7 @@ impl Tagging {
     pub(super) fn parse_field(text: &str) -> Option<Self> {
         let mut words = text.split(':');
         let property = PropertyPath::parse(words.next()?)?;
-        let shape = words.next()?;
-        let shape = TagShape::ALL.into_iter().find(|candidate| candidate.word() == shape)?;
+        let shape = words.next()?.parse().ok()?;
         let rest: Vec<&str> = words.collect();
         Some(Self {
             property,
@@ -98,7 +87,7 @@ impl Tagging {
 /// operations that may set tags, and unusual limits.
 impl fmt::Display for Tagging {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.property, self.shape.word())?;
+        write!(f, "{}:{}", self.property, self.shape)?;
         f.write_str(if self.on_create { ":create" } else { "" })?;
         f.write_str(if self.updatable { ":update" } else { "" })?;
         f.write_str(if self.accepts_marks { "" } else { ":unmarked" })?;

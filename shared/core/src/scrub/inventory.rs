@@ -242,18 +242,15 @@ impl Inventory {
                     object.known = object.modified < until;
                 }
             }
-            let all_known = objects.iter().all(|object| object.known);
-            if !all_known {
-                // A record can only be understood together with its template.
-                for object in objects.iter_mut().filter(|object| object.current && object.version.is_some()) {
-                    object.known = false;
-                }
-            }
-            if all_known {
+            if objects.iter().all(|object| object.known) {
                 unchanged += usize::from(matches!(owner, Owner::Stack(_)));
-            } else {
-                units.push(Unit { owner, objects, secrets });
+                continue;
             }
+            // A record can only be understood together with its template.
+            for object in objects.iter_mut().filter(|object| object.current && object.version.is_some()) {
+                object.known = false;
+            }
+            units.push(Unit { owner, objects, secrets });
         }
         (units, unchanged)
     }

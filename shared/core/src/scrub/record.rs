@@ -12,11 +12,12 @@ use zeroize::Zeroizing;
 
 use super::cleaner::{Cleaner, Field, Finding, Obstacle};
 use super::template::{Wanted, may_have_secrets};
+use crate::json::strings;
 use crate::name::{RecordKey, Region};
 use crate::references::extract::digest;
 use crate::schema::secret_identifier::{SecretIdentifier, conceal_all, concealed};
 use crate::schema::{self, TypeSchema};
-use crate::secrets::dynamic_reference::{DynamicReference, find_all};
+use crate::secrets::dynamic_reference::find_all;
 use crate::secrets::placeholders::{SecretNotes, SecretPlaceholders, lift};
 use crate::secrets::redactor::Redactor;
 use crate::state::ResourceState;
@@ -63,10 +64,11 @@ pub fn generated_secrets(record: &Map<String, Value>) -> Vec<(Secret, Zeroizing<
     let mut found = Vec::new();
     for value in resource_states(record) {
         let attributes = value["resourceType"].as_str().map(schema::minted_secrets).unwrap_or_default();
-        // Only few types have such secrets, and a resource state is a copy.
-        let Some(state) = (!attributes.is_empty()).then(|| ResourceState::from_value(value)).flatten() else {
+        // Only few types have such secrets, and parsing a resource state copies it.
+        if attributes.is_empty() {
             continue;
-        };
+        }
+        let Some(state) = ResourceState::from_value(value) else { continue };
         let identifier = state.identifier();
         if let Some(plain) =
             SecretIdentifier::parse(state.resource_type(), identifier).and_then(SecretIdentifier::credential)
@@ -75,8 +77,8 @@ pub fn generated_secrets(record: &Map<String, Value>) -> Vec<(Secret, Zeroizing<
         }
         for attribute in attributes {
             for field in ["attributes", "observedProperties"] {
-                let told = schema::attribute(state.resource_type(), &value[field], attribute);
-                let Some(plain) = told.and_then(Value::as_str) else { continue };
+                let returned = schema::attribute(state.resource_type(), &value[field], attribute);
+                let Some(plain) = returned.and_then(Value::as_str) else { continue };
                 if plain.is_empty() || plain.contains(MASK) || !find_all(plain).is_empty() {
                     continue;
                 }
@@ -105,16 +107,8 @@ fn credential_in(type_name: &str, identifier: &str) -> Secret {
 /// Returns the references to secrets in a record, which the caller has to read. Each is in the account and region of the
 /// stack, unless a note in the record says otherwise.
 pub fn references(record: &Map<String, Value>) -> BTreeSet<Secret> {
-    fn visit(value: &Value, found: &mut BTreeSet<Secret>) {
-        match value {
-            Value::String(text) => found.extend(find_all(text).iter().map(DynamicReference::secret)),
-            Value::Array(items) => items.iter().for_each(|item| visit(item, found)),
-            Value::Object(map) => map.values().for_each(|item| visit(item, found)),
-            _ => {}
-        }
-    }
-    let mut found = BTreeSet::new();
-    record.values().for_each(|value| visit(value, &mut found));
+    let written = record.values().flat_map(strings).flat_map(find_all);
+    let mut found: BTreeSet<Secret> = written.map(|reference| reference.secret()).collect();
     let resource_notes =
         resource_states(record).filter_map(|state| state["metadata"]["cdkd"]["texts"].as_object());
     let notes = resource_notes.chain(record.get("outputTexts").and_then(Value::as_object));

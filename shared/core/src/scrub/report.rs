@@ -333,17 +333,18 @@ impl Report {
         if fail && !secrets.is_empty() {
             let references: Vec<String> =
                 secrets.iter().map(|secret| format!("`{}`", secret.reference)).collect();
-            let what = if self.dry_run { "stand" } else { "stood" };
-            let message = format!(
-                "{} {what} in plain text: {}",
-                several(secrets.len(), "secret"),
-                abridged(&references, 5, ", ")
-            );
+            let message = format!("{}: {}", self.summary(secrets.len()), abridged(&references, 5, ", "));
             return Err(Error::new(Code::PlaintextSecretsFound, message)
                 .hint("`details.answer.text` names a text in the runs bucket that says where, and which to rotate")
                 .detail("answer", response));
         }
         Ok(response)
+    }
+
+    /// Says how many secrets stand or stood in plain text.
+    fn summary(&self, secrets: usize) -> String {
+        let verb = if self.dry_run { "stand" } else { "stood" };
+        format!("{} {verb} in plain text", several(secrets, "secret"))
     }
 
     /// Returns the report as a text for people.
@@ -354,14 +355,7 @@ impl Report {
         match secrets.len() {
             0 => say(0, "No secret in plain text was found."),
             number => {
-                let what = if self.dry_run { "stand" } else { "stood" };
-                say(
-                    0,
-                    &format!(
-                        "{} {what} in plain text. Rotate each that has not been rotated since.",
-                        several(number, "secret")
-                    ),
-                );
+                say(0, &format!("{}. Rotate each that has not been rotated since.", self.summary(number)));
             }
         }
         for secret in &secrets {
@@ -372,10 +366,8 @@ impl Report {
                 Some(false) => "NOT ROTATED SINCE",
                 None => "not known whether it was rotated since",
             };
-            say(
-                2,
-                &format!("{}, in plain text since {}, {rotated}", secret.region, format_time(secret.since)),
-            );
+            let since = format_time(secret.since);
+            say(2, &format!("{}, in plain text since {since}, {rotated}", secret.region));
             for SecretLocation { object, path, versions, remedy } in &secret.places {
                 let versions = if *versions > 1 { format!(" ({versions} versions)") } else { String::new() };
                 say(4, &format!("{object}{versions}"));
@@ -399,11 +391,8 @@ impl Report {
                 say(2, &format!("Examine them in this order: {}", order.join(", ")));
             }
         }
-        let warnings: Vec<&String> = self
-            .warnings
-            .iter()
-            .chain(self.examined.iter().flat_map(|examined| &examined.warnings))
-            .collect();
+        let of_stacks = self.examined.iter().flat_map(|examined| &examined.warnings);
+        let warnings: Vec<&String> = self.warnings.iter().chain(of_stacks).collect();
         if !warnings.is_empty() {
             say(0, "");
             say(0, "Warnings:");

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use indexmap::IndexMap;
 use serde_json::Value;
 
+use crate::assembly::selection;
 use crate::error::{Error, Result, TemplateLocation};
 use crate::name::{Account, RecordKey};
 use crate::plan::Recorded;
@@ -17,7 +18,7 @@ use crate::state::stack_id::placeholder_stack_id;
 use crate::template::{
     self, Imports, Lookups, Output, OutputRead, ParameterSources, PseudoParameters, Scope, Template,
 };
-use crate::value::{Node, Piece, Reason, Secret, Text};
+use crate::value::{Node, Reason, Secret, Text};
 
 /// What a template says about the values on record.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -61,30 +62,20 @@ pub fn wanted(
     lookups: &Lookups,
 ) -> Result<Wanted> {
     let template = Template::parse(template, key.stack.as_str())?;
-    let partition = key.region.partition();
     let stack_id =
         record.deploy().map_or_else(|| placeholder_stack_id(account, key), |deploy| deploy.stack_id);
-    let pseudo = PseudoParameters {
-        account: account.to_string(),
-        region: key.region.to_string(),
-        partition: partition.name.to_owned(),
-        url_suffix: partition.url_suffix.to_owned(),
-        stack_name: key.stack.as_str().replace('~', "-"),
-        stack_id,
-        notification_arns: Vec::new(),
-    };
+    let stack_name = key.stack.as_str().replace('~', "-");
+    let pseudo = PseudoParameters { stack_name, stack_id, ..selection::pseudo(key, account, &[]) };
     let previous = record.deploy().map(|deploy| deploy.parameters).unwrap_or_default();
     let sources =
         ParameterSources { previous: previous.into_iter().collect(), ..ParameterSources::default() };
     // Without its parameters, nothing in the template can be evaluated.
-    let Ok(bound) = template::bind(&template, &sources) else {
-        return Ok(Wanted { warnings: vec![not_evaluated(key)], ..Wanted::default() });
-    };
-    let evaluated = template.expand(&bound, &pseudo).and_then(|template| {
+    let evaluated = template::bind(&template, &sources).and_then(|bound| {
+        let template = template.expand(&bound, &pseudo)?;
         let conditions = template::conditions(&template, &bound, &pseudo)?;
-        Ok((template, conditions))
+        Ok((bound, template, conditions))
     });
-    let Ok((template, conditions)) = evaluated else {
+    let Ok((bound, template, conditions)) = evaluated else {
         return Ok(Wanted { warnings: vec![not_evaluated(key)], ..Wanted::default() });
     };
     let scope = Scope {
@@ -179,9 +170,7 @@ impl Imports for NotRead {
 }
 
 fn not_read() -> Node {
-    let mut text = Text::default();
-    text.push(Piece::Unknown(Reason::Other("a value of another stack".to_owned())));
-    Node::Text(text)
+    Node::Text(Text::of_unknown(Reason::Other("a value of another stack".to_owned())))
 }
 
 #[cfg(test)]

@@ -6,7 +6,6 @@
 //!
 //! Source: AWS CloudFormation User Guide, "Get values stored in other services using dynamic references".
 
-use std::fmt;
 use std::ops::Range;
 
 use crate::value::{Piece, Reason, Secret, Text};
@@ -18,9 +17,13 @@ pub const HEAD: &str = "{{resolve:";
 pub const TAIL: &str = "}}";
 
 /// The service that has the value of a dynamic reference.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, strum::Display, strum::EnumString, strum::IntoStaticStr,
+)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Service {
     /// `secretsmanager`. The value is always a secret.
+    #[strum(serialize = "secretsmanager")]
     SecretsManager,
     /// `ssm`. The value is a secret if the type of the SSM parameter is `SecureString`, and an ordinary value
     /// otherwise (rule S3).
@@ -30,25 +33,9 @@ pub enum Service {
 }
 
 impl Service {
-    const ALL: [Service; 3] = [Service::SecretsManager, Service::Ssm, Service::SsmSecure];
-
     /// Returns the name of the service in dynamic references.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Service::SecretsManager => "secretsmanager",
-            Service::Ssm => "ssm",
-            Service::SsmSecure => "ssm-secure",
-        }
-    }
-
-    fn parse(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|service| service.name() == name)
-    }
-}
-
-impl fmt::Display for Service {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
+    pub fn name(self) -> &'static str {
+        self.into()
     }
 }
 
@@ -105,7 +92,7 @@ fn token_at(text: &str, start: usize) -> Option<DynamicReference<'_>> {
     let end = start + HEAD.len() + body.len() + TAIL.len();
     let whole = text.get(start..end).filter(|whole| whole.ends_with(TAIL))?;
     let (service, reference) = body.split_once(':')?;
-    let service = Service::parse(service)?;
+    let service = service.parse().ok()?;
     (!reference.is_empty()).then_some(DynamicReference { range: start..end, text: whole, service, reference })
 }
 
@@ -147,10 +134,8 @@ pub fn begins(text: &str) -> Option<Service> {
         return None;
     }
     text.match_indices(HEAD).find_map(|(start, _)| {
-        let rest = text.get(start + HEAD.len()..)?;
-        Service::ALL
-            .into_iter()
-            .find(|service| rest.strip_prefix(service.name()).is_some_and(|rest| rest.starts_with(':')))
+        let (service, _) = text.get(start + HEAD.len()..)?.split_once(':')?;
+        service.parse().ok()
     })
 }
 

@@ -1,4 +1,4 @@
-//! Dynamic references to secrets, and the removal of plaintexts from answers of AWS.
+//! Dynamic references to secrets, and the removal of plaintexts from responses of AWS.
 //!
 //! - [`dynamic_reference`] finds dynamic references in strings, and [`mod@reference`] parses them.
 //! - [`placeholders`] marks the secrets in JSON that is on its way to AWS or to a record.

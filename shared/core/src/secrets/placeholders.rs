@@ -9,12 +9,12 @@
 //! A record does not contain placeholders but dynamic references. Where these alone do not say which parts of
 //! a string are secrets, the record has a note about the string ([`SecretNotes`]).
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use serde_json::{Map, Value};
 
 use super::dynamic_reference::{self, HEAD};
+use crate::json::edit_strings;
 use crate::value::{MASK, Node, Piece, Reason, Secret, Text};
 
 const OPEN: char = '\u{fdd0}';
@@ -108,13 +108,13 @@ impl SecretPlaceholders {
 
     /// Converts JSON with placeholders to its stored form, which contains dynamic references instead.
     pub fn stored(&self, value: &Value) -> Value {
-        map_strings(value, &|text| {
+        let mut stored = value.clone();
+        edit_strings(&mut stored, &mut |text| {
             if text.contains(OPEN) {
-                self.restore_text(text).stored().unwrap_or_default()
-            } else {
-                text.to_owned()
+                *text = self.restore_text(text).stored().unwrap_or_default();
             }
-        })
+        });
+        stored
     }
 
     /// Converts JSON with placeholders back to a node.
@@ -133,32 +133,26 @@ impl SecretPlaceholders {
     /// secrets.
     pub fn notes(&self, value: &Value) -> SecretNotes {
         let mut notes = SecretNotes::new();
-        self.collect_notes(value, &mut String::new(), &mut notes);
+        self.collect_notes(value, "", &mut notes);
         notes
     }
 
-    fn collect_notes(&self, value: &Value, pointer: &mut String, notes: &mut SecretNotes) {
-        let length = pointer.len();
+    fn collect_notes(&self, value: &Value, pointer: &str, notes: &mut SecretNotes) {
         match value {
             Value::String(text) if text.contains(OPEN) || text.contains(HEAD) || text.contains(MASK) => {
                 let pieces = self.restore_text(text);
                 if pieces != dynamic_reference::stored_pieces(&pieces.stored().unwrap_or_default()) {
-                    notes.insert(pointer.clone(), Node::Text(pieces).to_document());
+                    notes.insert(pointer.to_owned(), Node::Text(pieces).to_document());
                 }
             }
             Value::Array(items) => {
                 for (index, item) in items.iter().enumerate() {
-                    let _ = write!(pointer, "/{index}");
-                    self.collect_notes(item, pointer, notes);
-                    pointer.truncate(length);
+                    self.collect_notes(item, &format!("{pointer}/{index}"), notes);
                 }
             }
             Value::Object(map) => {
                 for (key, item) in map {
-                    pointer.push('/');
-                    pointer.push_str(&escaped(key));
-                    self.collect_notes(item, pointer, notes);
-                    pointer.truncate(length);
+                    self.collect_notes(item, &member(pointer, key), notes);
                 }
             }
             _ => {}
@@ -178,13 +172,7 @@ pub fn note(node: &Node) -> Option<Value> {
 /// [`dynamic_reference::stored_pieces`]. A note that does not fit its string is ignored, because another tool
 /// has changed the string.
 pub fn lift(stored: &Value, notes: Option<&Value>) -> Node {
-    let notes: BTreeMap<&str, &Value> = notes
-        .and_then(Value::as_object)
-        .into_iter()
-        .flatten()
-        .map(|(pointer, note)| (pointer.as_str(), note))
-        .collect();
-    lift_at(stored, &mut String::new(), &notes)
+    lift_at(stored, "", notes)
 }
 
 /// Restores the secrets in a part of a stored value whose position in that value is not known. Notes are
@@ -193,11 +181,7 @@ pub fn lift_part(part: &Value, notes: Option<&Value>) -> Node {
     match part {
         Value::String(text) => {
             let all = notes.and_then(Value::as_object).into_iter().flatten();
-            let pieces = all.filter_map(|(_, note)| match Node::from_document(note) {
-                Ok(Node::Text(pieces)) if pieces.stored().as_deref() == Some(text) => Some(pieces),
-                _ => None,
-            });
-            Node::Text(pieces.into_iter().next().unwrap_or_else(|| dynamic_reference::stored_pieces(text)))
+            lift_text(text, all.map(|(_, note)| note))
         }
         Value::Array(items) => Node::List(items.iter().map(|item| lift_part(item, notes)).collect()),
         Value::Object(map) => {
@@ -208,59 +192,36 @@ pub fn lift_part(part: &Value, notes: Option<&Value>) -> Node {
 }
 
 /// Restores the secrets in the part of a stored value at a JSON pointer.
-fn lift_at(stored: &Value, pointer: &mut String, notes: &BTreeMap<&str, &Value>) -> Node {
-    let length = pointer.len();
+fn lift_at(stored: &Value, pointer: &str, notes: Option<&Value>) -> Node {
     match stored {
-        Value::String(text) => {
-            if let Some(note) = notes.get(pointer.as_str())
-                && let Ok(Node::Text(pieces)) = Node::from_document(note)
-                && pieces.stored().as_deref() == Some(text)
-            {
-                return Node::Text(pieces);
-            }
-            Node::Text(dynamic_reference::stored_pieces(text))
+        Value::String(text) => lift_text(text, notes.and_then(|notes| notes.get(pointer))),
+        Value::Array(items) => {
+            let items = items.iter().enumerate();
+            Node::List(
+                items.map(|(index, item)| lift_at(item, &format!("{pointer}/{index}"), notes)).collect(),
+            )
         }
-        Value::Array(items) => Node::List(
-            items
-                .iter()
-                .enumerate()
-                .map(|(index, item)| {
-                    let _ = write!(pointer, "/{index}");
-                    let node = lift_at(item, pointer, notes);
-                    pointer.truncate(length);
-                    node
-                })
-                .collect(),
-        ),
         Value::Object(map) => Node::Map(
             map.iter()
-                .map(|(key, item)| {
-                    pointer.push('/');
-                    pointer.push_str(&escaped(key));
-                    let node = lift_at(item, pointer, notes);
-                    pointer.truncate(length);
-                    (key.clone(), node)
-                })
+                .map(|(key, item)| (key.clone(), lift_at(item, &member(pointer, key), notes)))
                 .collect(),
         ),
         plain => Node::literal(plain),
     }
 }
 
-/// Escapes a key for a JSON pointer.
-fn escaped(key: &str) -> String {
-    key.replace('~', "~0").replace('/', "~1")
+/// Restores the secrets in a string by the first note that fits it, if there is one.
+fn lift_text<'n>(text: &str, notes: impl IntoIterator<Item = &'n Value>) -> Node {
+    let noted = notes.into_iter().find_map(|note| match Node::from_document(note) {
+        Ok(Node::Text(pieces)) if pieces.stored().as_deref() == Some(text) => Some(pieces),
+        _ => None,
+    });
+    Node::Text(noted.unwrap_or_else(|| dynamic_reference::stored_pieces(text)))
 }
 
-fn map_strings(value: &Value, change: &dyn Fn(&str) -> String) -> Value {
-    match value {
-        Value::String(text) => Value::String(change(text)),
-        Value::Array(items) => Value::Array(items.iter().map(|item| map_strings(item, change)).collect()),
-        Value::Object(map) => {
-            Value::Object(map.iter().map(|(key, item)| (key.clone(), map_strings(item, change))).collect())
-        }
-        plain => plain.clone(),
-    }
+/// Returns the JSON pointer of a key in the object at `pointer`.
+fn member(pointer: &str, key: &str) -> String {
+    format!("{pointer}/{}", key.replace('~', "~0").replace('/', "~1"))
 }
 
 #[cfg(test)]

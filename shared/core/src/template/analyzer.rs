@@ -7,7 +7,7 @@ use super::intrinsic::{self, Call, Evaluate, Function};
 use super::path::Path;
 use super::reads::CrossStackCall;
 use super::{PseudoParameters, Template, holds};
-use crate::error::{Code, Error, nearest};
+use crate::error::{Code, Error};
 use crate::secrets::{dynamic_reference, reference};
 
 /// The part of a template that contains an expression. It decides what the expression may refer to.
@@ -236,20 +236,15 @@ impl<'t> Analyzer<'t> {
 pub(super) fn unknown_name(template: &Template, name: &str, at: &Path<'_>) -> Error {
     let message = format!("`{name}` is neither a resource nor a parameter of the template");
     let known = template.resources.keys().chain(template.parameters.keys()).map(String::as_str);
-    let error = Error::new(Code::UnresolvedReference, message).place(&at.place());
-    match nearest(name, known.chain(PseudoParameters::NAMES)) {
-        Some(near) => error.hint(format!("did you mean `{near}`?")),
-        None => error,
-    }
+    Error::new(Code::UnresolvedReference, message)
+        .place(&at.place())
+        .suggest(name, known.chain(PseudoParameters::NAMES))
 }
 
 pub(super) fn unknown_condition(template: &Template, name: &str, at: &Path<'_>) -> Error {
     let message = format!("the template has no condition `{name}`");
     let error = Error::new(Code::UnresolvedReference, message).detail("fragment", name).place(&at.place());
-    match nearest(name, template.conditions.keys().map(String::as_str)) {
-        Some(near) => error.hint(format!("did you mean `{near}`?")),
-        None => error,
-    }
+    error.suggest(name, template.conditions.keys().map(String::as_str))
 }
 
 /// Returns the error for a reference to a resource whose condition is false.

@@ -1,13 +1,16 @@
 //! Gives each parameter of a template its value (rules T6, T9, T15, S17).
 
+use std::collections::BTreeSet;
+
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::parameters::{Parameter, ParameterType, scalar_text};
+use super::parameters::{Parameter, ParameterType};
 use super::parse::kind;
-use super::{Lookup, LookupResult, Lookups, Template, parameters};
-use crate::error::{Code, Error, Result, TemplateLocation, nearest};
+use super::{Lookup, LookupResult, Lookups, Template};
+use crate::error::{Code, Error, Result, TemplateLocation};
+use crate::json::scalar;
 use crate::secrets::dynamic_reference;
 use crate::value::{Node, Piece, Reason, Text};
 
@@ -139,15 +142,14 @@ pub fn bind(template: &Template, sources: &ParameterSources) -> Result<BoundPara
             bound.unmatched.push(name.clone());
         }
         match choose_value(name, parameter, sources) {
-            Ok((source, node)) if parameter.is_fetched() => {
-                match node.as_plain() {
-                    Some(plain) => bound.fetched.insert(name.clone(), plain.to_owned()),
-                    None => bound.values.insert(name.clone(), node).and(None),
-                };
-                bound.sources.insert(name.clone(), source);
-            }
             Ok((source, node)) => {
-                bound.values.insert(name.clone(), node);
+                if let Some(plain) = node.as_plain()
+                    && parameter.is_fetched()
+                {
+                    bound.fetched.insert(name.clone(), plain.to_owned());
+                } else {
+                    bound.values.insert(name.clone(), node);
+                }
                 bound.sources.insert(name.clone(), source);
             }
             Err(error) => errors.push(error.place(&at)),
@@ -163,24 +165,15 @@ fn undeclared_parameters(
     sources: &ParameterSources,
     root: &TemplateLocation,
 ) -> Vec<Error> {
-    let supplied = [
-        sources.passed.keys().collect::<Vec<_>>(),
-        sources.run.keys().collect(),
-        sources.manifest.keys().collect(),
-    ];
-    let mut names: Vec<&String> = supplied.into_iter().flatten().collect();
-    names.sort();
-    names.dedup();
+    let names: BTreeSet<&String> =
+        sources.passed.keys().chain(sources.run.keys()).chain(sources.manifest.keys()).collect();
     names
         .into_iter()
         .filter(|name| !template.parameters.contains_key(*name))
         .map(|name| {
             let message = format!("the template declares no parameter `{name}`");
             let error = Error::new(Code::UnknownParameter, message).place(root);
-            match nearest(name, template.parameters.keys().map(String::as_str)) {
-                Some(near) => error.hint(format!("did you mean `{near}`?")),
-                None => error,
-            }
+            error.suggest(name, template.parameters.keys().map(String::as_str))
         })
         .collect()
 }
@@ -227,7 +220,7 @@ fn parse_value(name: &str, parameter: &Parameter, written: &Value) -> Result<Nod
         )
     };
     let text = |value: &Value| {
-        let text = parameters::scalar_text(value).ok_or_else(refuse)?;
+        let text = scalar(value).ok_or_else(refuse)?;
         Ok(Node::Text(pieces(&text, parameter.no_echo)))
     };
     match written {
@@ -235,7 +228,7 @@ fn parse_value(name: &str, parameter: &Parameter, written: &Value) -> Result<Nod
             Ok(Node::List(items.iter().map(text).collect::<Result<_>>()?))
         }
         other if parameter.kind.is_list() => {
-            let whole = scalar_text(other).ok_or_else(refuse)?;
+            let whole = scalar(other).ok_or_else(refuse)?;
             let items = whole.split(',').map(|item| Node::Text(pieces(item.trim(), parameter.no_echo)));
             Ok(Node::List(items.collect()))
         }
@@ -276,8 +269,8 @@ fn convert_passed_value(name: &str, parameter: &Parameter, node: &Node) -> Resul
             Node::Text(joined)
         }
         Node::Unknown(reason) if parameter.kind.is_list() => Node::Unknown(reason.clone()),
-        scalar => {
-            let text = scalar.scalar_text().ok_or_else(refuse)?;
+        single => {
+            let text = single.scalar_text().ok_or_else(refuse)?;
             if !parameter.kind.is_list() {
                 Node::Text(text)
             } else if let Some(reason) = text.unknown() {
@@ -293,7 +286,7 @@ fn convert_passed_value(name: &str, parameter: &Parameter, node: &Node) -> Resul
 ///
 /// If `strict` is true, the value must consist of dynamic references alone. Otherwise one secret in it is
 /// enough, because the plain text around it is already in the template of the parent.
-fn refuse_plaintext(name: &str, parameter: &Parameter, node: &Node, strict: bool, what: &str) -> Result<()> {
+fn refuse_plaintext(name: &str, parameter: &Parameter, node: &Node, strict: bool, label: &str) -> Result<()> {
     fn is_secret(node: &Node, strict: bool) -> bool {
         match node {
             Node::Text(text) => {
@@ -313,7 +306,7 @@ fn refuse_plaintext(name: &str, parameter: &Parameter, node: &Node, strict: bool
     }
     Err(Error::new(
         Code::PlaintextSecretError,
-        format!("parameter `{name}` is `NoEcho`, but its {what} is given in plain text"),
+        format!("parameter `{name}` is `NoEcho`, but its {label} is given in plain text"),
     )
     .hint(
         "rotate this secret, because it has been written down; keep the new one in Secrets Manager and pass its \

@@ -14,7 +14,7 @@ use super::path::Path;
 use super::reads::UnknownImports;
 use super::rules;
 use super::{BoundParameters, Lookups, PseudoParameters, Resource, Resources, Scope, Template, holds};
-use crate::error::{Code, Error, Result, TemplateLocation, nearest};
+use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::schema;
 use crate::secrets::reference;
 use crate::state::tree::NESTED;
@@ -42,13 +42,9 @@ pub fn check(
     // Look-ups for properties and outputs are made when the plan evaluates them.
     let lookups = Lookups::default();
     let scope = Scope {
-        template,
-        pseudo,
-        parameters: bound,
-        conditions,
         resources: &Undeployed(template),
         imports: &UnknownImports,
-        lookups: &lookups,
+        ..Scope::before_deploy(template, bound, conditions, pseudo, &lookups)
     };
     let mut errors = check_macros(template, &root);
     errors.extend(check_names(template, &root));
@@ -113,8 +109,8 @@ fn check_mappings(scope: &Scope<'_>, root: &TemplateLocation) -> Vec<Error> {
     let mut analyzer = Analyzer::new(scope.template, scope.conditions, Context::ReadArgument);
     for (name, mapping) in &scope.template.mappings {
         let here = here.key(name);
-        for (top, state) in mapping {
-            analyzer.visit_map(state, &here.key(top));
+        for (top, values) in mapping {
+            analyzer.visit_map(values, &here.key(top));
         }
     }
     analyzer.errors
@@ -134,10 +130,8 @@ fn check_resource<'t>(
     let here = Path::Root(&place);
     let exists = holds(resource.condition.as_deref(), scope.conditions);
     let mut analyzer = Analyzer::new(template, scope.conditions, Context::Value);
-    if let Some(condition) = &resource.condition
-        && !template.conditions.contains_key(condition)
-    {
-        analyzer.errors.push(unknown_condition(template, condition, &here.key("Condition")));
+    if let Some(condition) = &resource.condition {
+        analyzer.visit_condition_name(condition, &here.key("Condition"));
     }
     for target in &resource.depends_on {
         if !template.resources.contains_key(target) {
@@ -244,15 +238,17 @@ pub(super) struct UnknownResources;
 
 impl Resources for UnknownResources {
     fn reference(&self, logical_id: &str) -> Node {
-        Node::Unknown(Reason::Pending { logical_id: logical_id.to_owned(), attribute: None })
+        pending(logical_id, None)
     }
 
     fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
-        Ok(Node::Unknown(Reason::Pending {
-            logical_id: logical_id.to_owned(),
-            attribute: Some(name.to_owned()),
-        }))
+        Ok(pending(logical_id, Some(name)))
     }
+}
+
+/// Returns the id or an attribute of a resource that does not exist yet.
+pub(super) fn pending(id: &str, attribute: Option<&str>) -> Node {
+    Node::Unknown(Reason::Pending { logical_id: id.to_owned(), attribute: attribute.map(str::to_owned) })
 }
 
 /// The resources of a template before its deploy. Their types say which attributes they will have.
@@ -270,10 +266,7 @@ impl Resources for Undeployed<'_> {
         {
             let message = format!("{} `{logical_id}` has no attribute `{name}`", resource.type_name);
             let error = Error::new(Code::UnresolvedReference, message).detail("logicalId", logical_id);
-            return Err(match nearest(name, schema.attribute_names()) {
-                Some(near) => error.hint(format!("did you mean `{near}`?")),
-                None => error,
-            });
+            return Err(error.suggest(name, schema.attribute_names()));
         }
         UnknownResources.attribute(logical_id, name)
     }

@@ -17,6 +17,7 @@ use indexmap::IndexMap;
 use serde_json::{Map, Value, json};
 
 use super::Resource;
+use crate::json::{edit_strings, listed};
 use crate::resource_types::{self, facts};
 
 pub use crate::resource_types::{APPLICATION, WAIT_CONDITION};
@@ -189,20 +190,16 @@ fn refers_to(value: &Value, id: &str) -> bool {
 
 /// Lets commands name another resource.
 fn rename_resource(value: &mut Value, id: &str, other: &str) {
-    match value {
-        Value::String(text) => {
-            let (before, mut from) = (format!("--resource {id}"), 0);
-            while let Some(at) = text.get(from..).and_then(|rest| rest.find(&before)).map(|at| from + at) {
-                from = at + before.len();
-                if is_end_of_id(text, from) {
-                    text.replace_range(at..from, &format!("--resource {other}"));
-                }
+    let before = format!("--resource {id}");
+    edit_strings(value, &mut |text| {
+        let mut from = 0;
+        while let Some(at) = text.get(from..).and_then(|rest| rest.find(&before)).map(|at| from + at) {
+            from = at + before.len();
+            if is_end_of_id(text, from) {
+                text.replace_range(at..from, &format!("--resource {other}"));
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| rename_resource(item, id, other)),
-        Value::Object(fields) => fields.values_mut().for_each(|field| rename_resource(field, id, other)),
-        _ => {}
-    }
+    });
 }
 
 fn has_update_by_cloudformation(resource: &Resource) -> bool {
@@ -281,10 +278,7 @@ fn replace_stack_names(
             let is_call = |action: &Value| {
                 action == "cloudformation:SignalResource" || action == "cloudformation:DescribeStackResource"
             };
-            let calls = fields.get("Action").is_some_and(|action| match action {
-                Value::Array(actions) => actions.iter().any(is_call),
-                action => is_call(action),
-            });
+            let calls = fields.get("Action").is_some_and(|actions| listed(actions).iter().any(is_call));
             if calls && fields.get("Resource").is_some_and(|resource| resource["Ref"] == "AWS::StackId") {
                 // The role of the instances may do the same with the single-resource stacks.
                 fields.insert(

@@ -10,10 +10,9 @@
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
-use super::check::UnknownResources;
 use super::evaluate::evaluate;
 use super::loops::{LANGUAGE_EXTENSIONS, any_map};
-use super::{BoundParameters, Lookups, NoImports, PseudoParameters, Scope, Template, conditions};
+use super::{BoundParameters, Lookups, PseudoParameters, Scope, Template, conditions};
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::value::Node;
 
@@ -33,7 +32,9 @@ pub(super) fn computed_name(map: &Map<String, Value>) -> Option<(&str, &Value)> 
 }
 
 /// Returns the logical id, the attribute and the expression of each computed policy.
-pub(super) fn computed_policies(document: &Map<String, Value>) -> impl Iterator<Item = (&str, &str, &Value)> {
+pub(super) fn computed_policies(
+    document: &Map<String, Value>,
+) -> impl Iterator<Item = (&str, &'static str, &Value)> {
     let resources = document.get("Resources").and_then(Value::as_object).into_iter().flatten();
     resources.flat_map(|(logical_id, resource)| {
         POLICIES.into_iter().filter_map(move |policy| {
@@ -54,10 +55,7 @@ impl Template {
         pseudo: &PseudoParameters,
     ) -> Result<()> {
         let mut policies: Vec<(String, &str, Value)> = computed_policies(document)
-            .map(|(logical_id, policy, expression)| {
-                let policy = POLICIES.into_iter().find(|known| *known == policy).unwrap_or_default();
-                (logical_id.to_owned(), policy, expression.clone())
-            })
+            .map(|(logical_id, policy, expression)| (logical_id.to_owned(), policy, expression.clone()))
             .collect();
         if policies.is_empty() && !any_map(document, &|map| computed_name(map).is_some()) {
             return Ok(());
@@ -72,7 +70,8 @@ impl Template {
         let root = TemplateLocation::stack(self.stack.as_str());
         let mut undecided = Self { unexpanded: None, ..self.parse_again(document)? };
         let (none, lookups) = (IndexMap::new(), Lookups::default());
-        let mut in_conditions = Computation::new(&undecided, bound, &none, pseudo, &lookups, has_extensions);
+        let scope = Scope::before_deploy(&undecided, bound, &none, pseudo, &lookups);
+        let mut in_conditions = Computation { scope, has_extensions, errors: Vec::new() };
         if let Some(Value::Object(entries)) = document.get_mut("Conditions") {
             in_conditions.compute_names_in_map(entries, &root.down("Conditions"));
         }
@@ -82,8 +81,8 @@ impl Template {
             undecided.conditions.insert(name.clone(), expression.clone());
         }
         let conditions = conditions(&undecided, bound, pseudo)?;
-        let mut computation =
-            Computation::new(&undecided, bound, &conditions, pseudo, &lookups, has_extensions);
+        let scope = Scope::before_deploy(&undecided, bound, &conditions, pseudo, &lookups);
+        let mut computation = Computation { scope, has_extensions, errors: Vec::new() };
         let resources = root.down("Resources");
         for (logical_id, policy, expression) in &mut policies {
             let at = resources.clone().at(logical_id.as_str()).down(logical_id.as_str()).down(*policy);
@@ -117,27 +116,7 @@ struct Computation<'c> {
     errors: Vec<Error>,
 }
 
-impl<'c> Computation<'c> {
-    fn new(
-        template: &'c Template,
-        bound: &'c BoundParameters,
-        conditions: &'c IndexMap<String, bool>,
-        pseudo: &'c PseudoParameters,
-        lookups: &'c Lookups,
-        has_extensions: bool,
-    ) -> Self {
-        let scope = Scope {
-            template,
-            pseudo,
-            parameters: bound,
-            conditions,
-            resources: &UnknownResources,
-            imports: &NoImports,
-            lookups,
-        };
-        Self { scope, has_extensions, errors: Vec::new() }
-    }
-
+impl Computation<'_> {
     fn compute_names_in_map(&mut self, entries: &mut Map<String, Value>, at: &TemplateLocation) {
         for (key, item) in entries.iter_mut() {
             self.compute_names(item, &at.down(key.as_str()));
@@ -180,18 +159,18 @@ impl<'c> Computation<'c> {
 
     /// Evaluates an expression that must be a string. Returns `None` for a policy that is `AWS::NoValue`, and
     /// after an error.
-    fn evaluate_string(&mut self, what: &str, expression: &Value, at: &TemplateLocation) -> Option<String> {
+    fn evaluate_string(&mut self, key: &str, expression: &Value, at: &TemplateLocation) -> Option<String> {
         match evaluate(expression, &self.scope, at) {
-            Ok(Node::NoValue) if POLICIES.contains(&what) => {}
+            Ok(Node::NoValue) if POLICIES.contains(&key) => {}
             Ok(node) => match node.as_plain() {
                 Some(text) => return Some(text.to_owned()),
                 None => self.errors.push(
                     Error::new(
                         Code::InvalidIntrinsic,
-                        format!("`{what}` needs a string that is known before the deploy"),
+                        format!("`{key}` needs a string that is known before the deploy"),
                     )
                     .hint("compute it from parameters, mappings and conditions")
-                    .detail("fragment", what)
+                    .detail("fragment", key)
                     .place(at),
                 ),
             },

@@ -6,9 +6,8 @@ use serde_json::Value;
 use super::analyzer::{Analyzer, Context, unknown_condition};
 use super::intrinsic;
 use super::path::Path;
-use super::{BoundParameters, Lookups, NoImports, PseudoParameters, Resources, Scope, Template};
+use super::{BoundParameters, Lookups, PseudoParameters, Scope, Template};
 use crate::error::{Code, Error, Result, TemplateLocation};
-use crate::value::{Node, Reason};
 
 /// Decides every condition and returns the results in template order.
 ///
@@ -33,15 +32,8 @@ pub fn conditions(
         analyzer.visit_condition(expression, &root.key(name));
     }
     Error::all(analyzer.errors)?;
-    let scope = Scope {
-        template,
-        pseudo,
-        parameters: bound,
-        conditions: &undecided,
-        resources: &NoResources,
-        imports: &NoImports,
-        lookups: &Lookups::default(),
-    };
+    let lookups = Lookups::default();
+    let scope = Scope::before_deploy(template, bound, &undecided, pseudo, &lookups);
     let mut evaluator = ConditionEvaluator { scope, decided: IndexMap::new(), waiting: Vec::new() };
     let mut decided = IndexMap::with_capacity(template.conditions.len());
     for name in template.conditions.keys() {
@@ -86,32 +78,12 @@ impl<'a> ConditionEvaluator<'a> {
 
     /// Evaluates a condition function such as `Fn::Equals`.
     pub fn evaluate(&mut self, expression: &Value, at: &Path<'_>) -> Result<bool> {
-        match intrinsic::condition_call(expression) {
-            Some((function, argument)) => match &function.evaluate {
-                intrinsic::Evaluate::Condition(evaluate) => evaluate(argument, self, &at.key(function.name)),
-                _ => Err(intrinsic::not_a_condition(expression, at)),
-            },
-            None => Err(intrinsic::not_a_condition(expression, at)),
+        if let Some((function, argument)) = intrinsic::condition_call(expression)
+            && let intrinsic::Evaluate::Condition(evaluate) = &function.evaluate
+        {
+            return evaluate(argument, self, &at.key(function.name));
         }
-    }
-}
-
-/// Makes every resource unknown, because conditions are decided before any resource is.
-struct NoResources;
-
-impl NoResources {
-    fn unknown(logical_id: &str) -> Node {
-        Node::Unknown(Reason::Pending { logical_id: logical_id.to_owned(), attribute: None })
-    }
-}
-
-impl Resources for NoResources {
-    fn reference(&self, logical_id: &str) -> Node {
-        Self::unknown(logical_id)
-    }
-
-    fn attribute(&self, logical_id: &str, _name: &str) -> Result<Node> {
-        Ok(Self::unknown(logical_id))
+        Err(intrinsic::not_a_condition(expression, at))
     }
 }
 

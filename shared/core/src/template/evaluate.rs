@@ -36,9 +36,7 @@ pub fn properties(logical_id: &str, resource: &Resource, scope: &Scope<'_>) -> R
 
 pub(super) fn eval(expression: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> {
     match expression {
-        Value::Null => Ok(Node::Null),
-        Value::Bool(flag) => Ok(Node::Bool(*flag)),
-        Value::Number(number) => Ok(Node::Number(number.clone())),
+        Value::Null | Value::Bool(_) | Value::Number(_) => Ok(Node::literal(expression)),
         Value::String(text) => Ok(Node::Text(replace_ssm_references(dynamic_reference::pieces(text), scope))),
         Value::Array(items) => Ok(Node::List(eval_list(items, scope, at)?)),
         Value::Object(map) => match intrinsic::call(map) {

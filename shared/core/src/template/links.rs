@@ -7,14 +7,13 @@ use std::collections::BTreeSet;
 use indexmap::IndexMap;
 use serde_json::Value;
 
-use super::check::UnknownResources;
 use super::outputs::evaluate_export_name;
 use super::reads::{ReadTarget, cross_stack_calls};
 use super::{
-    BoundParameters, Lookups, NoImports, ParameterSources, PseudoParameters, Scope, Template, bind,
-    conditions, holds,
+    BoundParameters, Lookups, ParameterSources, PseudoParameters, Scope, Template, bind, conditions, holds,
 };
 use crate::error::TemplateLocation;
+use crate::json::strings;
 use crate::name::{Account, RecordKey};
 use crate::resource_types::facts;
 use crate::value::{Node, Reason};
@@ -82,16 +81,9 @@ fn with_unknown_parameters(template: &Template, sources: &ParameterSources) -> P
 impl Links {
     /// Adds the SSM parameters to which dynamic references point.
     fn add_references(&mut self, value: &Value) {
-        match value {
-            Value::String(text) => {
-                let names =
-                    text.split("{{resolve:ssm:").skip(1).filter_map(|rest| rest.split([':', '}']).next());
-                self.read_parameters.extend(names.map(str::to_owned));
-            }
-            Value::Array(items) => items.iter().for_each(|item| self.add_references(item)),
-            Value::Object(fields) => fields.values().for_each(|field| self.add_references(field)),
-            _ => {}
-        }
+        let references = strings(value).flat_map(|text| text.split("{{resolve:ssm:").skip(1));
+        let names = references.filter_map(|rest| rest.split([':', '}']).next());
+        self.read_parameters.extend(names.map(str::to_owned));
     }
 
     /// Adds the links that exist under the given conditions.
@@ -102,15 +94,8 @@ impl Links {
         conditions: &IndexMap<String, bool>,
         pseudo: &PseudoParameters,
     ) {
-        let scope = Scope {
-            template,
-            pseudo,
-            parameters: bound,
-            conditions,
-            resources: &UnknownResources,
-            imports: &NoImports,
-            lookups: &Lookups::default(),
-        };
+        let lookups = Lookups::default();
+        let scope = Scope::before_deploy(template, bound, conditions, pseudo, &lookups);
         for call in cross_stack_calls(template, conditions) {
             match call.target(&scope, &mut Vec::new()) {
                 Some(ReadTarget::Export(name)) => {

@@ -1,9 +1,9 @@
 //! Facts about the account that the evaluation of a template needs, such as values of SSM parameters and the
 //! availability zones of a region.
 //!
-//! Evaluation makes no calls to AWS. It asks [`Lookups`], which return the responses that they have and
-//! remember the questions that they cannot answer. The caller then answers these questions with calls to AWS
-//! and evaluates again. Answers do not change during a run.
+//! Evaluation makes no calls to AWS. It asks [`Lookups`], which return the results that they have and
+//! remember the lookups that are still open. The caller then makes these lookups with calls to AWS and
+//! evaluates again. Results do not change during a run.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,11 +26,11 @@ pub enum Lookup {
     /// (`Fn::RefAll`).
     All(String),
     /// An attribute of the resource that a value of an AWS-specific type refers to (`Fn::ValueOf`). The
-    /// answer is a list of one string, or an empty list if the resource does not have the attribute.
+    /// result is a list of one string, or an empty list if the resource does not have the attribute.
     Attribute { type_name: String, value: String, attribute: String },
 }
 
-/// The response to a [`Lookup`].
+/// The result of a [`Lookup`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum LookupResult {
@@ -40,7 +40,7 @@ pub enum LookupResult {
     List(Vec<String>),
 }
 
-/// The responses that are known, and the questions that are still open.
+/// The results that are known, and the lookups that are still open.
 #[derive(Clone, Debug, Default)]
 pub struct Lookups {
     known: RefCell<BTreeMap<Lookup, LookupResult>>,
@@ -50,13 +50,14 @@ pub struct Lookups {
 }
 
 impl Lookups {
-    /// Creates lookups for a stack that is evaluated before other stacks of the run are deployed. An SSM parameter may
-    /// be missing then, because one of these stacks creates it. Its value is unknown until later.
+    /// Creates lookups for a stack that is evaluated before other stacks of the run are deployed. An SSM
+    /// parameter may be missing then, because one of these stacks creates it. Its value is unknown until
+    /// later.
     pub fn before_others() -> Self {
         Self { missing: Some(RefCell::default()), ..Self::default() }
     }
 
-    /// Returns the response if it is known, and otherwise remembers the question.
+    /// Returns the result if it is known, and otherwise remembers the lookup.
     pub fn get(&self, lookup: Lookup) -> Option<LookupResult> {
         let known = self.known.borrow().get(&lookup).cloned();
         let is_missing = || self.missing.as_ref().is_some_and(|missing| missing.borrow().contains(&lookup));
@@ -73,8 +74,7 @@ impl Lookups {
         true
     }
 
-    /// Returns the value of a dynamic reference to `ssm` if it is known, and otherwise remembers the
-    /// question.
+    /// Returns the value of a dynamic reference to `ssm` if it is known, and otherwise remembers the lookup.
     pub fn ssm_reference(&self, token: &str) -> Option<Piece> {
         Some(match self.get(Lookup::Token(token.to_owned()))? {
             LookupResult::Secret => Piece::Secret(Secret::own(token)),
@@ -88,24 +88,24 @@ impl Lookups {
         self.missing.as_ref().is_some_and(|missing| !missing.borrow().is_empty())
     }
 
-    /// Whether a response depends on resources, which a deploy may change.
+    /// Whether a result depends on resources, which a deploy may change.
     pub fn reads_resources(&self) -> bool {
         self.known.borrow().keys().any(|lookup| !matches!(lookup, Lookup::Zones(_)))
     }
 
-    /// Returns the open questions and forgets them.
+    /// Returns the open lookups and forgets them.
     pub fn take_asked(&self) -> BTreeSet<Lookup> {
         self.asked.take()
     }
 
-    /// Adds answers.
+    /// Adds results.
     pub fn extend(&self, found: impl IntoIterator<Item = (Lookup, LookupResult)>) {
         self.known.borrow_mut().extend(found);
     }
 }
 
-/// What a plan keeps of the lookups: later steps evaluate with the same responses. What only `Rules` ask is left out: they
-/// are checked once, before anything is deployed.
+/// What a plan keeps of the lookups: later steps evaluate with the same results. What only `Rules` ask is
+/// left out: they are checked once, before anything is deployed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LookupResults {
     tokens: BTreeMap<String, LookupResult>,
@@ -115,28 +115,28 @@ pub struct LookupResults {
 
 impl From<&Lookups> for LookupResults {
     fn from(lookups: &Lookups) -> Self {
-        let mut responses = Self::default();
-        for (lookup, looked) in lookups.known.borrow().iter() {
+        let mut results = Self::default();
+        for (lookup, result) in lookups.known.borrow().iter() {
             let (part, name) = match lookup {
-                Lookup::Token(name) => (&mut responses.tokens, name),
-                Lookup::Parameter(name) => (&mut responses.parameters, name),
-                Lookup::Zones(name) => (&mut responses.zones, name),
+                Lookup::Token(name) => (&mut results.tokens, name),
+                Lookup::Parameter(name) => (&mut results.parameters, name),
+                Lookup::Zones(name) => (&mut results.zones, name),
                 Lookup::All(_) | Lookup::Attribute { .. } => continue,
             };
-            part.insert(name.clone(), looked.clone());
+            part.insert(name.clone(), result.clone());
         }
-        responses
+        results
     }
 }
 
 impl From<LookupResults> for Lookups {
-    fn from(responses: LookupResults) -> Self {
+    fn from(results: LookupResults) -> Self {
         let of = |part: BTreeMap<String, LookupResult>, kind: fn(String) -> Lookup| {
-            part.into_iter().map(move |(name, looked)| (kind(name), looked))
+            part.into_iter().map(move |(name, result)| (kind(name), result))
         };
-        let known = of(responses.tokens, Lookup::Token)
-            .chain(of(responses.parameters, Lookup::Parameter))
-            .chain(of(responses.zones, Lookup::Zones));
+        let known = of(results.tokens, Lookup::Token)
+            .chain(of(results.parameters, Lookup::Parameter))
+            .chain(of(results.zones, Lookup::Zones));
         Self { known: RefCell::new(known.collect()), ..Self::default() }
     }
 }

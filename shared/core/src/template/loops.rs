@@ -13,10 +13,9 @@ use std::collections::BTreeSet;
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
-use super::check::UnknownResources;
 use super::computed::{computed_name, computed_policies};
 use super::evaluate::evaluate;
-use super::{BoundParameters, Lookups, NoImports, PseudoParameters, Scope, Template};
+use super::{BoundParameters, Lookups, PseudoParameters, Scope, Template};
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::value::Node;
 
@@ -165,16 +164,15 @@ impl Expansion<'_> {
         at: &TemplateLocation,
     ) {
         if map.contains_key(&name) {
-            self.add_error(format!("`{name}` exists twice after the loops are expanded"), at, || {
-                "use the identifier of the loop in the key, as `${Identifier}` or `&{Identifier}`".to_owned()
-            });
+            let hint = "use the identifier of the loop in the key, as `${Identifier}` or `&{Identifier}`";
+            self.add_error(format!("`{name}` exists twice after the loops are expanded"), at, hint);
         }
         map.insert(name, item);
     }
 
-    fn add_error(&mut self, message: String, at: &TemplateLocation, hint: impl FnOnce() -> String) {
+    fn add_error(&mut self, message: String, at: &TemplateLocation, hint: &str) {
         let fragment = at.path.last().cloned().unwrap_or_default();
-        let error = Error::new(Code::InvalidIntrinsic, message).hint(hint()).detail("fragment", fragment);
+        let error = Error::new(Code::InvalidIntrinsic, message).hint(hint).detail("fragment", fragment);
         self.errors.push(error.place(at));
     }
 
@@ -187,19 +185,14 @@ impl Expansion<'_> {
         map: &mut Map<String, Value>,
         at: &TemplateLocation,
     ) {
-        let form = || {
-            "write the loop as `\"Fn::ForEach::Name\": [identifier, collection, {key: fragment}]`".to_owned()
-        };
+        let form = "write the loop as `\"Fn::ForEach::Name\": [identifier, collection, {key: fragment}]`";
         let parts = match argument {
             Value::Array(parts) => <[Value; 3]>::try_from(parts).ok(),
             _ => None,
         };
         let Some([Value::String(identifier), mut collection, Value::Object(fragment)]) = parts else {
-            return self.add_error(
-                format!("`{key}` takes an identifier, a collection and the entries to repeat"),
-                at,
-                form,
-            );
+            let message = format!("`{key}` takes an identifier, a collection and the entries to repeat");
+            return self.add_error(message, at, form);
         };
         let name = key.strip_prefix(LOOP_PREFIX).unwrap_or_default();
         let is_alphanumeric =
@@ -216,14 +209,14 @@ impl Expansion<'_> {
             let message = format!(
                 "the identifier `{identifier}` of `{key}` is already used by a parameter, a resource or a loop"
             );
-            return self.add_error(message, at, || "choose another identifier".to_owned());
+            return self.add_error(message, at, "choose another identifier");
         }
         self.expand_value(&mut collection, variables, &at.down("1"));
         let Some(items) = self.evaluate_collection(key, &collection, &at.down("1")) else { return };
         for item in items {
             let Some(remaining) = self.remaining_entries.checked_sub(fragment.len().max(1)) else {
                 let message = format!("the loops of the template produce more than {MAX_ENTRIES} entries");
-                return self.add_error(message, at, || "loop over fewer values".to_owned());
+                return self.add_error(message, at, "loop over fewer values");
             };
             self.remaining_entries = remaining;
             variables.push((identifier.clone(), item));
@@ -245,26 +238,12 @@ impl Expansion<'_> {
     ) -> Option<Vec<String>> {
         let conditions = IndexMap::new();
         let lookups = Lookups::default();
-        let scope = Scope {
-            template: self.template,
-            pseudo: self.pseudo,
-            parameters: self.bound,
-            conditions: &conditions,
-            resources: &UnknownResources,
-            imports: &NoImports,
-            lookups: &lookups,
-        };
-        let node = match evaluate(collection, &scope, at) {
-            Ok(node) => node,
-            Err(error) => {
-                self.errors.push(error);
-                return None;
-            }
-        };
+        let scope = Scope::before_deploy(self.template, self.bound, &conditions, self.pseudo, &lookups);
+        let node = evaluate(collection, &scope, at).map_err(|error| self.errors.push(error)).ok()?;
         if let Some(reason) = node.unknown() {
             let message =
                 format!("the collection of `{key}` must be known before the deploy; it is {reason}");
-            self.add_error(message, at, || "loop over a list, a parameter or a mapping".to_owned());
+            self.add_error(message, at, "loop over a list, a parameter or a mapping");
             return None;
         }
         let items: Option<Vec<String>> = match &node {
@@ -274,16 +253,14 @@ impl Expansion<'_> {
             _ => None,
         };
         let Some(items) = items else {
-            self.add_error(format!("the collection of `{key}` must be a list of strings"), at, || {
-                "a parameter is a list if its type is `CommaDelimitedList` or `List<…>`".to_owned()
-            });
+            let hint = "a parameter is a list if its type is `CommaDelimitedList` or `List<…>`";
+            self.add_error(format!("the collection of `{key}` must be a list of strings"), at, hint);
             return None;
         };
         let mut seen = BTreeSet::new();
         if let Some(duplicate) = items.iter().find(|item| !seen.insert(item.as_str())) {
-            self.add_error(format!("the collection of `{key}` contains `{duplicate}` twice"), at, || {
-                "list each value once".to_owned()
-            });
+            let message = format!("the collection of `{key}` contains `{duplicate}` twice");
+            self.add_error(message, at, "list each value once");
             return None;
         }
         Some(items)
@@ -300,16 +277,9 @@ fn referenced_variable(map: &Map<String, Value>, variables: &LoopVariables) -> O
 /// of that value.
 fn substitute(text: &mut String, variables: &LoopVariables) {
     for (identifier, value) in variables {
-        for (sign, alphanumeric_only) in [('$', false), ('&', true)] {
-            let wanted = format!("{sign}{{{identifier}}}");
-            if text.contains(&wanted) {
-                let value = if alphanumeric_only {
-                    Cow::Owned(value.chars().filter(char::is_ascii_alphanumeric).collect())
-                } else {
-                    Cow::Borrowed(value.as_str())
-                };
-                *text = text.replace(&wanted, &value);
-            }
+        let alphanumeric: String = value.chars().filter(char::is_ascii_alphanumeric).collect();
+        for (sign, value) in [('$', value), ('&', &alphanumeric)] {
+            *text = text.replace(&format!("{sign}{{{identifier}}}"), value);
         }
     }
 }

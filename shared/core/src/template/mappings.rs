@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::Template;
 use super::path::Path;
-use crate::error::{Code, Error, Result, nearest};
+use crate::error::{Code, Error, Result};
 
 /// Returns the value of a mapping by its top-level key and its second-level key.
 ///
@@ -17,25 +17,18 @@ pub(super) fn find<'t>(
     second: &str,
     at: &Path<'_>,
 ) -> Result<&'t Value> {
-    fn missing<'k>(
-        message: String,
-        key: &str,
-        known: impl Iterator<Item = &'k String>,
-        at: &Path<'_>,
-    ) -> Error {
-        let error = Error::new(Code::UnresolvedReference, message).place(&at.place());
-        match nearest(key, known.map(String::as_str)) {
-            Some(near) => error.hint(format!("did you mean `{near}`?")),
-            None => error,
-        }
-    }
+    let missing = |message: String, key: &str, known: &mut dyn Iterator<Item = &'t String>| {
+        Error::new(Code::UnresolvedReference, message)
+            .place(&at.place())
+            .suggest(key, known.map(String::as_str))
+    };
     let mapping = template.mappings.get(map).ok_or_else(|| {
-        missing(format!("the template has no mapping `{map}`"), map, template.mappings.keys(), at)
+        missing(format!("the template has no mapping `{map}`"), map, &mut template.mappings.keys())
     })?;
-    let row = mapping
+    let values = mapping
         .get(top)
-        .ok_or_else(|| missing(format!("mapping `{map}` has no key `{top}`"), top, mapping.keys(), at))?;
-    row.get(second).ok_or_else(|| {
-        missing(format!("mapping `{map}` has no key `{second}` under `{top}`"), second, row.keys(), at)
+        .ok_or_else(|| missing(format!("mapping `{map}` has no key `{top}`"), top, &mut mapping.keys()))?;
+    values.get(second).ok_or_else(|| {
+        missing(format!("mapping `{map}` has no key `{second}` under `{top}`"), second, &mut values.keys())
     })
 }

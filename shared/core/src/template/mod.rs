@@ -16,8 +16,7 @@
 //! resources through [`Resources`], and the values of other stacks through [`Imports`]. No plaintext of a
 //! secret appears in a result: a value contains the dynamic reference to the secret instead.
 //!
-//! To add an intrinsic function, write a file in `intrinsic` and add a resource state to the table in
-//! `intrinsic/mod.rs`.
+//! To add an intrinsic function, write a file in `intrinsic` and add it to the table in `intrinsic/mod.rs`.
 //!
 //! Source: AWS CloudFormation User Guide, "Template anatomy" and "Intrinsic function reference".
 
@@ -64,6 +63,7 @@ use serde_json::{Map, Value};
 pub use tree::{MovedAssets, NestedStack, OpenedStack, RootStack, StackTree, ValueSources, nest};
 
 use crate::error::{Result, TemplateLocation};
+use crate::json::strings;
 pub use crate::state::DeletionPolicy;
 use crate::value::Node;
 
@@ -104,28 +104,18 @@ impl Template {
 
     /// Whether the template refers to a parameter outside of the section `Rules`.
     pub fn uses_parameter(&self, parameter: &str) -> bool {
-        fn mentions(value: &Value, parameter: &str) -> bool {
-            match value {
-                // Any string may be a name or the argument of an `Fn::Sub`. A string that only looks like one
-                // causes a lookup that is not needed, which does no harm.
-                Value::String(text) => {
-                    text == parameter
-                        || text.contains("${")
-                            && sub::parts(text)
-                                .into_iter()
-                                .any(|part| matches!(part, sub::SubPart::Variable(name) if name == parameter))
-                }
-                Value::Array(items) => items.iter().any(|item| mentions(item, parameter)),
-                Value::Object(map) => map.values().any(|item| mentions(item, parameter)),
-                _ => false,
-            }
-        }
+        // Any string may be a name or the argument of an `Fn::Sub`. A string that only looks like one causes
+        // a lookup that is not needed, which does no harm.
+        let mentions = |text: &str| {
+            text == parameter
+                || text.contains("${") && sub::parts(text).contains(&sub::SubPart::Variable(parameter))
+        };
         let outputs = self
             .outputs
             .values()
             .flat_map(|output| std::iter::once(&output.value).chain(&output.export_name));
         let resources = self.resources.values().map(|resource| &resource.properties);
-        resources.chain(outputs).chain(self.conditions.values()).any(|value| mentions(value, parameter))
+        resources.chain(outputs).chain(self.conditions.values()).flat_map(strings).any(mentions)
     }
 
     /// Returns the place of a resource's properties, for errors.
@@ -235,6 +225,20 @@ pub struct Scope<'a> {
     pub resources: &'a dyn Resources,
     pub imports: &'a dyn Imports,
     pub lookups: &'a Lookups,
+}
+
+impl<'a> Scope<'a> {
+    /// Creates a scope in which every resource is unknown and no other stack can be read.
+    fn before_deploy(
+        template: &'a Template,
+        parameters: &'a BoundParameters,
+        conditions: &'a IndexMap<String, bool>,
+        pseudo: &'a PseudoParameters,
+        lookups: &'a Lookups,
+    ) -> Self {
+        let (resources, imports) = (&check::UnknownResources, &NoImports);
+        Self { template, pseudo, parameters, conditions, resources, imports, lookups }
+    }
 }
 
 /// Whether a resource or an output with this condition exists. An unknown condition counts as false, because

@@ -107,9 +107,7 @@ pub(super) fn evaluate_export_name(
     place: &TemplateLocation,
 ) -> Result<Text> {
     if let Value::String(literal) = expression {
-        let mut text = Text::default();
-        text.push(Piece::Plain(literal.clone()));
-        return Ok(text);
+        return Ok(Text::plain(literal.as_str()));
     }
     let refuse = |message: String| Error::new(Code::InvalidTemplate, message).place(place);
     let node = eval(expression, scope, &Path::Root(place).key("Export").key("Name"))?;

@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 use super::intrinsic;
 use super::parse::{Reader, kind};
 use crate::error::{TemplateLocation, nearest};
+use crate::json;
 
 const ATTRIBUTES: &[&str] = &[
     "Type",
@@ -234,7 +235,7 @@ impl Parameter {
 
 /// Reads a default or an allowed value, and reports an error if it is not a string, a number or a boolean.
 fn scalar(value: &Value, reader: &mut Reader, at: &TemplateLocation) -> Option<String> {
-    let text = scalar_text(value);
+    let text = json::scalar(value);
     if let Some(call) = value.as_object().and_then(intrinsic::call) {
         reader.add_unsupported(&format!("`{}` in the declaration of a parameter", call.name), at);
     } else if text.is_none() {
@@ -243,19 +244,9 @@ fn scalar(value: &Value, reader: &mut Reader, at: &TemplateLocation) -> Option<S
     text
 }
 
-/// Converts a string, a number or a boolean to a string.
-pub(super) fn scalar_text(value: &Value) -> Option<String> {
-    match value {
-        Value::String(text) => Some(text.clone()),
-        Value::Number(number) => Some(number.to_string()),
-        Value::Bool(flag) => Some(flag.to_string()),
-        Value::Null | Value::Array(_) | Value::Object(_) => None,
-    }
-}
-
 /// Reads a number, which may be written as a string.
 fn number<T: std::str::FromStr>(value: &Value, reader: &mut Reader, at: &TemplateLocation) -> Option<T> {
-    let number = scalar_text(value).and_then(|text| text.parse().ok());
+    let number = json::scalar(value).and_then(|text| text.parse().ok());
     if number.is_none() {
         reader.add_error(format!("`{}` must be a number", at.path.last().map_or("", String::as_str)), at);
     }

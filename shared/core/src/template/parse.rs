@@ -14,7 +14,7 @@ use super::intrinsic::DEPLOY_WITH_CLOUDFORMATION;
 use super::loops::{self, LOOP_PREFIX};
 use super::parameters::Parameter;
 use super::{DeletionPolicy, Output, Resource, Template};
-use crate::error::{Code, Error, Result, TemplateLocation, nearest};
+use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::json::{self, Fault};
 
 const SECTIONS: &[&str] = &[
@@ -146,8 +146,8 @@ impl Reader {
         self.errors.push(Error::new(Code::InvalidTemplate, message).place(at));
     }
 
-    pub fn add_unsupported(&mut self, what: &str, at: &TemplateLocation) {
-        let message = format!("{what} is not supported by this release");
+    pub fn add_unsupported(&mut self, feature: &str, at: &TemplateLocation) {
+        let message = format!("{feature} is not supported by this release");
         self.errors
             .push(Error::new(Code::UnsupportedIntrinsic, message).hint(DEPLOY_WITH_CLOUDFORMATION).place(at));
     }
@@ -157,14 +157,11 @@ impl Reader {
         self.add_error(format!("`{name}` must be {expected}, not {}", kind(found)), at);
     }
 
-    /// Reports a key that is not `what`, such as "an attribute of a resource", and suggests one of the
+    /// Reports a key that is not `expected`, such as "an attribute of a resource", and suggests one of the
     /// `known` keys.
-    pub fn add_unknown_key(&mut self, key: &str, what: &str, known: &[&str], at: &TemplateLocation) {
-        let mut error = Error::new(Code::InvalidTemplate, format!("`{key}` is not {what}")).place(at);
-        if let Some(near) = nearest(key, known.iter().copied()) {
-            error = error.hint(format!("did you mean `{near}`?"));
-        }
-        self.errors.push(error);
+    pub fn add_unknown_key(&mut self, key: &str, expected: &str, known: &[&str], at: &TemplateLocation) {
+        let error = Error::new(Code::InvalidTemplate, format!("`{key}` is not {expected}")).place(at);
+        self.errors.push(error.suggest(key, known.iter().copied()));
     }
 
     pub fn string(&mut self, value: Value, at: &TemplateLocation) -> Option<String> {
@@ -234,23 +231,20 @@ impl Reader {
             matches!(value, Value::String(_) | Value::Number(_) | Value::Bool(_))
         }
         let mut mapping = IndexMap::new();
-        for (top, state) in self.object(value, at)? {
+        for (top, values) in self.object(value, at)? {
             let at = at.down(top.as_str());
             if top.starts_with("Fn::") {
                 self.add_unsupported(&format!("`{top}` in a mapping"), &at);
                 continue;
             }
-            let Some(state) = self.object(state, &at) else { continue };
-            for (second, value) in &state {
+            let Some(values) = self.object(values, &at) else { continue };
+            for (second, value) in &values {
                 if !(scalar(value) || value.as_array().is_some_and(|items| items.iter().all(scalar))) {
-                    self.add_wrong_type(
-                        "a string, a number, a boolean or a list of them",
-                        value,
-                        &at.down(second),
-                    );
+                    let expected = "a string, a number, a boolean or a list of them";
+                    self.add_wrong_type(expected, value, &at.down(second));
                 }
             }
-            mapping.insert(top, state);
+            mapping.insert(top, values);
         }
         Some(mapping)
     }

@@ -24,16 +24,8 @@ impl<'a> Path<'a> {
     pub fn place(&self) -> TemplateLocation {
         match self {
             Path::Root(place) => (*place).clone(),
-            Path::Key(parent, key) => {
-                let mut place = parent.place();
-                place.path.push((*key).to_owned());
-                place
-            }
-            Path::Index(parent, index) => {
-                let mut place = parent.place();
-                place.path.push(index.to_string());
-                place
-            }
+            Path::Key(parent, key) => parent.place().down(*key),
+            Path::Index(parent, index) => parent.place().down(index.to_string()),
         }
     }
 }

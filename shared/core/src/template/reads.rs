@@ -18,7 +18,7 @@ use super::path::Path;
 use super::{BoundParameters, Lookups, PseudoParameters, Scope, Template, holds};
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::name::{Account, RecordKey, RoleArn};
-use crate::value::{Node, Piece, Reason, Text};
+use crate::value::{Node, Reason, Text};
 
 /// An output of another stack that an `Fn::GetStackOutput` reads.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -93,8 +93,8 @@ impl Imports for NoImports {
     }
 }
 
-fn refused(function: &str, what: &str) -> Error {
-    Error::new(Code::UnsupportedIntrinsic, format!("`{function}` cannot read the {what} here"))
+fn refused(function: &str, target: &str) -> Error {
+    Error::new(Code::UnsupportedIntrinsic, format!("`{function}` cannot read the {target} here"))
 }
 
 /// The values of other stacks before any record is read. All are unknown strings, because outputs are always
@@ -112,9 +112,7 @@ impl Imports for UnknownImports {
 }
 
 fn unknown_string(reason: String) -> Node {
-    let mut text = Text::default();
-    text.push(Piece::Unknown(Reason::Other(reason)));
-    Node::Text(text)
+    Node::Text(Text::of_unknown(Reason::Other(reason)))
 }
 
 /// Everything that the deploy of a template reads from other stacks, with the places in the template that
@@ -167,15 +165,7 @@ pub fn reads(
     pseudo: &PseudoParameters,
 ) -> Result<Reads> {
     let lookups = Lookups::default();
-    let scope = Scope {
-        template,
-        pseudo,
-        parameters: bound,
-        conditions,
-        resources: &UnknownResources,
-        imports: &NoImports,
-        lookups: &lookups,
-    };
+    let scope = Scope::before_deploy(template, bound, conditions, pseudo, &lookups);
     let mut found = Reads::default();
     let mut errors = Vec::new();
     for call in cross_stack_calls(template, conditions) {
@@ -237,13 +227,8 @@ impl<'t> CrossStackCall<'t> {
     pub fn target(&self, scope: &Scope<'_>, errors: &mut Vec<Error>) -> Option<ReadTarget> {
         let at = Path::Root(&self.place);
         if self.function.name == import_value::FUNCTION.name {
-            match import_value::export_name(self.argument, scope, &at) {
-                Ok(name) => Some(ReadTarget::Export(name)),
-                Err(error) => {
-                    errors.push(error);
-                    None
-                }
-            }
+            let name = import_value::export_name(self.argument, scope, &at);
+            name.map(ReadTarget::Export).map_err(|error| errors.push(error)).ok()
         } else {
             get_stack_output::output(self.argument, scope, &at, errors).map(ReadTarget::Output)
         }

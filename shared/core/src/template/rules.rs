@@ -10,13 +10,13 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::parameters;
 use super::parse::kind;
 use super::path::Path;
 use super::{BoundParameters, Lookup, LookupResult, Lookups, PseudoParameters, Template};
-use crate::error::{Code, Error, TemplateLocation, nearest};
+use crate::error::{Code, Error, TemplateLocation};
 use crate::value::Node;
 
 /// The functions that an assertion consists of.
@@ -91,14 +91,11 @@ impl RuleChecker<'_> {
     /// Returns a violation for each assertion that is false.
     fn check_rule(&mut self, name: &str, rule: &Value, at: &Path<'_>) -> Vec<Error> {
         let Value::Object(fields) = rule else {
-            self.add_error(
-                Code::InvalidTemplate,
-                format!("rule `{name}` must be an object, not {}", kind(rule)),
-                at,
-            );
+            let message = format!("rule `{name}` must be an object, not {}", kind(rule));
+            self.add_error(Code::InvalidTemplate, message, at);
             return Vec::new();
         };
-        self.check_keys(fields.keys(), RULE_KEYS, "a rule", at);
+        self.check_keys(fields, RULE_KEYS, "a rule", at);
         let applies = match fields.get("RuleCondition") {
             Some(condition) => self.evaluate(condition, &at.key("RuleCondition")),
             None => Some(true),
@@ -117,14 +114,11 @@ impl RuleChecker<'_> {
                 self.add_error(Code::InvalidTemplate, message, at);
                 continue;
             };
-            self.check_keys(fields.keys(), ASSERTION_KEYS, "an assertion", at);
+            self.check_keys(fields, ASSERTION_KEYS, "an assertion", at);
             self.parameters.clear();
             let Some(assert) = fields.get("Assert") else {
-                self.add_error(
-                    Code::InvalidTemplate,
-                    format!("an assertion of rule `{name}` has no `Assert`"),
-                    at,
-                );
+                let message = format!("an assertion of rule `{name}` has no `Assert`");
+                self.add_error(Code::InvalidTemplate, message, at);
                 continue;
             };
             let holds = self.evaluate(assert, &at.key("Assert"));
@@ -156,19 +150,10 @@ impl RuleChecker<'_> {
     }
 
     /// Reports the keys that are not `known`.
-    fn check_keys<'k>(
-        &mut self,
-        keys: impl Iterator<Item = &'k String>,
-        known: &[&str],
-        what: &str,
-        at: &Path<'_>,
-    ) {
-        for key in keys.filter(|key| !known.contains(&key.as_str())) {
-            let mut error = Error::new(Code::InvalidTemplate, format!("`{key}` is not a key of {what}"));
-            if let Some(near) = nearest(key, known.iter().copied()) {
-                error = error.hint(format!("did you mean `{near}`?"));
-            }
-            self.errors.push(error.place(&at.key(key).place()));
+    fn check_keys(&mut self, fields: &Map<String, Value>, known: &[&str], owner: &str, at: &Path<'_>) {
+        for key in fields.keys().filter(|key| !known.contains(&key.as_str())) {
+            let error = Error::new(Code::InvalidTemplate, format!("`{key}` is not a key of {owner}"));
+            self.errors.push(error.suggest(key, known.iter().copied()).place(&at.key(key).place()));
         }
     }
 
@@ -183,24 +168,18 @@ impl RuleChecker<'_> {
             return None;
         };
         let at = &at.key(name);
-        let arguments = |least: usize, most: usize| {
-            argument.as_array().filter(|items| (least..=most).contains(&items.len()))
-        };
-        let items = match name.as_str() {
-            "Fn::Not" => arguments(1, 1),
-            "Fn::And" | "Fn::Or" => arguments(2, 10),
-            "Fn::Equals" | "Fn::Contains" | "Fn::EachMemberEquals" | "Fn::EachMemberIn" => arguments(2, 2),
+        let (counts, takes) = match name.as_str() {
+            "Fn::Not" => (1..=1, "a list of one function"),
+            "Fn::And" | "Fn::Or" => (2..=10, "a list of 2 to 10 functions"),
+            "Fn::Equals" | "Fn::Contains" | "Fn::EachMemberEquals" | "Fn::EachMemberIn" => {
+                (2..=2, "a list of two values")
+            }
             other => {
                 self.add_unknown_function(other, at);
                 return None;
             }
         };
-        let Some(items) = items else {
-            let takes = match name.as_str() {
-                "Fn::Not" => "a list of one function",
-                "Fn::And" | "Fn::Or" => "a list of 2 to 10 functions",
-                _ => "a list of two values",
-            };
+        let Some(items) = argument.as_array().filter(|items| counts.contains(&items.len())) else {
             self.add_error(Code::InvalidIntrinsic, format!("`{name}` takes {takes}"), at);
             return None;
         };
@@ -239,11 +218,9 @@ impl RuleChecker<'_> {
             )
         } else {
             let message = format!("`{name}` is not a function that a rule can use");
-            let error = Error::new(Code::UnsupportedIntrinsic, message);
-            match nearest(name, ASSERTION_FUNCTIONS.iter().copied()) {
-                Some(near) => error.hint(format!("did you mean `{near}`?")),
-                None => error.hint(format!("a rule can use {}", list(ASSERTION_FUNCTIONS))),
-            }
+            Error::new(Code::UnsupportedIntrinsic, message)
+                .hint(format!("a rule can use {}", list(ASSERTION_FUNCTIONS)))
+                .suggest(name, ASSERTION_FUNCTIONS.iter().copied())
         };
         self.errors.push(error.detail("fragment", name).place(&at.place()));
     }
@@ -342,15 +319,9 @@ impl RuleChecker<'_> {
             return self.malformed("`Fn::ValueOfAll` takes `[type, attribute]`", argument, at);
         };
         let type_name = self.type_with_attribute(type_name, attribute, at)?;
-        let of_type: Vec<&String> = self
-            .template
-            .parameters
-            .iter()
-            .filter(|(_, parameter)| parameter.element_type() == type_name)
-            .map(|(name, _)| name)
-            .collect();
+        let declared = &self.template.parameters;
         let mut values = Vec::new();
-        for name in of_type {
+        for (name, _) in declared.iter().filter(|(_, parameter)| parameter.element_type() == type_name) {
             match self.parameter_value(name, at)? {
                 Operand::Text(value) => values.push(value),
                 Operand::List(all) => values.extend(all),
@@ -385,21 +356,21 @@ impl RuleChecker<'_> {
         None
     }
 
-    /// Returns the attribute of each value that has it, or `None` if any answer is unknown.
+    /// Returns the attribute of each value that has it, or `None` if any result is unknown.
     fn look_up_attributes(&self, type_name: &str, values: &[String], attribute: &str) -> Option<Vec<String>> {
-        // All questions are asked before the first unknown answer ends the function, so that the caller can
-        // look them up together.
-        let responses = values.iter().map(|value| {
+        // All lookups are noted before the first unknown result ends the function, so that the caller can
+        // make them together.
+        let results = values.iter().map(|value| {
             self.lookups.get(Lookup::Attribute {
                 type_name: type_name.to_owned(),
                 value: value.clone(),
                 attribute: attribute.to_owned(),
             })
         });
-        let responses: Vec<Option<LookupResult>> = responses.collect();
+        let results: Vec<Option<LookupResult>> = results.collect();
         let mut found = Vec::new();
-        for response in responses {
-            if let LookupResult::List(values) = response? {
+        for result in results {
+            if let LookupResult::List(values) = result? {
                 found.extend(values);
             }
         }
@@ -427,10 +398,7 @@ impl RuleChecker<'_> {
             Error::new(Code::UnresolvedReference, format!("the template declares no parameter `{name}`"))
                 .detail("fragment", name)
                 .place(&at.place());
-        self.errors.push(match nearest(name, self.template.parameters.keys().map(String::as_str)) {
-            Some(near) => error.hint(format!("did you mean `{near}`?")),
-            None => error,
-        });
+        self.errors.push(error.suggest(name, self.template.parameters.keys().map(String::as_str)));
         None
     }
 }

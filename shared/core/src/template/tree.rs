@@ -18,17 +18,17 @@ use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
 use self::exports::{Export, StackImports};
-use super::check::UnknownResources;
+use super::check::{UnknownResources, pending};
 use super::reads::{Reads, UnknownImports, reads};
 use super::{
     BoundParameters, Imports, Lookups, OutputValue, ParameterSources, PseudoParameters, Resource, Resources,
     Scope, Template, bind, check, conditions, dependencies, evaluate, holds, outputs, properties,
 };
-use crate::error::{Code, Error, Result, TemplateLocation, nearest};
+use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::json;
 use crate::name::RecordKey;
 use crate::state::tree::{NESTED, id, key_of, parts};
-use crate::value::{Node, Reason};
+use crate::value::Node;
 
 /// The template of a nested stack, and the stacks that are nested in it, by logical id.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -215,10 +215,8 @@ impl<'t> StackTree<'t> {
                 });
             match decided {
                 Ok((template, conditions)) => {
-                    opened.push((
-                        path,
-                        OpenedStack { key, template, nested: &nested.nested, pseudo, conditions },
-                    ));
+                    let stack = OpenedStack { key, template, nested: &nested.nested, pseudo, conditions };
+                    opened.push((path, stack));
                 }
                 Err(error) => errors.push(error),
             }
@@ -433,21 +431,11 @@ impl<'t> StackTree<'t> {
         let found = stack.template.outputs.get(name);
         let Some(output) = found.filter(|output| holds(output.condition.as_deref(), &stack.conditions))
         else {
-            let mut error = Error::new(
-                Code::UnresolvedReference,
-                format!("nested stack `{logical_id}` has no attribute `{attribute}`"),
-            )
-            .detail("logicalId", logical_id);
-            let names = stack
-                .template
-                .outputs
-                .keys()
-                .map(|name| format!("{OUTPUTS_PREFIX}{name}"))
-                .collect::<Vec<_>>();
-            if let Some(near) = nearest(attribute, names.iter().map(String::as_str)) {
-                error = error.hint(format!("did you mean `{near}`?"));
-            }
-            return Err(error);
+            let message = format!("nested stack `{logical_id}` has no attribute `{attribute}`");
+            let error = Error::new(Code::UnresolvedReference, message).detail("logicalId", logical_id);
+            let names: Vec<String> =
+                stack.template.outputs.keys().map(|name| format!("{OUTPUTS_PREFIX}{name}")).collect();
+            return Err(error.suggest(attribute, names.iter().map(String::as_str)));
         };
         self.output(path, name, &output.value, known)
     }
@@ -475,13 +463,7 @@ const OUTPUTS_PREFIX: &str = "Outputs.";
 impl OpenedStack<'_> {
     /// Returns the resources of this stack that are nested stacks and whose condition is true.
     pub fn nested_resources(&self) -> impl Iterator<Item = (&str, &Resource)> {
-        self.template
-            .resources
-            .iter()
-            .filter(|(_, resource)| {
-                resource.type_name == NESTED && holds(resource.condition.as_deref(), &self.conditions)
-            })
-            .map(|(logical_id, resource)| (logical_id.as_str(), resource))
+        self.template.active_resources(&self.conditions).filter(|(_, resource)| resource.type_name == NESTED)
     }
 }
 
@@ -531,10 +513,6 @@ impl Resources for StackResources<'_, '_> {
             self.known.resources.attribute(&id, name)
         }
     }
-}
-
-fn pending(id: &str, attribute: Option<&str>) -> Node {
-    Node::Unknown(Reason::Pending { logical_id: id.to_owned(), attribute: attribute.map(str::to_owned) })
 }
 
 #[cfg(test)]

@@ -35,19 +35,11 @@ pub fn to_json(template: Vec<u8>) -> Result<Vec<u8>> {
                 return Err(Error::new(Code::InvalidTemplate, too_deep("the template")));
             }
             Event::SequenceStart { tag, .. } => {
-                open.push(Collection {
-                    value: json!([]),
-                    key: None,
-                    function: tag.as_deref().and_then(function),
-                });
+                open.push(Collection::new(json!([]), tag.as_deref()));
                 continue;
             }
             Event::MappingStart { tag, .. } => {
-                open.push(Collection {
-                    value: json!({}),
-                    key: None,
-                    function: tag.as_deref().and_then(function),
-                });
+                open.push(Collection::new(json!({}), tag.as_deref()));
                 continue;
             }
             Event::Scalar { value, style: ScalarStyle::Plain { .. }, tag: None, .. } => plain(&value),
@@ -56,10 +48,8 @@ pub fn to_json(template: Vec<u8>) -> Result<Vec<u8>> {
                 open.pop().map(|it| call(it.function, it.value)).unwrap_or_default()
             }
             Event::Alias { .. } => {
-                return Err(refused(
-                    "an alias, which CloudFormation does not allow either,",
-                    span.start.line(),
-                ));
+                let alias = "an alias, which CloudFormation does not allow either,";
+                return Err(refused(alias, span.start.line()));
             }
             _ => continue,
         };
@@ -81,17 +71,18 @@ struct Collection {
 }
 
 impl Collection {
+    fn new(value: Value, tag: Option<&Tag>) -> Self {
+        Self { value, key: None, function: tag.and_then(function) }
+    }
+
     fn wants_key(&self) -> bool {
         self.value.is_object() && self.key.is_none()
     }
 }
 
-fn refused(what: &str, line: usize) -> Error {
-    Error::new(
-        Code::InvalidTemplate,
-        format!("the template is not JSON, and as YAML it has {what} in line {line}"),
-    )
-    .detail("line", line)
+fn refused(problem: &str, line: usize) -> Error {
+    let message = format!("the template is not JSON, and as YAML it has {problem} in line {line}");
+    Error::new(Code::InvalidTemplate, message).detail("line", line)
 }
 
 /// Returns the long name of the intrinsic function for which a tag such as `!Sub` stands.

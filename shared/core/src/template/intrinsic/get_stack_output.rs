@@ -10,7 +10,7 @@
 use serde_json::Value;
 
 use super::{Evaluate, Function};
-use crate::error::{Error, Result, nearest};
+use crate::error::{Error, Result};
 use crate::name::{RecordKey, Region, RoleArn, StackName};
 use crate::template::analyzer::{Analyzer, Context};
 use crate::template::path::Path;
@@ -144,10 +144,7 @@ fn check_form(argument: &Value, at: &Path<'_>, errors: &mut Vec<Error>) {
     );
     for key in map.keys().filter(|key| !ARGUMENTS.contains(&key.as_str())) {
         let error = FUNCTION.error(&format!("does not take an argument `{key}`"), at);
-        errors.push(match nearest(key, ARGUMENTS) {
-            Some(near) => error.hint(format!("did you mean `{near}`?")),
-            None => error,
-        });
+        errors.push(error.suggest(key, ARGUMENTS));
     }
 }
 

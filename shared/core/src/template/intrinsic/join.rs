@@ -12,7 +12,7 @@ use crate::template::analyzer::Analyzer;
 use crate::template::evaluate::{append_text, eval, expect_text, kind};
 use crate::template::path::Path;
 use crate::template::text::TextBuilder;
-use crate::value::{Node, Piece, Text};
+use crate::value::{Node, Text};
 
 pub(super) static FUNCTION: Function = Function {
     name: "Fn::Join",
@@ -54,11 +54,7 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>, builder: &mut Te
             }
         }
         Node::NoValue => {}
-        Node::Unknown(reason) => {
-            let mut unknown = Text::default();
-            unknown.push(Piece::Unknown(reason));
-            builder.push_value(&unknown);
-        }
+        Node::Unknown(reason) => builder.push_value(&Text::of_unknown(reason)),
         other => return Err(FUNCTION.error(&format!("joins a list, not {}", kind(&other)), at)),
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! The intrinsic functions of the template language. Each function has a file here and a resource state in
+//! The intrinsic functions of the template language. Each function has a file here and an entry in
 //! [`FUNCTIONS`].
 
 mod and;
@@ -31,7 +31,7 @@ use super::loops::LOOP_PREFIX;
 use super::parse::kind;
 use super::path::Path;
 use super::text::TextBuilder;
-use crate::error::{Code, Error, Result, nearest};
+use crate::error::{Code, Error, Result};
 use crate::value::Node;
 
 /// An intrinsic function.
@@ -192,19 +192,15 @@ pub(super) fn unsupported(name: &str, at: &Path<'_>) -> Error {
             .detail("fragment", name)
             .place(&at.place());
     }
-    let known = UNSUPPORTED.contains(&name);
-    let message = if known {
-        format!("`{name}` is not supported by this release")
+    let error = if UNSUPPORTED.contains(&name) {
+        Error::new(Code::UnsupportedIntrinsic, format!("`{name}` is not supported by this release"))
+            .hint(DEPLOY_WITH_CLOUDFORMATION)
     } else {
-        format!("CloudFormation has no function `{name}`")
+        Error::new(Code::UnsupportedIntrinsic, format!("CloudFormation has no function `{name}`"))
+            .hint("correct the name; if a macro defines this function, deploy the stack with CloudFormation")
+            .suggest(name, FUNCTIONS.iter().map(|function| function.name))
     };
-    let error = Error::new(Code::UnsupportedIntrinsic, message).detail("fragment", name).place(&at.place());
-    match nearest(name, FUNCTIONS.iter().map(|function| function.name)).filter(|_| !known) {
-        Some(near) => error.hint(format!("did you mean `{near}`?")),
-        None if known => error.hint(DEPLOY_WITH_CLOUDFORMATION),
-        None => error
-            .hint("correct the name; if a macro defines this function, deploy the stack with CloudFormation"),
-    }
+    error.detail("fragment", name).place(&at.place())
 }
 
 #[cfg(test)]

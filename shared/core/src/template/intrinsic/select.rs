@@ -10,6 +10,7 @@ use crate::template::Scope;
 use crate::template::analyzer::Analyzer;
 use crate::template::evaluate::{eval, kind};
 use crate::template::path::Path;
+use crate::text::several;
 use crate::value::Node;
 
 pub(super) static FUNCTION: Function = Function {
@@ -42,8 +43,7 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
         Some(Node::Null) => Err(FUNCTION.error(&format!("selects element {position}, which is null"), at)),
         Some(_) => Ok(items.swap_remove(position)),
         None => {
-            let elements =
-                if items.len() == 1 { "1 element".to_owned() } else { format!("{} elements", items.len()) };
+            let elements = several(items.len(), "element");
             Err(FUNCTION
                 .error(&format!("selects element {position} of a list of {elements}, counted from 0"), at))
         }
