@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cdkd_aws::edge::respond;
+use cdkd_aws::edge::{parse_payload, respond};
 use cdkd_aws::providers::adoption::StackProgress;
 use cdkd_aws::{Invocation, system};
 use cdkd_core::run::Run;
@@ -53,8 +53,7 @@ enum Status {
 
 /// See `docs/contracts.md` for payload and answer.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
-    let Payload { action, run, mut stacks } = serde_json::from_value(payload)
-        .map_err(|error| Error::new(Code::InvalidInput, format!("the payload of adopt: {error}")))?;
+    let Payload { action, run, mut stacks } = parse_payload(payload, "adopt")?;
     // The stacks that this invocation has updated.
     let mut updated = BTreeSet::new();
     let mut was_refused = false;

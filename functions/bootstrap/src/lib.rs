@@ -12,6 +12,7 @@ mod info;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::assets::registry::Repository;
+use cdkd_aws::edge::parse_payload;
 use cdkd_aws::store::buckets::Bucket;
 use cdkd_core::assets::marker::{Marker, check_not_reserved, choose_storage};
 use cdkd_core::assets::table::Storage;
@@ -54,10 +55,8 @@ enum Action {
 /// Handles one request. The module documentation describes the input.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let warnings = check_fields(&payload, &forms::BOOTSTRAP)?;
-    let payload: Payload = serde_json::from_value(payload).map_err(|error| {
-        Error::new(Code::InvalidInput, format!("the payload of bootstrap: {error}"))
-            .hint("`action` is `create`, `info` or `destroy`")
-    })?;
+    let payload: Payload = parse_payload(payload, "bootstrap")
+        .map_err(|error| error.hint("`action` is `create`, `info` or `destroy`"))?;
     let region: Region =
         payload.region.as_deref().map_or_else(|| Ok(invocation.settings.region.clone()), str::parse)?;
     if region.partition() != invocation.settings.region.partition() {

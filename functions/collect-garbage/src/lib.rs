@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cdkd_aws::assets::registry::Repository;
+use cdkd_aws::edge::parse_payload;
 use cdkd_aws::{Invocation, settings, system};
 use cdkd_core::assets::published::PublishedAssets;
 use cdkd_core::assets::table::Storage;
@@ -60,10 +61,8 @@ struct ReportedAsset<'a> {
 /// See `docs/contracts.md` for payloads and answers.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let warnings = check_fields(&payload, &forms::COLLECT_GARBAGE)?;
-    let payload: Payload = serde_json::from_value(payload).map_err(|error| {
-        Error::new(Code::InvalidInput, format!("the payload of collect-garbage: {error}"))
-            .hint("give `{\"region\": \"eu-west-1\", \"olderThan\": \"30d\"}`, with `\"dryRun\": true` to change nothing")
-    })?;
+    let hint = "give `{\"region\": \"eu-west-1\", \"olderThan\": \"30d\"}`, with `\"dryRun\": true` to change nothing";
+    let payload: Payload = parse_payload(payload, "collect-garbage").map_err(|error| error.hint(hint))?;
     Ok(with_warnings(clean_region(payload, invocation).await?, &warnings))
 }
 

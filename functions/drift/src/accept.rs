@@ -1,34 +1,22 @@
 //! Notes on record what somebody has changed in AWS, so that the next deploy undoes it.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use cdkd_aws::store::stack::Session;
-use cdkd_aws::{settings, system};
 use cdkd_core::drift::observations;
 use cdkd_core::plan::live::compare::changed_properties;
 use cdkd_core::provider::single_resource_stack::deleted_by_hand;
 use cdkd_core::run::Run;
 use cdkd_core::state::{Change, Deploy, ResourceState};
-use cdkd_core::{Code, Result, schema};
+use cdkd_core::{Result, schema};
 
-use crate::check::{Checker, LOCK_TIMEOUT, Seen, observed_of, resources};
+use crate::check::{Checker, Seen, observed_of, resources};
 
 /// Accepts what AWS has for all resources of a stack. The resources are read again under the lock, because a deploy may have
 /// changed them since.
 pub(crate) async fn accept(checker: &Checker<'_>, run: &Run) -> Result<()> {
-    let until = settings::now() + LOCK_TIMEOUT;
-    loop {
-        let accepted = Session::alone(checker.invocation, run, checker.key, async |session| {
-            accept_locked(checker, session).await
-        });
-        match accepted.await {
-            Err(error) if error.code() == Code::StackLocked && settings::now() < until => {
-                system::sleep(settings::jitter(Duration::from_secs(1))).await;
-            }
-            other => return other,
-        }
-    }
+    let work = async |session: &Session| accept_locked(checker, session).await;
+    Session::alone_when_free(checker.invocation, run, checker.key, work).await
 }
 
 async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
@@ -59,16 +47,16 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
                     state.add_changed_by_hand(["PolicyDocument"]);
                 }
                 // A resource that cdkd deploys in parts stays on record with those that exist.
-                states.insert(
-                    id,
-                    state.filter(|state| {
-                        !resource.part.is_empty() && !state.cloud_control_resources().is_empty()
-                    }),
-                );
+                let has_parts = |state: &ResourceState| {
+                    !resource.part.is_empty() && !state.cloud_control_resources().is_empty()
+                };
+                states.insert(id, state.filter(has_parts));
             }
             Seen::Model(model, differences) => {
                 found.push((resource, model));
-                if let Some(mut state) = resource_state().filter(|_| !differences.deployed.is_empty()) {
+                if !differences.deployed.is_empty()
+                    && let Some(mut state) = resource_state()
+                {
                     state.add_changed_by_hand(changed_properties(&differences.deployed));
                     states.insert(id, Some(state));
                 }
@@ -89,12 +77,9 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
         Some(((*id).to_owned(), serde_json::json!({ state.resource_type(): state.generated_name()? })))
     });
     let former_names: Vec<_> = deleted.collect();
-    let change = |(logical_id, state): (&str, Option<ResourceState>)| {
-        let logical_id = logical_id.to_owned();
-        state.map_or(Change::Remove { logical_id: logical_id.clone() }, |state| Change::Put {
-            logical_id,
-            state,
-        })
+    let change = |(logical_id, state): (&str, Option<ResourceState>)| match state {
+        Some(state) => Change::Put { logical_id: logical_id.to_owned(), state },
+        None => Change::Remove { logical_id: logical_id.to_owned() },
     };
     let changes: Vec<Change> = states.into_iter().map(change).collect();
     if !changes.is_empty() {
@@ -106,10 +91,6 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
         records.save().await?;
     }
     let place = observations::place(&checker.invocation.settings.prefix, checker.key);
-    checker
-        .invocation
-        .state
-        .change_derived(&place, async |_| Ok(Some(observations.to_bytes())))
-        .await
-        .map(drop)
+    let bucket = &checker.invocation.state;
+    bucket.change_derived(&place, async |_| Ok(Some(observations.to_bytes()))).await.map(drop)
 }

@@ -6,7 +6,7 @@ use cdkd_aws::edge::batches::{BatchRef, BatchResponse};
 use cdkd_aws::providers::call_rates::CallRates;
 use cdkd_aws::providers::live::LiveResources;
 use cdkd_aws::providers::schedules::Schedule;
-use cdkd_aws::store::stack::Session;
+use cdkd_aws::store::stack::{LOCK_TIMEOUT, Session};
 use cdkd_aws::tasks::concurrently;
 use cdkd_aws::{Invocation, settings, system};
 use cdkd_core::drift::observations::{self, Observations};
@@ -30,8 +30,6 @@ const TRIES: u32 = 8;
 const RECHECK_DELAY: Duration = Duration::from_secs(2);
 /// How long before its time limit an invocation begins no further stack.
 const MARGIN: Duration = Duration::from_secs(15);
-/// How long a stack is waited for that another run works on, in milliseconds, if its changes are to be accepted.
-pub(crate) const LOCK_TIMEOUT: i64 = 5_000;
 
 fn too_large(key: &RecordKey) -> Error {
     let message =
@@ -219,11 +217,7 @@ impl Checker<'_> {
         let (invocation, region) = (self.invocation, &self.key.region);
         let cloud = invocation.aws.cloud_control.of(region);
         let services = invocation.aws.own_service_apis();
-        let live = LiveResources {
-            cloud: &cloud,
-            services: Some(&services),
-            place: (&invocation.settings.account, region),
-        };
+        let live = LiveResources { cloud: &cloud, services: &services, place: self.place() };
         let mut tries = 0;
         loop {
             self.rates.wait_for_turn(region.as_str(), invocation.left(Duration::ZERO)).await;

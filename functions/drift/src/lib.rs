@@ -16,9 +16,9 @@ mod list;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::edge::batches::{BatchRef, ListPayload};
-use cdkd_aws::edge::respond;
+use cdkd_aws::edge::{parse_payload, respond};
+use cdkd_core::Result;
 use cdkd_core::run::Run;
-use cdkd_core::{Code, Error, Result};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -32,10 +32,8 @@ enum Payload {
 
 /// See `docs/contracts.md` for payloads and answers.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
-    let payload: Payload = serde_json::from_value(payload).map_err(|error| {
-        Error::new(Code::InvalidInput, format!("the payload of drift: {error}"))
-            .hint("start the state machine `cdkd-drift`, which invokes this function")
-    })?;
+    let payload: Payload = parse_payload(payload, "drift")
+        .map_err(|error| error.hint("start the state machine `cdkd-drift`, which invokes this function"))?;
     match payload {
         Payload::List(payload) => respond(&list::list(payload, &invocation).await?),
         Payload::Check(batch) => respond(&check::check(batch, &invocation).await?),

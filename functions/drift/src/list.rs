@@ -16,8 +16,7 @@ pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Resul
     let run = Run::new(payload.execution, payload.name, RunOperation::Drift);
     let estate = invocation.estate.list().await?;
     // The resources of nested stacks are checked with those of their parents.
-    let stacks: BTreeSet<RecordKey> =
-        estate.records.into_iter().map(|(key, _)| key).filter(|key| key.stack.parent().is_none()).collect();
+    let stacks: BTreeSet<RecordKey> = estate.into_keys().filter(|key| key.stack.parent().is_none()).collect();
     selection.check_names(stacks.iter())?;
     forget_others(invocation, &stacks).await?;
 

@@ -105,7 +105,7 @@ impl<'s> Context<'s> {
         if schedule.is_none() && !services::is_only_way(type_name) {
             self.wait_for_turn(READS).await;
         }
-        let live = LiveResources { cloud: &self.cloud, services: Some(&self.services), place: self.place() };
+        let live = LiveResources { cloud: &self.cloud, services: &self.services, place: self.place() };
         let response = live.read(type_name, address.identifier, schedule.as_ref()).await;
         self.secrets.gated(response, |model| model.map(|model| self.secrets.model(&model, type_name)))
     }

@@ -114,9 +114,10 @@ impl Host for AwsHost<'_> {
             let versions = secrets.reader.read_secrets(body.secrets()).await?;
             // AWS may also repeat secrets that the resource was given before.
             let state = self.context.record.borrow().resource(&request.logical_id);
-            if let Some(state) = state.filter(|_| {
-                request.operation != Operation::Delete && !request.provider.takes_all_properties()
-            }) {
+            if let Some(state) = state
+                && request.operation != Operation::Delete
+                && !request.provider.takes_all_properties()
+            {
                 self.recognize_secrets(&state).await;
             }
             secrets.read_secrets_of_handler(&request.type_name, &body).await?;
@@ -162,11 +163,10 @@ impl Host for AwsHost<'_> {
         let is_destroy = run.operation == RunOperation::Destroy;
         Box::pin(async move {
             if reach == Reach::Run {
-                let reads = self
-                    .neighbours
-                    .iter()
-                    .filter(|_| !is_destroy)
-                    .map(|key| invocation.state.records().tree(key, &[]));
+                if is_destroy {
+                    return Ok(());
+                }
+                let reads = self.neighbours.iter().map(|key| invocation.state.records().tree(key, &[]));
                 for (key, tree) in self.neighbours.iter().zip(try_concurrently(UNLIMITED, reads).await?) {
                     if let Some(record) = tree.merged() {
                         visit(key, &record);
@@ -175,15 +175,8 @@ impl Host for AwsHost<'_> {
                 return Ok(());
             }
             let is_other = |root: RecordKey| root != *own && !(is_destroy && self.neighbours.contains(&root));
-            let keys: Vec<_> = invocation
-                .estate
-                .list()
-                .await?
-                .records
-                .into_iter()
-                .map(|(key, _)| key)
-                .filter(|key| is_other(lock_of(key)))
-                .collect();
+            let keys = invocation.estate.list().await?.into_keys();
+            let keys: Vec<_> = keys.filter(|key| is_other(lock_of(key))).collect();
             for keys in keys.chunks(IN_MEMORY) {
                 for (key, record) in invocation.state.records().read_all(keys.to_vec()).await {
                     match record {

@@ -22,10 +22,10 @@ mod secrets;
 
 use std::time::Duration;
 
-use cdkd_aws::edge::{CaughtError, respond};
+use cdkd_aws::Invocation;
+use cdkd_aws::edge::{CaughtError, parse_payload, respond};
 use cdkd_aws::store::revisions::Fetched;
 use cdkd_aws::store::stack::{Session, StackRecordStore};
-use cdkd_aws::{Invocation, settings};
 use cdkd_core::lifecycle::{DeployOptions, Engine, Host as _, Settings, StepLog, Worked};
 use cdkd_core::protocol::call::TimeBudget;
 use cdkd_core::run::documents::config::RunConfig;
@@ -37,7 +37,7 @@ use cdkd_core::run::steps::begin::{note_deploy, stack_id_of};
 use cdkd_core::run::steps::clean_up;
 use cdkd_core::run::steps::resolve::PlanDocument;
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
-use cdkd_core::{Code, Error, Result, plan};
+use cdkd_core::{Result, plan};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::Notify;
@@ -96,12 +96,10 @@ impl Response {
 
 /// Returns `{status: "more" | "done" | "failed", deletes, error?, stack}` for `{action, run, stack}`.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
-    let Payload { action, run, stack } = serde_json::from_value(payload).map_err(|error| {
-        Error::new(Code::InvalidInput, format!("the payload of provision: {error}"))
-            .hint("`action` is one of recover, apply, publishProxy, cleanUp")
-    })?;
+    let Payload { action, run, stack } = parse_payload(payload, "provision")
+        .map_err(|error| error.hint("`action` is one of recover, apply, publishProxy, cleanUp"))?;
     // A fifth of the time, but 1.5 to 15 seconds, is kept free to save the records and to answer.
-    let limit = Duration::from_millis(u64::try_from(invocation.deadline - settings::now()).unwrap_or(0));
+    let limit = invocation.left(Duration::ZERO);
     let margin = (limit / 5).clamp(Duration::from_millis(1500), Duration::from_secs(15));
     let worked = Session::work_on(&invocation, &run, &stack, async |session| {
         let mut records = session.record().await?;
@@ -125,15 +123,10 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         };
         progress::follow(session, &stack, (&engine.log, &ended), Box::pin(work)).await
     });
+    let documents = invocation.runs.documents(&run);
     let worked = match action {
         Action::Recover => worked.await,
-        _ => {
-            invocation
-                .runs
-                .documents(&run)
-                .while_reading_ahead(&stack, |name| name == PlanDocument::NAME, Box::pin(worked))
-                .await
-        }
+        _ => documents.while_reading_ahead(&stack, |name| name == PlanDocument::NAME, Box::pin(worked)).await,
     };
     let (worked, journal) = worked?;
     let (worked, stack) = worked?;
@@ -149,9 +142,8 @@ async fn assume_role(
 ) -> Result<Invocation> {
     let Session { invocation, key, run, found, .. } = session;
     if action == Action::Recover {
-        return invocation
-            .acting_as(role::of_recovery(&records.record, !found.open.is_empty()).as_ref())
-            .await;
+        let role = role::of_recovery(&records.record, !found.open.is_empty());
+        return invocation.acting_as(role.as_ref()).await;
     }
     let role = if run.operation == RunOperation::Destroy {
         let revisions = invocation.state.revisions(key);

@@ -16,8 +16,7 @@ use cdkd_core::assets::images::Image;
 use cdkd_core::{Code, Error};
 use tokio::sync::{OnceCell, Semaphore};
 
-use crate::images::Stop;
-use crate::{Publishing, plan, work};
+use crate::{Publishing, Stop, plan};
 
 /// The pause between two looks at a build.
 const PAUSE: Duration = Duration::from_secs(3);
@@ -51,12 +50,7 @@ impl<'a> Builds<'a> {
     }
 
     /// Builds an image, which the builder pushes to its repository.
-    pub async fn build(
-        &self,
-        image: &Image,
-        account: &str,
-        source: &ImageBuild,
-    ) -> std::result::Result<(), Stop> {
+    pub async fn build(&self, image: &Image, account: &str, source: &ImageBuild) -> Result<(), Stop> {
         let Some(builder) = &self.builder else { return Err(no_builder(image).into()) };
         let name = &image.name;
         let host = registry_host(account, &image.region);
@@ -96,7 +90,7 @@ impl<'a> Builds<'a> {
         image: &Image,
         source: &ImageBuild,
         (reference, host): (&str, String),
-    ) -> std::result::Result<Build, Stop> {
+    ) -> Result<Build, Stop> {
         let settings = &self.publishing.invocation.settings;
         let own_host = registry_host(settings.account.as_str(), &settings.region);
         let input = build_input(image, source, reference, &format!("{own_host}/{CACHE}"))?;
@@ -112,18 +106,10 @@ impl<'a> Builds<'a> {
         let job = plan::job(self.publishing.source, &folder, self.execution, |tree, folder| {
             Ok(tree.context_below(folder))
         })?;
-        let permit = self
-            .folders
-            .acquire()
-            .await
-            .map_err(|error| Error::new(Code::InternalError, error.to_string()))?;
-        let written = self.publishing.stream(&job).await;
+        // The semaphore is never closed.
+        let permit = self.folders.acquire().await;
+        self.publishing.stream(&job).await?;
         drop(permit);
-        match written {
-            Ok(written) => drop(written?),
-            Err(work::Stop::Late) => return Err(Stop::Late),
-            Err(work::Stop::Failed(error)) => return Err(error.into()),
-        }
         let mut registries = vec![own_host, host];
         registries.dedup();
         let image = ImageToBuild {

@@ -30,7 +30,9 @@ use tokio::sync::Semaphore;
 
 use crate::archive::ArchiveReader;
 use crate::builds::Builds;
-use crate::{Address, Publishing};
+use crate::source::SourceFile;
+use crate::work::broken;
+use crate::{Address, Publishing, Stop};
 
 /// How many images are published at once. Most of them wait for a build, or for one of the limits below.
 const IMAGES: usize = 64;
@@ -42,25 +44,6 @@ const SHARED: usize = 16;
 const UPLOADS: usize = 2;
 /// How many bytes of a layer are read at once.
 const READ: u64 = 4 << 20;
-
-/// Why an image was not published.
-pub(crate) enum Stop {
-    /// Time is short.
-    Late,
-    Refused(Refusal),
-}
-
-impl From<Refusal> for Stop {
-    fn from(refusal: Refusal) -> Self {
-        Self::Refused(refusal)
-    }
-}
-
-impl From<Error> for Stop {
-    fn from(error: Error) -> Self {
-        Self::Refused(Refusal::Other(error))
-    }
-}
 
 /// The registries to which images are published, and what is shared by all uploads.
 pub(crate) struct Images<'a> {
@@ -178,7 +161,7 @@ impl<'a> Images<'a> {
     }
 
     /// Publishes an image, and returns its digest.
-    async fn publish_one(&self, image: &Image) -> std::result::Result<String, Stop> {
+    async fn publish_one(&self, image: &Image) -> Result<String, Stop> {
         let registry = self.registry(image)?;
         for other in &image.other_names {
             let found = match registry.manifests(&other.repository, &[&other.tag]).await {
@@ -213,7 +196,7 @@ impl<'a> Images<'a> {
         image: &Image,
         registry: &ImageRegistry,
         path: &str,
-    ) -> std::result::Result<String, Stop> {
+    ) -> Result<String, Stop> {
         let FileTreeEntry::File(held) = self.publishing.source.tree.find(path)? else {
             return Err(Error::new(Code::InvalidAssembly, format!("the assembly has no file `{path}`"))
                 .hint("upload all of `cdk.out`, as `cdk synth` left it")
@@ -263,7 +246,7 @@ impl Copy<'_> {
         &'f self,
         manifest: &'f StoredManifest,
         tag: Option<&'f str>,
-    ) -> LocalBoxFuture<'f, std::result::Result<String, Stop>> {
+    ) -> LocalBoxFuture<'f, Result<String, Stop>> {
         Box::pin(async move {
             let document: Value = serde_json::from_str(&manifest.text)
                 .map_err(|_| Failure::unreadable().into_error("read the manifest of an image"))?;
@@ -287,7 +270,7 @@ impl Copy<'_> {
         })
     }
 
-    async fn blob(&self, digest: &str, size: u64) -> std::result::Result<(), Stop> {
+    async fn blob(&self, digest: &str, size: u64) -> Result<(), Stop> {
         // The semaphores are never closed.
         {
             let _permit = self.images.shares.acquire().await;
@@ -320,14 +303,14 @@ impl Copy<'_> {
 struct Archive<'a> {
     images: &'a Images<'a>,
     registry: &'a ImageRegistry,
-    held: &'a crate::source::SourceFile,
+    held: &'a SourceFile,
     repository: &'a str,
 }
 
 impl Archive<'_> {
     /// Uploads the layers and configurations to which a manifest and its children refer. Returns them by their offsets in
     /// the archive.
-    async fn upload(&self, manifest: &Manifest) -> std::result::Result<BTreeMap<u64, Published>, Stop> {
+    async fn upload(&self, manifest: &Manifest) -> Result<BTreeMap<u64, Published>, Stop> {
         let mut blobs = BTreeMap::new();
         collect_blobs(manifest, &mut blobs);
         let known: Vec<&str> = blobs.values().filter_map(|blob| blob.digest.as_deref()).collect();
@@ -358,11 +341,7 @@ impl Archive<'_> {
         Ok(published)
     }
 
-    async fn blob(
-        &self,
-        reader: &mut ArchiveReader<'_>,
-        blob: &Blob,
-    ) -> std::result::Result<Published, Stop> {
+    async fn blob(&self, reader: &mut ArchiveReader<'_>, blob: &Blob) -> Result<Published, Stop> {
         // The semaphore is never closed.
         let _permit = self.images.uploads.acquire().await;
         let size = blob.content.end - blob.content.start;
@@ -377,7 +356,7 @@ impl Archive<'_> {
             let end = blob.content.end.min(position + READ);
             let bytes = reader.read(position..end).await?;
             if (bytes.len() as u64) < end - position {
-                return Err(crate::work::broken(self.held, "is cut off").into());
+                return Err(broken(self.held, "is cut off").into());
             }
             write(&mut upload, encoder.as_mut(), &bytes).await?;
             position = end;
@@ -389,9 +368,7 @@ impl Archive<'_> {
         let published = upload.finish().await?;
         if let Some(known) = &blob.digest {
             if *known != published.digest {
-                return Err(
-                    crate::work::broken(self.held, "has a layer that does not match its digest").into()
-                );
+                return Err(broken(self.held, "has a layer that does not match its digest").into());
             }
             self.images.uploaded.set(self.images.uploaded.get() + 1);
         }
@@ -404,7 +381,7 @@ impl Archive<'_> {
         manifest: &'f Manifest,
         blobs: &'f BTreeMap<u64, Published>,
         tag: Option<&'f str>,
-    ) -> LocalBoxFuture<'f, std::result::Result<Published, Stop>> {
+    ) -> LocalBoxFuture<'f, Result<Published, Stop>> {
         Box::pin(async move {
             let parts = match &manifest.parts {
                 Parts::Blobs(parts) => {
@@ -430,7 +407,7 @@ async fn write(
     upload: &mut LayerUpload<'_>,
     encoder: Option<&mut GzEncoder<Vec<u8>>>,
     bytes: &[u8],
-) -> std::result::Result<(), Refusal> {
+) -> Result<(), Refusal> {
     let Some(encoder) = encoder else { return upload.write(bytes).await };
     for step in bytes.chunks(256 << 10) {
         // Writing to memory does not fail.

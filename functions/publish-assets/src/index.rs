@@ -34,15 +34,10 @@ impl<'a> PublishedIndex<'a> {
             let found = invocation.aws.store.get(&invocation.settings.runs_bucket, &place).await?;
             Ok::<_, cdkd_core::Error>(found.map(|object| (storage, object)))
         };
-        let read: BTreeMap<_, _> = try_concurrently(UNLIMITED, storages.into_iter().map(read))
-            .await?
-            .into_iter()
-            .flatten()
-            .collect();
-        let earlier = read
-            .iter()
-            .map(|(storage, object)| (storage.clone(), PublishedAssets::parse(&object.body)))
-            .collect();
+        let found = try_concurrently(UNLIMITED, storages.into_iter().map(read)).await?;
+        let read: BTreeMap<_, _> = found.into_iter().flatten().collect();
+        let earlier =
+            read.iter().map(|(name, it)| (name.clone(), PublishedAssets::parse(&it.body))).collect();
         Ok(Self {
             invocation,
             earlier,

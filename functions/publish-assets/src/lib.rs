@@ -24,7 +24,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cdkd_aws::clients::failure::Refusal;
-use cdkd_aws::edge::respond;
+use cdkd_aws::edge::{parse_payload, respond};
 use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_aws::{Invocation, settings, system};
 use cdkd_core::assets::collect::{Destination, denied};
@@ -57,8 +57,7 @@ struct Payload {
 /// Returns `{done, published, skipped, left, stacks}`. Unless `done` is true, the function has to be invoked
 /// again.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
-    let payload: Payload = serde_json::from_value(payload)
-        .map_err(|error| Error::new(Code::InvalidInput, format!("the payload of publish-assets: {error}")))?;
+    let payload: Payload = parse_payload(payload, "publish-assets")?;
     let run = &payload.run;
     if run.dry_run {
         return Err(Error::new(Code::InvalidInput, "a dry run publishes nothing"));
@@ -155,6 +154,25 @@ async fn keep(invocation: &Invocation, regions: BTreeSet<&Region>, assets: &Asse
         all.after = all.after.max(more.after);
         all
     }))
+}
+
+/// Why an asset was not published.
+pub(crate) enum Stop {
+    /// Time is short.
+    Late,
+    Refused(Refusal),
+}
+
+impl From<Refusal> for Stop {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        Self::Refused(Refusal::Other(error))
+    }
 }
 
 /// The state of one invocation.

@@ -12,7 +12,7 @@ use cdkd_core::assembly::source::assembly_not_found;
 use cdkd_core::assembly::zip::{ZipEntry, damaged, inflate};
 use cdkd_core::assets::spans::spans;
 use cdkd_core::assets::tree::FileTree;
-use cdkd_core::run::documents::assets::{Assets, FoundUpload, Listing, Upload, upload_changed};
+use cdkd_core::run::documents::assets::{Assets, FoundUpload, Listing, Upload};
 use cdkd_core::{Code, Error, Result};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 
@@ -85,13 +85,9 @@ impl OpenAssembly {
             let [offset, len] = [offset, len].map(|it| usize::try_from(it).unwrap_or(usize::MAX));
             return Ok(content.iter().skip(offset).take(len).copied().collect());
         }
-        fetch(invocation, (&self.bucket, &of.object.key, &of.object.etag), offset, len).await
+        let store = &invocation.aws.store;
+        store.range_of_upload((&self.bucket, &of.object.key, &of.object.etag), offset, len).await
     }
-}
-
-async fn fetch(invocation: &Invocation, of: (&str, &str, &str), offset: u64, len: u64) -> Result<Vec<u8>> {
-    let bytes = invocation.aws.store.range_if_match(of, offset, len).await?;
-    bytes.ok_or_else(|| upload_changed(&format!("s3://{}/{}", of.0, of.1)))
 }
 
 /// Lists the files of a zipped assembly, and of those of its parts that the assets need.
@@ -151,7 +147,7 @@ async fn add(
     links.sort_by_key(|(_, (offset, _))| *offset);
     let ranges: Vec<(u64, u64)> = links.iter().map(|(_, range)| *range).collect();
     let reads = spans(&ranges).into_iter().map(|span| async move {
-        let bytes = fetch(invocation, of, span.offset, span.len).await?;
+        let bytes = invocation.aws.store.range_of_upload(of, span.offset, span.len).await?;
         Ok::<_, Error>((span, bytes))
     });
     let mut reads = stream::iter(reads).buffer_unordered(2);

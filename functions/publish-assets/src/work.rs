@@ -14,10 +14,10 @@ use flate2::{Compression, Crc};
 use futures::stream::{self, StreamExt as _};
 use tokio::sync::Semaphore;
 
-use crate::Publishing;
 use crate::plan::{Body, Job, address};
 use crate::sink::Sink;
 use crate::source::{AHEAD, SourceFile};
+use crate::{Publishing, Stop};
 
 /// How many copies are under way at once.
 const COPIES: usize = 32;
@@ -37,19 +37,6 @@ const READ: u64 = 4 << 20;
 /// How many bytes are processed before other work gets its turn. Inflated, they are at most a thousand times
 /// as many.
 const STEP: usize = 8 << 10;
-
-/// Why a stream ended early.
-pub(crate) enum Stop {
-    /// Time is short.
-    Late,
-    Failed(Error),
-}
-
-impl From<Error> for Stop {
-    fn from(error: Error) -> Self {
-        Self::Failed(error)
-    }
-}
 
 impl<'a> Publishing<'a> {
     /// Writes the objects. Once time is short or one has failed, no new one is started.
@@ -141,20 +128,18 @@ impl<'a> Publishing<'a> {
             return;
         }
         match self.stream(job).await {
-            Ok(outcome) => self.end(job, outcome).await,
+            Ok(etag) => self.end(job, Ok(etag)).await,
+            Err(Stop::Refused(refusal)) => self.end(job, Err(refusal)).await,
             Err(Stop::Late) => self.ran_out_on(&job.file.name),
-            Err(Stop::Failed(error)) => {
-                self.fail(address(job.file), error.detail("asset", job.file.name.as_str()));
-            }
         }
     }
 
     /// Writes one object while its files are still being read, and returns its `ETag`.
-    pub(crate) async fn stream(&self, job: &Job<'_>) -> Result<Result<String, Refusal>, Stop> {
+    pub(crate) async fn stream(&self, job: &Job<'_>) -> Result<String, Stop> {
         let to = (job.file.bucket.as_str(), job.file.key.as_str());
         let mut sink = Sink::new(&self.invocation.aws.store, to, &job.content_type);
         match self.pour(job, &mut sink).await {
-            Ok(()) => Ok(sink.finish().await),
+            Ok(()) => Ok(sink.finish().await?),
             Err(stop) => {
                 sink.give_up().await;
                 Err(stop)
@@ -178,7 +163,7 @@ impl<'a> Publishing<'a> {
         });
         let mut reads = stream::iter(reads).buffered(AHEAD);
         let mut open: Option<Transcoder> = None;
-        let refused = |refusal| Stop::Failed(self.explain(job.file.destination(), refusal));
+        let refused = |refusal| Stop::from(self.explain(job.file.destination(), refusal));
         while let Some(read) = reads.next().await {
             let (pull, bytes, _place) = read?;
             if self.is_late() {

@@ -15,7 +15,7 @@ mod tool;
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::Invocation;
-use cdkd_aws::edge::respond;
+use cdkd_aws::edge::{parse_payload, respond};
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::assembly::input::{AssemblySource, DeployInput, Location};
 use cdkd_core::assembly::{Request, SelectedStack, Selection};
@@ -57,8 +57,7 @@ struct Payload {
 
 /// See `docs/contracts.md` for payload and answer.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
-    let payload: Payload = serde_json::from_value(payload)
-        .map_err(|error| Error::new(Code::InvalidInput, format!("the payload of read-assembly: {error}")))?;
+    let payload: Payload = parse_payload(payload, "read-assembly")?;
     let only_plans = Run::of_execution(&payload.execution).filter(|run| run.dry_run);
     let (given, approved) = saved_plan::complete(&invocation, payload.input, only_plans.is_some()).await?;
     let mut input = DeployInput::parse(&given)?;
@@ -231,13 +230,7 @@ fn config(
         }),
         levels: levels(selection),
         notices: selection.notices.clone(),
-        warnings: input
-            .warnings
-            .iter()
-            .chain(&selection.warnings)
-            .chain(&adoption.warnings)
-            .cloned()
-            .collect(),
+        warnings: [&input.warnings[..], &selection.warnings[..], &adoption.warnings[..]].concat(),
     }
 }
 
@@ -416,12 +409,8 @@ async fn check_stack(
 /// Refuses types that the registry of the account does not have either.
 async fn check_registry(invocation: &Invocation, region: &Region, types: UnlistedTypes) -> Result<()> {
     let ask = |(type_name, place): (String, TemplateLocation)| async move {
-        match invocation
-            .cloudformation
-            .registered_type(region, &type_name)
-            .await
-            .map_err(|refused| refused.error)?
-        {
+        let registered = invocation.cloudformation.registered_type(region, &type_name).await;
+        match registered.map_err(|refused| refused.error)? {
             Some(_) => Ok(()),
             None => Err(provider::unknown_type(&type_name).place(&place)),
         }

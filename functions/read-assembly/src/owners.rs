@@ -94,7 +94,7 @@ pub(crate) async fn check_owners(
         }
     }
     let regions: Vec<_> = wanted.iter().map(|one| &one.key.region).collect();
-    let keys = invocation.estate.list().await?.records.into_iter().map(|(key, _)| key);
+    let keys = invocation.estate.list().await?.into_keys();
     let reads = keys.filter(|key| regions.contains(&&key.region)).map(|key| async {
         let record = invocation.state.other_records().read(&key).await?;
         Ok::<_, Error>((key, record))

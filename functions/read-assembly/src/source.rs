@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::assets::uploaded_zip::UploadedZip;
-use cdkd_aws::tasks::try_concurrently;
+use cdkd_aws::tasks::concurrently;
 use cdkd_core::assembly::input::{DeployInput, Location};
 use cdkd_core::assembly::parts::Parts;
 use cdkd_core::assembly::source::assembly_not_found;
@@ -81,8 +81,7 @@ impl<'a> StoredAssembly<'a> {
             if needed.is_empty() {
                 return opening.finish();
             }
-            let reads = needed.iter().map(|path| async { Ok::<_, Error>(self.document(path).await) });
-            let documents = try_concurrently(IN_FLIGHT, reads).await?;
+            let documents = concurrently(IN_FLIGHT, needed.iter().map(|path| self.document(path))).await;
             for (path, document) in needed.iter().zip(documents) {
                 // If there is nothing at all below the prefix, the error is about the address, not about a
                 // missing manifest.

@@ -72,12 +72,8 @@ async fn follow(event: &Value, invocation: &Invocation) -> Result<Value> {
         let references =
             invocation.estate.change_references(&region, &read, DeletedRecords::These(&gone)).await;
         changed = changed.and_then(|index| references.map(|_| index));
-        let mut unread = BTreeMap::new();
-        for (key, _, record) in read {
-            if let Err(error) = record {
-                unread.insert(key, error);
-            }
-        }
+        let unread: BTreeMap<RecordKey, Error> =
+            read.into_iter().filter_map(|(key, _, record)| Some((key, record.err()?))).collect();
         let again: Vec<&RecordKey> =
             if changed.is_err() { keys.iter().collect() } else { unread.keys().collect() };
         failed.extend(again.into_iter().filter_map(|key| named.get(key)).flatten().cloned());

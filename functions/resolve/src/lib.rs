@@ -25,7 +25,7 @@ mod retire;
 use std::collections::BTreeMap;
 
 use cdkd_aws::Invocation;
-use cdkd_aws::edge::respond;
+use cdkd_aws::edge::{parse_payload, respond};
 use cdkd_aws::references::View;
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::references::export_state::ReleasedExports;
@@ -38,7 +38,7 @@ use cdkd_core::run::steps::resolve::{PlanDocument, Resolved};
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
 use cdkd_core::state::Record;
 use cdkd_core::template::Lookups;
-use cdkd_core::{Code, Error, Result, plan};
+use cdkd_core::{Error, Result, plan};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -73,8 +73,8 @@ struct DryRunResponse {
 
 /// See `docs/contracts.md` for payloads and answers.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
-    let payload: Payload = serde_json::from_value(payload).map_err(|error| {
-        Error::new(Code::InvalidInput, format!("the payload of resolve: {error}")).hint(
+    let payload: Payload = parse_payload(payload, "resolve").map_err(|error| {
+        error.hint(
             "it has `run` and `stack` or `stacks`; `action`, if there is one, is check, prepare or adopt",
         )
     })?;

@@ -207,13 +207,9 @@ impl<'a> RunPlans<'a> {
 
     /// Returns a warning that names the stacks which read from a stack.
     async fn downstream(&self, key: &RecordKey) -> Result<Option<String>> {
-        let others = self.invocation.estate.list().await?.records.into_iter().map(|(other, _)| other);
-        let records = self
-            .invocation
-            .state
-            .other_records()
-            .read_all(others.filter(|other| !self.keys.contains(&lock_of(other))).collect())
-            .await;
+        let others = self.invocation.estate.list().await?.into_keys();
+        let others = others.filter(|other| !self.keys.contains(&lock_of(other))).collect();
+        let records = self.invocation.state.other_records().read_all(others).await;
         let readers = records
             .iter()
             .filter(|(_, record)| record.as_ref().is_ok_and(|record| is_downstream(record, key)));

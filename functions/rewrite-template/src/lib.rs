@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::Invocation;
-use cdkd_aws::edge::respond;
+use cdkd_aws::edge::{parse_payload, respond};
 use cdkd_aws::tasks::{UNLIMITED, concurrently, try_concurrently};
 use cdkd_core::assets::table::Storage;
 use cdkd_core::name::{RecordKey, Region};
@@ -43,9 +43,7 @@ struct Response {
 
 /// See `docs/contracts.md` for payload and answer.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
-    let Payload { run } = serde_json::from_value(payload).map_err(|error| {
-        Error::new(Code::InvalidInput, format!("the payload of rewrite-template: {error}"))
-    })?;
+    let Payload { run } = parse_payload(payload, "rewrite-template")?;
     let documents = &invocation.runs.documents(&run);
     let assembly = documents.read::<AssemblyDocument>().await?;
     let settings = &invocation.settings;
@@ -58,15 +56,11 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let markers = markers?;
     let has_images =
         assembly.assets.values().flat_map(|assets| &assets.manifests).any(|it| !it.images.is_empty());
-    let check = try_concurrently(
-        UNLIMITED,
-        markers.clone().into_iter().filter_map(|(region, storage)| Some((region, storage?))).map(
-            |(region, storage)| {
-                let invocation = &invocation;
-                async move { invocation.assets.check_storage(&region, &storage, has_images).await }
-            },
-        ),
-    );
+    let assets = &invocation.assets;
+    let own = markers.clone().into_iter().filter_map(|(region, storage)| Some((region, storage?)));
+    let checks =
+        own.map(|(region, storage)| async move { assets.check_storage(&region, &storage, has_images).await });
+    let check = try_concurrently(UNLIMITED, checks);
     let own_storage =
         OwnStorage { allowed: &settings.own_asset_storage, reserved: &settings.reserved_buckets() };
     let storages = AssetStorages::new(&assembly, &settings.account, markers, own_storage);
@@ -170,15 +164,8 @@ async fn rewrite_stack(
         Ok(found) => found,
         // The other stacks of the run can be deployed.
         Err(error) if !run.dry_run && !assembly.publish_only && assembly.config.stacks().len() > 1 => {
-            let (assets, warnings) = (Assets::default(), Vec::new());
-            return Ok(RewrittenStack {
-                key,
-                config,
-                templates: Vec::new(),
-                assets,
-                refused: Some(error),
-                warnings,
-            });
+            let (templates, assets, warnings) = (Vec::new(), Assets::default(), Vec::new());
+            return Ok(RewrittenStack { key, config, templates, assets, refused: Some(error), warnings });
         }
         Err(error) => return Err(error),
     };

@@ -85,8 +85,8 @@ pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<B
             let ids = ids.collect::<BTreeMap<_, _>>();
             let keys = stacks.iter().map(StackRef::key).collect::<Vec<RecordKey>>();
             let begun = match begin_all(invocation, &run, (keys, &ids), patience, &line).await? {
-                Beginning::Locked(begun) => begun,
-                Beginning::Waits { seconds } => return Ok(BeginResponse::waits(run, stacks, None, seconds)),
+                Attempt::Locked(begun) => begun,
+                Attempt::Waits { seconds } => return Ok(BeginResponse::unlocked(run, stacks, None, seconds)),
             };
             let order = uses(invocation, &begun).await;
             let recover = begun.iter().any(|one| one.recover);
@@ -112,15 +112,8 @@ pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<B
             if input.dry_run {
                 let run = Run { dry_run: true, ..Run::new(execution, name, RunOperation::Destroy) };
                 let (run, config) = Box::pin(lay_out(invocation, &run, input)).await?;
-                let stacks = config.stacks().iter().map(|key| StackResponse::new(key.into())).collect();
-                return Ok(BeginResponse {
-                    run,
-                    stacks,
-                    levels: Some(config.levels),
-                    recover: false,
-                    reviews: false,
-                    wait: 0,
-                });
+                let stacks = config.stacks().iter().map(StackRef::from).collect();
+                return Ok(BeginResponse::unlocked(run, stacks, Some(config.levels), 0));
             }
             let patience = LockTimeout { lock_wait_seconds: input.lock_wait_seconds, supersede: false };
             let line = Line::read(invocation, Position { started, execution: execution.clone() });
@@ -131,10 +124,10 @@ pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<B
             let begun = match begin_all(invocation, &run, (stacks.clone(), &BTreeMap::new()), patience, &line)
                 .await?
             {
-                Beginning::Locked(begun) => begun,
-                Beginning::Waits { seconds } => {
+                Attempt::Locked(begun) => begun,
+                Attempt::Waits { seconds } => {
                     let stacks = stacks.iter().map(StackRef::from).collect();
-                    return Ok(BeginResponse::waits(run, stacks, Some(config.levels), seconds));
+                    return Ok(BeginResponse::unlocked(run, stacks, Some(config.levels), seconds));
                 }
             };
             let recover = begun.iter().any(|one| one.recover);
@@ -145,10 +138,10 @@ pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<B
 }
 
 impl BeginResponse {
-    /// Creates the response for a run that has to wait.
-    fn waits(run: Run, stacks: Vec<StackRef>, levels: Option<Vec<Vec<StackOfLevel>>>, seconds: u32) -> Self {
+    /// Creates the response for a run that holds no lock, because it has to wait or is a dry run.
+    fn unlocked(run: Run, stacks: Vec<StackRef>, levels: Option<Vec<Vec<StackOfLevel>>>, wait: u32) -> Self {
         let stacks = stacks.into_iter().map(StackResponse::new).collect();
-        Self { run, stacks, levels, recover: false, reviews: false, wait: seconds }
+        Self { run, stacks, levels, recover: false, reviews: false, wait }
     }
 }
 
@@ -156,12 +149,6 @@ impl StackResponse {
     fn new(stack: StackRef) -> Self {
         Self { r#ref: stack, rank: None, users: None }
     }
-}
-
-/// What came of an attempt to begin with all stacks.
-enum Beginning {
-    Locked(Vec<LockedStack>),
-    Waits { seconds: u32 },
 }
 
 /// A stack that is locked, with its record.
@@ -181,12 +168,12 @@ async fn begin_all(
     (mut keys, ids): (Vec<RecordKey>, &BTreeMap<RecordKey, String>),
     patience: LockTimeout,
     line: &Line,
-) -> Result<Beginning> {
+) -> Result<Attempt<Vec<LockedStack>>> {
     keys.sort();
     keys.dedup();
     let held = match line.take_turn(invocation, run, keys, patience).await? {
         Attempt::Locked(held) => held,
-        Attempt::Waits { seconds } => return Ok(Beginning::Waits { seconds }),
+        Attempt::Waits { seconds } => return Ok(Attempt::Waits { seconds }),
     };
     // Each stack is loaded completely, even if another one fails. If one stopped half way, the next
     // invocation would have to wait for it.
@@ -211,7 +198,7 @@ async fn begin_all(
         return Err(error);
     }
     line.leave(invocation).await?;
-    Ok(Beginning::Locked(begun))
+    Ok(Attempt::Locked(begun))
 }
 
 /// Removes a journal that nobody needs any more.
@@ -291,9 +278,8 @@ async fn lay_out(invocation: &Invocation, run: &Run, input: DestroyInput) -> Res
         // A stack that is only forgotten leaves its proxy stack as it is.
         if input.retain_all { Ok(()) } else { refuse_for_importers(invocation, &keys, &records).await }
     };
-    let scanned = scanned.await;
     let mut refusals = Vec::new();
-    match scanned {
+    match scanned.await {
         Err(error) if run.dry_run && error.kind() != Kind::Retryable => refusals.push(Cause::from(&error)),
         other => other?,
     }
@@ -397,12 +383,8 @@ async fn find(
         return Err(Error::new(Code::InvalidInput, format!("`{name}` is a nested stack of `{parent}`"))
             .hint(format!("destroy `{}`; its nested stacks are destroyed with it", name.root())));
     }
-    let mut regions: Vec<Region> = estate
-        .records
-        .iter()
-        .filter(|(key, _)| key.stack == *name)
-        .map(|(key, _)| key.region.clone())
-        .collect();
+    let of_name = estate.records.iter().filter(|(key, _)| key.stack == *name);
+    let mut regions: Vec<Region> = of_name.map(|(key, _)| key.region.clone()).collect();
     // The list lacks stacks whose first deploy died before it saved a record. What such a deploy created is
     // in its journal.
     let own = asked.unwrap_or(&invocation.settings.region);
@@ -484,11 +466,8 @@ async fn refuse(
     // If a stack of the run is locked, `begin` will fail to lock it.
     let outside: Vec<&RecordKey> = estate.locks.iter().filter(|key| !inside(key)).collect();
     let locks = each(&outside, |key| invocation.state.records().read_lock(key)).await;
-    let held: Vec<_> = outside
-        .into_iter()
-        .zip(&locks)
-        .filter_map(|(key, lock)| Some((key, lock.as_ref().map(Option::as_ref).transpose()?)))
-        .collect();
+    let locks = outside.into_iter().zip(&locks);
+    let held = locks.filter_map(|(key, lock)| Some((key, lock.as_ref().map(Option::as_ref).transpose()?)));
     scan::check_locks(first, held, settings::now())?;
     let own: Vec<(&RecordKey, Result<RecordReferences>)> = records
         .iter()
@@ -502,10 +481,7 @@ async fn refuse(
     };
     let (mut scans, mut held) = (BTreeMap::new(), Vec::new());
     for StackIntent { key, removed, .. } in &producers {
-        scans.insert(
-            key.clone(),
-            scan::consumers(key, None, all())?.without(|consumer| inside(&consumer.key)),
-        );
+        scans.insert(key.clone(), scan::consumers(key, None, all())?.without(|it| inside(&it.key)));
         if !removed.is_empty() {
             let mut found = dependents::find(key, removed, all())?;
             found.take(|holder| inside(&holder.consumer.key));

@@ -1,13 +1,12 @@
 //! `convert` takes stacks over from a newer version of the cdkd command line tool. Only their records change.
 
-use cdkd_aws::store::stack::{release_lock, take_lock};
+use cdkd_aws::store::stack::{lock_owner, release_lock, take_lock};
 use cdkd_aws::store::{Condition, Written};
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::steps::finish::{Outcome, StackSummary};
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::state::conversion;
-use cdkd_core::state::lock::LockOwner;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 
@@ -31,11 +30,9 @@ pub(crate) async fn convert(
 ) -> Result<ConvertResponse> {
     let run = &run;
     let summaries = each(&stacks, |stack| async move {
-        let (key, nonce) = (stack.key(), settings::nonce()?);
+        let key = stack.key();
         // The tool keeps to the same lock.
-        let holder =
-            LockOwner { execution: run.execution.clone(), operation: run.operation.to_string(), nonce };
-        let taken = take_lock(invocation, &key, &holder).await?;
+        let taken = take_lock(invocation, &key, &lock_owner(run)?).await?;
         let written = write(invocation, &key).await;
         release_lock(invocation, &key, &run.execution, &taken.nonce).await?;
         written.map(|()| StackSummary::new(&key, Outcome::Deployed))

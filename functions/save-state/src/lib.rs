@@ -35,7 +35,7 @@ mod turn;
 mod unlock;
 
 use cdkd_aws::Invocation;
-use cdkd_aws::edge::respond;
+use cdkd_aws::edge::{parse_payload, respond};
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::run::{Run, StackRef};
@@ -53,7 +53,7 @@ enum Payload {
     Move { run: Run, stacks: Vec<StackRef> },
     Wait(turn::WaitPayload),
     Signal(turn::SignalPayload),
-    Publish(OnStack),
+    Publish { run: Run, stack: StackRef },
     Commit(commit::Payload),
     Abort(abort::Payload),
     Release(abort::Release),
@@ -64,13 +64,7 @@ enum Payload {
     Notify(notify::Payload),
 }
 
-#[derive(Deserialize)]
-struct OnStack {
-    run: Run,
-    stack: StackRef,
-}
-
-/// An empty answer.
+/// An empty response.
 #[derive(Serialize)]
 struct Nothing {}
 
@@ -83,10 +77,8 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         // The state machines write the payloads of all other actions.
         Some(_) => Vec::new(),
     };
-    let payload: Payload = serde_json::from_value(payload).map_err(|error| {
-        Error::new(Code::InvalidInput, format!("the payload of save-state: {error}"))
-            .hint("`action` is one of begin, move, wait, signal, publish, commit, abort, release, finish, convert, unlock, sweep, notify")
-    })?;
+    let hint = "`action` is one of begin, move, wait, signal, publish, commit, abort, release, finish, convert, unlock, sweep, notify";
+    let payload: Payload = parse_payload(payload, "save-state").map_err(|error| error.hint(hint))?;
     let answered = match payload {
         Payload::Begin(payload) => respond(&begin::begin(payload, &invocation).await?),
         Payload::Move { run, stacks } => {
@@ -95,12 +87,13 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         }
         Payload::Wait(payload) => respond(&turn::wait(payload, &invocation).await.map(|()| Nothing {})?),
         Payload::Signal(payload) => respond(&turn::signal(&payload, &invocation).await.map(|()| Nothing {})?),
-        Payload::Publish(on) => respond(&Box::pin(commit::publish(&invocation, &on.run, on.stack)).await?),
+        Payload::Publish { run, stack } => {
+            respond(&Box::pin(commit::publish(&invocation, &run, stack)).await?)
+        }
         Payload::Commit(payload) => respond(&Box::pin(commit::commit(payload, &invocation)).await?),
         Payload::Abort(payload) => respond(&abort::abort(payload, &invocation).await?),
         Payload::Release(payload) => {
-            abort::release(&payload, &invocation).await?;
-            respond(&Nothing {})
+            respond(&abort::release(&payload, &invocation).await.map(|()| Nothing {})?)
         }
         Payload::Finish(payload) => respond(&finish::finish(payload, &invocation).await?),
         Payload::Convert(payload) => respond(&Box::pin(convert::convert(payload, &invocation)).await?),

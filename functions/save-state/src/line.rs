@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cdkd_aws::store::Condition;
-use cdkd_aws::store::stack::{Taken, release_lock, take_lock};
+use cdkd_aws::store::stack::{Taken, lock_owner, release_lock, take_lock};
 use cdkd_aws::{Invocation, settings, system};
 use cdkd_core::input::options::LockTimeout;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::queue::line::{Position, Turn, WaitingRun, decide};
 use cdkd_core::run::{Run, RunOperation};
-use cdkd_core::state::lock::{self, Decision, Liveness, LockOwner};
+use cdkd_core::state::lock::{self, Decision, Liveness};
 use cdkd_core::{Code, Error, Result, format};
 
 use crate::{all_of, each};
@@ -22,8 +22,8 @@ use crate::{all_of, each};
 pub(crate) type Held = Vec<(RecordKey, Taken)>;
 
 /// What came of an attempt to lock the stacks of a run.
-pub(crate) enum Attempt {
-    Locked(Held),
+pub(crate) enum Attempt<T> {
+    Locked(T),
     /// The run holds no lock, and stands in line. It tries again after so many seconds.
     Waits {
         seconds: u32,
@@ -74,7 +74,7 @@ impl Line {
         run: &Run,
         stacks: Vec<RecordKey>,
         patience: LockTimeout,
-    ) -> Result<Attempt> {
+    ) -> Result<Attempt<Held>> {
         let new = WaitingRun::new(self.place.clone(), run.operation, stacks, patience, settings::now());
         let own = match &self.own {
             // The stacks of a destroy are looked up each time.
@@ -201,17 +201,9 @@ pub(crate) async fn lock_refusal(
         Some(execution) => Some((execution, invocation.aws.executions.liveness(execution).await?)),
         None => None,
     };
-    Ok(match lock::decide(Some(&found), &holder(run)?, key, settings::now(), asked) {
+    Ok(match lock::decide(Some(&found), &lock_owner(run)?, key, settings::now(), asked) {
         Decision::Refuse(error) if !is_soon_free(&error) => Some(error),
         _ => None,
-    })
-}
-
-fn holder(run: &Run) -> Result<LockOwner> {
-    Ok(LockOwner {
-        execution: run.execution.clone(),
-        operation: run.operation.to_string(),
-        nonce: settings::nonce()?,
     })
 }
 
@@ -258,9 +250,9 @@ pub(crate) async fn give_back(invocation: &Invocation, run: &Run, held: &[(Recor
 /// Takes the lock of a stack. A run that only corrects the record holds the lock for a moment, so it is
 /// always waited for, as long as this invocation lasts.
 async fn lock(invocation: &Invocation, run: &Run, key: &RecordKey) -> Result<Taken> {
-    let holder = holder(run)?;
+    let owner = lock_owner(run)?;
     loop {
-        let refused = match take_lock(invocation, key, &holder).await {
+        let refused = match take_lock(invocation, key, &owner).await {
             Err(error) if error.code() == Code::StackLocked => error,
             other => return other,
         };

@@ -55,7 +55,7 @@ pub(crate) async fn sweep(payload: Payload, invocation: &Invocation) -> Result<S
             Some(run) => sweep_run(invocation, &run, &ended.status, &keys).await,
             None => Ok(0),
         };
-        all_of(errors.into_iter().map(Err).collect())?;
+        Error::first(errors)?;
         return Ok(Swept { swept: swept?, status: Some(ended.status) });
     }
     // If it ends later, there will be another event.
@@ -121,7 +121,7 @@ async fn sweep_estate(invocation: &Invocation) -> Result<Swept> {
             Err(error) => errors.push(error),
         }
     }
-    all_of(errors.into_iter().map(Err).collect())?;
+    Error::first(errors)?;
     Ok(Swept { swept, status: None })
 }
 
@@ -145,11 +145,8 @@ async fn sweep_run(invocation: &Invocation, run: &Run, status: &str, held: &[Rec
     }
     let mut stacks = config.as_ref().map(RunConfig::stacks).unwrap_or_default();
     stacks.extend(held.iter().filter(|key| !stacks.contains(key)).cloned().collect::<Vec<_>>());
-    if run.operation.only_examines() {
-        // It changes nothing that would have to be completed.
-        let held: Vec<StackRef> = held.iter().map(StackRef::from).collect();
-        all_of(each(&held, |stack| close_unfinished(invocation, run, stack, Keep::Journal)).await)?;
-    } else if !held.is_empty() && status != "SUCCEEDED" && !has_result(invocation, run).await? {
+    let only_examines = run.operation.only_examines();
+    if !only_examines && !held.is_empty() && status != "SUCCEEDED" && !has_result(invocation, run).await? {
         let error =
             Error::new(Code::InternalError, format!("the execution ended {status} before it finished"))
                 .hint("completed changes are saved in the state: start the run again");
@@ -158,8 +155,10 @@ async fn sweep_run(invocation: &Invocation, run: &Run, status: &str, held: &[Rec
         let stacks: Vec<StackRef> = stacks.iter().map(StackRef::from).collect();
         abort_all(invocation, run, config.as_ref(), &stacks, &error, cause).await?;
     } else {
+        // A run that only examines changes nothing that would have to be completed.
+        let keep = if only_examines { Keep::Journal } else { Keep::Truth };
         let held: Vec<StackRef> = held.iter().map(StackRef::from).collect();
-        all_of(each(&held, |stack| close_unfinished(invocation, run, stack, Keep::Truth)).await)?;
+        all_of(each(&held, |stack| close_unfinished(invocation, run, stack, keep)).await)?;
     }
     tidy(invocation, run, &stacks).await?;
     Ok(held.len())

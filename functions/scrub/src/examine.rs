@@ -60,19 +60,10 @@ pub(crate) async fn examine(batch: BatchRef, invocation: &Invocation) -> Result<
     let work = in_time.map(|(number, unit)| search.unit(number, unit));
     // Each unit that was begun is brought to its end.
     let results = concurrently(STACKS, work).await;
-    let mut alive = None;
-    for result in results {
-        match result {
-            Ok(one) => examined.push(one),
-            Err(error) => {
-                alive = Some(error);
-                break;
-            }
-        }
-    }
+    let all_examined = results.into_iter().try_for_each(|result| result.map(|one| examined.push(one)));
     let status = if examined.len() == units.len() { "done" } else { "more" };
     documents.write_part(&part, &BatchResult { execution: batch.run.execution.clone(), examined }).await?;
-    alive.map_or(Ok(BatchResponse { status, batch }), Err)
+    all_examined.map(|()| BatchResponse { status, batch })
 }
 
 /// Examines the units of a batch.
@@ -132,7 +123,6 @@ pub(crate) struct Knowledge {
     pub secrets: SearchedSecrets,
     /// What the templates say about each record.
     wanted: BTreeMap<RecordKey, Wanted>,
-    nothing: Wanted,
 }
 
 impl Knowledge {
@@ -148,12 +138,10 @@ impl Knowledge {
         let SearchedSecrets { redactor, lost, .. } = &self.secrets;
         match kind {
             Kind::Record(_) | Kind::OldRecord(_) => {
-                let wanted = match kind {
-                    Kind::Record(key) => self.wanted.get(key).unwrap_or(&self.nothing),
-                    _ => &self.nothing,
-                };
+                let nothing = Wanted::default();
+                let wanted = if let Kind::Record(key) = kind { self.wanted.get(key) } else { None };
                 let fields = parsed(object, serde_json::from_slice(body))?;
-                let (found, mut cleaned) = record::clean(&fields, wanted, redactor, lost);
+                let (found, mut cleaned) = record::clean(&fields, wanted.unwrap_or(&nothing), redactor, lost);
                 if let (Kind::Record(key), Some(cleaned)) = (kind, &mut cleaned) {
                     revision::renew_checksum(key, body, cleaned);
                 }
@@ -219,12 +207,9 @@ impl<'e> Examiner<'e> {
                 (load.bodies.take(), load.says.clone())
             }
             Owner::Run { stacks, .. } => {
-                let mut says = Says::default();
-                says.reads.extend(stacks.iter().cloned());
-                (
-                    self.read(unit.objects.iter().filter(|object| !object.known), &mut says, &region).await?,
-                    says,
-                )
+                let mut says = Says { reads: stacks.iter().cloned().collect(), ..Says::default() };
+                let objects = unit.objects.iter().filter(|object| !object.known);
+                (self.read(objects, &mut says, &region).await?, says)
             }
         };
         for producer in &says.reads {
@@ -433,7 +418,7 @@ impl<'e> Examiner<'e> {
         }
         examined.warnings.extend(wanted.values().flat_map(|wanted| wanted.warnings.clone()));
         let secrets = self.values.of(&secrets, region, &says.generated).await?;
-        Ok(Knowledge { secrets, wanted, nothing: Wanted::default() })
+        Ok(Knowledge { secrets, wanted })
     }
 
     /// Returns the current records whose templates may refer to secrets, each with its template.

@@ -98,11 +98,7 @@ async fn what_was_clean(
 async fn rotated(invocation: &Invocation, clean: &BTreeMap<Region, CleanStacks>) -> BTreeSet<SecretVersions> {
     let stacks = clean.values().flat_map(|clean| clean.stacks.values());
     let secrets: BTreeSet<&SecretVersions> = stacks.flat_map(|stack| &stack.secrets).collect();
-    let values = SecretValues::new(invocation);
-    let looks = secrets.into_iter().map(|secret| {
-        let values = &values;
-        async move { (secret, values.has_new_version(secret).await) }
-    });
-    let looked = concurrently(AT_ONCE, looks).await;
-    looked.into_iter().filter(|(_, rotated)| *rotated).map(|(secret, _)| secret.clone()).collect()
+    let values = &SecretValues::new(invocation);
+    let checks = secrets.into_iter().map(|it| async move { values.has_new_version(it).await.then_some(it) });
+    concurrently(AT_ONCE, checks).await.into_iter().flatten().cloned().collect()
 }

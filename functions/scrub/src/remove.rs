@@ -1,11 +1,10 @@
 //! Removes secrets: documents are written anew, and old versions of them are deleted.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
+use cdkd_aws::Invocation;
 use cdkd_aws::store::stack::Session;
 use cdkd_aws::store::{Condition, Object, Written};
-use cdkd_aws::{Invocation, settings, system};
 use cdkd_core::digest::Digest;
 use cdkd_core::name::RecordKey;
 use cdkd_core::revision::EncodedRevision;
@@ -17,9 +16,6 @@ use cdkd_core::state::lock::Liveness;
 use cdkd_core::{Code, Error, Result};
 
 use crate::examine::{Examiner, Knowledge};
-
-/// How long a stack is waited for that another run works on, in milliseconds.
-const LOCK_TIMEOUT: i64 = 5_000;
 
 /// Removes the secrets from objects. What cannot be removed now is left for the next search, with a warning.
 ///
@@ -83,30 +79,21 @@ async fn rewrite_locked(
     objects: &[&StoredObject],
     knowledge: &Knowledge,
 ) -> Result<Vec<(String, String)>> {
-    let until = settings::now() + LOCK_TIMEOUT;
-    loop {
-        let rewritten = Session::alone(invocation, run, key, async |_| {
-            let mut replaced = Vec::new();
-            for object in objects {
-                if let Some(Kind::Revision(_)) = Kind::of(&object.key, &invocation.settings.prefix) {
-                    replaced.extend(replace_revision(invocation, key, object, knowledge).await?);
-                    continue;
-                }
-                // The version that was listed may be an older one by now.
-                let written =
-                    rewrite(invocation, &invocation.settings.state_bucket, object, knowledge).await?;
-                replaced.extend(written.map(|version| (object.key.clone(), version)));
-                replaced.extend(version(object));
+    Session::alone_when_free(invocation, run, key, async |_| {
+        let mut replaced = Vec::new();
+        for object in objects {
+            if let Some(Kind::Revision(_)) = Kind::of(&object.key, &invocation.settings.prefix) {
+                replaced.extend(replace_revision(invocation, key, object, knowledge).await?);
+                continue;
             }
-            Ok(replaced)
-        });
-        match rewritten.await {
-            Err(error) if error.code() == Code::StackLocked && settings::now() < until => {
-                system::sleep(settings::jitter(Duration::from_secs(1))).await;
-            }
-            other => return other,
+            // The version that was listed may be an older one by now.
+            let written = rewrite(invocation, &invocation.settings.state_bucket, object, knowledge).await?;
+            replaced.extend(written.map(|version| (object.key.clone(), version)));
+            replaced.extend(version(object));
         }
-    }
+        Ok(replaced)
+    })
+    .await
 }
 
 /// Writes an object anew, if it still has secrets that can be replaced. Returns the id of the version that was replaced, if

@@ -2,7 +2,9 @@
 //! have begun to import a value that was passed on, or one of the run may have kept an old value.
 
 use cdkd_aws::Invocation;
+use cdkd_aws::edge::parse_payload;
 use cdkd_aws::references::View;
+use cdkd_core::Result;
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::steps::abort::UnfinishedState;
@@ -10,7 +12,6 @@ use cdkd_core::run::steps::clean_up::exposed_deletes;
 use cdkd_core::run::steps::resolve::PlanDocument;
 use cdkd_core::run::{Run, RunOperation, StackRef};
 use cdkd_core::safeguard::Safeguard;
-use cdkd_core::{Code, Error, Result};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -22,9 +23,7 @@ struct Payload {
 
 /// Returns `{stack}` for `{run, stack}`, or fails with an error that names the stacks which hold a resource.
 pub(crate) async fn handle(payload: Value, invocation: &Invocation) -> Result<Value> {
-    let Payload { run, stack } = serde_json::from_value(payload).map_err(|error| {
-        Error::new(Code::InvalidInput, format!("the payload of strong-ref-scan: {error}"))
-    })?;
+    let Payload { run, stack } = parse_payload(payload, "strong-ref-scan")?;
     match check(invocation, &run, &stack).await {
         Ok(()) => Ok(json!({ "stack": stack })),
         Err(error) if run.operation == RunOperation::Destroy => Err(error),

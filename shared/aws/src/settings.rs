@@ -75,9 +75,7 @@ impl Settings {
             region,
         })
     }
-}
 
-impl Settings {
     /// Returns what decides about the providers for a stack. Both the installation and a deploy can switch service calls off.
     pub fn routing(&self, key: &RecordKey, config: Option<&RunConfig>) -> Routing {
         let is_wanted =

@@ -7,7 +7,7 @@ use cdkd_core::schedule::is_throttled;
 use cdkd_core::{Code, Error};
 
 /// What a failed request returned, before anyone decides what it means.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Failure {
     /// The HTTP status, or `None` if there was no response.
     pub status: Option<u16>,
@@ -17,6 +17,11 @@ pub struct Failure {
 }
 
 impl Failure {
+    /// Creates a failure in the form of a response with this HTTP status.
+    pub fn new(status: u16, code: &str, message: impl Into<String>) -> Self {
+        Self { status: Some(status), code: code.to_owned(), message: message.into() }
+    }
+
     /// Reads status, code and message from an error of the SDK.
     pub fn of<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>) -> Self {
         match error {
@@ -49,11 +54,7 @@ impl Failure {
     /// Returns the failure for a response that reports success and cannot be parsed. Its request may have had an effect. The body
     /// is not quoted, because it may have secrets.
     pub fn unreadable() -> Self {
-        Self {
-            status: Some(200),
-            code: String::new(),
-            message: "the response does not have the documented form".to_owned(),
-        }
+        Self::new(200, "", "the response does not have the documented form")
     }
 
     /// Returns the failure of a request whose earlier try may have had an effect. A refusal for lack of a permission or a quota says

@@ -43,6 +43,22 @@ pub struct Request {
     pub body: String,
 }
 
+impl Request {
+    /// Creates a request without headers and without a body.
+    pub fn new(method: &'static str, url: &str) -> Self {
+        let host = url.find("://").map_or(0, |scheme| scheme + 3);
+        let (endpoint, path) = url.split_at(url[host..].find('/').map_or(url.len(), |slash| host + slash));
+        let (endpoint, path) = (endpoint.to_owned(), path.to_owned());
+        Self { method, endpoint, path, headers: Vec::new(), body: String::new() }
+    }
+}
+
+/// Returns the endpoint of a service in a region, unless the configuration names another one.
+pub fn endpoint(config: &SdkConfig, service: &str, region: &Region) -> String {
+    let host = format!("https://{service}.{region}.{}", region.partition().url_suffix);
+    config.endpoint_url().map_or(host, str::to_owned)
+}
+
 /// The response to a request that succeeded.
 #[derive(Debug)]
 pub struct ServiceResponse {
@@ -167,12 +183,10 @@ pub async fn json(
     operation: &str,
     input: &Value,
 ) -> Result<Value, Failure> {
-    let name = if service == "ecr" { "api.ecr" } else { service };
-    let host = format!("https://{name}.{region}.{}", region.partition().url_suffix);
     let version = if ["monitoring", "sqs", "states"].contains(&service) { "1.0" } else { "1.1" };
     let request = Request {
         method: "POST",
-        endpoint: config.endpoint_url().map_or(host, str::to_owned),
+        endpoint: endpoint(config, if service == "ecr" { "api.ecr" } else { service }, region),
         path: "/".to_owned(),
         headers: vec![
             ("content-type", format!("application/x-amz-json-{version}")),

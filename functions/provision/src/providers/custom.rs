@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::future::ready;
 
 use cdkd_aws::providers::custom;
-use cdkd_aws::store::stack::Session;
 use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::provider::{Address, Intent, Progress, Provider, ProviderResult, Sent, Status, refusal};
@@ -16,25 +15,26 @@ use crate::context::Context;
 
 pub(crate) struct CustomProvider<'s> {
     context: &'s Context<'s>,
-    /// The keys of answers that handlers have completed, by client token.
+    handlers: custom::Handlers<'s>,
+    /// The keys of responses that handlers have completed, by client token.
     responses: RefCell<BTreeMap<String, String>>,
 }
 
 impl<'s> CustomProvider<'s> {
     pub fn new(context: &'s Context<'s>) -> Self {
-        Self { context, responses: RefCell::default() }
+        let handlers = custom::Handlers::new(&context.session.invocation);
+        Self { context, handlers, responses: RefCell::default() }
     }
 
     /// Masks the secrets in a response. Once it is complete, it is remembered, so that it can be deleted.
-    fn answered(&self, response: ProviderResult<Progress>) -> ProviderResult<Progress> {
+    fn masked(&self, response: ProviderResult<Progress>) -> ProviderResult<Progress> {
         let secrets = &self.context.secrets;
         secrets.gated(response, |mut progress| {
-            if let Some(key) =
-                custom::key_of(&progress.request_token).filter(|_| progress.status != Status::InProgress)
+            if progress.status != Status::InProgress
+                && let Some(key) = custom::key_of(&progress.request_token)
             {
-                self.responses
-                    .borrow_mut()
-                    .insert(key.rsplit('/').next().unwrap_or_default().to_owned(), key.to_owned());
+                let client_token = key.rsplit('/').next().unwrap_or_default();
+                self.responses.borrow_mut().insert(client_token.to_owned(), key.to_owned());
             }
             // A handler answers only once, so its model is never left out.
             progress.model = progress.model.map(|model| secrets.model(&model, ""));
@@ -54,20 +54,16 @@ impl<'s> CustomProvider<'s> {
 impl Provider for CustomProvider<'_> {
     fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
-            let Session { invocation, run, .. } = self.context.session;
+            let Context { session, secrets, .. } = self.context;
             let stack_id = self.stack_id(&call.intent.logical_id);
-            Ok(self.answered(
-                custom::Handlers::new(invocation)
-                    .ask(&self.context.secrets.reader, call.intent, run, &stack_id)
-                    .await?,
-            ))
+            Ok(self.masked(self.handlers.ask(&secrets.reader, call.intent, &session.run, &stack_id).await?))
         })
     }
 
     fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
-            let Session { invocation, run, .. } = self.context.session;
-            Ok(self.answered(custom::Handlers::new(invocation).handler_response(request_token, run).await?))
+            let run = &self.context.session.run;
+            Ok(self.masked(self.handlers.handler_response(request_token, run).await?))
         })
     }
 
@@ -79,9 +75,7 @@ impl Provider for CustomProvider<'_> {
     fn forget<'a>(&'a self, intent: &'a Intent) -> Pending<'a, ()> {
         Box::pin(async move {
             let Some(key) = self.responses.borrow_mut().remove(&intent.client_token) else { return };
-            if let Err(error) =
-                custom::Handlers::new(&self.context.session.invocation).forget_response(&key).await
-            {
+            if let Err(error) = self.handlers.forget_response(&key).await {
                 tracing::warn!(
                     key,
                     error = error.message(),

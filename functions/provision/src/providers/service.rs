@@ -46,9 +46,8 @@ impl Provider for ServiceProvider<'_> {
     fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
             let Context { session, services, secrets, .. } = self.0;
-            Ok(secrets.gated(services.follow_delete(&session.key.region, request_token).await, |it| {
-                secrets.progress(it)
-            }))
+            let response = services.follow_delete(&session.key.region, request_token).await;
+            Ok(secrets.gated(response, |progress| secrets.progress(progress)))
         })
     }
 
@@ -66,10 +65,9 @@ impl Provider for ServiceProvider<'_> {
             if !deletes::takes_time(address.type_name) {
                 return Ok(None);
             }
-            secrets.gated(
-                services.find_delete(&session.key.region, address.type_name, address.identifier).await,
-                |found| found,
-            )
+            let response =
+                services.find_delete(&session.key.region, address.type_name, address.identifier).await;
+            secrets.gated(response, |found| found)
         })
     }
 
@@ -79,9 +77,8 @@ impl Provider for ServiceProvider<'_> {
         desired: &'a Value,
     ) -> Pending<'a, ProviderResult<Option<String>>> {
         Box::pin(async move {
-            self.0
-                .secrets
-                .gated(self.0.services.find_existing(self.0.place(), type_name, desired).await, |found| found)
+            let response = self.0.services.find_existing(self.0.place(), type_name, desired).await;
+            self.0.secrets.gated(response, |found| found)
         })
     }
 }

@@ -41,7 +41,7 @@ impl Provider for StackProvider<'_> {
             if let Ok(Progress { status: Status::InProgress, request_token, .. }) = &response {
                 self.note_wait(type_name, &desired, request_token).await;
             }
-            Ok(self.told(response).await)
+            Ok(self.complete(response).await)
         })
     }
 
@@ -51,15 +51,14 @@ impl Provider for StackProvider<'_> {
             if response.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
                 self.waiting.borrow_mut().remove(request_token);
             }
-            Ok(self.told(response).await)
+            Ok(self.complete(response).await)
         })
     }
 
     fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, ProviderResult<Option<Value>>> {
         Box::pin(async move {
-            self.context
-                .secrets
-                .gated(self.stacks().read(address.type_name, address.identifier).await, |model| model)
+            let response = self.stacks().read(address.type_name, address.identifier).await;
+            self.context.secrets.gated(response, |model| model)
         })
     }
 
@@ -82,10 +81,8 @@ impl Provider for StackProvider<'_> {
         desired: &'a Value,
     ) -> Pending<'a, ProviderResult<bool>> {
         Box::pin(async move {
-            Ok(self
-                .schema(state.resource_type())
-                .await?
-                .is_none_or(|schema| schema.may_replace(state.properties(), desired)))
+            let schema = self.schema(state.resource_type()).await?;
+            Ok(schema.is_none_or(|schema| schema.may_replace(state.properties(), desired)))
         })
     }
 
@@ -123,7 +120,7 @@ impl<'s> StackProvider<'s> {
 
     /// Completes a response, and masks the secrets in its message. CloudFormation never shows those to which a template
     /// refers.
-    async fn told(&self, response: ProviderResult<Progress>) -> ProviderResult<Progress> {
+    async fn complete(&self, response: ProviderResult<Progress>) -> ProviderResult<Progress> {
         let response = match response {
             Ok(progress) => self.with_attributes(progress).await,
             refused => refused,
@@ -154,7 +151,7 @@ impl<'s> StackProvider<'s> {
                 imported.apply(&mut record.borrow_mut());
             }
             intent.identifier = state.stack().map(str::to_owned);
-            if let Err(refused) = self.stacks().check_update(&intent, Some(&state), desired).await {
+            if let Err(refused) = self.stacks().check_update(&intent, &state, desired).await {
                 return Ok(Err(refused));
             }
         }
@@ -261,12 +258,12 @@ impl<'s> StackProvider<'s> {
     /// Adds the attributes of a resource in a single-resource stack, if Cloud Control can read them.
     async fn with_attributes(&self, mut progress: Progress) -> ProviderResult<Progress> {
         let type_name = progress.request_token.split('|').nth(2).unwrap_or_default();
-        let told = progress.model.as_mut().and_then(Value::as_object_mut);
+        let reported = progress.model.as_mut().and_then(Value::as_object_mut);
         if progress.status == Status::Success
-            && let (Some(told), Some(schema)) = (told, self.schema(type_name).await?)
+            && let (Some(reported), Some(schema)) = (reported, self.schema(type_name).await?)
             && schema.provisionable()
             && let Some(reference) =
-                told.get(single_resource_stack::REFERENCE).and_then(Value::as_str).map(str::to_owned)
+                reported.get(single_resource_stack::REFERENCE).and_then(Value::as_str).map(str::to_owned)
         {
             // The identifier of these types is what `Ref` returns.
             self.context.wait_for_turn(READS).await;
@@ -277,17 +274,13 @@ impl<'s> StackProvider<'s> {
             let model = self.context.secrets.model(&model, type_name);
             let mut read = attributes(&schema, &model);
             // Nobody reads such a resource later, when a template asks for one of these.
-            read.extend(
-                schema
-                    .more_attributes
-                    .iter()
-                    .filter_map(|name| Some((name.clone(), model.get(name)?.clone()))),
-            );
+            let more = schema.more_attributes.iter();
+            read.extend(more.filter_map(|name| Some((name.clone(), model.get(name)?.clone()))));
             if !schema::is_listed(type_name) {
                 // Nobody has reviewed which of them are secrets.
                 read.iter_mut().for_each(|(name, value)| schema::mask_secrets(name, value));
             }
-            told.extend(read);
+            reported.extend(read);
         }
         Ok(progress)
     }

@@ -16,6 +16,7 @@ use aws_sdk_ecr::operation::upload_layer_part::UploadLayerPartError;
 use aws_sdk_ecr::primitives::Blob;
 use aws_sdk_ecr::types::{ImageFailureCode, ImageIdentifier, LayerAvailability};
 use aws_smithy_types::error::ErrorMetadata;
+use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use cdkd_core::assets::image_archive::{Published, digest};
 use cdkd_core::digest::Digest;
 use cdkd_core::name::Region;
@@ -27,7 +28,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::OnceCell;
 use tokio::task::JoinHandle;
 
-use crate::clients::failure::{Failure, Refusal};
+use crate::clients::failure::{Failure, Refusal, SdkResult};
 use crate::{Invocation, clients};
 
 /// The size of a part of a layer, in bytes. ECR needs at least 5 MiB, and larger parts need more memory.
@@ -69,8 +70,7 @@ pub struct StoredManifest {
 /// A layer of the registry, which can be read at an address that is valid for some time.
 pub struct StoredLayer<'a> {
     registry: &'a ImageRegistry,
-    endpoint: String,
-    path: String,
+    url: String,
 }
 
 impl ImageRegistry {
@@ -113,10 +113,8 @@ impl ImageRegistry {
                 .set_image_ids(Some(wanted.collect()))
                 .set_accepted_media_types(Some(MANIFESTS.map(str::to_owned).to_vec()))
                 .send()
-                .await
-                .map_err(|error| {
-                    refusal(Failure::of(&error), "ecr:BatchGetImage", "read images of", repository)
-                })?;
+                .await;
+            let response = check(response, "ecr:BatchGetImage", "read images of", repository)?;
             let unreadable = response
                 .failures()
                 .iter()
@@ -152,15 +150,9 @@ impl ImageRegistry {
                 .repository_name(repository)
                 .set_layer_digests(Some(digests.iter().map(|digest| (*digest).to_owned()).collect()))
                 .send()
-                .await
-                .map_err(|error| {
-                    refusal(
-                        Failure::of(&error),
-                        "ecr:BatchCheckLayerAvailability",
-                        "look for layers of",
-                        repository,
-                    )
-                })?;
+                .await;
+            let response =
+                check(response, "ecr:BatchCheckLayerAvailability", "look for layers of", repository)?;
             let layers = response.layers.unwrap_or_default().into_iter();
             let available =
                 layers.filter(|layer| layer.layer_availability() == Some(&LayerAvailability::Available));
@@ -188,17 +180,15 @@ impl ImageRegistry {
         };
         match http::send(&self.config, None, request, registry_error).await {
             Ok(response) if response.status == 201 => Ok(true),
-            // The registry has begun an upload instead. It forgets an upload that gets no bytes.
-            Ok(_) => {
+            Err(failure) if !matches!(failure.status, Some(400..=404)) => {
+                Err(refusal(failure, "ecr:InitiateLayerUpload", "share a layer with", to))
+            }
+            // The registry has begun an upload instead, which it forgets because it gets no bytes. Or it has refused:
+            // without the permission to read the source, or an upload for it, the bytes may still be copied.
+            _ => {
                 self.shares_layers.set(false);
                 Ok(false)
             }
-            // Without the permission to read the source, or an upload for it, the bytes may still be copied.
-            Err(failure) if matches!(failure.status, Some(400..=404)) => {
-                self.shares_layers.set(false);
-                Ok(false)
-            }
-            Err(failure) => Err(refusal(failure, "ecr:InitiateLayerUpload", "share a layer with", to)),
         }
     }
 
@@ -216,36 +206,17 @@ impl ImageRegistry {
 
     /// Returns a layer that an image of the repository has.
     pub async fn layer(&self, repository: &str, digest: &str) -> Result<StoredLayer<'_>> {
-        let response = self
-            .ecr
-            .get_download_url_for_layer()
-            .registry_id(&self.account)
-            .repository_name(repository)
-            .layer_digest(digest)
-            .send()
-            .await
-            .map_err(|error| {
-                refusal(Failure::of(&error), "ecr:GetDownloadUrlForLayer", "read a layer of", repository)
-            })?;
-        let url = response.download_url.unwrap_or_default();
-        let host = url.find("://").map_or(0, |scheme| scheme + 3);
-        let path = url.get(host..).and_then(|rest| rest.find('/')).map_or(url.len(), |slash| host + slash);
-        let (endpoint, path) = url.split_at(path);
-        Ok(StoredLayer { registry: self, endpoint: endpoint.to_owned(), path: path.to_owned() })
+        let request = self.ecr.get_download_url_for_layer().registry_id(&self.account);
+        let response = request.repository_name(repository).layer_digest(digest).send().await;
+        let response = check(response, "ecr:GetDownloadUrlForLayer", "read a layer of", repository)?;
+        Ok(StoredLayer { registry: self, url: response.download_url.unwrap_or_default() })
     }
 
     /// Starts to upload a layer or a configuration. `size` is the largest size that it may have, in bytes.
     pub async fn upload<'a>(&'a self, repository: &'a str, size: u64) -> Result<LayerUpload<'a>> {
-        let response = self
-            .ecr
-            .initiate_layer_upload()
-            .registry_id(&self.account)
-            .repository_name(repository)
-            .send()
-            .await
-            .map_err(|error| {
-                refusal(Failure::of(&error), "ecr:InitiateLayerUpload", "upload a layer to", repository)
-            })?;
+        let request = self.ecr.initiate_layer_upload().registry_id(&self.account).repository_name(repository);
+        let response =
+            check(request.send().await, "ecr:InitiateLayerUpload", "upload a layer to", repository)?;
         let needed = usize::try_from(size.div_ceil(MAX_PARTS)).unwrap_or(usize::MAX);
         Ok(LayerUpload {
             registry: self,
@@ -298,24 +269,16 @@ impl ImageRegistry {
 impl StoredLayer<'_> {
     /// Reads a part of the layer.
     pub async fn read(&self, range: Range<u64>) -> Result<Vec<u8>> {
-        let request = Request {
-            method: "GET",
-            endpoint: self.endpoint.clone(),
-            path: self.path.clone(),
-            headers: vec![("range", format!("bytes={}-{}", range.start, range.end.saturating_sub(1)))],
-            body: String::new(),
-        };
+        let range = format!("bytes={}-{}", range.start, range.end.saturating_sub(1));
+        let request = Request { headers: vec![("range", range)], ..Request::new("GET", &self.url) };
         // The address has a signature, which must not be in an error.
         let response =
             http::send(&self.registry.config, None, request, |_| ErrorMetadata::builder().build()).await;
         response.map(|response| response.body).map_err(|failure| {
-            Refusal::Other(Error::new(
-                Code::ServiceUnavailable,
-                format!(
-                    "could not read a layer from the registry of {}: {}",
-                    self.registry.region, failure.message
-                ),
-            ))
+            let region = &self.registry.region;
+            let message =
+                format!("could not read a layer from the registry of {region}: {}", failure.message);
+            Refusal::Other(Error::new(Code::ServiceUnavailable, message))
         })
     }
 }
@@ -420,6 +383,16 @@ impl LayerUpload<'_> {
 /// Returns the host of a registry.
 pub fn registry_host(account: &str, region: &Region) -> String {
     format!("{account}.dkr.ecr.{region}.{}", region.partition().url_suffix)
+}
+
+/// Returns the response to a request that needs `permission`, or why the repository has refused it.
+fn check<T>(
+    response: SdkResult<T, impl ProvideErrorMetadata>,
+    permission: &'static str,
+    doing: &str,
+    repository: &str,
+) -> Result<T> {
+    response.map_err(|error| refusal(Failure::of(&error), permission, doing, repository))
 }
 
 fn refusal(failure: Failure, permission: &'static str, doing: &str, repository: &str) -> Refusal {

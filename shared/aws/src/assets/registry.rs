@@ -9,17 +9,20 @@ use aws_sdk_ecr::config::{Builder, Region as AwsRegion};
 use aws_sdk_ecr::types::{
     EncryptionConfiguration, EncryptionType, ImageFailureCode, ImageIdentifier, ImageTagMutability, Tag,
 };
+use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use cdkd_core::assets::marker::MADE_BY;
 use cdkd_core::garbage::images::{INDEX_TYPES, Image, parts};
 use cdkd_core::name::Region;
 use cdkd_core::{Code, Error, Result};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::assets::asset_storage::AssetStorage;
-use crate::clients::failure::Failure;
+use crate::clients::failure::{Failure, SdkResult};
 
 /// How many images one request may name.
 const PAGE: usize = 100;
+
+const NOT_FOUND: &str = "RepositoryNotFoundException";
 
 /// A repository of this account, which may not exist.
 pub struct Repository<'a> {
@@ -42,50 +45,35 @@ impl<'a> Repository<'a> {
         failure.into_error(&format!("{doing} the repository `{}`", self.name)).detail("repository", self.name)
     }
 
-    /// Returns `{mutability, encryption}`, or `None` if the repository does not exist.
-    pub async fn describe(&self) -> Result<Option<Value>> {
-        let asked = self
-            .ecr
-            .describe_repositories()
-            .registry_id(self.account)
-            .repository_names(self.name)
-            .send()
-            .await;
-        let response = match asked {
-            Ok(response) => response,
-            Err(error) => {
-                let failure = Failure::of(&error);
-                if failure.code == "RepositoryNotFoundException" {
-                    return Ok(None);
-                }
-                return Err(self.failed(failure, "look for"));
-            }
-        };
-        Ok(response.repositories.unwrap_or_default().into_iter().next().map(|found| {
-            let encryption = found.encryption_configuration.map(|it| it.encryption_type.as_str().to_owned());
-            json!({
-                "mutability": found.image_tag_mutability.map(|it| it.as_str().to_owned()),
-                "encryption": encryption,
-            })
-        }))
+    /// Returns the response to a request, or an error that names the repository.
+    fn check<T>(&self, response: SdkResult<T, impl ProvideErrorMetadata>, doing: &str) -> Result<T> {
+        response.map_err(|error| self.failed(Failure::of(&error), doing))
+    }
+
+    /// Does the same as [`Self::check`], but returns `None` if the request has failed with this code.
+    fn optional<T>(
+        &self,
+        response: SdkResult<T, impl ProvideErrorMetadata>,
+        code: &str,
+        doing: &str,
+    ) -> Result<Option<T>> {
+        match response {
+            Err(error) if Failure::of(&error).code == code => Ok(None),
+            response => self.check(response, doing).map(Some),
+        }
     }
 
     pub async fn exists(&self) -> Result<bool> {
-        Ok(self.describe().await?.is_some())
+        let request = self.ecr.describe_repositories().registry_id(self.account).repository_names(self.name);
+        let found = self.optional(request.send().await, NOT_FOUND, "look for")?;
+        Ok(found.is_some_and(|found| !found.repositories().is_empty()))
     }
 
     /// Whether the repository has the tag that says that cdkd has created it.
     pub async fn is_tagged(&self) -> Result<bool> {
-        match self.ecr.list_tags_for_resource().resource_arn(&self.arn).send().await {
-            Ok(response) => {
-                let tags = response.tags.unwrap_or_default();
-                Ok(tags.iter().any(|tag| (tag.key(), tag.value()) == MADE_BY))
-            }
-            Err(error) => match Failure::of(&error) {
-                failure if failure.code == "RepositoryNotFoundException" => Ok(false),
-                failure => Err(self.failed(failure, "read the tags of")),
-            },
-        }
+        let response = self.ecr.list_tags_for_resource().resource_arn(&self.arn).send().await;
+        let tags = self.optional(response, NOT_FOUND, "read the tags of")?.and_then(|found| found.tags);
+        Ok(tags.iter().flatten().any(|tag| (tag.key(), tag.value()) == MADE_BY))
     }
 
     /// Creates the repository, and returns whether it did not exist before. An existing one stays as it is,
@@ -113,25 +101,18 @@ impl<'a> Repository<'a> {
                 .tags(tag)
                 .send()
                 .await;
-            return match made {
-                Ok(_) => self.let_services_pull().await.and(Ok(true)),
-                Err(error) => match Failure::of(&error) {
-                    // Another bootstrap has created it at the same time.
-                    failure if failure.code == "RepositoryAlreadyExistsException" => Ok(false),
-                    failure => Err(self.failed(failure, "make")),
-                },
-            };
+            if self.optional(made, "RepositoryAlreadyExistsException", "make")?.is_none() {
+                // Another bootstrap has created it at the same time.
+                return Ok(false);
+            }
+            return self.let_services_pull().await.and(Ok(true));
         }
         self.let_services_pull().await?;
         if force {
-            self.ecr
-                .put_image_tag_mutability()
-                .registry_id(self.account)
-                .repository_name(self.name)
-                .image_tag_mutability(ImageTagMutability::Immutable)
-                .send()
-                .await
-                .map_err(|error| self.failed(Failure::of(&error), "make immutable the tags of"))?;
+            let request =
+                self.ecr.put_image_tag_mutability().registry_id(self.account).repository_name(self.name);
+            let response = request.image_tag_mutability(ImageTagMutability::Immutable).send().await;
+            self.check(response, "make immutable the tags of")?;
         }
         Ok(false)
     }
@@ -141,12 +122,9 @@ impl<'a> Repository<'a> {
     /// A policy that the repository has already stays as it is.
     async fn let_services_pull(&self) -> Result<()> {
         let known = self.ecr.get_repository_policy().registry_id(self.account).repository_name(self.name);
-        match known.send().await {
-            Ok(_) => return Ok(()),
-            Err(error) => match Failure::of(&error) {
-                failure if failure.code == "RepositoryPolicyNotFoundException" => {}
-                failure => return Err(self.failed(failure, "read the policy of")),
-            },
+        let known = known.send().await;
+        if self.optional(known, "RepositoryPolicyNotFoundException", "read the policy of")?.is_some() {
+            return Ok(());
         }
         let mut parts = self.arn.split(':').skip(1);
         let (partition, region) = (parts.next().unwrap_or_default(), parts.nth(1).unwrap_or_default());
@@ -162,35 +140,20 @@ impl<'a> Repository<'a> {
         let statements = [statement("lambda", "function:*"), statement("emr-serverless", "/applications/*")];
         let policy = json!({ "Version": "2012-10-17", "Statement": statements });
         let set = self.ecr.set_repository_policy().registry_id(self.account).repository_name(self.name);
-        let set = set.policy_text(policy.to_string()).send().await;
-        set.map(drop).map_err(|error| self.failed(Failure::of(&error), "set the policy of"))
+        self.check(set.policy_text(policy.to_string()).send().await, "set the policy of").map(drop)
     }
 
     /// Lets the repositories of the region share layers, so that copies of an image need no transfer. This is a setting of
     /// the registry of the account.
     pub async fn enable_blob_mounting(&self) -> Result<()> {
         let setting = self.ecr.put_account_setting().name("BLOB_MOUNTING").value("ENABLED");
-        let set = setting.send().await;
-        set.map(drop).map_err(|error| self.failed(Failure::of(&error), "enable blob mounting for"))
+        self.check(setting.send().await, "enable blob mounting for").map(drop)
     }
 
     /// Deletes the repository with its images. It is no error if it does not exist.
     pub async fn delete(&self) -> Result<()> {
-        let gone = self
-            .ecr
-            .delete_repository()
-            .registry_id(self.account)
-            .repository_name(self.name)
-            .force(true)
-            .send()
-            .await;
-        match gone {
-            Ok(_) => Ok(()),
-            Err(error) => match Failure::of(&error) {
-                failure if failure.code == "RepositoryNotFoundException" => Ok(()),
-                failure => Err(self.failed(failure, "delete")),
-            },
-        }
+        let request = self.ecr.delete_repository().registry_id(self.account).repository_name(self.name);
+        self.optional(request.force(true).send().await, NOT_FOUND, "delete").map(drop)
     }
 
     /// Lists all images, with the parts of image indexes.
@@ -199,16 +162,9 @@ impl<'a> Repository<'a> {
         let mut indexes = Vec::new();
         let mut token = None;
         loop {
-            let response = self
-                .ecr
-                .describe_images()
-                .registry_id(self.account)
-                .repository_name(self.name)
-                .max_results(1000)
-                .set_next_token(token)
-                .send()
-                .await
-                .map_err(|error| self.failed(Failure::of(&error), "list the images of"))?;
+            let request = self.ecr.describe_images().registry_id(self.account).repository_name(self.name);
+            let response = request.max_results(1000).set_next_token(token).send().await;
+            let response = self.check(response, "list the images of")?;
             for image in response.image_details.unwrap_or_default() {
                 let digest = image.image_digest.unwrap_or_default();
                 if image.image_manifest_media_type.is_some_and(|it| INDEX_TYPES.contains(&it.as_str())) {
@@ -282,15 +238,9 @@ impl<'a> Repository<'a> {
                     None => id.set_image_tag(name.rsplit_once(':').map(|(_, tag)| tag.to_owned())).build(),
                 }
             });
-            let response = self
-                .ecr
-                .batch_delete_image()
-                .registry_id(self.account)
-                .repository_name(self.name)
-                .set_image_ids(Some(ids.collect()))
-                .send()
-                .await
-                .map_err(|error| self.failed(Failure::of(&error), "delete images of"))?;
+            let request = self.ecr.batch_delete_image().registry_id(self.account).repository_name(self.name);
+            let response = request.set_image_ids(Some(ids.collect())).send().await;
+            let response = self.check(response, "delete images of")?;
             for failure in response.failures.unwrap_or_default() {
                 let id = failure.image_id.unwrap_or_else(|| ImageIdentifier::builder().build());
                 match failure.failure_code {
@@ -299,11 +249,8 @@ impl<'a> Repository<'a> {
                         refused.extend(id.image_digest.map(|digest| format!("{}@{digest}", self.name)));
                     }
                     code => {
-                        let failure = Failure {
-                            status: Some(400),
-                            code: code.map(|code| code.as_str().to_owned()).unwrap_or_default(),
-                            message: failure.failure_reason.unwrap_or_default(),
-                        };
+                        let code = code.as_ref().map_or("", ImageFailureCode::as_str);
+                        let failure = Failure::new(400, code, failure.failure_reason.unwrap_or_default());
                         return Err(self.failed(failure, "delete an image of"));
                     }
                 }

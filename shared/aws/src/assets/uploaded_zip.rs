@@ -5,7 +5,6 @@ use std::borrow::Cow;
 use cdkd_core::Result;
 use cdkd_core::assembly::parts::{self, Parts, ZipObject};
 use cdkd_core::assembly::zip::{TAIL, ZipIndex, inflate, locate_end, read_directory};
-use cdkd_core::run::documents::assets::upload_changed;
 
 use crate::Invocation;
 
@@ -91,7 +90,5 @@ async fn range(
     object: &ZipObject,
     (offset, length): (u64, u64),
 ) -> Result<Vec<u8>> {
-    let bytes =
-        invocation.aws.store.range_if_match((bucket, &object.key, &object.etag), offset, length).await?;
-    bytes.ok_or_else(|| upload_changed(&format!("s3://{bucket}/{}", object.key)))
+    invocation.aws.store.range_of_upload((bucket, &object.key, &object.etag), offset, length).await
 }

@@ -6,15 +6,12 @@
 use std::collections::BTreeMap;
 
 use aws_config::SdkConfig;
-use aws_smithy_types::error::ErrorMetadata;
 use cdkd_core::name::Region;
 use cdkd_core::{Code, Error, Result};
 use cdkd_http::xml::{self, Unreadable};
-use cdkd_http::{self as http, Request};
 use serde_json::Value;
 
 use crate::clients;
-use crate::clients::failure::Failure;
 
 /// The texts of an element's children, by the names of the children.
 pub(crate) type Fields = BTreeMap<String, String>;
@@ -44,10 +41,10 @@ pub(crate) async fn describe(
         if !token.is_empty() {
             form.append_pair("NextToken", &token);
         }
-        let response = ask(&config, region, form.finish()).await;
+        let response = cdkd_http::form(&config, region, "ec2", form.finish()).await;
         let response = response.map_err(|it| it.into_error(&format!("ask EC2 for {action} in {region}")))?;
-        found.extend(elements(&response, path).map_err(|error| unreadable(&error))?);
-        let root = elements(&response, &[]).map_err(|error| unreadable(&error))?.pop();
+        found.extend(elements(&response.body, path).map_err(|error| unreadable(&error))?);
+        let root = elements(&response.body, &[]).map_err(|error| unreadable(&error))?.pop();
         match root.and_then(|mut root| root.remove("nextToken")).filter(|next| !next.is_empty()) {
             None => return Ok(found),
             Some(next) if next == token => return Err(unreadable(&"the same page again")),
@@ -56,29 +53,8 @@ pub(crate) async fn describe(
     }
 }
 
-async fn ask(config: &SdkConfig, region: &Region, form: String) -> std::result::Result<Vec<u8>, Failure> {
-    let endpoint = config
-        .endpoint_url()
-        .map_or_else(|| format!("https://ec2.{region}.{}", region.partition().url_suffix), str::to_owned);
-    let request = Request {
-        method: "POST",
-        endpoint,
-        path: "/".to_owned(),
-        headers: vec![("content-type", "application/x-www-form-urlencoded".to_owned())],
-        body: form,
-    };
-    Ok(http::send(config, Some("ec2"), request, refusal).await?.body)
-}
-
-/// Reads the code and the message from an error of EC2.
-fn refusal(body: &[u8]) -> ErrorMetadata {
-    let mut error = elements(body, &["Errors", "Error"]).unwrap_or_default().pop().unwrap_or_default();
-    let mut text = |name: &str| error.remove(name).unwrap_or_default();
-    ErrorMetadata::builder().code(text("Code")).message(text("Message")).build()
-}
-
 /// Returns the fields of all elements at a path below the root.
-fn elements(xml: &[u8], path: &[&str]) -> std::result::Result<Vec<Fields>, Unreadable> {
+fn elements(xml: &[u8], path: &[&str]) -> Result<Vec<Fields>, Unreadable> {
     fn collect(value: &Value, path: &[&str], found: &mut Vec<Fields>) {
         if let Value::Array(items) = value {
             // The name of the items is the next one in the path.

@@ -22,6 +22,7 @@ use cdkd_core::run::steps::finish;
 use cdkd_core::{Code, Error, Result};
 use futures::future::LocalBoxFuture;
 use lambda_runtime::{Diagnostic, LambdaEvent, service_fn};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::OnceCell;
@@ -67,6 +68,12 @@ impl CaughtError {
             .hint("completed changes are saved in the state: start the run again. The log of the function says more")
             .detail("error", self.error.as_str())
     }
+}
+
+/// Parses the payload of a function. Fails with `InvalidInput`.
+pub fn parse_payload<T: DeserializeOwned>(payload: Value, function: &str) -> Result<T> {
+    serde_json::from_value(payload)
+        .map_err(|error| Error::new(Code::InvalidInput, format!("the payload of {function}: {error}")))
 }
 
 /// Converts the response of a function to JSON.

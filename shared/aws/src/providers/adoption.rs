@@ -567,10 +567,7 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
         Ok(StackDescription {
             template,
             parameters: given.collect(),
-            hidden_parameters: hidden
-                .into_iter()
-                .filter_map(|it| it.parameter_key().map(str::to_owned))
-                .collect(),
+            hidden_parameters: hidden.into_iter().filter_map(|it| it.parameter_key.clone()).collect(),
             tags: tags.collect::<Map<_, _>>(),
             termination_protection: stack.enable_termination_protection().unwrap_or_default(),
             notification_arns: stack.notification_arns().to_vec(),
@@ -630,10 +627,8 @@ fn nested(resources: &[StackResourceSummary]) -> impl Iterator<Item = (&str, &st
 async fn describe(client: &Client, name: &str) -> Result<Option<Stack>> {
     match client.describe_stacks().stack_name(name).send().await {
         Ok(response) => Ok(existing(response.stacks.unwrap_or_default())),
-        Err(error) => match Failure::of(&error) {
-            failure if is_missing(&failure) => Ok(None),
-            failure => Err(failure.into_error(&format!("ask CloudFormation for the stack `{name}`"))),
-        },
+        Err(error) if is_missing(&Failure::of(&error)) => Ok(None),
+        Err(error) => Err(of_sdk(&error, &format!("ask CloudFormation for the stack `{name}`"))),
     }
 }
 
@@ -659,7 +654,7 @@ async fn template(client: &Client, stack_id: &str) -> Result<Value> {
 }
 
 /// Parses a template in JSON or YAML. CloudFormation returns it as it was written.
-fn parsed(text: String) -> std::result::Result<Value, String> {
+fn parsed(text: String) -> Result<Value, String> {
     let json = yaml::to_json(to_utf8(text.into_bytes())).map_err(|error| error.message().to_owned())?;
     serde_json::from_slice(&json).map_err(|_| "the template is neither JSON nor YAML".to_owned())
 }

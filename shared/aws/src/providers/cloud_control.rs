@@ -52,16 +52,8 @@ impl CloudControl {
         desired: &Plaintext,
         client_token: &str,
     ) -> ProviderResult<Progress> {
-        let response = self
-            .once
-            .create_resource()
-            .type_name(type_name)
-            .desired_state(desired.reveal())
-            .client_token(client_token)
-            .set_role_arn(self.role.clone())
-            .send()
-            .await;
-        match response {
+        let request = self.once.create_resource().type_name(type_name).set_role_arn(self.role.clone());
+        match request.desired_state(desired.reveal()).client_token(client_token).send().await {
             Ok(response) => Ok(progress(response.progress_event)),
             Err(error) => {
                 Err(refused(&Failure::of(&error), &format!("create a resource of type {type_name}")))
@@ -102,16 +94,8 @@ impl CloudControl {
         client_token: &str,
     ) -> ProviderResult<Progress> {
         let identifier = &self.revealed(type_name, identifier).await?;
-        let response = self
-            .once
-            .delete_resource()
-            .type_name(type_name)
-            .identifier(identifier)
-            .client_token(client_token)
-            .set_role_arn(self.role.clone())
-            .send()
-            .await;
-        match response {
+        let request = self.once.delete_resource().type_name(type_name).set_role_arn(self.role.clone());
+        match request.identifier(identifier).client_token(client_token).send().await {
             Ok(response) => Ok(progress(response.progress_event)),
             Err(error) => Err(refused_for(Failure::of(&error), "delete", type_name, identifier)),
         }
@@ -147,11 +131,9 @@ impl CloudControl {
             let page = page.map_err(|error| refused(&Failure::of(&error), "list the requests to delete"))?;
             for event in page.resource_request_status_summaries.unwrap_or_default() {
                 let at = event.event_time.and_then(|time| time.to_millis().ok()).unwrap_or(i64::MAX);
+                let is_same = |other: &str| concealed(type_name, other) == concealed(type_name, identifier);
                 let fits = event.type_name.as_deref() == Some(type_name)
-                    && event
-                        .identifier
-                        .as_deref()
-                        .is_some_and(|it| concealed(type_name, it) == concealed(type_name, identifier))
+                    && event.identifier.as_deref().is_some_and(is_same)
                     && at >= since;
                 if fits && newest.as_ref().is_none_or(|(known, _)| at > *known) {
                     newest = Some((at, event));
@@ -167,39 +149,19 @@ impl CloudControl {
             Err(refused) if refused.code == "ResourceNotFoundException" => return Ok(None),
             revealed => revealed?,
         };
-        let response = self
-            .patient
-            .get_resource()
-            .type_name(type_name)
-            .identifier(&revealed)
-            .set_role_arn(self.role.clone())
-            .send()
-            .await;
-        match response {
-            Ok(response) => {
-                let properties = response.resource_description.and_then(|description| description.properties);
-                // A resource whose model cannot be parsed exists all the same.
-                properties.map(|properties| model(&properties)).transpose().map_err(|why| {
-                    Box::new(Refused {
-                        code: "UnreadableModel".into(),
-                        throttled: false,
-                        unknown: false,
-                        error: Error::new(
-                            Code::ProvisioningFailed,
-                            format!("could not read `{identifier}` of type {type_name}: {why}"),
-                        ),
-                        message: why,
-                    })
-                })
-            }
-            Err(error) => {
-                let failure = Failure::of(&error);
-                if failure.code == "ResourceNotFoundException" {
-                    return Ok(None);
-                }
-                Err(refused_for(failure, "read", type_name, &revealed))
-            }
-        }
+        let request = self.patient.get_resource().type_name(type_name).set_role_arn(self.role.clone());
+        let response = match request.identifier(&revealed).send().await.map_err(|error| Failure::of(&error)) {
+            Ok(response) => response,
+            Err(failure) if failure.code == "ResourceNotFoundException" => return Ok(None),
+            Err(failure) => return Err(refused_for(failure, "read", type_name, &revealed)),
+        };
+        let properties = response.resource_description.and_then(|description| description.properties);
+        // A resource whose model cannot be parsed exists all the same.
+        properties.map(|properties| model(&properties)).transpose().map_err(|message| {
+            let text = format!("could not read `{identifier}` of type {type_name}: {message}");
+            let (code, error) = ("UnreadableModel".to_owned(), Error::new(Code::ProvisioningFailed, text));
+            Box::new(Refused { code, message, throttled: false, unknown: false, error })
+        })
     }
 }
 
@@ -238,7 +200,7 @@ fn progress(event: Option<ProgressEvent>) -> Progress {
 }
 
 /// Parses the model of a resource. The error says in words what is wrong with it.
-fn model(text: &str) -> std::result::Result<Value, String> {
+fn model(text: &str) -> Result<Value, String> {
     json::read(text.as_bytes()).map_err(|fault| match fault {
         Fault::TooDeep => json::too_deep("its model"),
         Fault::NotJson { .. } => "its model is not JSON".to_owned(),
@@ -247,13 +209,11 @@ fn model(text: &str) -> std::result::Result<Value, String> {
 
 #[expect(clippy::unnecessary_box_returns, reason = "it is the error of a result, which is small without it")]
 pub(crate) fn refused(failure: &Failure, doing: &str) -> Box<Refused> {
-    let copy =
-        Failure { status: failure.status, code: failure.code.clone(), message: failure.message.clone() };
     Box::new(Refused {
         code: failure.code.clone(),
         message: failure.message.clone(),
         throttled: failure.throttled(),
         unknown: failure.unknown(),
-        error: copy.into_error(doing),
+        error: failure.clone().into_error(doing),
     })
 }

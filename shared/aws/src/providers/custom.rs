@@ -96,7 +96,7 @@ struct Said {
 }
 
 /// Parses the response of a handler. The error says in words what is wrong with it.
-fn said(body: &[u8], operation: Operation) -> std::result::Result<Said, String> {
+fn said(body: &[u8], operation: Operation) -> Result<Said, String> {
     if body.len() > LIMIT {
         return Err(format!("the response has more than {LIMIT} bytes, which is the limit"));
     }
@@ -263,13 +263,13 @@ impl<'i> Handlers<'i> {
     }
 
     /// Sends an event to a handler, and does not wait for the response.
-    async fn invoke(&self, handler: &str, event: &Plaintext) -> std::result::Result<(), Failure> {
+    async fn invoke(&self, handler: &str, event: &Plaintext) -> Result<(), Failure> {
         let parts: Vec<&str> = handler.split(':').collect();
-        let region: Region = parts.get(3).unwrap_or(&"").parse().map_err(|_| Failure {
-            status: Some(400),
-            code: "HandlerNotAsked".into(),
-            message: format!("`{handler}` names no region"),
-        })?;
+        let region: Region = parts
+            .get(3)
+            .unwrap_or(&"")
+            .parse()
+            .map_err(|_| Failure::new(400, "HandlerNotAsked", format!("`{handler}` names no region")))?;
         let config = clients::once(&self.0.aws.config, &region);
         if parts.get(2) == Some(&"sns") {
             let form = form_urlencoded::Serializer::new(String::new())
@@ -281,11 +281,10 @@ impl<'i> Handlers<'i> {
                 .finish();
             return cdkd_http::form(&config, &region, "sns", form).await.map(drop);
         }
-        let host = format!("https://lambda.{region}.{}", region.partition().url_suffix);
         let function: String = form_urlencoded::byte_serialize(handler.as_bytes()).collect();
         let request = Request {
             method: "POST",
-            endpoint: config.endpoint_url().map_or(host, str::to_owned),
+            endpoint: http::endpoint(&config, "lambda", &region),
             path: format!("/2015-03-31/functions/{function}/invocations"),
             headers: vec![("x-amz-invocation-type", "Event".to_owned())],
             body: event.reveal().to_owned(),
@@ -394,15 +393,10 @@ fn not_there(failure: Failure) -> Failure {
     if failure.status == Some(404) { Failure { code: "HandlerNotAsked".into(), ..failure } } else { failure }
 }
 
-#[expect(clippy::unnecessary_box_returns, reason = "it is the error of an answer, which is small without it")]
+#[expect(clippy::unnecessary_box_returns, reason = "it is the error of a result, which is small without it")]
 fn not_asked(error: Error) -> Box<Refused> {
-    Box::new(Refused {
-        code: "HandlerNotAsked".into(),
-        message: error.message().to_owned(),
-        throttled: false,
-        unknown: false,
-        error,
-    })
+    let (code, message) = ("HandlerNotAsked".to_owned(), error.message().to_owned());
+    Box::new(Refused { code, message, throttled: false, unknown: false, error })
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use crate::providers::service_apis::ServiceApis;
 pub struct LiveResources<'a> {
     pub cloud: &'a CloudControl,
     /// The APIs of services whose resources Cloud Control does not support.
-    pub services: Option<&'a ServiceApis>,
+    pub services: &'a ServiceApis,
     pub place: (&'a Account, &'a Region),
 }
 
@@ -29,12 +29,12 @@ impl LiveResources<'_> {
         identifier: &str,
         schedule: Option<&Schedule>,
     ) -> ProviderResult<Option<Value>> {
-        match (schedule, self.services) {
-            (Some(schedule), _) => self.cloud.read_schedule(schedule).await,
-            (None, Some(services)) if services::is_only_way(type_name) => {
-                services.find(self.place, type_name, identifier).await
+        match schedule {
+            Some(schedule) => self.cloud.read_schedule(schedule).await,
+            None if services::is_only_way(type_name) => {
+                self.services.find(self.place, type_name, identifier).await
             }
-            _ => self.cloud.read(type_name, identifier).await,
+            None => self.cloud.read(type_name, identifier).await,
         }
     }
 }

@@ -31,8 +31,7 @@ impl CloudControl {
                 return Ok(plain);
             }
         }
-        let (code, message) = ("ResourceNotFoundException".to_owned(), "it does not exist".to_owned());
-        Err(refused(&Failure { status: Some(404), code, message }, &doing))
+        Err(refused(&Failure::new(404, "ResourceNotFoundException", "it does not exist"), &doing))
     }
 }
 

@@ -79,7 +79,7 @@ impl ServiceApis {
         let message = format!(
             "Cloud Control cannot make this change, and the stack's role {role} does not trust the role of `cdkd-provision`"
         );
-        let failure = Failure { status: Some(403), code: "RoleNotAssumable".to_owned(), message };
+        let failure = Failure::new(403, "RoleNotAssumable", message);
         Err(refused(&failure, &format!("change a resource of type {type_name}")))
     }
 
@@ -331,12 +331,11 @@ async fn lambda(config: &SdkConfig, region: &Region, request: &ServiceRequest) -
         other => return Err(unknown_action(other, "Lambda")),
     };
     let config = config_for(request, config, region);
-    let host = format!("https://lambda.{region}.{}", region.partition().url_suffix);
     let name: String =
         form_urlencoded::byte_serialize(name.as_str().unwrap_or_default().as_bytes()).collect();
     let wire = Request {
         method,
-        endpoint: config.endpoint_url().map_or(host, str::to_owned),
+        endpoint: http::endpoint(&config, "lambda", region),
         path: format!("/2015-03-31/functions/{name}{rest}"),
         headers: vec![("content-type", "application/json".to_owned())],
         body,
@@ -348,8 +347,7 @@ async fn lambda(config: &SdkConfig, region: &Region, request: &ServiceRequest) -
 }
 
 fn unknown_action(action: &str, service: &str) -> Failure {
-    let message = format!("cdkd does not know how to send `{action}` to {service}");
-    Failure { status: Some(400), code: "UnknownAction".to_owned(), message }
+    Failure::new(400, "UnknownAction", format!("cdkd does not know how to send `{action}` to {service}"))
 }
 
 /// Returns the method and the query of an action on a bucket.
@@ -370,7 +368,6 @@ fn route_of_s3(action: &str) -> Result<(&'static str, &'static str), Failure> {
 async fn s3(config: &SdkConfig, region: &Region, request: &ServiceRequest) -> Result<Value, Failure> {
     let (method, query) = route_of_s3(request.action)?;
     let config = config_for(request, config, region);
-    let host = format!("https://s3.{region}.{}", region.partition().url_suffix);
     let bucket = request.input["Bucket"].as_str().unwrap_or_default();
     // All other parameters are in the body, under one element.
     let parameters = request.input.as_object().into_iter().flatten().filter(|(name, _)| *name != "Bucket");
@@ -378,7 +375,7 @@ async fn s3(config: &SdkConfig, region: &Region, request: &ServiceRequest) -> Re
     let checksum = base64::engine::general_purpose::STANDARD.encode(Sha256::digest(&body));
     let wire = Request {
         method,
-        endpoint: config.endpoint_url().map_or(host, str::to_owned),
+        endpoint: http::endpoint(&config, "s3", region),
         path: format!("/{bucket}{query}"),
         headers: if body.is_empty() { Vec::new() } else { vec![("x-amz-checksum-sha256", checksum)] },
         body,

@@ -8,9 +8,8 @@ use cdkd_core::digest::Digest;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::plan::{PropertyChange, RequiredChange, check_identity};
 use cdkd_core::protocol::stack_status::outcome;
-use cdkd_core::provider::ProviderKind;
 use cdkd_core::provider::single_resource_stack::{self, import_of, template_of_import};
-use cdkd_core::provider::{Intent, Progress, ProviderResult, Status, mark};
+use cdkd_core::provider::{Intent, Progress, ProviderKind, ProviderResult, Status, mark};
 use cdkd_core::resource_types::Service;
 use cdkd_core::run::Run;
 use cdkd_core::schema::{self, TypeSchema};
@@ -106,25 +105,19 @@ impl CloudFormation {
 impl SingleResourceStacks<'_> {
     /// Refuses an update, as Cloud Control does, if only a new resource can have the desired properties. CloudFormation would delete
     /// the old one at once, and a rollback could not bring it back. The plan knows this for the types in the table.
-    /// `resource` has the resource as it is.
+    /// `state` has the resource as it is.
     pub async fn check_update(
         &self,
         intent: &Intent,
-        state: Option<&ResourceState>,
+        state: &ResourceState,
         desired: &Value,
     ) -> ProviderResult<()> {
         let type_name = intent.type_name.as_str();
-        let Some(state) =
-            state.filter(|_| intent.operation == Operation::Update && !schema::is_listed(type_name))
-        else {
+        if schema::is_listed(type_name) {
             return Ok(());
-        };
-        let schema = self
-            .invocation
-            .cloudformation
-            .registered_type(&self.key.region, type_name)
-            .await?
-            .unwrap_or_default();
+        }
+        let registry = &self.invocation.cloudformation;
+        let schema = registry.registered_type(&self.key.region, type_name).await?.unwrap_or_default();
         let change = PropertyChange {
             provider: ProviderKind::CloudControl,
             schema: &schema,
@@ -143,8 +136,7 @@ impl SingleResourceStacks<'_> {
             }
             Err(error) => (error.code().name(), error.message().to_owned()),
         };
-        let failure = Failure { status: Some(400), code: code.to_owned(), message };
-        Err(refused(&failure, &format!("update a resource of type {type_name}")))
+        Err(refused(&Failure::new(400, code, message), &format!("update a resource of type {type_name}")))
     }
 
     /// Returns the name of the stack in which a call creates or changes a resource.
@@ -159,7 +151,7 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Lets CloudFormation import a resource that exists outside of a single-resource stack, so that an update can change it
-    /// there. `resource` has the resource as it is. Does nothing if it is imported already. Returns the name of the stack.
+    /// there. `state` has the resource as it is. Does nothing if it is imported already. Returns the name of the stack.
     pub async fn import(
         &self,
         intent: &Intent,
@@ -173,7 +165,7 @@ impl SingleResourceStacks<'_> {
             .map_or_else(|| single_resource_stack::name(&self.key.stack, logical_id, &mark), str::to_owned);
         let doing = format!("import a resource of type {type_name}");
         let fail = |status: u16, message: String| {
-            Err(refused(&Failure { status: Some(status), code: "CannotImport".into(), message }, &doing))
+            Err(refused(&Failure::new(status, "CannotImport", message), &doing))
         };
         let change_set = json!({ "StackName": name, "ChangeSetName": "import" });
         while !self.invocation.left(self.margin).is_zero() {
@@ -220,18 +212,10 @@ impl SingleResourceStacks<'_> {
 
     /// Lets a wait condition fail, by a signal to the URL of its handle.
     pub async fn stop_waiting(&self, url: &str) {
-        let start = url.find("://").map_or(0, |at| at + 3);
-        let (endpoint, path) = url.split_at(url[start..].find('/').map_or(url.len(), |at| start + at));
         let reason = "another resource of the deploy has failed";
         let signal = json!({ "Status": "FAILURE", "UniqueId": "cdkd", "Data": "", "Reason": reason });
-        let request = Request {
-            method: "PUT",
-            endpoint: endpoint.to_owned(),
-            path: path.to_owned(),
-            // The URL is signed for a request without a content type.
-            headers: Vec::new(),
-            body: signal.to_string(),
-        };
+        // The URL is signed for a request without a content type.
+        let request = Request { body: signal.to_string(), ..Request::new("PUT", url) };
         if let Err(failure) = http::send(&self.invocation.aws.config, None, request, http::json_error).await {
             tracing::warn!(error = failure.message, "a wait condition could not be ended");
         }
@@ -265,16 +249,14 @@ impl SingleResourceStacks<'_> {
                 let template: Value =
                     serde_json::from_str(template).map_err(|_| refused(&Failure::unreadable(), &doing))?;
                 if find_resource_with_macro(&template).is_some() {
-                    let message = "a function that belongs to it would be deleted with the stack".to_owned();
-                    let failure = Failure { status: Some(400), code: "MadeByMacro".into(), message };
-                    return Err(refused(&failure, &doing));
+                    let message = "a function that belongs to it would be deleted with the stack";
+                    return Err(refused(&Failure::new(400, "MadeByMacro", message), &doing));
                 }
                 let sent = if is_retained(&template) && status != "DELETE_FAILED" {
                     self.ask("DeleteStack", json!({ "StackName": stack })).await
                 } else if is_updated || status == "DELETE_FAILED" {
                     let operation = if is_updated { Operation::Update } else { Operation::Delete };
-                    let message = self.reason(stack, operation).await;
-                    Err(Failure { status: Some(400), code: status.to_owned(), message })
+                    Err(Failure::new(400, status, self.reason(stack, operation).await))
                 } else {
                     is_updated = true;
                     let (parameter, source) = self.source(stack, &retained(&template)).await?;
@@ -400,8 +382,7 @@ impl SingleResourceStacks<'_> {
         while progress.status == Status::InProgress {
             if self.invocation.left(self.margin).is_zero() {
                 // The next invocation sends the same request again.
-                let message = "the change is still in progress".to_owned();
-                let failure = Failure { status: Some(503), code: "InProgress".into(), message };
+                let failure = Failure::new(503, "InProgress", "the change is still in progress");
                 return Err(refused(&failure, "undo what somebody has changed"));
             }
             system::sleep(settings::jitter(Duration::from_secs(1))).await;
@@ -417,9 +398,8 @@ impl SingleResourceStacks<'_> {
             Ok(TemplateSource::Body(body)) => Ok(("TemplateBody", body)),
             Ok(TemplateSource::Url(url)) => Ok(("TemplateURL", url)),
             Err(error) => {
-                let (code, message) = (error.code().name().to_owned(), error.message().to_owned());
                 // The call may be repeated.
-                let failure = Failure { status: Some(503), code, message };
+                let failure = Failure::new(503, error.code().name(), error.message());
                 Err(refused(&failure, &format!("store the template of `{name}`")))
             }
         }

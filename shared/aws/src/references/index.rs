@@ -120,11 +120,8 @@ impl IndexStore {
             .change(&root.region, async |index| {
                 // Entries of deleted records are removed first, because another of these stacks may export
                 // the same name now.
-                for (key, record) in records {
-                    match record {
-                        Some(_) => {}
-                        None => index.remove_for_stack(key),
-                    }
+                for (key, _) in records.iter().filter(|(_, record)| record.is_none()) {
+                    index.remove_for_stack(key);
                 }
                 for (key, record) in records {
                     if let Some(record) = record {

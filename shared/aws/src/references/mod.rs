@@ -66,8 +66,7 @@ impl EffectHandler for EstateEffects<'_> {
                     if !invocation.aws.store.is_listed(&invocation.settings.state_bucket, &place).await? {
                         return Ok(Reply::Lock(None));
                     }
-                    let ground = LockAndJournal { invocation, key };
-                    return ground.carry_out(effect.clone()).await;
+                    return LockAndJournal { invocation, key }.carry_out(effect.clone()).await;
                 }
                 Effect::ReadRecord { key, unless } => {
                     Reply::Record(invocation.state.other_records().read_if_changed(&key, unless).await?)
@@ -444,12 +443,10 @@ impl<'a> View<'a> {
             .await;
         // The index is only a hint, so an import does not fail because it could not be written. An index with
         // a newer version is an error all the same (rule E11).
-        if let Err(error) = changed
-            && error.code() == Code::UnsupportedIndexVersion
-        {
-            return Err(error);
+        match changed {
+            Err(error) if error.code() == Code::UnsupportedIndexVersion => Err(error),
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     async fn index(&self, region: &Region) -> Result<Option<Index>> {
@@ -536,14 +533,9 @@ impl<'a> View<'a> {
                 concurrently(UNLIMITED, reads).await
             })
             .await;
-        let held: Vec<_> = locks
+        let held = locks
             .iter()
-            .filter_map(|(key, lock)| match lock {
-                Ok(None) => None,
-                Ok(Some(lock)) => Some((key, Ok(lock))),
-                Err(error) => Some((key, Err(error))),
-            })
-            .collect();
+            .filter_map(|(key, lock)| Some((key, lock.as_ref().map(Option::as_ref).transpose()?)));
         scan::check_locks(producer, held, settings::now())?;
         self.all_extracts().await
     }

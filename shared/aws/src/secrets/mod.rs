@@ -287,9 +287,7 @@ impl SecretReader {
                 }
                 Value::Object(out)
             }
-            other => other.stored().map_err(|reason| {
-                Error::new(Code::InternalError, format!("a value that is sent is not known: {reason}"))
-            })?,
+            other => other.stored().map_err(not_known)?,
         })
     }
 
@@ -311,12 +309,7 @@ impl SecretReader {
                     })?;
                     out.push_str(found.plain.reveal());
                 }
-                Piece::Unknown(reason) => {
-                    return Err(Error::new(
-                        Code::InternalError,
-                        format!("a value that is sent is not known: {reason}"),
-                    ));
-                }
+                Piece::Unknown(reason) => return Err(not_known(reason)),
             }
         }
         Ok(out)
@@ -354,16 +347,13 @@ fn text(value: &Value) -> String {
 pub(crate) fn part(secret: &str, key: &str, token: &str) -> Result<String> {
     let mut document: Value = serde_json::from_str(secret).unwrap_or_default();
     let found = document.get(key).filter(|value| !value.is_null()).map(text);
-    let error = found.is_none().then(|| {
-        let message = if document.is_object() {
-            format!("the secret of `{token}` has no key `{key}`")
-        } else {
-            format!("the secret of `{token}` is not a JSON object, so it has no key `{key}`")
-        };
-        Error::new(Code::SecretNotFound, message).detail("reference", token)
-    });
+    let is_object = document.is_object();
     wipe(&mut document);
-    found.ok_or_else(|| error.unwrap_or_else(|| unreadable(token)))
+    found.ok_or_else(|| {
+        let lacks = if is_object { "has" } else { "is not a JSON object, so it has" };
+        let message = format!("the secret of `{token}` {lacks} no key `{key}`");
+        Error::new(Code::SecretNotFound, message).detail("reference", token)
+    })
 }
 
 async fn parameter(aws: &Aws, region: &Region, name: &str, decrypt: bool, token: &str) -> Result<Parameter> {
@@ -397,6 +387,10 @@ fn unreadable(token: &str) -> Error {
         format!("the response for `{token}` does not have the documented form"),
     )
     .detail("reference", token)
+}
+
+fn not_known(reason: impl std::fmt::Display) -> Error {
+    Error::new(Code::InternalError, format!("a value that is sent is not known: {reason}"))
 }
 
 fn masked(secret: &Secret) -> Error {
@@ -500,17 +494,15 @@ impl LookupService {
 
     fn respond<'f>(&'f self, region: &'f Region, lookup: &'f Lookup) -> Pending<'f, Result<LookupResult>> {
         Box::pin(async move {
+            let resources = AccountResources::new(&self.aws.config, region);
             match lookup {
                 Lookup::Token(text) => self.ssm_reference(region, text).await,
                 Lookup::Parameter(name) => self.looked(region, name, name).await,
                 Lookup::Zones(region) => {
                     AccountResources::new(&self.aws.config, &region.parse()?).zones().await
                 }
-                Lookup::All(type_name) => {
-                    AccountResources::new(&self.aws.config, region).all_of_type(type_name).await
-                }
+                Lookup::All(type_name) => resources.all_of_type(type_name).await,
                 Lookup::Attribute { type_name, value, attribute } => {
-                    let resources = AccountResources::new(&self.aws.config, region);
                     resources.attribute_of(type_name, value, attribute).await
                 }
             }

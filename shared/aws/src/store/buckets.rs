@@ -4,18 +4,20 @@
 //! `docs/decisions/assets-have-their-own-storage.md` says why assets are not in the state bucket.
 
 use aws_sdk_s3::Client;
+use aws_sdk_s3::operation::get_bucket_notification_configuration::GetBucketNotificationConfigurationOutput;
 use aws_sdk_s3::types::{
     BucketLocationConstraint, BucketVersioningStatus, CreateBucketConfiguration, Delete,
     EventBridgeConfiguration, NotificationConfiguration, ObjectIdentifier, PublicAccessBlockConfiguration,
     ServerSideEncryption, ServerSideEncryptionByDefault, ServerSideEncryptionConfiguration,
     ServerSideEncryptionRule, Tag, Tagging, VersioningConfiguration,
 };
+use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use cdkd_core::assets::marker::MADE_BY;
 use cdkd_core::name::Region;
 use cdkd_core::{Code, Error, Result};
 use serde_json::{Value, json};
 
-use crate::clients::failure::Failure;
+use crate::clients::failure::{Failure, SdkResult};
 
 use crate::{Aws, Invocation};
 
@@ -79,7 +81,7 @@ impl<'a> Bucket<'a> {
         }
     }
 
-    fn what(&self) -> String {
+    fn title(&self) -> String {
         match self.purpose {
             Purpose::State => format!("the state bucket `{}`", self.name),
             Purpose::Assets => format!("the asset bucket `{}`", self.name),
@@ -87,7 +89,25 @@ impl<'a> Bucket<'a> {
     }
 
     fn failed(&self, failure: Failure, doing: &str) -> Error {
-        failure.into_error(&format!("{doing} {}", self.what())).detail("bucket", self.name)
+        failure.into_error(&format!("{doing} {}", self.title())).detail("bucket", self.name)
+    }
+
+    /// Returns the response to a request, or an error that names the bucket.
+    fn check<T>(&self, response: SdkResult<T, impl ProvideErrorMetadata>, doing: &str) -> Result<T> {
+        response.map_err(|error| self.failed(Failure::of(&error), doing))
+    }
+
+    /// Returns the response to a read of a setting, or `None` if S3 says with the code `absent` that it is not set.
+    fn optional<T>(
+        &self,
+        response: SdkResult<T, impl ProvideErrorMetadata>,
+        absent: &str,
+        doing: &str,
+    ) -> Result<Option<T>> {
+        match response {
+            Err(error) if Failure::of(&error).code == absent => Ok(None),
+            response => self.check(response, doing).map(Some),
+        }
     }
 
     /// Creates the bucket. An existing bucket gets the settings that it lacks, because another run may have
@@ -134,63 +154,42 @@ impl<'a> Bucket<'a> {
     }
 
     async fn block_access(&self) -> Result<()> {
-        self.s3
-            .put_public_access_block()
-            .bucket(self.name)
-            .expected_bucket_owner(self.account)
-            .public_access_block_configuration(
-                PublicAccessBlockConfiguration::builder()
-                    .block_public_acls(true)
-                    .block_public_policy(true)
-                    .ignore_public_acls(true)
-                    .restrict_public_buckets(true)
-                    .build(),
-            )
-            .send()
-            .await
-            .map_err(|error| self.failed(Failure::of(&error), "block public access to"))?;
-        Ok(())
+        let block = PublicAccessBlockConfiguration::builder()
+            .block_public_acls(true)
+            .block_public_policy(true)
+            .ignore_public_acls(true)
+            .restrict_public_buckets(true)
+            .build();
+        let request = self.s3.put_public_access_block().bucket(self.name).expected_bucket_owner(self.account);
+        let response = request.public_access_block_configuration(block).send().await;
+        self.check(response, "block public access to").map(drop)
     }
 
     async fn version(&self) -> Result<()> {
-        self.s3
-            .put_bucket_versioning()
-            .bucket(self.name)
-            .expected_bucket_owner(self.account)
-            .versioning_configuration(
-                VersioningConfiguration::builder().status(BucketVersioningStatus::Enabled).build(),
-            )
-            .send()
-            .await
-            .map_err(|error| self.failed(Failure::of(&error), "enable versioning for"))?;
-        Ok(())
+        let enabled = VersioningConfiguration::builder().status(BucketVersioningStatus::Enabled).build();
+        let request = self.s3.put_bucket_versioning().bucket(self.name).expected_bucket_owner(self.account);
+        self.check(request.versioning_configuration(enabled).send().await, "enable versioning for").map(drop)
     }
 
     async fn refuse_others(&self) -> Result<()> {
-        self.s3
-            .put_bucket_policy()
-            .bucket(self.name)
-            .expected_bucket_owner(self.account)
-            .policy(self.policy().to_string())
-            .send()
-            .await
-            .map_err(|error| self.failed(Failure::of(&error), "refuse other accounts the use of"))?;
-        Ok(())
+        let request = self.s3.put_bucket_policy().bucket(self.name).expected_bucket_owner(self.account);
+        let response = request.policy(self.policy().to_string()).send().await;
+        self.check(response, "refuse other accounts the use of").map(drop)
     }
 
     /// Whether the bucket exists.
     ///
     /// Fails with `BucketUnavailable` if the bucket belongs to another account or is in another region.
     pub async fn exists(&self) -> Result<bool> {
-        match self.s3.head_bucket().bucket(self.name).expected_bucket_owner(self.account).send().await {
-            Ok(_) => Ok(true),
-            Err(error) => match Failure::of(&error) {
-                failure if failure.status == Some(404) => Ok(false),
-                failure if failure.status == Some(403) => Err(self.foreign()),
-                // A bucket with this name exists in another region.
-                failure if failure.status == Some(301) => Err(self.elsewhere()),
-                failure => Err(self.failed(failure, "look for")),
-            },
+        let request = self.s3.head_bucket().bucket(self.name).expected_bucket_owner(self.account);
+        let Err(error) = request.send().await else { return Ok(true) };
+        let failure = Failure::of(&error);
+        match failure.status {
+            Some(404) => Ok(false),
+            Some(403) => Err(self.foreign()),
+            // A bucket with this name exists in another region.
+            Some(301) => Err(self.elsewhere()),
+            _ => Err(self.failed(failure, "look for")),
         }
     }
 
@@ -203,13 +202,11 @@ impl<'a> Bucket<'a> {
                 CreateBucketConfiguration::builder().location_constraint(place).build(),
             );
         }
-        match request.send().await {
-            Ok(_) => Ok(true),
-            Err(error) => match Failure::of(&error) {
-                failure if failure.code == "BucketAlreadyOwnedByYou" => Ok(false),
-                failure if failure.code == "BucketAlreadyExists" => Err(self.foreign()),
-                failure => Err(self.failed(failure, "make")),
-            },
+        let Err(error) = request.send().await else { return Ok(true) };
+        match Failure::of(&error) {
+            failure if failure.code == "BucketAlreadyOwnedByYou" => Ok(false),
+            failure if failure.code == "BucketAlreadyExists" => Err(self.foreign()),
+            failure => Err(self.failed(failure, "make")),
         }
     }
 
@@ -220,27 +217,17 @@ impl<'a> Bucket<'a> {
         let (key, value) = MADE_BY;
         let tag = Tag::builder().key(key).value(value).build().map_err(refused)?;
         let tagging = Tagging::builder().tag_set(tag).build().map_err(refused)?;
-        self.s3
-            .put_bucket_tagging()
-            .bucket(self.name)
-            .expected_bucket_owner(self.account)
-            .tagging(tagging)
-            .send()
-            .await
-            .map_err(|error| self.failed(Failure::of(&error), "tag"))?;
-        Ok(())
+        let request = self.s3.put_bucket_tagging().bucket(self.name).expected_bucket_owner(self.account);
+        self.check(request.tagging(tagging).send().await, "tag").map(drop)
     }
 
     /// Whether this asset bucket has the tag that says that cdkd has created it.
     pub async fn is_tagged(&self) -> Result<bool> {
-        let tagging =
-            self.s3.get_bucket_tagging().bucket(self.name).expected_bucket_owner(self.account).send().await;
-        match tagging {
+        let request = self.s3.get_bucket_tagging().bucket(self.name).expected_bucket_owner(self.account);
+        match request.send().await.map_err(|error| Failure::of(&error)) {
             Ok(tagging) => Ok(tagging.tag_set.iter().any(|tag| (tag.key(), tag.value()) == MADE_BY)),
-            Err(error) => match Failure::of(&error) {
-                failure if failure.status == Some(404) => Ok(false),
-                failure => Err(self.failed(failure, "read the tags of")),
-            },
+            Err(failure) if failure.status == Some(404) => Ok(false),
+            Err(failure) => Err(self.failed(failure, "read the tags of")),
         }
     }
 
@@ -256,7 +243,7 @@ impl<'a> Bucket<'a> {
                 self.region, self.region
             ),
         };
-        Error::new(Code::BucketUnavailable, format!("{} belongs to another account", self.what()))
+        Error::new(Code::BucketUnavailable, format!("{} belongs to another account", self.title()))
             .hint(hint)
             .detail("bucket", self.name)
     }
@@ -264,7 +251,7 @@ impl<'a> Bucket<'a> {
     fn elsewhere(&self) -> Error {
         Error::new(
             Code::BucketUnavailable,
-            format!("{} is in another region than {}", self.what(), self.region),
+            format!("{} is in another region than {}", self.title(), self.region),
         )
         .hint("choose another name; what runs in a region takes its code from a bucket of that region")
         .detail("bucket", self.name)
@@ -283,15 +270,9 @@ impl<'a> Bucket<'a> {
             .build();
         let configuration =
             ServerSideEncryptionConfiguration::builder().rules(rule).build().map_err(refused)?;
-        self.s3
-            .put_bucket_encryption()
-            .bucket(self.name)
-            .expected_bucket_owner(self.account)
-            .server_side_encryption_configuration(configuration)
-            .send()
-            .await
-            .map_err(|error| self.failed(Failure::of(&error), "encrypt"))?;
-        Ok(())
+        let request = self.s3.put_bucket_encryption().bucket(self.name).expected_bucket_owner(self.account);
+        let response = request.server_side_encryption_configuration(configuration).send().await;
+        self.check(response, "encrypt").map(drop)
     }
 
     /// Returns a bucket policy that refuses all other accounts, whatever other policies allow.
@@ -312,14 +293,7 @@ impl<'a> Bucket<'a> {
 
     /// Switches EventBridge on and leaves other notifications as they are.
     async fn notify(&self) -> Result<()> {
-        let known = self
-            .s3
-            .get_bucket_notification_configuration()
-            .bucket(self.name)
-            .expected_bucket_owner(self.account)
-            .send()
-            .await
-            .map_err(|error| self.failed(Failure::of(&error), "read the notifications of"))?;
+        let known = self.notifications().await?;
         if known.event_bridge_configuration.is_some() {
             return Ok(());
         }
@@ -329,76 +303,46 @@ impl<'a> Bucket<'a> {
             .set_lambda_function_configurations(known.lambda_function_configurations)
             .event_bridge_configuration(EventBridgeConfiguration::builder().build())
             .build();
-        self.s3
-            .put_bucket_notification_configuration()
-            .bucket(self.name)
-            .expected_bucket_owner(self.account)
-            .notification_configuration(configuration)
-            .send()
-            .await
-            .map_err(|error| self.failed(Failure::of(&error), "send to EventBridge the events of"))?;
-        Ok(())
+        let request =
+            self.s3.put_bucket_notification_configuration().notification_configuration(configuration);
+        let response = request.bucket(self.name).expected_bucket_owner(self.account).send().await;
+        self.check(response, "send to EventBridge the events of").map(drop)
+    }
+
+    async fn notifications(&self) -> Result<GetBucketNotificationConfigurationOutput> {
+        let request = self.s3.get_bucket_notification_configuration().bucket(self.name);
+        self.check(request.expected_bucket_owner(self.account).send().await, "read the notifications of")
     }
 
     /// Reads the settings of the bucket. Those that are not set are `None`.
     async fn settings(&self) -> Result<Settings> {
-        let absent = |failure: Failure, codes: &[&str], doing: &str| {
-            if codes.contains(&failure.code.as_str()) { Ok(()) } else { Err(self.failed(failure, doing)) }
-        };
-        let (bucket, account) = (self.name, self.account);
         let mut found = Settings::default();
-        let versioning = self
-            .s3
-            .get_bucket_versioning()
-            .bucket(bucket)
-            .expected_bucket_owner(account)
-            .send()
-            .await
-            .map_err(|error| self.failed(Failure::of(&error), "read the versioning of"))?;
+        let request = self.s3.get_bucket_versioning().bucket(self.name).expected_bucket_owner(self.account);
+        let versioning = self.check(request.send().await, "read the versioning of")?;
         found.versioning = versioning.status.map(|status| status.as_str().to_owned());
-        match self.s3.get_bucket_encryption().bucket(bucket).expected_bucket_owner(account).send().await {
-            Ok(response) => {
-                let rule = response
-                    .server_side_encryption_configuration
-                    .and_then(|configuration| configuration.rules.into_iter().next());
-                found.bucket_key = rule.as_ref().and_then(|rule| rule.bucket_key_enabled).unwrap_or(false);
-                found.algorithm = rule
-                    .and_then(|rule| rule.apply_server_side_encryption_by_default)
-                    .map(|default| default.sse_algorithm.as_str().to_owned());
-            }
-            Err(error) => absent(
-                Failure::of(&error),
-                &["ServerSideEncryptionConfigurationNotFoundError"],
-                "read the encryption of",
-            )?,
-        }
-        match self.s3.get_public_access_block().bucket(bucket).expected_bucket_owner(account).send().await {
-            Ok(response) => {
-                found.access = response.public_access_block_configuration.map(|block| {
-                    [
-                        block.block_public_acls,
-                        block.block_public_policy,
-                        block.ignore_public_acls,
-                        block.restrict_public_buckets,
-                    ]
-                    .iter()
-                    .all(|flag| *flag == Some(true))
-                });
-            }
-            Err(error) => absent(
-                Failure::of(&error),
-                &["NoSuchPublicAccessBlockConfiguration"],
-                "read the public access block of",
-            )?,
-        }
-        match self.s3.get_bucket_policy().bucket(bucket).expected_bucket_owner(account).send().await {
-            Ok(response) => {
-                let policy = response.policy.map(|policy| serde_json::from_str(&policy)).transpose();
-                let doing = format!("read the policy of the bucket `{bucket}`");
-                found.policy = policy.map_err(|_| Failure::unreadable().into_error(&doing))?;
-            }
-            Err(error) => absent(Failure::of(&error), &["NoSuchBucketPolicy"], "read the policy of")?,
-        }
+
+        let request = self.s3.get_bucket_encryption().bucket(self.name).expected_bucket_owner(self.account);
+        let absent = "ServerSideEncryptionConfigurationNotFoundError";
+        let encryption = self.optional(request.send().await, absent, "read the encryption of")?;
+        let rule =
+            encryption.and_then(|it| it.server_side_encryption_configuration?.rules.into_iter().next());
+        found.bucket_key = rule.as_ref().and_then(|rule| rule.bucket_key_enabled).unwrap_or(false);
+        let default = rule.and_then(|rule| rule.apply_server_side_encryption_by_default);
+        found.algorithm = default.map(|default| default.sse_algorithm.as_str().to_owned());
+
+        let request = self.s3.get_public_access_block().bucket(self.name).expected_bucket_owner(self.account);
+        let absent = "NoSuchPublicAccessBlockConfiguration";
+        let access = self.optional(request.send().await, absent, "read the public access block of")?;
+        found.access = access.and_then(|it| it.public_access_block_configuration).map(|it| {
+            [it.block_public_acls, it.block_public_policy, it.ignore_public_acls, it.restrict_public_buckets]
+                == [Some(true); 4]
+        });
+
+        let request = self.s3.get_bucket_policy().bucket(self.name).expected_bucket_owner(self.account);
+        let policy = self.optional(request.send().await, "NoSuchBucketPolicy", "read the policy of")?;
+        let policy = policy.and_then(|it| it.policy).map(|text| text.parse::<Value>()).transpose();
+        let doing = format!("read the policy of the bucket `{}`", self.name);
+        found.policy = policy.map_err(|_| Failure::unreadable().into_error(&doing))?;
         Ok(found)
     }
 
@@ -408,22 +352,9 @@ impl<'a> Bucket<'a> {
         if !self.exists().await? {
             return Ok(None);
         }
-        let location = self
-            .s3
-            .get_bucket_location()
-            .bucket(self.name)
-            .expected_bucket_owner(self.account)
-            .send()
-            .await
-            .map_err(|error| self.failed(Failure::of(&error), "read the region of"))?;
-        let events = self
-            .s3
-            .get_bucket_notification_configuration()
-            .bucket(self.name)
-            .expected_bucket_owner(self.account)
-            .send()
-            .await
-            .map_err(|error| self.failed(Failure::of(&error), "read the notifications of"))?;
+        let request = self.s3.get_bucket_location().bucket(self.name).expected_bucket_owner(self.account);
+        let location = self.check(request.send().await, "read the region of")?;
+        let events = self.notifications().await?;
         let found = self.settings().await?;
         let region = location.location_constraint.map(|place| place.as_str().to_owned());
         Ok(Some(json!({
@@ -440,18 +371,10 @@ impl<'a> Bucket<'a> {
     /// Deletes all versions of all objects for as long as `go_on` returns true. Returns whether the bucket is
     /// empty.
     pub async fn empty(&self, go_on: impl Fn() -> bool) -> Result<bool> {
-        loop {
-            if !go_on() {
-                return Ok(false);
-            }
-            let page = self
-                .s3
-                .list_object_versions()
-                .bucket(self.name)
-                .expected_bucket_owner(self.account)
-                .send()
-                .await
-                .map_err(|error| self.failed(Failure::of(&error), "list the objects of"))?;
+        while go_on() {
+            let request =
+                self.s3.list_object_versions().bucket(self.name).expected_bucket_owner(self.account);
+            let page = self.check(request.send().await, "list the objects of")?;
             let versions = page.versions.unwrap_or_default().into_iter().map(|it| (it.key, it.version_id));
             let markers =
                 page.delete_markers.unwrap_or_default().into_iter().map(|it| (it.key, it.version_id));
@@ -468,35 +391,27 @@ impl<'a> Bucket<'a> {
             let delete = delete.map_err(|error| {
                 Error::new(Code::InternalError, format!("a deletion S3 does not take: {error}"))
             })?;
-            let response = self
-                .s3
-                .delete_objects()
-                .bucket(self.name)
-                .expected_bucket_owner(self.account)
-                .delete(delete)
-                .send()
-                .await
-                .map_err(|error| self.failed(Failure::of(&error), "empty"))?;
+            let request = self.s3.delete_objects().bucket(self.name).expected_bucket_owner(self.account);
+            let response = self.check(request.delete(delete).send().await, "empty")?;
             if let Some(error) = response.errors.unwrap_or_default().into_iter().next() {
                 let (key, said) = (error.key.unwrap_or_default(), error.message.unwrap_or_default());
                 return Err(Error::new(
                     Code::ProvisioningFailed,
-                    format!("`{key}` of {} could not be deleted: {said}", self.what()),
+                    format!("`{key}` of {} could not be deleted: {said}", self.title()),
                 )
                 .detail("bucket", self.name)
                 .detail("awsCode", error.code.unwrap_or_default()));
             }
         }
+        Ok(false)
     }
 
     /// Deletes the bucket, which has to be empty. It is no error if it does not exist.
     pub async fn delete(&self) -> Result<()> {
-        match self.s3.delete_bucket().bucket(self.name).expected_bucket_owner(self.account).send().await {
-            Ok(_) => Ok(()),
-            Err(error) => match Failure::of(&error) {
-                failure if failure.status == Some(404) => Ok(()),
-                failure => Err(self.failed(failure, "delete")),
-            },
+        let request = self.s3.delete_bucket().bucket(self.name).expected_bucket_owner(self.account);
+        match request.send().await.map_err(|error| Failure::of(&error)) {
+            Err(failure) if failure.status != Some(404) => Err(self.failed(failure, "delete")),
+            _ => Ok(()),
         }
     }
 }

@@ -71,6 +71,11 @@ impl Estate {
         self.records.iter().map(|(key, _)| &key.region).collect()
     }
 
+    /// Returns the keys of the records, in order.
+    pub fn into_keys(self) -> impl Iterator<Item = RecordKey> {
+        self.records.into_iter().map(|(key, _)| key)
+    }
+
     /// Returns the records of a region in the order of the listing.
     pub fn of_region(&self, region: &Region) -> Vec<(RecordKey, String)> {
         self.records.iter().filter(|(key, _)| key.region == *region).cloned().collect()
@@ -171,12 +176,7 @@ impl EstateStore {
             for round in 0..=ROUNDS {
                 let reads = keys.drain(..).map(|key| async move {
                     let read = self.state.other_records().read(&key).await;
-                    (
-                        key,
-                        read.map(|loaded| {
-                            loaded.map(|loaded| (loaded.etag, RecordReferences::of(&loaded.record)))
-                        }),
-                    )
+                    (key, read.map(|found| found.map(|it| (it.etag, RecordReferences::of(&it.record)))))
                 });
                 let mut reads = futures::stream::iter(reads).buffer_unordered(in_flight);
                 let mut busy = Vec::new();

@@ -12,6 +12,7 @@ pub mod buckets;
 mod entering;
 pub mod estate;
 pub mod journal;
+pub mod objects;
 pub mod protocol;
 pub mod records;
 pub mod revisions;
@@ -27,6 +28,7 @@ use std::time::Duration;
 use aws_config::SdkConfig;
 use aws_sdk_s3::Client;
 use cdkd_core::lifecycle::Pending;
+use cdkd_core::run::documents::assets::upload_changed;
 use cdkd_core::scrub::inventory::StoredObject;
 use cdkd_core::{Code, Error, Result};
 
@@ -34,8 +36,6 @@ use crate::clients::failure::Failure;
 use crate::settings::{self, Settings};
 use crate::store::s3::{ObjectApi, Range, Read, S3, Version, VersionPage};
 use crate::system;
-
-pub mod objects;
 
 const NONCE: &str = "cdkd-write";
 /// How often a write or a delete is tried if S3 answers 409 (`ConditionalRequestConflict`).
@@ -251,21 +251,24 @@ impl Store {
         })
     }
 
-    /// Reads `length` bytes of an object from `offset`, or fewer at its end. Returns `None` if the object is
-    /// gone or no longer has this `ETag`.
-    pub async fn range_if_match(
+    /// Reads `length` bytes of an uploaded object from `offset`, or fewer at its end.
+    ///
+    /// Fails with `RunDocumentChanged` if the object is gone or no longer has this `ETag`.
+    pub async fn range_of_upload(
         &self,
         (bucket, key, etag): (&str, &str, &str),
         offset: u64,
         length: u64,
-    ) -> Result<Option<Vec<u8>>> {
+    ) -> Result<Vec<u8>> {
         if length == 0 {
-            return Ok(Some(Vec::new()));
+            return Ok(Vec::new());
         }
         let read =
             Read { if_match: Some(etag), range: Some(Range::From { offset, length }), ..Read::default() };
-        let Found::Yes(object, _) = self.read(bucket, key, read).await? else { return Ok(None) };
-        Ok(Some(object.body))
+        match self.read(bucket, key, read).await? {
+            Found::Yes(object, _) => Ok(object.body),
+            Found::No(_) => Err(upload_changed(&format!("s3://{bucket}/{key}"))),
+        }
     }
 
     /// Reads the last bytes of an object. Returns them with its `ETag` and its size, or `None` if it does not exist or is empty.
@@ -283,13 +286,8 @@ impl Store {
             {
                 Ok(Found::No(status))
             }
-            Err(failure) => Err(bucket_error(failure, &format!("read `{key}` of bucket `{bucket}`"), bucket)),
+            Err(failure) => Err(object_error(failure, "read", bucket, key)),
         }
-    }
-
-    /// Returns the size of an object in bytes, or `None` if it does not exist.
-    pub async fn size(&self, bucket: &str, key: &str) -> Result<Option<u64>> {
-        Ok(self.find(bucket, key).await?.map(|object| object.size))
     }
 
     /// Returns the size and the `ETag` of an object, or `None` if it does not exist.
@@ -297,9 +295,7 @@ impl Store {
         match request!(self.head((bucket, key))).await {
             Ok(object) => Ok(Some(object)),
             Err(failure) if failure.status == Some(404) => Ok(None),
-            Err(failure) => {
-                Err(bucket_error(failure, &format!("check `{key}` of bucket `{bucket}`"), bucket))
-            }
+            Err(failure) => Err(object_error(failure, "check", bucket, key)),
         }
     }
 
@@ -340,13 +336,7 @@ impl Store {
                     {
                         return Ok(Written::Gone);
                     }
-                    _ => {
-                        return Err(bucket_error(
-                            failure,
-                            &format!("write `{key}` of bucket `{bucket}`"),
-                            bucket,
-                        ));
-                    }
+                    _ => return Err(object_error(failure, "write", bucket, key)),
                 }
             }
         })
@@ -415,13 +405,7 @@ impl Store {
                 Some(412 | 404) if failure.code != "NoSuchBucket" => {
                     return Ok(self.find(bucket, key).await?.is_none());
                 }
-                _ => {
-                    return Err(bucket_error(
-                        failure,
-                        &format!("delete `{key}` of bucket `{bucket}`"),
-                        bucket,
-                    ));
-                }
+                _ => return Err(object_error(failure, "delete", bucket, key)),
             }
         }
     }
@@ -432,10 +416,9 @@ impl Store {
             let mut found = Vec::new();
             let mut token = None;
             loop {
-                let (page, next) =
-                    request!(self.list((bucket, prefix), None, token)).await.map_err(|failure| {
-                        bucket_error(failure, &format!("list `{prefix}` of bucket `{bucket}`"), bucket)
-                    })?;
+                let (page, next) = request!(self.list((bucket, prefix), None, token))
+                    .await
+                    .map_err(|failure| object_error(failure, "list", bucket, prefix))?;
                 found.extend(page);
                 token = next;
                 if token.is_none() {
@@ -548,6 +531,10 @@ impl Store {
 enum Found {
     Yes(Object, u64),
     No(u16),
+}
+
+fn object_error(failure: Failure, verb: &str, bucket: &str, key: &str) -> Error {
+    bucket_error(failure, &format!("{verb} `{key}` of bucket `{bucket}`"), bucket)
 }
 
 fn bucket_error(failure: Failure, doing: &str, bucket: &str) -> Error {

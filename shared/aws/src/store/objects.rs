@@ -13,7 +13,7 @@ use cdkd_core::assets::published::are_abandoned;
 use cdkd_core::run::documents::assets::upload_changed;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::{Listed, NONCE, Store, bucket_error};
+use super::{Listed, NONCE, Store, object_error};
 use crate::clients::failure::{Failure, Refusal};
 use crate::settings;
 
@@ -140,9 +140,7 @@ impl Store {
             nonce,
         })
     }
-}
 
-impl Store {
     /// Removes parts of this object that a publisher has left when it died. They cost money, and asset
     /// buckets have no rule that removes them. A failure is ignored, because it does not affect the new
     /// object.
@@ -273,7 +271,7 @@ fn refusal(failure: Failure, permission: &'static str, verb: &str, bucket: &str,
     if failure.code == "NoSuchBucket" {
         return Refusal::NoStorage;
     }
-    Refusal::Other(bucket_error(failure, &format!("{verb} `{key}` of bucket `{bucket}`"), bucket))
+    Refusal::Other(object_error(failure, verb, bucket, key))
 }
 
 /// Encodes a key for the header that names the source of a copy. All characters are percent-encoded, except

@@ -147,15 +147,8 @@ impl Records<'_> {
     /// Reads many records at the same time, and returns them in the order of the keys. Those that no longer
     /// exist are left out. If a record cannot be read, the caller gets the error and decides what it means.
     pub async fn read_all(self, keys: Vec<RecordKey>) -> Vec<(RecordKey, Result<Record>)> {
-        self.load(keys)
-            .await
-            .into_iter()
-            .filter_map(|(key, read)| match read {
-                Ok(None) => None,
-                Ok(Some(loaded)) => Some((key, Ok(loaded.record))),
-                Err(error) => Some((key, Err(error))),
-            })
-            .collect()
+        let loaded = self.load(keys).await.into_iter();
+        loaded.filter_map(|(key, read)| Some((key, read.transpose()?.map(|loaded| loaded.record)))).collect()
     }
 
     /// Reads records as [`Self::read_all`], but returns them with their `ETag`s, and also the keys of those

@@ -254,11 +254,7 @@ impl ObjectApi for S3 {
             let batch = objects
                 .collect::<Result<_, _>>()
                 .and_then(|objects| Delete::builder().set_objects(Some(objects)).quiet(true).build())
-                .map_err(|error| Failure {
-                    status: Some(400),
-                    code: String::new(),
-                    message: error.to_string(),
-                })?;
+                .map_err(|error| Failure::new(400, "", error.to_string()))?;
             let request = self.client(bucket).await?.delete_objects().bucket(bucket).delete(batch);
             let response = request.expected_bucket_owner(&self.account).send().await;
             let errors = response.map_err(|error| Failure::of(&error))?.errors.unwrap_or_default();

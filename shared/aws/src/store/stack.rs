@@ -10,6 +10,7 @@
 use std::cell::RefCell;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
+use std::time::Duration;
 
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::fence::{Close, Entered, JournalRemainder, Lease};
@@ -21,7 +22,7 @@ use cdkd_core::run::steps::begin::note_first_deploy;
 use cdkd_core::state::Change;
 use cdkd_core::state::lock::LockOwner;
 use cdkd_core::state::stack_id::new_stack_id;
-use cdkd_core::{Error, Result};
+use cdkd_core::{Code, Error, Result};
 use futures::StreamExt as _;
 use futures::future::{self, Either};
 use futures::stream::FuturesUnordered;
@@ -29,19 +30,27 @@ use futures::stream::FuturesUnordered;
 pub use cdkd_core::protocol::lock::Taken;
 pub(crate) use cdkd_core::run::Run;
 
-use crate::Invocation;
-use crate::settings;
 use crate::store::entering::{self, Inside};
 use crate::store::journal::Writer;
 use crate::store::protocol::{LockAndJournal, drive};
 pub use crate::store::stack_records::StackRecordStore;
 use crate::tasks::{UNLIMITED, concurrently};
+use crate::{Invocation, settings, system};
 
 /// How much of its time an invocation keeps for its own work when it waits for others, in milliseconds.
 const KEPT: i64 = 2000;
 
 /// How many stacks are entered or left, or have their locks renewed, at the same time.
 const AT_ONCE: usize = 16;
+
+/// How long a scrub or a drift check waits for a stack that another run works on, in milliseconds.
+pub const LOCK_TIMEOUT: i64 = 5_000;
+
+/// Returns the owner for a new lock of a run.
+pub fn lock_owner(run: &Run) -> Result<LockOwner> {
+    let (execution, operation) = (run.execution.clone(), run.operation.to_string());
+    Ok(LockOwner { execution, operation, nonce: settings::nonce()? })
+}
 
 /// Takes the lock of a stack. See [`Acquire`].
 pub async fn take_lock(invocation: &Invocation, key: &RecordKey, holder: &LockOwner) -> Result<Taken> {
@@ -55,11 +64,8 @@ pub async fn release_lock(
     execution: &str,
     nonce: &str,
 ) -> Result<()> {
-    drive(
-        &LockAndJournal { invocation, key },
-        Release::new(key.clone(), execution.to_owned(), nonce.to_owned()),
-    )
-    .await
+    let release = Release::new(key.clone(), execution.to_owned(), nonce.to_owned());
+    drive(&LockAndJournal { invocation, key }, release).await
 }
 
 /// Breaks the lock of a holder that is surely dead. See [`Unlock`].
@@ -179,12 +185,7 @@ impl Session {
         key: &RecordKey,
         work: impl AsyncFnOnce(&Self) -> Result<T>,
     ) -> Result<T> {
-        let holder = LockOwner {
-            execution: run.execution.clone(),
-            operation: run.operation.to_string(),
-            nonce: settings::nonce()?,
-        };
-        let taken = take_lock(invocation, key, &holder).await?;
+        let taken = take_lock(invocation, key, &lock_owner(run)?).await?;
         let id = new_stack_id(&invocation.settings.account, key, settings::random()?);
         let entered = Self::take_over(invocation, run, (key, &taken), &id, async |_, _| Ok(())).await;
         if let Err(error) = entered {
@@ -200,6 +201,24 @@ impl Session {
             Ok(work(session).await)
         })
         .await?
+    }
+
+    /// Does the same as [`Session::alone`], but waits up to [`LOCK_TIMEOUT`] for a stack that is locked.
+    pub async fn alone_when_free<T>(
+        invocation: &Invocation,
+        run: &Run,
+        key: &RecordKey,
+        work: impl AsyncFn(&Self) -> Result<T>,
+    ) -> Result<T> {
+        let until = settings::now() + LOCK_TIMEOUT;
+        loop {
+            match Box::pin(Self::alone(invocation, run, key, &work)).await {
+                Err(error) if error.code() == Code::StackLocked && settings::now() < until => {
+                    system::sleep(settings::jitter(Duration::from_secs(1))).await;
+                }
+                other => return other,
+            }
+        }
     }
 
     /// Checks that the run holds the lock, renews it, stores a fence, and waits for earlier invocations.
