@@ -19,7 +19,7 @@ use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// The time between two looks at the stacks.
+/// The time between two polls of the stacks.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// The time that is kept free at the end of an invocation.
 const MARGIN: Duration = Duration::from_secs(10);
@@ -51,7 +51,7 @@ enum Status {
     Done,
 }
 
-/// See `docs/contracts.md` for payload and answer.
+/// See `docs/contracts.md` for payload and response.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let Payload { action, run, mut stacks } = parse_payload(payload, "adopt")?;
     // The stacks that this invocation has updated.

@@ -102,8 +102,8 @@ fn kept(made: MadeStorage, storage: &Storage) -> String {
 }
 
 /// Refuses while something may still need the storage: a record that names it, a record that cannot be read,
-/// or a run running. With `all`, the state bucket is to be deleted too. Every record and the asset storage of
-/// every other region need it.
+/// or a run in progress. With `all`, the state bucket is to be deleted too. Every record and the asset
+/// storage of every other region need it.
 async fn refuse_if_used(
     invocation: &Invocation,
     region: &Region,
@@ -111,8 +111,8 @@ async fn refuse_if_used(
     all: bool,
 ) -> Result<()> {
     let bucket = &invocation.settings.state_bucket;
-    let refuse = |what: String, names: Vec<String>, hint: &str| {
-        Err(Error::new(Code::AssetStorageInUse, what)
+    let refuse = |message: String, names: Vec<String>, hint: &str| {
+        Err(Error::new(Code::AssetStorageInUse, message)
             .hint(hint)
             .detail("region", region.as_str())
             .detail("by", names))

@@ -66,12 +66,12 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         )
         .hint("install cdkd in that partition"));
     }
-    let answered = match payload.action {
+    let response = match payload.action {
         Action::Create => create(&payload, &invocation, &region).await,
         Action::Info => info::info(&invocation).await,
         Action::Destroy => destroy::destroy(&payload, &invocation, &region).await,
     }?;
-    Ok(with_warnings(answered, &warnings))
+    Ok(with_warnings(response, &warnings))
 }
 
 async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> Result<Value> {

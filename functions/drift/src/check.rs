@@ -59,9 +59,9 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
         let begun = system::now();
         let until = settings::now() + if accepts { LOCK_TIMEOUT } else { 0 };
         let mut stack = loop {
-            let look = system::timeout(invocation.left(reserve), stack_check.stack()).await;
-            let look = look.unwrap_or_else(|_| Err(too_large(key)));
-            let stack = look.unwrap_or_else(|error| CheckedStack::failed(key.clone(), &error));
+            let result = system::timeout(invocation.left(reserve), stack_check.stack()).await;
+            let result = result.unwrap_or_else(|_| Err(too_large(key)));
+            let stack = result.unwrap_or_else(|error| CheckedStack::failed(key.clone(), &error));
             if !stack.busy || settings::now() >= until {
                 break stack;
             }
@@ -156,7 +156,7 @@ impl Checker<'_> {
         if checked.changed.is_empty() && now == observations {
             return Ok(checked);
         }
-        // A run that is running on the stack has it locked, and one that has ended since has changed the record.
+        // A run that works on the stack has it locked, and one that has ended since has changed the record.
         let lock = records.read_lock(self.key).await?;
         let is_locked = lock.is_some_and(|lock| !lock.has_expired(settings::now()));
         if is_locked || records.tree(self.key, &[]).await?.merged().as_ref() != Some(&record) {

@@ -30,8 +30,8 @@ pub(crate) struct Exports<'a> {
 }
 
 impl Exports<'_> {
-    /// Withdraws the exports that were held, unless an earlier slice has done so. In that case deletes may have
-    /// begun, and the exports must not be published again.
+    /// Withdraws the exports that were held, unless an earlier invocation has done so. In that case deletes
+    /// may have begun, and the exports must not be published again.
     pub async fn withdraw_held(&self, stack: &StackRef, held: &[String]) -> Result<()> {
         let Session { invocation, run, key, .. } = self.session;
         let documents = invocation.runs.documents(run);

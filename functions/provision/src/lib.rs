@@ -1,15 +1,15 @@
-//! `cdkd-provision` carries out a plan in slices, undoes it when it fails, and deletes resources.
+//! `cdkd-provision` carries out a plan, undoes it when it fails, and deletes resources.
 //!
 //! | action | does |
 //! |---|---|
-//! | `recover` | settles the calls that a dead run left open |
+//! | `recover` | finishes the calls that a dead run left open |
 //! | `apply` | creates, updates and replaces resources; if one fails, undoes what this run did |
 //! | `publishProxy` | gives the proxy stack the new exports before a clean-up that may not take place |
 //! | `cleanUp` | deletes resources that the template no longer has, and those that were replaced |
 //!
-//! Each invocation is a slice. If work is left near its time limit, it answers `more` and is invoked again.
-//! The journal always says what has been done, so a slice may die at any time. [`cdkd_core::lifecycle`] makes all
-//! decisions, and this function connects it to AWS.
+//! Each invocation has a time budget. If work is left near its time limit, it answers `more` and is invoked
+//! again. The journal always says what has been done, so an invocation may die at any time.
+//! [`cdkd_core::lifecycle`] makes all decisions, and this function connects it to AWS.
 
 mod context;
 mod exports;
@@ -159,8 +159,8 @@ async fn assume_role(
     Ok(acting)
 }
 
-/// Saves the records and writes down what the slice did. Returns the stack with the digest of that document,
-/// for later steps.
+/// Saves the records and writes down what the invocation did. Returns the stack with the digest of that
+/// document, for later steps.
 async fn save(
     session: &Session,
     stack: &StackRef,
@@ -173,13 +173,13 @@ async fn save(
 
 async fn write_done(session: &Session, stack: &StackRef, log: &StepLog) -> Result<StackRef> {
     let (steps, failed) = (log.done.take(), log.failed.take());
-    // An earlier try of this slice may have done all of its work, and written that down.
+    // An earlier try of this invocation may have done all of its work, and written that down.
     if steps.is_empty() && failed.is_empty() && session.found.intents == 0 {
         return Ok(stack.clone());
     }
     let done = Done { execution: session.run.execution.clone(), steps, failed };
     let (documents, name) = (session.invocation.runs.documents(&session.run), Done::name(Done::count(stack)));
-    // An earlier try of this slice did a part of the work, but its response was lost.
+    // An earlier try of this invocation did a part of the work, but its response was lost.
     let both = |mut earlier: Done, now: Done| {
         earlier.steps.extend(now.steps);
         earlier.failed.extend(now.failed);

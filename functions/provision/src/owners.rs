@@ -1,4 +1,4 @@
-//! Finds out whether a thing in AWS belongs to another stack, or is about to.
+//! Finds out whether a resource in AWS belongs to another stack, or is about to.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::stack::Session;
@@ -9,7 +9,7 @@ use cdkd_core::state::Record;
 use cdkd_core::state::lock::Lock;
 use cdkd_core::{Code, Error, Result, format};
 
-/// Reserves a thing for the stack. Returns `false` if another one is about to create it.
+/// Reserves a resource for the stack. Returns `false` if another one is about to create it.
 pub(crate) async fn claim(session: &Session, identity: &ResourceIdentity) -> Result<bool> {
     let Invocation { aws, settings, .. } = &session.invocation;
     let own = Claim { stack: session.key.clone(), execution: session.run.execution.clone() };

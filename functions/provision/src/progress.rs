@@ -1,4 +1,4 @@
-//! Writes `progress.json` while the steps of a slice run.
+//! Writes `progress.json` while the steps of an invocation run.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -10,11 +10,11 @@ use cdkd_core::run::StackRef;
 use futures::future::{self, Either};
 use tokio::sync::Notify;
 
-/// How often the document is written at most. A slice that takes no longer does not write it at all.
+/// How often the document is written at most. An invocation that takes no longer does not write it at all.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Does the work of a slice, and writes meanwhile how far its steps are. The work never waits for that, and a write that fails is
-/// only logged. `ended` says that no further step starts.
+/// Does the work of an invocation, and writes meanwhile how far its steps are. The work never waits for that,
+/// and a write that fails is only logged. `ended` says that no further step starts.
 pub(crate) async fn follow<T>(
     session: &Session,
     stack: &StackRef,
@@ -28,7 +28,7 @@ pub(crate) async fn follow<T>(
             // Once a document says what runs, another one says at once that it has ended.
             let has_ended = system::timeout(INTERVAL, ended.notified()).await.is_ok();
             let now = log.progress(&session.run.execution);
-            // A step may have begun before the first look, and still be the only one.
+            // A step may have begun before the first poll, and still be the only one.
             let is_known = now == last && (is_written || now.running.is_empty());
             if is_known || (has_ended && !is_written) {
                 continue;

@@ -82,7 +82,7 @@ impl Secrets {
     }
 
     /// Returns a message of AWS without the secrets that it repeats.
-    pub fn said(&self, text: &str) -> String {
+    pub fn redacted(&self, text: &str) -> String {
         if self.blind.get() {
             return "(the message from AWS is not shown: it may repeat a secret that cannot be read any more)"
                 .to_owned();
@@ -93,10 +93,10 @@ impl Secrets {
     pub fn gated<T>(&self, response: ProviderResult<T>, gate: impl FnOnce(T) -> T) -> ProviderResult<T> {
         response.map(gate).map_err(|mut refused| {
             if refused.error.message().contains(&refused.message) {
-                let said = self.said(refused.error.message());
-                refused.error = refused.error.with_message(said);
+                let message = self.redacted(refused.error.message());
+                refused.error = refused.error.with_message(message);
             }
-            refused.message = self.said(&refused.message);
+            refused.message = self.redacted(&refused.message);
             refused
         })
     }
@@ -104,7 +104,7 @@ impl Secrets {
     /// Masks the secrets in the message of a request.
     pub fn status(&self, mut progress: Progress) -> Progress {
         if let Status::Failed { message, .. } = &mut progress.status {
-            *message = self.said(message);
+            *message = self.redacted(message);
         }
         progress
     }

@@ -18,7 +18,7 @@ use tokio::sync::{OnceCell, Semaphore};
 
 use crate::{Publishing, Stop, plan};
 
-/// The pause between two looks at a build.
+/// The pause between two polls of a build.
 const PAUSE: Duration = Duration::from_secs(3);
 /// The repository of the installation for the layers of earlier builds.
 const CACHE: &str = "cdkd-build-cache";

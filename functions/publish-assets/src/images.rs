@@ -90,7 +90,7 @@ impl<'a> Images<'a> {
         for image in images {
             repositories.entry(self.address(image).storage).or_default().push(image);
         }
-        let looks = repositories.values().map(|images| async move {
+        let checks = repositories.values().map(|images| async move {
             let Some(first) = images.first() else { return Vec::new() };
             let tags: Vec<&str> = images.iter().map(|image| image.name.tag.as_str()).collect();
             let found = match self.registry(first) {
@@ -99,10 +99,10 @@ impl<'a> Images<'a> {
             };
             match found {
                 Ok(found) => {
-                    let looks = images.iter().map(|image| async {
+                    let checks = images.iter().map(|image| async {
                         (!self.is_published(image, found.get(&image.name.tag)).await).then_some(*image)
                     });
-                    concurrently(UNLIMITED, looks).await.into_iter().flatten().collect()
+                    concurrently(UNLIMITED, checks).await.into_iter().flatten().collect()
                 }
                 Err(refusal) => {
                     let error = Rc::new(self.publishing.explain(first.destination(), refusal));
@@ -112,7 +112,7 @@ impl<'a> Images<'a> {
                 }
             }
         });
-        concurrently(UNLIMITED, looks).await.into_iter().flatten().collect()
+        concurrently(UNLIMITED, checks).await.into_iter().flatten().collect()
     }
 
     /// Whether the image that has the tag is the one that is to be published.

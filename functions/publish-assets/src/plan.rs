@@ -56,10 +56,10 @@ pub(crate) fn job<'a>(
     execution: &str,
     files_of: impl FnOnce(&'a FileTree<SourceFile>, &str) -> Result<Vec<(String, &'a SourceFile)>>,
 ) -> Result<Job<'a>> {
-    let fault = |what: &str| {
+    let fault = |problem: &str| {
         Error::new(
             Code::InvalidAssembly,
-            format!("asset `{}`: `{}` in the assembly {what}", file.name, file.path),
+            format!("asset `{}`: `{}` in the assembly {problem}", file.name, file.path),
         )
         .hint("upload all of `cdk.out`, as `cdk synth` left it")
         .detail("path", file.path.as_str())

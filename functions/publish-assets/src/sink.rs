@@ -111,8 +111,8 @@ impl<'a> Sink<'a> {
         match self.on_their_way.join_next().await {
             Some(Ok(part)) => self.done.push(part?),
             Some(Err(error)) => {
-                let what = format!("a part of `{}` was lost: {error}", self.key);
-                return Err(Refusal::Other(Error::new(Code::InternalError, what)));
+                let message = format!("a part of `{}` was lost: {error}", self.key);
+                return Err(Refusal::Other(Error::new(Code::InternalError, message)));
             }
             None => {}
         }

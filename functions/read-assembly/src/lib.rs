@@ -55,7 +55,7 @@ struct Payload {
     input: Value,
 }
 
-/// See `docs/contracts.md` for payload and answer.
+/// See `docs/contracts.md` for payload and response.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let payload: Payload = parse_payload(payload, "read-assembly")?;
     let only_plans = Run::of_execution(&payload.execution).filter(|run| run.dry_run);

@@ -43,7 +43,7 @@ pub(crate) async fn stacks_of_cloudformation(
 ) -> Result<Vec<Error>> {
     // CloudFormation may still have a stack that cdkd has taken over, because an adoption deletes it there last.
     let new = records.iter().filter(|(_, record)| !record.as_ref().is_some_and(Record::was_deployed));
-    let looks = new.map(|(key, _)| async move {
+    let checks = new.map(|(key, _)| async move {
         match invocation.cloudformation.has_resources(&key.region, key.stack.as_str()).await {
             Ok(has_other) => Ok(has_other.then_some(key)),
             Err(error) if error.kind() == Kind::Retryable => Err(error),
@@ -51,7 +51,7 @@ pub(crate) async fn stacks_of_cloudformation(
             Err(_) => Ok(None),
         }
     });
-    let found = try_concurrently(IN_FLIGHT, looks).await?;
+    let found = try_concurrently(IN_FLIGHT, checks).await?;
     let errors = found.into_iter().flatten().map(|key| {
         let name = &key.stack;
         let message = format!("CloudFormation has deployed {key}, so a deploy by cdkd would create all of its resources a second time");

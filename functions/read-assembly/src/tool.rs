@@ -14,7 +14,7 @@ pub(crate) async fn to_convert(
     names: &[String],
     region: &Region,
 ) -> Result<Vec<StackRef>> {
-    let looks = names.iter().map(|name| async {
+    let checks = names.iter().map(|name| async {
         let key = RecordKey::new(name.parse()?, region.clone());
         let tree = invocation.state.other_records().tree(&key, &[]).await?;
         let newer = tree.to_convert(&key);
@@ -23,7 +23,7 @@ pub(crate) async fn to_convert(
         Ok::<_, Error>((!newer.is_empty(), key))
     });
     let (newer, others): (Vec<_>, Vec<_>) =
-        try_concurrently(UNLIMITED, looks).await?.into_iter().partition(|(is, _)| *is);
+        try_concurrently(UNLIMITED, checks).await?.into_iter().partition(|(is, _)| *is);
     for (_, key) in others.iter().filter(|_| !newer.is_empty()) {
         // An earlier run may have converted it.
         let is_on_record = invocation.state.records().read(key).await?.is_some();

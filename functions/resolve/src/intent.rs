@@ -81,16 +81,16 @@ pub(crate) async fn run_handshake(
     planned: &Planned,
     (inside, released): (Vec<RecordKey>, ReleasedExports),
 ) -> Result<(HandshakeResult, StackRef)> {
-    let looked = Session::work_on(invocation, run, stack, async |session| {
+    let result = Session::work_on(invocation, run, stack, async |session| {
         let participant = Participant::open(session, stack, Some(planned)).await?;
         let effects = HandshakeEffects::new(invocation, vec![participant]);
-        let looked = drive(&effects, Handshake::new(vec![planned.intent()], inside, released)).await;
+        let result = drive(&effects, Handshake::new(vec![planned.intent()], inside, released)).await;
         // A refusal has left the records as they were, so for the session it is not a failure. After a failed save, only the journal
         // leads to the records of new nested stacks.
-        if effects.has_failed_save.get() { looked.map(Ok) } else { Ok(looked) }
+        if effects.has_failed_save.get() { result.map(Ok) } else { Ok(result) }
     });
-    let (looked, journal) = looked.await?;
-    Ok((looked?.into_iter().next().unwrap_or_default(), stack.clone().with_journal(journal)))
+    let (result, journal) = result.await?;
+    Ok((result?.into_iter().next().unwrap_or_default(), stack.clone().with_journal(journal)))
 }
 
 /// A stack of the run that takes part in a handshake.

@@ -71,7 +71,7 @@ struct DryRunResponse {
     response: ExecutionOutput,
 }
 
-/// See `docs/contracts.md` for payloads and answers.
+/// See `docs/contracts.md` for payloads and responses.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let payload: Payload = parse_payload(payload, "resolve").map_err(|error| {
         error.hint(
@@ -146,7 +146,7 @@ async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<
     let of_stack = prepared.of(unplanned.key());
     unplanned.recreate.clone_from(&of_stack.recreate);
     unplanned.retire.clone_from(&of_stack.retire);
-    // The producers in this run have been deployed by now, so no forecast is needed.
+    // The producers in this run have been deployed by now, so no planned values are needed.
     let view = View::of_run(invocation, run, config.deploy()?);
     let mut released = prepared.released();
     let imported =
@@ -166,12 +166,12 @@ async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<
             intent::check_consumers_early(invocation, &planned).await?;
         }
         stacks.retain(|key| !prepared.of(key).unchanged);
-        let looked;
-        (looked, stack) =
+        let result;
+        (result, stack) =
             intent::run_handshake(invocation, run, &stack, &planned, (stacks, released)).await?;
-        planned.plan.warnings.extend(looked.warnings);
-        planned.plan.replaced = looked.replaced;
-        if let Some(untraced) = looked.untraced {
+        planned.plan.warnings.extend(result.warnings);
+        planned.plan.replaced = result.replaced;
+        if let Some(untraced) = result.untraced {
             planned.plan.untraced = untraced;
         }
     }

@@ -37,16 +37,16 @@ pub(crate) async fn taken(
     names.retain(|wanted| !is_given_up(wanted));
     names.truncate(MOST);
     let cloud_control = &invocation.aws.cloud_control.of(&key.region);
-    let (begun, patience) = (system::now(), invocation.left(TIMEOUT).min(TIMEOUT));
+    let (begun, limit) = (system::now(), invocation.left(TIMEOUT).min(TIMEOUT));
     let found = each(&names, |wanted| async move {
         let read = cloud_control.read(&wanted.step.type_name, &wanted.identifier);
-        let found = system::timeout(patience.saturating_sub(system::since(begun)), read).await;
+        let found = system::timeout(limit.saturating_sub(system::since(begun)), read).await;
         matches!(found, Ok(Ok(Some(_)))).then(|| wanted.taken(key))
     });
     let taken: Vec<Error> = found.await.into_iter().flatten().collect();
-    // A run that is running, or has died, may have created these resources for this very stack.
-    let is_settled = async || {
+    // A run that is in progress, or has died, may have created these resources for this very stack.
+    let has_empty_journal = async || {
         read_journal(invocation, key).await.is_ok_and(|it| it.changes.is_empty() && it.open.is_empty())
     };
-    if taken.is_empty() || is_settled().await { taken } else { Vec::new() }
+    if taken.is_empty() || has_empty_journal().await { taken } else { Vec::new() }
 }

@@ -160,7 +160,7 @@ pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stacks: &[StackR
         Error::all(errors)?;
     }
 
-    let looked = Session::work_on_all(invocation, run, stacks, async |sessions| {
+    let results = Session::work_on_all(invocation, run, stacks, async |sessions| {
         let entered: Vec<_> = sessions.iter().zip(stacks).collect();
         let participants =
             Error::collect(each(&entered, |(session, stack)| Participant::open(session, stack, None)).await)?;
@@ -171,10 +171,10 @@ pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stacks: &[StackR
         let handshake = Handshake::new(parts, keys.iter().cloned(), ReleasedExports::new());
         drive(&HandshakeEffects::new(invocation, participants), handshake).await
     });
-    let of = looked
+    let of = results
         .await?
         .into_iter()
-        .map(|looked| PreparedStack { warnings: looked.warnings, ..PreparedStack::default() });
+        .map(|it| PreparedStack { warnings: it.warnings, ..PreparedStack::default() });
     let prepared =
         Prepared::new(&run.execution, &ReleasedExports::new(), keys.iter().map(id).zip(of).collect());
     invocation.runs.documents(run).write(&prepared).await

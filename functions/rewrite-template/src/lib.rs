@@ -41,7 +41,7 @@ struct Response {
     warnings: Vec<String>,
 }
 
-/// See `docs/contracts.md` for payload and answer.
+/// See `docs/contracts.md` for payload and response.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let Payload { run } = parse_payload(payload, "rewrite-template")?;
     let documents = &invocation.runs.documents(&run);

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::finish::write_result;
 use crate::line::{self, held_by};
-use crate::steps::steps_to_tell;
+use crate::steps::steps_to_report;
 use crate::tidy::tidy;
 use crate::{all_of, each, ignore_if_changed, templates};
 
@@ -110,7 +110,7 @@ async fn abort_one(
         let report = StackReport {
             warnings: plan.map(|plan| plan.warnings).unwrap_or_default(),
             error: Some(Cause::from(&error)),
-            ..steps_to_tell(documents, &key).await?
+            ..steps_to_report(documents, &key).await?
         };
         let summary = StackSummary::new(&key, left.outcome());
         let ended = Ended { execution: run.execution.clone(), summary, report, without_handlers: false };
@@ -181,7 +181,7 @@ pub(crate) async fn release(payload: &Release, invocation: &Invocation) -> Resul
 }
 
 /// Ends the run's part in a stack: writes the changes in the journal to the record, and releases the lock. A
-/// journal with open calls stays, and the next run settles them.
+/// journal with open calls stays, and the next run recovers them.
 pub(crate) async fn close_unfinished(
     invocation: &Invocation,
     run: &Run,

@@ -77,14 +77,14 @@ pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<B
             let line = Line::read(invocation, Position { started, execution: run.execution.clone() });
             let (config, line) = futures::join!(documents.read::<RunConfig>(), line);
             let (config, line) = (config?, line?);
-            let patience = config.deploy()?.options.patience;
+            let timeout = config.deploy()?.options.patience;
             let ids = config.deploy()?.stacks.iter().filter_map(|stack| {
                 let adopted = stack.adopted.as_ref()?;
                 Some((RecordKey::new(stack.stack.clone(), stack.region.clone()), adopted.stack_id.clone()))
             });
             let ids = ids.collect::<BTreeMap<_, _>>();
             let keys = stacks.iter().map(StackRef::key).collect::<Vec<RecordKey>>();
-            let begun = match begin_all(invocation, &run, (keys, &ids), patience, &line).await? {
+            let begun = match begin_all(invocation, &run, (keys, &ids), timeout, &line).await? {
                 Attempt::Locked(begun) => begun,
                 Attempt::Waits { seconds } => return Ok(BeginResponse::unlocked(run, stacks, None, seconds)),
             };
@@ -115,13 +115,13 @@ pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<B
                 let stacks = config.stacks().iter().map(StackRef::from).collect();
                 return Ok(BeginResponse::unlocked(run, stacks, Some(config.levels), 0));
             }
-            let patience = LockTimeout { lock_wait_seconds: input.lock_wait_seconds, supersede: false };
+            let timeout = LockTimeout { lock_wait_seconds: input.lock_wait_seconds, supersede: false };
             let line = Line::read(invocation, Position { started, execution: execution.clone() });
             let run = Run::new(execution, name, RunOperation::Destroy);
             let (laid_out, line) = futures::join!(Box::pin(lay_out(invocation, &run, input)), line);
             let ((run, config), line) = (laid_out?, line?);
             let stacks = config.stacks();
-            let begun = match begin_all(invocation, &run, (stacks.clone(), &BTreeMap::new()), patience, &line)
+            let begun = match begin_all(invocation, &run, (stacks.clone(), &BTreeMap::new()), timeout, &line)
                 .await?
             {
                 Attempt::Locked(begun) => begun,
@@ -166,12 +166,12 @@ async fn begin_all(
     invocation: &Invocation,
     run: &Run,
     (mut keys, ids): (Vec<RecordKey>, &BTreeMap<RecordKey, String>),
-    patience: LockTimeout,
+    timeout: LockTimeout,
     line: &Line,
 ) -> Result<Attempt<Vec<LockedStack>>> {
     keys.sort();
     keys.dedup();
-    let held = match line.take_turn(invocation, run, keys, patience).await? {
+    let held = match line.take_turn(invocation, run, keys, timeout).await? {
         Attempt::Locked(held) => held,
         Attempt::Waits { seconds } => return Ok(Attempt::Waits { seconds }),
     };
@@ -188,8 +188,8 @@ async fn begin_all(
     }
     if let Some(error) = failed {
         // The changes in these journals are on record by now.
-        let settled: Vec<&LockedStack> = begun.iter().filter(|one| !one.recover).collect();
-        let _cleared = each(&settled, |one| clear(invocation, one.stack.key())).await;
+        let on_record: Vec<&LockedStack> = begun.iter().filter(|one| !one.recover).collect();
+        let _cleared = each(&on_record, |one| clear(invocation, one.stack.key())).await;
         give_back(invocation, run, &held).await;
         return Err(error);
     }
@@ -484,7 +484,7 @@ async fn refuse(
         scans.insert(key.clone(), scan::consumers(key, None, all())?.without(|it| inside(&it.key)));
         if !removed.is_empty() {
             let mut found = dependents::find(key, removed, all())?;
-            found.take(|holder| inside(&holder.consumer.key));
+            found.take(|it| inside(&it.consumer.key));
             held.extend(found.refuse(key).err());
         }
     }

@@ -113,7 +113,7 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
         } else {
             Box::pin(deployed(session, documents, &stack, (records, cleaned), listing.clone())).await?
         };
-        let _told = saved.send(());
+        let _sent = saved.send(());
         let (stack, deleted) =
             futures::join!(documents.write_of(&stack, &ended), revisions.delete(&obsolete));
         if let Err(error) = deleted {

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::abort::AbortResponse;
 use crate::each;
-use crate::steps::steps_to_tell;
+use crate::steps::steps_to_report;
 use crate::tidy::tidy;
 
 #[derive(Deserialize)]
@@ -129,7 +129,7 @@ async fn end_of(
     } else if let Some(ended) = documents.own_of::<Ended>(&key).await? {
         Some(ended.report)
     } else {
-        Some(steps_to_tell(documents, &key).await?)
+        Some(steps_to_report(documents, &key).await?)
     };
     Ok(StackEnd { report, may_have_called_handlers: true })
 }

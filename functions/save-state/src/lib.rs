@@ -68,7 +68,7 @@ enum Payload {
 #[derive(Serialize)]
 struct Nothing {}
 
-/// See `docs/contracts.md` for payloads and answers.
+/// See `docs/contracts.md` for payloads and responses.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let warnings = match payload["action"].as_str() {
         Some("unlock") | None => check_fields(&payload, &forms::UNLOCK)?,
@@ -79,7 +79,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     };
     let hint = "`action` is one of begin, move, wait, signal, publish, commit, abort, release, finish, convert, unlock, sweep, notify";
     let payload: Payload = parse_payload(payload, "save-state").map_err(|error| error.hint(hint))?;
-    let answered = match payload {
+    let response = match payload {
         Payload::Begin(payload) => respond(&begin::begin(payload, &invocation).await?),
         Payload::Move { run, stacks } => {
             Box::pin(moves::make(&invocation, &run, &stacks)).await?;
@@ -101,7 +101,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         Payload::Sweep(payload) => respond(&sweep::sweep(payload, &invocation).await?),
         Payload::Notify(payload) => respond(&notify::notify(payload, &invocation).await?),
     }?;
-    Ok(with_warnings(answered, &warnings))
+    Ok(with_warnings(response, &warnings))
 }
 
 /// Does the same work for each item, several at a time. Returns the results in the order of the items. Each

@@ -73,9 +73,9 @@ impl Line {
         invocation: &Invocation,
         run: &Run,
         stacks: Vec<RecordKey>,
-        patience: LockTimeout,
+        timeout: LockTimeout,
     ) -> Result<Attempt<Held>> {
-        let new = WaitingRun::new(self.place.clone(), run.operation, stacks, patience, settings::now());
+        let new = WaitingRun::new(self.place.clone(), run.operation, stacks, timeout, settings::now());
         let own = match &self.own {
             // The stacks of a destroy are looked up each time.
             Some(earlier) => WaitingRun { stacks: new.stacks, ..earlier.clone() },
@@ -124,12 +124,12 @@ impl Line {
     /// they look again.
     async fn supersede(&self, invocation: &Invocation, own: &WaitingRun) -> Result<()> {
         let replaced: Vec<_> = self.before.iter().filter(|(_, other)| own.replaces(other)).collect();
-        let tell = each(&replaced, |(etag, other)| async move {
+        let writes = each(&replaced, |(etag, other)| async move {
             let superseded_by = Some(own.place.execution.clone());
             // If the document has changed, the run has got its stacks or has ended.
             write(invocation, &WaitingRun { superseded_by, ..other.clone() }, Condition::Matches(etag)).await
         });
-        all_of(tell.await)
+        all_of(writes.await)
     }
 
     /// Removes this run from the line, if it is there.

@@ -1,4 +1,4 @@
-//! This module reads what `provision` did in a stack, step by step. Each slice has written it down.
+//! This module reads what `provision` did in a stack, step by step. Each invocation has written it down.
 
 use cdkd_aws::store::run::RunDocuments;
 use cdkd_aws::tasks::try_concurrently;
@@ -16,13 +16,13 @@ pub(crate) async fn steps(documents: RunDocuments<'_>, stack: &StackRef) -> Resu
         let name = Done::name(number);
         async move { documents.read_named::<Done>(stack, &name).await }
     });
-    let slices = try_concurrently(AT_ONCE, reads).await?;
-    Ok(slices.into_iter().flat_map(|done| done.steps).collect())
+    let parts = try_concurrently(AT_ONCE, reads).await?;
+    Ok(parts.into_iter().flat_map(|done| done.steps).collect())
 }
 
-/// Returns what was done in a stack that failed, to tell people about it. The last slice could not return the
-/// digest of its document, so the documents are read without digests.
-pub(crate) async fn steps_to_tell(documents: RunDocuments<'_>, key: &RecordKey) -> Result<StackReport> {
+/// Returns what was done in a stack that failed, to tell people about it. The last invocation could not
+/// return the digest of its document, so the documents are read without digests.
+pub(crate) async fn steps_to_report(documents: RunDocuments<'_>, key: &RecordKey) -> Result<StackReport> {
     let mut report = StackReport::default();
     for number in 0.. {
         let Some(done) = documents.own_named::<Done>(key, &Done::name(number)).await? else { break };

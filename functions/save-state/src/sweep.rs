@@ -3,7 +3,7 @@
 //!
 //! An event of Step Functions names one execution. The schedule names none, and then every lock is looked at,
 //! in case an event was missed. In both cases Step Functions says whether an execution has ended (rule U6),
-//! and the locks say which stacks it holds. So nobody can take a stack from a run running by invoking this
+//! and the locks say which stacks it holds. So nobody can take a stack from a live run by invoking this
 //! function, or by writing what looks like documents of a run.
 
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ use crate::{all_of, each, ignore_if_changed, line, stabilization};
 /// How often Step Functions is asked about an execution that has ended according to an event. Its responses may
 /// be some seconds old (AWS Step Functions API Reference, `DescribeExecution`).
 const MAX_POLLS: u32 = 4;
-/// The pause before the second look. Each further one is twice as long.
+/// The pause before the second poll. Each further one is twice as long.
 const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Deserialize)]
@@ -63,7 +63,7 @@ pub(crate) async fn sweep(payload: Payload, invocation: &Invocation) -> Result<S
 }
 
 /// Returns how an execution has ended that has done so according to an event. Returns `None` if Step Functions still
-/// says otherwise after some looks.
+/// says otherwise after some polls.
 pub(crate) async fn wait_for_end(invocation: &Invocation, execution: &str) -> Result<Option<EndedExecution>> {
     for poll in 0..MAX_POLLS {
         if poll > 0 {

@@ -11,8 +11,8 @@ use cdkd_core::{Kind, Result};
 
 use crate::each;
 
-/// Deletes the secrets that custom resources have returned, and answers that nobody waits for (rule S20). The
-/// next run settles a call that is still open, so its response stays, for a day at most.
+/// Deletes the secrets that custom resources have returned, and responses that nobody waits for (rule S20).
+/// The next run recovers a call that is still open, so its response stays, for a day at most.
 ///
 /// Fails only with errors that may pass by themselves. After any other, the rest is left to expire.
 pub(crate) async fn tidy(invocation: &Invocation, run: &Run, keys: &[RecordKey]) -> Result<()> {

@@ -1,4 +1,4 @@
-//! `unlock` lets a person break a lock whose holder is surely dead.
+//! `unlock` lets a person break a lock whose owner is surely dead.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::stack::break_lock;

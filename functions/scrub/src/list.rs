@@ -25,7 +25,7 @@ pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Resul
     let began = settings::now();
     let inventory = inventory(invocation).await?;
     input.selection.check_names(inventory.stacks())?;
-    let clean = what_was_clean(invocation, inventory.regions()).await?;
+    let clean = clean_stacks(invocation, inventory.regions()).await?;
     let rotated = rotated(invocation, &clean).await;
     let indexes = inventory.changed_indexes(&input.selection, &clean);
     let (units, unchanged) = inventory.changed(&input.selection, &clean, |secret| rotated.contains(secret));
@@ -79,7 +79,7 @@ async fn inventory(invocation: &Invocation) -> Result<Inventory> {
     Ok(inventory)
 }
 
-async fn what_was_clean(
+async fn clean_stacks(
     invocation: &Invocation,
     regions: BTreeSet<Region>,
 ) -> Result<BTreeMap<Region, CleanStacks>> {

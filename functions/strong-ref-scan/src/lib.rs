@@ -21,7 +21,7 @@ use cdkd_core::{Code, Error, Result};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// The largest answer, in bytes. Lambda allows 6 MB of JSON, and the response is only a part of it.
+/// The largest graph in a response, in bytes. Lambda allows 6 MB of JSON, and the graph is only a part of it.
 const LARGEST: usize = 5_000_000;
 
 #[derive(Deserialize)]
@@ -54,13 +54,13 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
              or `{\"action\": \"graph\"}`, with `format` for another than JSON",
         )
     })?;
-    let answered = match payload {
+    let response = match payload {
         Payload::Graph { action: Graph::Graph, format } => graph(format.as_deref(), &invocation).await,
         Payload::Scan { stack, region, exports } => {
             scan(&RecordKey::parse(&stack, &region)?, exports.as_deref(), &invocation).await
         }
     }?;
-    Ok(with_warnings(answered, &warnings))
+    Ok(with_warnings(response, &warnings))
 }
 
 async fn scan(producer: &RecordKey, exports: Option<&[String]>, invocation: &Invocation) -> Result<Value> {

@@ -46,7 +46,7 @@ async fn check(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<(
     if run.operation == RunOperation::Destroy && !found.dependents.is_empty() {
         // The consumers among the destroyed stacks are gone by now, unless they hold each other's resources in a circle.
         let destroyed = documents.read::<RunConfig>().await?.stacks();
-        found.take(|holder| destroyed.contains(&lock_of(&holder.consumer.key)));
+        found.take(|dependent| destroyed.contains(&lock_of(&dependent.consumer.key)));
     }
     found.refuse(&key)
 }

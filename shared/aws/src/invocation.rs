@@ -14,8 +14,8 @@ use crate::store::estate::EstateStore;
 use crate::store::run::RunsBucket;
 use crate::store::state::StateBucket;
 
-/// What a handler gets in addition to its event: its deadline, the settings, and a store for each kind of thing that it reads or
-/// changes.
+/// What a handler gets in addition to its event: its deadline, the settings, and a store for each kind of
+/// data that it reads or changes.
 #[derive(Clone)]
 pub struct Invocation {
     pub aws: Rc<Aws>,

@@ -94,22 +94,22 @@ impl Failure {
     /// Creates the error for a failure that the caller does not explain better. `doing` completes the
     /// sentence "could not …", for example with "read `key` of bucket `b`".
     pub fn into_error(self, doing: &str) -> Error {
-        let said = match (self.code.is_empty(), self.message.is_empty()) {
+        let reason = match (self.code.is_empty(), self.message.is_empty()) {
             (false, false) => format!("{}: {}", self.code, self.message),
             (false, true) => self.code.clone(),
             _ => self.message.clone(),
         };
-        let what = format!("could not {doing}: {said}");
+        let message = format!("could not {doing}: {reason}");
         if self.throttled() {
-            Error::new(Code::Throttled, what)
+            Error::new(Code::Throttled, message)
         } else if self.unknown() {
-            Error::new(Code::ServiceUnavailable, what)
+            Error::new(Code::ServiceUnavailable, message)
         } else if self.denied() {
-            Error::new(Code::AccessDenied, what).hint(
+            Error::new(Code::AccessDenied, message).hint(
                 "grant the permission to the role of the function that `details.function` or the log names",
             )
         } else {
-            Error::new(Code::ProvisioningFailed, what)
+            Error::new(Code::ProvisioningFailed, message)
         }
         .detail("awsCode", self.code)
     }

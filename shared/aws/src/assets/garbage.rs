@@ -72,7 +72,7 @@ impl GarbageStore {
     }
 
     /// Returns the hashes of all assets that are in use: those in records, revisions and journals, and in the documents
-    /// of runs running.
+    /// of runs in progress.
     ///
     /// Returns `None` if the time until the deadline, less the `margin`, does not suffice. The next call then continues,
     /// because it does not read again what has not changed.

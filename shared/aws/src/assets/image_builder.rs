@@ -66,7 +66,7 @@ impl ImageBuilder {
     /// Returns the image builder, or `None` if the installation has none.
     pub fn new(invocation: &Invocation) -> Option<Self> {
         let region = invocation.settings.region.clone();
-        let config = clients::patient(&invocation.aws.config, &region);
+        let config = clients::retrying(&invocation.aws.config, &region);
         invocation.settings.image_builder.clone().map(|project| Self { config, region, project })
     }
 

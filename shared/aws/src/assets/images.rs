@@ -76,7 +76,7 @@ pub struct StoredLayer<'a> {
 impl ImageRegistry {
     /// `account` is the one to which the registry belongs.
     pub fn new(invocation: &Invocation, region: &Region, account: &str) -> Self {
-        Self::of(clients::patient(&invocation.aws.config, region), region, account)
+        Self::of(clients::retrying(&invocation.aws.config, region), region, account)
     }
 
     fn of(config: SdkConfig, region: &Region, account: &str) -> Self {
@@ -373,8 +373,8 @@ impl LayerUpload<'_> {
         match self.on_its_way.take() {
             None => Ok(()),
             Some(part) => part.await.unwrap_or_else(|error| {
-                let what = format!("a part of a layer was lost: {error}");
-                Err(Refusal::Other(Error::new(Code::InternalError, what)))
+                let message = format!("a part of a layer was lost: {error}");
+                Err(Refusal::Other(Error::new(Code::InternalError, message)))
             }),
         }
     }

@@ -28,11 +28,11 @@ pub(crate) async fn describe(
     parameters: &[(String, &str)],
     path: &[&str],
 ) -> Result<Vec<Fields>> {
-    let config = clients::patient(config, region);
+    let config = clients::retrying(config, region);
     let unreadable = |why: &dyn std::fmt::Display| {
-        let what =
+        let message =
             format!("the response of EC2 to {action} in {region} does not have the documented form: {why}");
-        Error::new(Code::ServiceUnavailable, what)
+        Error::new(Code::ServiceUnavailable, message)
     };
     let (mut found, mut token) = (Vec::new(), String::new());
     loop {

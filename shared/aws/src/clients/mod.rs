@@ -25,7 +25,7 @@ const PAUSE: Duration = Duration::from_millis(300);
 ///
 /// The SDK repeats a request that was throttled or not answered, or if the service had an error of its own.
 /// Any other refusal is final, for example that something does not exist.
-pub(crate) fn patient(config: &SdkConfig, region: &Region) -> SdkConfig {
+pub(crate) fn retrying(config: &SdkConfig, region: &Region) -> SdkConfig {
     let retry = RetryConfig::standard().with_max_attempts(TRIES).with_initial_backoff(PAUSE);
     of_region(config, region, retry)
 }
@@ -60,7 +60,7 @@ pub(crate) mod tests {
     /// The status and the body of a response, or `None` if there is no response.
     type Reply = Option<(u16, String)>;
 
-    /// An HTTP client that returns the prepared answers in order. Further requests get no response.
+    /// An HTTP client that returns the prepared responses in order. Further requests get no response.
     #[derive(Clone, Debug)]
     pub(crate) struct Script {
         replies: Arc<Mutex<VecDeque<Reply>>>,
@@ -92,7 +92,7 @@ pub(crate) mod tests {
         }
     }
 
-    /// Creates a configuration whose requests get these answers.
+    /// Creates a configuration whose requests get these responses.
     pub(crate) fn scripted<'a>(
         responses: impl IntoIterator<Item = Option<(u16, &'a str)>>,
     ) -> (SdkConfig, Script) {

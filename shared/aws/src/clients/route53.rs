@@ -22,7 +22,7 @@ fn endpoint(region: &Region) -> (String, Region) {
 /// Returns the ids of all hosted zones, without the `/hostedzone/` in front of them.
 pub(crate) async fn hosted_zones(config: &SdkConfig, region: &Region) -> Result<Vec<String>, Failure> {
     let (host, home) = endpoint(region);
-    let config = super::patient(config, &home);
+    let config = super::retrying(config, &home);
     let (mut ids, mut query) = (Vec::new(), String::new());
     loop {
         let request = Request {

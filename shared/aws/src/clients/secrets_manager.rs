@@ -54,7 +54,7 @@ pub(crate) struct SecretsManager {
 
 impl SecretsManager {
     pub fn new(config: &SdkConfig, region: &Region) -> Self {
-        Self { config: super::patient(config, region), region: region.clone() }
+        Self { config: super::retrying(config, region), region: region.clone() }
     }
 
     async fn call<T: DeserializeOwned>(&self, action: &str, input: &Value) -> Result<T, Failure> {

@@ -49,7 +49,7 @@ pub(crate) struct ParameterStore {
 
 impl ParameterStore {
     pub fn new(config: &SdkConfig, region: &Region) -> Self {
-        Self { config: super::patient(config, region), region: region.clone() }
+        Self { config: super::retrying(config, region), region: region.clone() }
     }
 
     pub async fn call<T: DeserializeOwned>(&self, action: &str, input: &Value) -> Result<T, Failure> {

@@ -25,6 +25,6 @@ pub async fn publish(invocation: &Invocation, topic: &str, notice: &Notice) -> R
         .append_pair("Message", &message.to_string())
         .finish();
     let sent =
-        cdkd_http::form(&clients::patient(&invocation.aws.config, &region), &region, "sns", form).await;
+        cdkd_http::form(&clients::retrying(&invocation.aws.config, &region), &region, "sns", form).await;
     sent.map(drop).map_err(|failure| failure.into_error(&format!("notify the topic `{topic}`")))
 }

@@ -1,5 +1,5 @@
-//! The payloads and answers that `cdkd-drift` and `cdkd-scrub` share. Both list the stacks, examine them in batches, and write a
-//! report.
+//! The payloads and responses that `cdkd-drift` and `cdkd-scrub` share. Both list the stacks, examine them in
+//! batches, and write a report.
 
 use cdkd_core::digest::Digest;
 use cdkd_core::run::Run;

@@ -28,8 +28,8 @@ pub(super) fn install_hook() {
     let print = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
         print(panic);
-        let what = panic.payload_as_str().unwrap_or("a panic");
-        let error = Error::new(Code::InternalError, format!("cdkd stopped unexpectedly: {what}"))
+        let message = panic.payload_as_str().unwrap_or("a panic");
+        let error = Error::new(Code::InternalError, format!("cdkd stopped unexpectedly: {message}"))
             .hint("start the run again; completed changes are saved in the state. Please report this");
         // If the report fails, Lambda fails the invocation with `Runtime.ExitError` instead.
         let _ = report(&error);

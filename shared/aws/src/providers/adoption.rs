@@ -50,12 +50,12 @@ use crate::{settings, system};
 const IN_FLIGHT: usize = 8;
 /// What CloudFormation shows in the place of a secret parameter.
 const HIDDEN: &str = "****";
-/// The time between two looks at a change set.
+/// The time between two polls of a change set.
 const PAUSE: Duration = Duration::from_secs(1);
 
 impl CloudFormation {
     fn client(&self, region: &Region) -> Client {
-        Client::new(&clients::patient(&self.aws.config, region))
+        Client::new(&clients::retrying(&self.aws.config, region))
     }
 
     /// Describes a stack with its nested stacks, or returns `None` if there is none of this name.
@@ -269,11 +269,11 @@ impl CloudFormation {
     async fn update(&self, client: &Client, run: &Run, stack: &Stack, template: &Value) -> Result<()> {
         // An update of a parent updates its nested stacks.
         let mut ids = vec![stack.stack_id().unwrap_or_default().to_owned()];
-        let mut looked_into = 0;
-        while let Some(id) = ids.get(looked_into) {
+        let mut visited = 0;
+        while let Some(id) = ids.get(visited) {
             let inside = resources(client, id).await?;
             ids.extend(nested(&inside).map(|(_, id)| id.to_owned()));
-            looked_into += 1;
+            visited += 1;
         }
         let checks = ids.iter().skip(1).map(|nested| async move {
             let Some(child) = describe(client, nested).await? else { return Ok(()) };

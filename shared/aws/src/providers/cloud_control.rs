@@ -24,7 +24,7 @@ use crate::secrets::plaintext::Plaintext;
 /// The client of Cloud Control in one region. Cloud Control acts with the role `cdkd-exec`.
 pub struct CloudControl {
     once: Client,
-    pub(super) patient: Client,
+    pub(super) retrying: Client,
     pub(super) role: Option<String>,
     pub(crate) config: SdkConfig,
 }
@@ -32,7 +32,7 @@ pub struct CloudControl {
 impl CloudControl {
     pub fn new(config: &SdkConfig, role: Option<String>) -> Self {
         let once = Builder::from(config).retry_config(RetryConfig::disabled()).build();
-        Self { once: Client::from_conf(once), patient: Client::new(config), role, config: config.clone() }
+        Self { once: Client::from_conf(once), retrying: Client::new(config), role, config: config.clone() }
     }
 
     /// Returns the client for the region of a stack, which may not be the region in which cdkd is installed.
@@ -118,7 +118,7 @@ impl CloudControl {
         since: i64,
     ) -> ProviderResult<Option<Progress>> {
         let mut pages = self
-            .patient
+            .retrying
             .list_resource_requests()
             .resource_request_status_filter(
                 ResourceRequestStatusFilter::builder().operations(Operation::Delete).build(),
@@ -149,7 +149,7 @@ impl CloudControl {
             Err(refused) if refused.code == "ResourceNotFoundException" => return Ok(None),
             revealed => revealed?,
         };
-        let request = self.patient.get_resource().type_name(type_name).set_role_arn(self.role.clone());
+        let request = self.retrying.get_resource().type_name(type_name).set_role_arn(self.role.clone());
         let response = match request.identifier(&revealed).send().await.map_err(|error| Failure::of(&error)) {
             Ok(response) => response,
             Err(failure) if failure.code == "ResourceNotFoundException" => return Ok(None),

@@ -33,8 +33,8 @@ use crate::settings::{self, Settings};
 use crate::store::stack::Run;
 use crate::{Invocation, clients};
 
-/// The prefix of all answers in the runs bucket.
-const ANSWERS: &str = "answers/";
+/// The prefix of all responses in the runs bucket.
+const RESPONSES: &str = "answers/";
 /// The maximum size of a response in bytes (AWS CloudFormation User Guide, "Custom resource response
 /// objects").
 const LIMIT: usize = 4096;
@@ -83,12 +83,12 @@ pub fn key_of(request_token: &str) -> Option<&str> {
 
 /// Returns the key of the response to a call.
 fn response_key(run: &Run, client_token: &str) -> String {
-    format!("{ANSWERS}{}/{client_token}", run.name)
+    format!("{RESPONSES}{}/{client_token}", run.name)
 }
 
 /// The response of a handler.
 #[derive(Debug, PartialEq)]
-struct Said {
+struct HandlerResponse {
     fault: Option<String>,
     physical_id: Option<String>,
     no_echo: bool,
@@ -96,7 +96,7 @@ struct Said {
 }
 
 /// Parses the response of a handler. The error says in words what is wrong with it.
-fn said(body: &[u8], operation: Operation) -> Result<Said, String> {
+fn parse_response(body: &[u8], operation: Operation) -> Result<HandlerResponse, String> {
     if body.len() > LIMIT {
         return Err(format!("the response has more than {LIMIT} bytes, which is the limit"));
     }
@@ -128,7 +128,7 @@ fn said(body: &[u8], operation: Operation) -> Result<Said, String> {
             "the `PhysicalResourceId` of the response has more than {LONGEST_ID} characters"
         ));
     }
-    Ok(Said { fault, physical_id, no_echo, data })
+    Ok(HandlerResponse { fault, physical_id, no_echo, data })
 }
 
 /// The handlers of custom resources, and what they have answered.
@@ -232,22 +232,26 @@ impl<'i> Handlers<'i> {
             });
         };
         let body = Zeroizing::new(body);
-        let said = match said(&body, ticket.operation) {
-            Ok(said) => said,
+        let response = match parse_response(&body, ticket.operation) {
+            Ok(response) => response,
             Err(why) => return Ok(progress(failed("HandlerFailed", why), nameless(), None)),
         };
-        if let Some(fault) = said.fault {
-            return Ok(progress(failed("HandlerFailed", fault), said.physical_id.or_else(nameless), None));
+        if let Some(fault) = response.fault {
+            return Ok(progress(
+                failed("HandlerFailed", fault),
+                response.physical_id.or_else(nameless),
+                None,
+            ));
         }
-        let mut data = Value::Object(said.data);
-        if said.no_echo && data.as_object().is_some_and(|data| !data.is_empty()) {
+        let mut data = Value::Object(response.data);
+        if response.no_echo && data.as_object().is_some_and(|data| !data.is_empty()) {
             self.keep(run, ticket.call(), &data).await?;
             let masked = data.as_object().into_iter().flatten();
             let masked: Map<String, Value> = masked.map(|(name, _)| (name.clone(), json!(MASK))).collect();
             wipe(&mut data);
             data = Value::Object(masked);
         }
-        Ok(progress(Status::Success, said.physical_id, Some(data)))
+        Ok(progress(Status::Success, response.physical_id, Some(data)))
     }
 
     /// Deletes all versions of a response whose outcome is in the journal.
@@ -470,11 +474,16 @@ mod tests {
     fn s20_answers() {
         let fine = |id: Option<&str>, no_echo: bool, data: Value| {
             let data = data.as_object().cloned().unwrap_or_default();
-            Ok(Said { fault: None, physical_id: id.map(str::to_owned), no_echo, data })
+            Ok(HandlerResponse { fault: None, physical_id: id.map(str::to_owned), no_echo, data })
         };
         let fault = |why: &str, id: Option<&str>| {
             let fault = Some(why.to_owned());
-            Ok(Said { fault, physical_id: id.map(str::to_owned), no_echo: false, data: Map::new() })
+            Ok(HandlerResponse {
+                fault,
+                physical_id: id.map(str::to_owned),
+                no_echo: false,
+                data: Map::new(),
+            })
         };
         let bad = |why: &str| Err(why.to_owned());
         let long = "x".repeat(1025);
@@ -499,18 +508,22 @@ mod tests {
             ),
         ];
         for (response, expected) in table {
-            assert_eq!(said(response.to_string().as_bytes(), Operation::Create), expected, "{response}");
+            assert_eq!(
+                parse_response(response.to_string().as_bytes(), Operation::Create),
+                expected,
+                "{response}"
+            );
         }
         let bare = json!({"Status": "SUCCESS"}).to_string();
-        assert_eq!(said(bare.as_bytes(), Operation::Delete), fine(None, false, json!({})));
-        assert_eq!(said(b"no", Operation::Delete), bad("the response is not a JSON document"));
+        assert_eq!(parse_response(bare.as_bytes(), Operation::Delete), fine(None, false, json!({})));
+        assert_eq!(parse_response(b"no", Operation::Delete), bad("the response is not a JSON document"));
     }
 
     #[test]
     fn u3_an_answer_that_is_too_large_or_too_deep_is_a_failure_of_its_handler() {
         let of = |data: Value| {
             let response = json!({"Status": "SUCCESS", "PhysicalResourceId": "p", "Data": data});
-            said(response.to_string().as_bytes(), Operation::Create)
+            parse_response(response.to_string().as_bytes(), Operation::Create)
         };
         let lists = |levels: usize| (0..levels).fold(json!(1), |inner, _| json!([inner]));
         of(json!({ "A": lists(62) })).unwrap();

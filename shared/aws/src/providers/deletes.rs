@@ -14,7 +14,7 @@ use crate::settings;
 /// What takes the place of a request token of Cloud Control: `delete|{time}|{type}|{snapshot}|{identifier}`.
 const TOKEN: &str = "delete|";
 
-/// How long to wait before the next look at a resource, in milliseconds. A database takes minutes.
+/// How long to wait before the next poll of a resource, in milliseconds. A database takes minutes.
 const NEXT_POLL: i64 = 2000;
 /// After which time a resource that is not being deleted will not be any more, in milliseconds.
 const DELETE_START_TIMEOUT: i64 = 300_000;

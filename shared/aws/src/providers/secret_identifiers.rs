@@ -20,7 +20,7 @@ impl CloudControl {
         }
         let doing = format!("look for `{identifier}` of type {type_name}");
         let (property, parent) = wanted.parent;
-        let list = self.patient.list_resources().type_name(type_name).set_role_arn(self.role.clone());
+        let list = self.retrying.list_resources().type_name(type_name).set_role_arn(self.role.clone());
         let mut pages = list.resource_model(json!({ property: parent }).to_string()).into_paginator().send();
         while let Some(page) = pages.next().await {
             // A list changes nothing, but without its response the call has to be tried again.

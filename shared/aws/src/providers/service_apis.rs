@@ -201,7 +201,7 @@ impl AssumedRole {
         let region = self.config.region().and_then(|region| region.as_ref().parse::<Region>().ok());
         let region = region.ok_or_else(Failure::unreadable)?;
         let response =
-            http::form(&clients::patient(&self.config, &region), &region, "sts", form).await?.xml()?;
+            http::form(&clients::retrying(&self.config, &region), &region, "sts", form).await?.xml()?;
         let given = &response["AssumeRoleResult"]["Credentials"];
         let text = |name: &str| given[name].as_str().unwrap_or_default().to_owned();
         let expires = DateTime::from_str(&text("Expiration"), Format::DateTime);
@@ -218,8 +218,8 @@ impl ProvideCredentials for AssumedRole {
     {
         future::ProvideCredentials::new(async {
             self.assume().await.map_err(|failure| {
-                let what = format!("the role {} cannot be assumed: {}", self.role, failure.message);
-                CredentialsError::provider_error(what)
+                let message = format!("the role {} cannot be assumed: {}", self.role, failure.message);
+                CredentialsError::provider_error(message)
             })
         })
     }
@@ -228,7 +228,7 @@ impl ProvideCredentials for AssumedRole {
 /// Returns the configuration for a request. If one that may take effect only once is not answered, the caller finds out what has
 /// become of it.
 fn config_for(request: &ServiceRequest, config: &SdkConfig, region: &Region) -> SdkConfig {
-    if request.is_idempotent() { clients::patient(config, region) } else { clients::once(config, region) }
+    if request.is_idempotent() { clients::retrying(config, region) } else { clients::once(config, region) }
 }
 
 async fn json(

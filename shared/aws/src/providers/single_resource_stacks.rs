@@ -26,7 +26,8 @@ use crate::providers::cloud_control::{CloudControl, refused};
 use crate::references::cloudformation::{CloudFormation, TemplateSource};
 use crate::{Invocation, settings, system};
 
-/// How long to wait before the next look at a stack, in milliseconds. An account may ask for stacks only some times a second.
+/// How long to wait before the next poll of a stack, in milliseconds. An account may ask for stacks only some
+/// times a second.
 const NEXT_POLL: i64 = 1000;
 
 /// CloudFormation refuses templates with named roles or with macros unless the request acknowledges them.
@@ -449,13 +450,13 @@ impl SingleResourceStacks<'_> {
     /// Returns the attributes of the resource in a stack that [`Self::find`] has described.
     async fn attributes(&self, type_name: &str, stack: &Value) -> ProviderResult<Value> {
         let schema = schema::lookup(type_name).unwrap_or_default();
-        let mut told = Value::Object(single_resource_stack::read_outputs(&schema, &outputs(stack)));
-        if let Some(nested) = single_resource_stack::nested_stack(type_name, &told) {
+        let mut attributes = Value::Object(single_resource_stack::read_outputs(&schema, &outputs(stack)));
+        if let Some(nested) = single_resource_stack::nested_stack(type_name, &attributes) {
             for (name, value) in outputs(&self.find(nested).await?) {
-                told[format!("Outputs.{name}")] = value;
+                attributes[format!("Outputs.{name}")] = value;
             }
         }
-        Ok(told)
+        Ok(attributes)
     }
 
     /// Describes a stack. The description is empty if there is no such stack.
@@ -475,8 +476,8 @@ impl SingleResourceStacks<'_> {
             let events = events.unwrap_or_default();
             let events = events["StackEvents"].as_array().map(Vec::as_slice).unwrap_or_default();
             let Some(failure) = cause(events, operation) else { return reason };
-            if let Some(told) = failure["ResourceStatusReason"].as_str() {
-                told.clone_into(&mut reason);
+            if let Some(text) = failure["ResourceStatusReason"].as_str() {
+                text.clone_into(&mut reason);
             }
             match failure["PhysicalResourceId"].as_str() {
                 Some(nested) if failure["ResourceType"] == NESTED && nested != failure["StackId"] => {

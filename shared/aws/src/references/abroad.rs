@@ -74,7 +74,7 @@ impl Invocation {
 
     async fn assume(&self, role: &RoleArn) -> Result<Assumed> {
         let asked_at = settings::now();
-        let client = aws_sdk_sts::Client::new(&clients::patient(&self.aws.config, &self.settings.region));
+        let client = aws_sdk_sts::Client::new(&clients::retrying(&self.aws.config, &self.settings.region));
         let response = client
             .assume_role()
             .role_arn(role.as_str())

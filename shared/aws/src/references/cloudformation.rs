@@ -73,7 +73,7 @@ impl CloudFormation {
     ///
     /// Fails only if the request may succeed later. A refusal is a response.
     pub(crate) async fn outputs(&self, key: &RecordKey) -> Result<Lookup<Option<Published>>> {
-        let client = Client::new(&clients::patient(&self.aws.config, &key.region));
+        let client = Client::new(&clients::retrying(&self.aws.config, &key.region));
         let response = client.describe_stacks().stack_name(key.stack.as_str()).send().await;
         match response.map_err(|error| Failure::of(&error)) {
             Ok(response) => Ok(Lookup::Known(outputs(response.stacks.unwrap_or_default()))),
@@ -86,7 +86,7 @@ impl CloudFormation {
 }
 
 async fn list_exports(config: &SdkConfig, region: &Region, without: &[&str]) -> Result<Lookup<Published>> {
-    let client = Client::new(&clients::patient(config, region));
+    let client = Client::new(&clients::retrying(config, region));
     // The paginator goes on while there is a token, because an empty page may not be the last one.
     match client.list_exports().into_paginator().items().send().try_collect().await {
         Ok(exports) => {
@@ -97,8 +97,8 @@ async fn list_exports(config: &SdkConfig, region: &Region, without: &[&str]) -> 
             Ok(Lookup::Known(named.collect()))
         }
         Err(error) => {
-            let what = format!("list the exports that CloudFormation has in {region}");
-            refused(Failure::of(&error), &what).map(Lookup::Refused)
+            let doing = format!("list the exports that CloudFormation has in {region}");
+            refused(Failure::of(&error), &doing).map(Lookup::Refused)
         }
     }
 }
@@ -112,11 +112,11 @@ pub fn stack_name(stack_id: &str) -> &str {
 ///
 /// Fails if the request was throttled or not answered, or if CloudFormation had an error of its own. The step
 /// is then tried again.
-fn refused(failure: Failure, what: &str) -> Result<String> {
+fn refused(failure: Failure, doing: &str) -> Result<String> {
     if failure.throttled() || failure.unknown() {
-        return Err(failure.into_error(what));
+        return Err(failure.into_error(doing));
     }
-    Ok(format!("cdkd may not {what}: {}: {}", failure.code, failure.message))
+    Ok(format!("cdkd may not {doing}: {}: {}", failure.code, failure.message))
 }
 
 /// Whether a request has failed because CloudFormation has no such stack.

@@ -15,7 +15,7 @@ use crate::references::cloudformation::{TemplateSource, is_missing};
 use crate::store::stack::Session;
 use crate::system;
 
-/// The time between two looks at a stack that changes.
+/// The time between two polls of a stack that changes.
 const PAUSE: Duration = Duration::from_millis(500);
 /// The status of a stack that CloudFormation could not create.
 const NOT_CREATED: &str = "ROLLBACK_COMPLETE";
@@ -27,7 +27,7 @@ pub struct ProxyStack<'s> {
     pub margin: Duration,
 }
 
-/// A proxy stack on which CloudFormation is not running.
+/// A proxy stack on which CloudFormation has no operation in progress.
 struct Found {
     description: Value,
     content: Proxy,

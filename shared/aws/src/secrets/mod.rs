@@ -1,7 +1,7 @@
 //! Reads secrets, and keeps their plaintexts in the memory of one invocation.
 //!
 //! This crate wipes a plaintext from memory as soon as it is no longer needed. It cannot wipe the copies that
-//! the SDK and the HTTP client make. The bodies of requests and answers, and the inputs from which they are
+//! the SDK and the HTTP client make. The bodies of requests and responses, and the inputs from which they are
 //! made, are freed without being overwritten. They stay readable in the memory of the process until something
 //! else is written there.
 //!
@@ -125,7 +125,7 @@ impl SecretReader {
 
     async fn one(&self, secret: &Secret, version: Option<&str>) -> Result<Fetched> {
         if let Some(minted) = secret.minted.as_ref().filter(|minted| schema::is_custom(&minted.type_name)) {
-            return self.said_in_confidence(minted).await;
+            return self.no_echo_attribute(minted).await;
         }
         if let Some(minted) = &secret.minted {
             return self.minted(minted, &self.region_of(secret)?).await;
@@ -195,7 +195,7 @@ impl SecretReader {
 
     /// Returns an attribute that a custom resource has returned with `NoEcho` earlier in this execution
     /// (`docs/decisions/read-generated-secrets-when-needed.md`).
-    async fn said_in_confidence(&self, minted: &GeneratedSecret) -> Result<Fetched> {
+    async fn no_echo_attribute(&self, minted: &GeneratedSecret) -> Result<Fetched> {
         let GeneratedSecret { type_name, identifier: call, attribute } = minted;
         let gone = || {
             Error::new(
@@ -447,7 +447,7 @@ impl LookupService {
         mut evaluate: impl FnMut() -> Result<T>,
     ) -> Result<T> {
         loop {
-            // Only the last result counts, because errors of earlier ones may come from missing answers.
+            // Only the last result counts, because errors of earlier ones may come from missing results.
             let evaluated = evaluate();
             if !self.look_up(region, lookups).await? {
                 return evaluated;
@@ -462,7 +462,7 @@ impl LookupService {
     /// answer.
     pub async fn look_up(&self, region: &Region, lookups: &Lookups) -> Result<bool> {
         let asked = lookups.take_asked();
-        let looks = asked.iter().map(|lookup| async move {
+        let reads = asked.iter().map(|lookup| async move {
             match self.respond(region, lookup).await {
                 Err(error) if error.code() == Code::ParameterNotFound && lookups.note_missing(lookup) => {
                     Ok(None)
@@ -470,7 +470,7 @@ impl LookupService {
                 response => Ok(Some((lookup.clone(), response?))),
             }
         });
-        let found = try_concurrently(AT_ONCE, looks).await?;
+        let found = try_concurrently(AT_ONCE, reads).await?;
         lookups.extend(found.into_iter().flatten());
         Ok(!asked.is_empty())
     }
@@ -497,7 +497,7 @@ impl LookupService {
             let resources = AccountResources::new(&self.aws.config, region);
             match lookup {
                 Lookup::Token(text) => self.ssm_reference(region, text).await,
-                Lookup::Parameter(name) => self.looked(region, name, name).await,
+                Lookup::Parameter(name) => self.ssm_parameter(region, name, name).await,
                 Lookup::Zones(region) => {
                     AccountResources::new(&self.aws.config, &region.parse()?).zones().await
                 }
@@ -515,13 +515,13 @@ impl LookupService {
         let Some(token) = found.first() else { return Err(unreadable(text)) };
         let home = reference::parse(token)?.home();
         let region = home.map_or_else(|| Ok(region.clone()), |home| home.region.parse())?;
-        self.looked(&region, token.reference, text).await
+        self.ssm_parameter(&region, token.reference, text).await
     }
 
-    /// Looks up an SSM parameter. `what` is the text that refers to it in the template.
-    async fn looked(&self, region: &Region, name: &str, what: &str) -> Result<LookupResult> {
+    /// Looks up an SSM parameter. `token` is the text that refers to it in the template.
+    async fn ssm_parameter(&self, region: &Region, name: &str, token: &str) -> Result<LookupResult> {
         let found =
-            parameter(&self.aws, region, name, false, what).await.map_err(|error| match error.code() {
+            parameter(&self.aws, region, name, false, token).await.map_err(|error| match error.code() {
                 Code::SecretNotFound => error.with_code(Code::ParameterNotFound),
                 _ => error,
             })?;

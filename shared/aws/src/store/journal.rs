@@ -174,8 +174,8 @@ impl Writer {
             }
             self.last_batch_was_large.set(batch.len() > LARGE_BATCH);
             let append = Append::new(&self.lease, self.next.get(), batch.clone());
-            let ground = LockAndJournal { invocation: &self.invocation, key: &self.lease.key };
-            let Err(error) = drive(&ground, append).await else {
+            let effects = LockAndJournal { invocation: &self.invocation, key: &self.lease.key };
+            let Err(error) = drive(&effects, append).await else {
                 self.next.set(self.next.get() + 1);
                 self.written.set(up_to);
                 self.until.set(until);
@@ -206,8 +206,8 @@ impl Writer {
         if settings::now() < until {
             return Ok(());
         }
-        let ground = LockAndJournal { invocation: &self.invocation, key: &self.lease.key };
-        drive(&ground, self.lease.hold()).await.map(drop)
+        let effects = LockAndJournal { invocation: &self.invocation, key: &self.lease.key };
+        drive(&effects, self.lease.hold()).await.map(drop)
     }
 
     /// Renews the fence again and again. Returns the error with which the lease ends.

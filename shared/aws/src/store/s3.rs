@@ -152,8 +152,8 @@ impl S3 {
                 region_of(response.location_constraint.as_ref().map(BucketLocationConstraint::as_str))
             }
             Err(error) => {
-                let told = error.raw_response().and_then(|raw| raw.headers().get("x-amz-bucket-region"));
-                told.map(str::to_owned).ok_or_else(|| Failure::of(&error))?
+                let region = error.raw_response().and_then(|raw| raw.headers().get("x-amz-bucket-region"));
+                region.map(str::to_owned).ok_or_else(|| Failure::of(&error))?
             }
         };
         Ok(self.client_in(&region))

@@ -53,8 +53,8 @@ pub fn lock_owner(run: &Run) -> Result<LockOwner> {
 }
 
 /// Takes the lock of a stack. See [`Acquire`].
-pub async fn take_lock(invocation: &Invocation, key: &RecordKey, holder: &LockOwner) -> Result<Taken> {
-    drive(&LockAndJournal { invocation, key }, Acquire::new(key.clone(), holder.clone())).await
+pub async fn take_lock(invocation: &Invocation, key: &RecordKey, owner: &LockOwner) -> Result<Taken> {
+    drive(&LockAndJournal { invocation, key }, Acquire::new(key.clone(), owner.clone())).await
 }
 
 /// Releases a lock if this run still holds it under this nonce. See [`Release`].
@@ -68,7 +68,7 @@ pub async fn release_lock(
     drive(&LockAndJournal { invocation, key }, release).await
 }
 
-/// Breaks the lock of a holder that is surely dead. See [`Unlock`].
+/// Breaks the lock of an owner that is surely dead. See [`Unlock`].
 pub async fn break_lock(invocation: &Invocation, key: &RecordKey) -> Result<Option<Broken>> {
     let unlock = Unlock::new(key.clone(), settings::nonce()?, invocation.deadline);
     drive(&LockAndJournal { invocation, key }, unlock).await
@@ -240,8 +240,8 @@ impl Session {
         let config = self.invocation.runs.documents(&self.run).read::<RunConfig>().await;
         let stacks = config.map(|config| config.stacks()).unwrap_or_default();
         let renewals = stacks.into_iter().filter(|stack| *stack != self.key).map(|key| async move {
-            let ground = LockAndJournal { invocation: &self.invocation, key: &key };
-            let _held = drive(&ground, Hold::of_run(key.clone(), self.run.execution.clone())).await;
+            let effects = LockAndJournal { invocation: &self.invocation, key: &key };
+            let _held = drive(&effects, Hold::of_run(key.clone(), self.run.execution.clone())).await;
         });
         concurrently(AT_ONCE, renewals).await;
     }
@@ -346,8 +346,8 @@ impl Session {
         } else {
             JournalRemainder::Nothing
         };
-        let ground = LockAndJournal { invocation: &self.invocation, key: &self.key };
-        let close = Box::pin(drive(&ground, Close::new(self.lease.clone(), left)));
+        let effects = LockAndJournal { invocation: &self.invocation, key: &self.key };
+        let close = Box::pin(drive(&effects, Close::new(self.lease.clone(), left)));
         self.journal.before_lease_ends(close).await
     }
 

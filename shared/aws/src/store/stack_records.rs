@@ -84,7 +84,7 @@ impl StackRecordStore {
     }
 
     /// Writes all stored records, even if they say the same. They get new `ETag`s, so a write that an earlier
-    /// holder of the lock still has on its way fails.
+    /// owner of the lock still has on its way fails.
     pub async fn rewrite(&mut self) -> Result<()> {
         let writes = self.records.writes(true);
         self.carry_out(writes).await.map(drop)
