@@ -4,7 +4,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Calls, Change, ServiceOnly, ServiceType, Step, Stop, items, pick, small_initials, text};
+use super::{Calls, Change, ServiceOnly, ServiceType, Step, items, pick, small_initials, text};
 use crate::resource_types::Service::CodeBuild;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -88,17 +88,16 @@ const SOURCE: &str = "Auth BuildSpec BuildStatusConfig GitCloneDepth GitSubmodul
 /// The properties that only `UpdateProjectVisibility` sets.
 const VISIBILITY: &[&str] = &["ResourceAccessRole", "Visibility"];
 
+const EXISTS: &str = "ResourceAlreadyExistsException";
+
 fn create(calls: &mut Calls<'_>, project: &Value) -> Step<Value> {
     let name = text(project, "Name");
-    match calls.attempt(CodeBuild.idempotent("CreateProject"), Value::Object(settings(project, |_| true)))? {
-        Ok(_) => {}
-        Err(refusal) if refusal.code == "ResourceAlreadyExistsException" => {
-            let there = read(calls, name)?;
-            let tags = items(&there, "tags").into_iter();
-            let tags = tags.map(|tag| (text(&tag, "key").to_owned(), tag["value"].clone()));
-            calls.must_be_ours(&Value::Object(tags.collect()))?;
-        }
-        Err(refusal) => return Err(Stop::Refused(refusal)),
+    let input = Value::Object(settings(project, |_| true));
+    if calls.try_call(CodeBuild.idempotent("CreateProject"), input, &[EXISTS])?.is_none() {
+        let there = read(calls, name)?;
+        let tags = items(&there, "tags").into_iter();
+        let tags = tags.map(|tag| (text(&tag, "key").to_owned(), tag["value"].clone()));
+        calls.must_be_ours(&Value::Object(tags.collect()))?;
     }
     calls.made = Some(name.to_owned());
     let arn = arn(calls, name);
@@ -212,11 +211,7 @@ fn create_webhook(calls: &mut Calls<'_>, name: &str, project: &Value) -> Step<()
         input.insert("scopeConfiguration".into(), Value::Object(scope));
     }
     // An earlier try may have created it.
-    calls.remove(
-        CodeBuild.idempotent("CreateWebhook"),
-        Value::Object(input),
-        &["ResourceAlreadyExistsException"],
-    )
+    calls.try_call(CodeBuild.idempotent("CreateWebhook"), Value::Object(input), &[EXISTS]).map(drop)
 }
 
 fn update_webhook(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {

@@ -5,7 +5,7 @@
 use serde_json::json;
 
 use super::ec2::{self, Kind};
-use super::{Refusal, ServiceType, Stop, pick};
+use super::{Refusal, ServiceType, Stop, pick, refused};
 use crate::resource_types::Service::Ec2;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -20,8 +20,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
         let (_, allocation) = identifier.split_once('|').ok_or(Stop::ByCloudControl)?;
         match calls.attempt(Ec2.idempotent("ReleaseAddress"), json!({ "AllocationId": allocation }))? {
             Err(Refusal { code, message }) if LEAVING.contains(&code.as_str()) => {
-                let message = format!("{code}: {message}");
-                Err(Stop::Refused(Refusal { code: "ConcurrentModificationException".to_owned(), message }))
+                Err(refused("ConcurrentModificationException", &format!("{code}: {message}")))
             }
             Err(refusal) if refusal.code != "InvalidAllocationID.NotFound" => Err(Stop::Refused(refusal)),
             _ => Ok(()),

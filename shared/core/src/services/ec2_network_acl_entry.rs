@@ -6,7 +6,7 @@
 use serde_json::{Map, Value, json};
 
 use super::{
-    Calls, ExistenceCheck, Refusal, ServiceOnly, ServiceType, Step, Stop, is_on, items, made_by_others, pick,
+    Calls, ExistenceCheck, ServiceOnly, ServiceType, Step, is_on, items, made_by_others, pick, refused,
     small_initials, text,
 };
 use crate::json::scalar;
@@ -28,9 +28,8 @@ pub(super) const TYPE: ServiceType = ServiceType {
     ],
     create: Some(create),
     update: Some(|calls, change| {
-        calls
-            .call(Ec2.idempotent("ReplaceNetworkAclEntry"), Value::Object(parameters(change.desired)))
-            .map(drop)
+        let input = Value::Object(parameters(change.desired));
+        calls.call(Ec2.idempotent("ReplaceNetworkAclEntry"), input).map(drop)
     }),
     delete: Some(|calls, identifier| {
         let (acl, number, egress) = place(identifier)?;
@@ -43,10 +42,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
 pub(super) const ONLY: ServiceOnly = ServiceOnly {
     name: TYPE.name,
     objects: &[("Icmp", "Code Type"), ("PortRange", "From To")],
-    exists: |calls, identifier| {
-        let place = place(identifier)?;
-        Ok(find(calls, place)?.is_some())
-    },
+    exists: |calls, identifier| Ok(find(calls, place(identifier)?)?.is_some()),
 };
 
 pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck {
@@ -62,21 +58,17 @@ const NO_ACL: &str = "InvalidNetworkAclID.NotFound";
 fn create(calls: &mut Calls<'_>, entry: &Value) -> Step<Value> {
     let input = parameters(entry);
     let identifier = identifier(entry);
-    match calls.attempt(Ec2.action("CreateNetworkAclEntry"), Value::Object(input.clone()))? {
-        Ok(_) => {}
-        Err(refusal) if refusal.code == "NetworkAclEntryAlreadyExists" => {
-            // Entries have no tags. If an earlier try was not answered, an entry that is the same was made by
-            // it.
-            let there = if calls.task.again { find(calls, place(&identifier)?)? } else { None };
-            let wanted = small_initials(&input);
-            let is_same = |there: &Value| {
-                wanted.iter().all(|(name, value)| name == "networkAclId" || same(&there[name], value))
-            };
-            if !there.as_ref().is_some_and(is_same) {
-                return Err(made_by_others());
-            }
+    let action = Ec2.action("CreateNetworkAclEntry");
+    if calls.try_call(action, Value::Object(input.clone()), &["NetworkAclEntryAlreadyExists"])?.is_none() {
+        // Entries have no tags. If an earlier try got no response, it has made an entry that is the same.
+        let there = if calls.task.again { find(calls, place(&identifier)?)? } else { None };
+        let wanted = small_initials(&input);
+        let is_same = |there: &Value| {
+            wanted.iter().all(|(name, value)| name == "networkAclId" || same(&there[name], value))
+        };
+        if !there.as_ref().is_some_and(is_same) {
+            return Err(made_by_others());
         }
-        Err(refusal) => return Err(Stop::Refused(refusal)),
     }
     Ok(json!({ "Id": identifier }))
 }
@@ -94,21 +86,16 @@ fn place(identifier: &str) -> Step<(&str, u64, bool)> {
     {
         return Ok((acl, number, egress == "true"));
     }
-    let message = format!("`{identifier}` does not name an entry of a network ACL");
-    Err(Stop::Refused(Refusal { code: "InvalidRequest".to_owned(), message }))
+    Err(refused("InvalidRequest", &format!("`{identifier}` does not name an entry of a network ACL")))
 }
 
 /// Returns an entry as EC2 describes it, if it exists.
 fn find(calls: &mut Calls<'_>, (acl, number, egress): (&str, u64, bool)) -> Step<Option<Value>> {
-    let found =
-        match calls.attempt(Ec2.idempotent("DescribeNetworkAcls"), json!({ "NetworkAclIds": [acl] }))? {
-            Err(refusal) if refusal.code == NO_ACL => return Ok(None),
-            response => response.map_err(Stop::Refused)?,
-        };
-    let entries = items(&found["networkAclSet"][0], "entrySet").into_iter();
+    let input = json!({ "NetworkAclIds": [acl] });
+    let found = calls.try_call(Ec2.idempotent("DescribeNetworkAcls"), input, &[NO_ACL])?;
     let wanted =
         |entry: &Value| same(&entry["ruleNumber"], &json!(number)) && same(&entry["egress"], &json!(egress));
-    Ok(entries.into_iter().find(wanted))
+    Ok(found.and_then(|found| items(&found["networkAclSet"][0], "entrySet").into_iter().find(wanted)))
 }
 
 /// Returns the properties as parameters of `CreateNetworkAclEntry` and `ReplaceNetworkAclEntry`.

@@ -21,11 +21,8 @@ pub(super) const TYPE: ServiceType = ServiceType {
     create: Some(create),
     update: Some(update),
     delete: Some(|calls, id| {
-        calls.remove(
-            Ec2.idempotent("DeleteSecurityGroup"),
-            json!({ "GroupId": id }),
-            &["InvalidGroup.NotFound"],
-        )
+        let input = json!({ "GroupId": id });
+        calls.remove(Ec2.idempotent("DeleteSecurityGroup"), input, &["InvalidGroup.NotFound"])
     }),
 };
 
@@ -161,22 +158,16 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
             if let Stop::Refused(_) = stop {
                 // The next try could not add these again.
                 for (_, remove, permissions) in added[..at].iter().filter(|(.., rules)| !rules.is_empty()) {
-                    calls.remove(
-                        Ec2.idempotent(remove),
-                        json!({ "GroupId": id, "IpPermissions": permissions }),
-                        REVOKED,
-                    )?;
+                    let input = json!({ "GroupId": id, "IpPermissions": permissions });
+                    calls.remove(Ec2.idempotent(remove), input, REVOKED)?;
                 }
             }
             return Err(stop);
         }
     }
     for (action, permission, known) in others {
-        calls.remove(
-            Ec2.idempotent(action),
-            json!({ "GroupId": id, "IpPermissions": [permission] }),
-            known,
-        )?;
+        let input = json!({ "GroupId": id, "IpPermissions": [permission] });
+        calls.remove(Ec2.idempotent(action), input, known)?;
     }
     let (tags, keys) = change.tags();
     if !tags.is_empty() {

@@ -4,7 +4,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Calls, Change, ServiceType, Step, Stop, document, items, pick, text};
+use super::{Calls, Change, ServiceType, Step, Stop, document, items, pick, refused, text};
 use crate::resource_types::Service::Events;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -44,14 +44,10 @@ fn create(calls: &mut Calls<'_>, rule: &Value) -> Step<Value> {
     know_targets(rule)?;
     let place = pick(rule, &["EventBusName", "Name"]);
     // `PutRule` also changes a rule that somebody else has made.
-    match calls.attempt(Events.idempotent("DescribeRule"), Value::Object(place))? {
-        Ok(there) => {
-            let tags = calls
-                .call(Events.idempotent("ListTagsForResource"), json!({ "ResourceARN": there["Arn"] }))?;
-            calls.must_be_ours(&tags["Tags"])?;
-        }
-        Err(refusal) if refusal.code == GONE => {}
-        Err(refusal) => return Err(Stop::Refused(refusal)),
+    if let Some(there) = calls.try_call(Events.idempotent("DescribeRule"), Value::Object(place), &[GONE])? {
+        let input = json!({ "ResourceARN": there["Arn"] });
+        let tags = calls.call(Events.idempotent("ListTagsForResource"), input)?;
+        calls.must_be_ours(&tags["Tags"])?;
     }
     let arn = put(calls, rule, true)?;
     calls.made = Some(arn.as_str().unwrap_or_default().to_owned());
@@ -85,12 +81,9 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
 
 fn delete(calls: &mut Calls<'_>, arn: &str) -> Step<()> {
     let (bus, name) = place(arn)?;
-    let targets = match calls
-        .attempt(Events.idempotent("ListTargetsByRule"), json!({ "EventBusName": bus, "Rule": name }))?
-    {
-        Err(refusal) if refusal.code == GONE => return Ok(()),
-        response => response.map_err(Stop::Refused)?,
-    };
+    let input = json!({ "EventBusName": bus, "Rule": name });
+    let targets = calls.try_call(Events.idempotent("ListTargetsByRule"), input, &[GONE])?;
+    let Some(targets) = targets else { return Ok(()) };
     let ids: Vec<Value> = items(&targets, "Targets").iter().map(|target| target["Id"].clone()).collect();
     remove_targets(calls, (bus, name), &ids)?;
     calls.remove(Events.idempotent("DeleteRule"), json!({ "EventBusName": bus, "Name": name }), &[GONE])
@@ -150,9 +143,6 @@ fn remove_targets(calls: &mut Calls<'_>, (bus, name): (&str, &str), ids: &[Value
 fn all_done(response: &Value) -> Step<()> {
     match items(response, "FailedEntries").first() {
         None => Ok(()),
-        Some(failed) => Err(Stop::Refused(super::Refusal {
-            code: text(failed, "ErrorCode").to_owned(),
-            message: text(failed, "ErrorMessage").to_owned(),
-        })),
+        Some(failed) => Err(refused(text(failed, "ErrorCode"), text(failed, "ErrorMessage"))),
     }
 }

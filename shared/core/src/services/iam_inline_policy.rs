@@ -60,11 +60,9 @@ const GROUP: Principal = Principal {
 
 fn find(calls: &mut Calls<'_>, policy: &Value, of: &Principal) -> Step<Option<String>> {
     let (name, principal) = (text(policy, "PolicyName"), text(policy, of.name));
-    match calls.attempt(Iam.idempotent(of.get), json!({ of.name: principal, "PolicyName": name }))? {
-        Ok(_) => Ok(Some(format!("{name}|{principal}"))),
-        Err(refusal) if refusal.code == "NoSuchEntity" => Ok(None),
-        Err(refusal) => Err(Stop::Refused(refusal)),
-    }
+    let input = json!({ of.name: principal, "PolicyName": name });
+    let found = calls.try_call(Iam.idempotent(of.get), input, &["NoSuchEntity"])?;
+    Ok(found.map(|_| format!("{name}|{principal}")))
 }
 
 /// IAM overwrites a policy of the same name without a word. Only [`find`] tells whether there is one.

@@ -21,14 +21,13 @@ fn create(calls: &mut Calls<'_>, profile: &Value) -> Step<Value> {
     let mut input = pick(profile, &["InstanceProfileName", "Path"]);
     // CloudFormation has no tags for this type, but IAM has.
     input.insert("Tags".into(), json!([{ "Key": MARK, "Value": calls.task.mark }]));
-    let made = match calls.attempt(Iam.idempotent("CreateInstanceProfile"), Value::Object(input))? {
-        Ok(made) => made,
-        Err(refusal) if refusal.code == "EntityAlreadyExists" => {
-            let there = read(calls, name)?;
-            calls.must_be_ours(&there["InstanceProfile"]["Tags"])?;
-            there
-        }
-        Err(refusal) => return Err(Stop::Refused(refusal)),
+    let action = Iam.idempotent("CreateInstanceProfile");
+    let made = if let Some(made) = calls.try_call(action, Value::Object(input), &["EntityAlreadyExists"])? {
+        made
+    } else {
+        let there = read(calls, name)?;
+        calls.must_be_ours(&there["InstanceProfile"]["Tags"])?;
+        there
     };
     calls.made = Some(name.to_owned());
     let there = roles(&made);
@@ -51,19 +50,13 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
 }
 
 fn delete(calls: &mut Calls<'_>, name: &str) -> Step<()> {
-    let there =
-        match calls.attempt(Iam.idempotent("GetInstanceProfile"), json!({ "InstanceProfileName": name }))? {
-            Err(refusal) if refusal.code == "NoSuchEntity" => return Ok(()),
-            response => response.map_err(Stop::Refused)?,
-        };
+    let input = json!({ "InstanceProfileName": name });
+    let there = calls.try_call(Iam.idempotent("GetInstanceProfile"), input.clone(), &["NoSuchEntity"])?;
+    let Some(there) = there else { return Ok(()) };
     for role in roles(&there) {
         remove(calls, name, &role)?;
     }
-    calls.remove(
-        Iam.idempotent("DeleteInstanceProfile"),
-        json!({ "InstanceProfileName": name }),
-        &["NoSuchEntity"],
-    )
+    calls.remove(Iam.idempotent("DeleteInstanceProfile"), input, &["NoSuchEntity"])
 }
 
 fn read(calls: &mut Calls<'_>, name: &str) -> Step<Value> {

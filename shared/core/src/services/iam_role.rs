@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Calls, Change, ServiceType, Step, Stop, document, items, pick, text};
+use super::{Calls, Change, ServiceType, Step, document, items, pick, text};
 use crate::resource_types::Service::Iam;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -34,14 +34,14 @@ fn create(calls: &mut Calls<'_>, role: &Value) -> Step<Value> {
     let mut input =
         pick(role, &["RoleName", "Path", "Description", "MaxSessionDuration", "PermissionsBoundary", "Tags"]);
     input.insert("AssumeRolePolicyDocument".into(), document(&role["AssumeRolePolicyDocument"]));
-    let made = match calls.attempt(Iam.idempotent("CreateRole"), Value::Object(input))? {
-        Ok(made) => made,
-        Err(refusal) if refusal.code == "EntityAlreadyExists" => {
-            let there = calls.call(Iam.idempotent("GetRole"), json!({ "RoleName": name }))?;
-            calls.must_be_ours(&there["Role"]["Tags"])?;
-            there
-        }
-        Err(refusal) => return Err(Stop::Refused(refusal)),
+    let created =
+        calls.try_call(Iam.idempotent("CreateRole"), Value::Object(input), &["EntityAlreadyExists"])?;
+    let made = if let Some(made) = created {
+        made
+    } else {
+        let there = calls.call(Iam.idempotent("GetRole"), json!({ "RoleName": name }))?;
+        calls.must_be_ours(&there["Role"]["Tags"])?;
+        there
     };
     calls.made = Some(name.to_owned());
     attach(calls, name, &items(role, "ManagedPolicyArns"))?;
@@ -96,10 +96,8 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
 /// Deletes a role with its inline policies. IAM refuses to delete a role that has any, or attached ones.
 fn delete(calls: &mut Calls<'_>, name: &str) -> Step<()> {
     let role = || json!({ "RoleName": name });
-    let attached = match calls.attempt(Iam.idempotent("ListAttachedRolePolicies"), role())? {
-        Err(refusal) if refusal.code == "NoSuchEntity" => return Ok(()),
-        response => response.map_err(Stop::Refused)?,
-    };
+    let attached = calls.try_call(Iam.idempotent("ListAttachedRolePolicies"), role(), &["NoSuchEntity"])?;
+    let Some(attached) = attached else { return Ok(()) };
     let attached: Vec<Value> =
         items(&attached, "AttachedPolicies").iter().map(|policy| policy["PolicyArn"].clone()).collect();
     detach(calls, name, &attached)?;

@@ -41,16 +41,12 @@ pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck {
 fn create(calls: &mut Calls<'_>, alias: &Value) -> Step<Value> {
     let (name, key) = (text(alias, "AliasName"), &alias["TargetKeyId"]);
     let input = json!({ "AliasName": name, "TargetKeyId": key });
-    match calls.attempt(Kms.action("CreateAlias"), input)? {
-        Ok(_) => Ok(json!({})),
-        Err(refusal) if refusal.code == "AlreadyExistsException" => {
-            // Aliases have no tags. If an earlier try was not answered, it has made the one that leads to the
-            // key of this template.
-            let is_ours = calls.task.again && is_listed(calls, name, json!({ "KeyId": key }))?;
-            if is_ours { Ok(json!({})) } else { Err(made_by_others()) }
-        }
-        Err(refusal) => Err(Stop::Refused(refusal)),
+    if calls.try_call(Kms.action("CreateAlias"), input, &["AlreadyExistsException"])?.is_some() {
+        return Ok(json!({}));
     }
+    // Aliases have no tags. If an earlier try got no response, it has made the one that leads to this key.
+    let is_ours = calls.task.again && is_listed(calls, name, json!({ "KeyId": key }))?;
+    if is_ours { Ok(json!({})) } else { Err(made_by_others()) }
 }
 
 /// Whether an alias is on any page that `ListAliases` returns for this input.

@@ -66,17 +66,11 @@ fn find_own(calls: &mut Calls<'_>) -> Step<Option<Value>> {
     loop {
         let page = calls.call(Kms.idempotent("ListKeys"), input)?;
         for key in items(&page, "Keys") {
-            let response =
-                calls.attempt(Kms.idempotent("ListResourceTags"), json!({ "KeyId": key["KeyId"] }))?;
-            let tags = match response {
-                // The policy of another key may hide it, and a key may be gone by now.
-                Err(refusal)
-                    if ["AccessDeniedException", "NotFoundException"].contains(&refusal.code.as_str()) =>
-                {
-                    continue;
-                }
-                response => items(&response.map_err(Stop::Refused)?, "Tags"),
-            };
+            // The policy of another key may hide it, and a key may be gone by now.
+            let hidden = &["AccessDeniedException", "NotFoundException"];
+            let of_key = json!({ "KeyId": key["KeyId"] });
+            let response = calls.try_call(Kms.idempotent("ListResourceTags"), of_key, hidden)?;
+            let tags = items(&response.unwrap_or_default(), "Tags");
             if tags.iter().any(|tag| tag["TagKey"] == MARK && tag["TagValue"] == calls.task.mark) {
                 return Ok(Some(key["KeyId"].clone()));
             }

@@ -5,7 +5,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Calls, Change, NOT_FOUND, NOT_STABILIZED, Refusal, Step, Stop, text};
+use super::{Calls, Change, NOT_FOUND, NOT_STABILIZED, Step, Stop, refused, text};
 use crate::resource_types::Service::Lambda;
 use crate::schema::{self, PropertyPath};
 
@@ -86,10 +86,6 @@ pub fn log_group_of_function(type_name: &str, name: &str, properties: &Value) ->
         let own = properties["LoggingConfig"]["LogGroup"].as_str().map(str::to_owned);
         own.unwrap_or_else(|| format!("/aws/lambda/{name}"))
     })
-}
-
-fn refused(code: &str, message: &str) -> Stop {
-    Stop::Refused(Refusal { code: code.to_owned(), message: message.to_owned() })
 }
 
 /// Returns the place of the new code in S3, if the old code is in S3 too.

@@ -13,11 +13,8 @@ pub(super) const TYPE: ServiceType = ServiceType {
     create: Some(create),
     update: Some(update),
     delete: Some(|calls, name| {
-        calls.remove(
-            Logs.idempotent("DeleteLogGroup"),
-            json!({ "logGroupName": name }),
-            &["ResourceNotFoundException"],
-        )
+        let input = json!({ "logGroupName": name });
+        calls.remove(Logs.idempotent("DeleteLogGroup"), input, &["ResourceNotFoundException"])
     }),
 };
 
@@ -30,13 +27,11 @@ fn create(calls: &mut Calls<'_>, group: &Value) -> Step<Value> {
             input[parameter] = value.clone();
         }
     }
-    match calls.attempt(Logs.idempotent("CreateLogGroup"), input)? {
-        Ok(_) => {}
-        Err(refusal) if refusal.code == "ResourceAlreadyExistsException" => {
-            let there = calls.call(Logs.idempotent("ListTagsForResource"), json!({ "resourceArn": arn }))?;
-            calls.must_be_ours(&there["tags"])?;
-        }
-        Err(refusal) => return Err(Stop::Refused(refusal)),
+    let created =
+        calls.try_call(Logs.idempotent("CreateLogGroup"), input, &["ResourceAlreadyExistsException"])?;
+    if created.is_none() {
+        let there = calls.call(Logs.idempotent("ListTagsForResource"), json!({ "resourceArn": arn }))?;
+        calls.must_be_ours(&there["tags"])?;
     }
     calls.made = Some(name.to_owned());
     keep_for(calls, name, group.get("RetentionInDays"))?;
@@ -47,19 +42,17 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     if change.of_any(&["KmsKeyId", "LogGroupClass", "Tags"]) {
         return Err(Stop::ByCloudControl);
     }
+    let name = change.identifier;
     match change.desired.get("RetentionInDays") {
-        None => calls.remove(
-            Logs.idempotent("DeleteRetentionPolicy"),
-            json!({ "logGroupName": change.identifier }),
-            &[],
-        ),
-        days => keep_for(calls, change.identifier, days),
+        None => {
+            calls.call(Logs.idempotent("DeleteRetentionPolicy"), json!({ "logGroupName": name })).map(drop)
+        }
+        days => keep_for(calls, name, days),
     }
 }
 
 fn keep_for(calls: &mut Calls<'_>, name: &str, days: Option<&Value>) -> Step<()> {
     let Some(days) = days else { return Ok(()) };
-    calls
-        .call(Logs.idempotent("PutRetentionPolicy"), json!({ "logGroupName": name, "retentionInDays": days }))
-        .map(drop)
+    let input = json!({ "logGroupName": name, "retentionInDays": days });
+    calls.call(Logs.idempotent("PutRetentionPolicy"), input).map(drop)
 }

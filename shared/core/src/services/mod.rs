@@ -461,13 +461,17 @@ impl Calls<'_> {
         }
     }
 
-    /// Calls an action that removes something. It is no error if AWS answers with one of these codes, which say that it is
-    /// gone.
-    fn remove(&mut self, action: Action, input: Value, gone: &[&str]) -> Step<()> {
+    /// Calls an action and returns its output, or `None` if AWS refuses it with one of the `expected` codes.
+    fn try_call(&mut self, action: Action, input: Value, expected: &[&str]) -> Step<Option<Value>> {
         match self.attempt(action, input)? {
-            Err(refusal) if !gone.contains(&refusal.code.as_str()) => Err(Stop::Refused(refusal)),
-            _ => Ok(()),
+            Err(refusal) if expected.contains(&refusal.code.as_str()) => Ok(None),
+            response => response.map(Some).map_err(Stop::Refused),
         }
+    }
+
+    /// Calls an action that removes something. The codes `gone` say that it is gone, and are no error.
+    fn remove(&mut self, action: Action, input: Value, gone: &[&str]) -> Step<()> {
+        self.try_call(action, input, gone).map(drop)
     }
 
     /// Fails unless a resource that exists already was made by an earlier try of this create. `tags` are those of the
@@ -490,8 +494,11 @@ impl Calls<'_> {
 
 /// The refusal of a create whose resource exists already, and was not made by an earlier try of it.
 fn made_by_others() -> Stop {
-    let message = "a resource with this name exists, and this request did not create it".to_owned();
-    Stop::Refused(Refusal { code: ALREADY_EXISTS.to_owned(), message })
+    refused(ALREADY_EXISTS, "a resource with this name exists, and this request did not create it")
+}
+
+fn refused(code: &str, message: &str) -> Stop {
+    Stop::Refused(Refusal { code: code.to_owned(), message: message.to_owned() })
 }
 
 /// The tag by which a create finds its own resource again.
@@ -523,10 +530,8 @@ impl Change<'_> {
     /// Returns the items of a list that only the desired state has, and those that only the earlier one has.
     fn items(&self, property: &str) -> (Vec<Value>, Vec<Value>) {
         let (before, desired) = (items(self.before, property), items(self.desired, property));
-        let (new, old): (Vec<_>, Vec<_>) = (
-            desired.iter().filter(|item| !before.contains(item)).cloned().collect(),
-            before.iter().filter(|item| !desired.contains(item)).cloned().collect(),
-        );
+        let new = desired.iter().filter(|item| !before.contains(item)).cloned().collect();
+        let old = before.iter().filter(|item| !desired.contains(item)).cloned().collect();
         (new, old)
     }
 
@@ -589,8 +594,9 @@ fn small_initials(properties: &Map<String, Value>) -> Map<String, Value> {
 }
 
 /// What a call does with a resource.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "camelCase")]
+#[strum(serialize_all = "camelCase")]
 pub enum Operation {
     Create,
     Update,
@@ -599,11 +605,7 @@ pub enum Operation {
 
 impl Operation {
     pub fn name(self) -> &'static str {
-        match self {
-            Operation::Create => "create",
-            Operation::Update => "update",
-            Operation::Delete => "delete",
-        }
+        self.into()
     }
 
     /// Parses a name that [`Self::name`] has returned.

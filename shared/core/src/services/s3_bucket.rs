@@ -5,7 +5,7 @@
 use serde_json::{Value, json};
 
 use super::{
-    ALREADY_EXISTS, Calls, ExistenceCheck, Refusal, ServiceType, Step, Stop, items, made_by_others, text,
+    ALREADY_EXISTS, Calls, ExistenceCheck, ServiceType, Step, Stop, items, made_by_others, refused, text,
 };
 use crate::resource_types::Service::S3;
 
@@ -98,15 +98,10 @@ fn make(calls: &mut Calls<'_>, name: &str) -> Step<()> {
         input["CreateBucketConfiguration"] = json!({ "LocationConstraint": region });
     }
     match calls.attempt(S3.action("CreateBucket"), input)? {
-        Err(refusal) if refusal.code == "BucketAlreadyOwnedByYou" => {
-            if calls.task.again {
-                Ok(())
-            } else {
-                Err(made_by_others())
-            }
-        }
-        Err(Refusal { code, message }) if code == "BucketAlreadyExists" => {
-            Err(Stop::Refused(Refusal { code: ALREADY_EXISTS.to_owned(), message }))
+        Err(refusal) if refusal.code == "BucketAlreadyOwnedByYou" && calls.task.again => Ok(()),
+        Err(refusal) if refusal.code == "BucketAlreadyOwnedByYou" => Err(made_by_others()),
+        Err(refusal) if refusal.code == "BucketAlreadyExists" => {
+            Err(refused(ALREADY_EXISTS, &refusal.message))
         }
         response => response.map(drop).map_err(Stop::Refused),
     }

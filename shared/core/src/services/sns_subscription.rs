@@ -5,7 +5,7 @@
 use serde_json::{Value, json};
 
 use super::{
-    Calls, Change, ExistenceCheck, Refusal, ServiceType, Step, Stop, document, items, made_by_others, pick,
+    Calls, Change, ExistenceCheck, ServiceType, Step, Stop, document, items, made_by_others, pick, refused,
     text,
 };
 use crate::name::Region;
@@ -53,7 +53,7 @@ pub(super) fn region(subscription: &Value) -> Option<Region> {
 fn find(calls: &mut Calls<'_>, subscription: &Value) -> Step<Option<String>> {
     if let Some(region) = region(subscription).filter(|region| region != calls.task.region) {
         let message = format!("the subscriptions of a topic in {region} can be listed only there");
-        return Err(Stop::Refused(Refusal { code: "InvalidRequest".to_owned(), message }));
+        return Err(refused("InvalidRequest", &message));
     }
     let topic = json!({ "TopicArn": subscription["TopicArn"] });
     match search(calls, "ListSubscriptionsByTopic", topic, subscription) {
@@ -121,15 +121,13 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
 
 fn delete(calls: &mut Calls<'_>, arn: &str) -> Step<()> {
     let subscription = json!({ "SubscriptionArn": arn });
-    let found = match calls.attempt(Sns.idempotent("GetSubscriptionAttributes"), subscription.clone())? {
-        Err(refusal) if refusal.code == GONE => return Ok(()),
-        response => response.map_err(Stop::Refused)?,
-    };
+    let found = calls.try_call(Sns.idempotent("GetSubscriptionAttributes"), subscription.clone(), &[GONE])?;
+    let Some(found) = found else { return Ok(()) };
     let is_pending = |entry: &Value| entry["key"] == "PendingConfirmation" && entry["value"] == "true";
     if items(&found, "Attributes").iter().any(is_pending) {
         // SNS removes it after 48 hours, and not earlier (rule P20).
         let message = format!("the subscription {arn} is pending confirmation");
-        return Err(Stop::Refused(Refusal { code: "InvalidRequest".to_owned(), message }));
+        return Err(refused("InvalidRequest", &message));
     }
     calls.remove(Sns.idempotent("Unsubscribe"), subscription, &[GONE])
 }

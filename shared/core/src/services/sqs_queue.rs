@@ -4,7 +4,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Calls, Change, ServiceType, Step, Stop, document, is_on, items, tag_map, text};
+use super::{Calls, Change, ServiceType, Step, document, is_on, items, tag_map, text};
 use crate::resource_types::Service::Sqs;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -38,19 +38,15 @@ const GONE: &[&str] = &["QueueDoesNotExist", "AWS.SimpleQueueService.NonExistent
 fn create(calls: &mut Calls<'_>, queue: &Value) -> Step<Value> {
     let name = text(queue, "QueueName");
     // `CreateQueue` also succeeds if somebody else has made a queue with the same name and attributes.
-    let url = match calls.attempt(Sqs.idempotent("GetQueueUrl"), json!({ "QueueName": name }))? {
-        Ok(there) => {
-            let tags =
-                calls.call(Sqs.idempotent("ListQueueTags"), json!({ "QueueUrl": there["QueueUrl"] }))?;
-            calls.must_be_ours(&tags["Tags"])?;
-            there["QueueUrl"].clone()
-        }
-        Err(refusal) if GONE.contains(&refusal.code.as_str()) => {
-            let tags = tag_map(&items(queue, "Tags"));
-            let input = json!({ "QueueName": name, "Attributes": attributes(queue, |_| true), "tags": tags });
-            calls.call(Sqs.idempotent("CreateQueue"), input)?["QueueUrl"].clone()
-        }
-        Err(refusal) => return Err(Stop::Refused(refusal)),
+    let found = calls.try_call(Sqs.idempotent("GetQueueUrl"), json!({ "QueueName": name }), GONE)?;
+    let url = if let Some(there) = found {
+        let tags = calls.call(Sqs.idempotent("ListQueueTags"), json!({ "QueueUrl": there["QueueUrl"] }))?;
+        calls.must_be_ours(&tags["Tags"])?;
+        there["QueueUrl"].clone()
+    } else {
+        let tags = tag_map(&items(queue, "Tags"));
+        let input = json!({ "QueueName": name, "Attributes": attributes(queue, |_| true), "tags": tags });
+        calls.call(Sqs.idempotent("CreateQueue"), input)?["QueueUrl"].clone()
     };
     Ok(json!({ "Arn": calls.arn("sqs", name), "QueueUrl": url }))
 }
@@ -61,10 +57,8 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     let url = change.identifier;
     let attributes = attributes(change.desired, |name| change.of(name));
     if !attributes.is_empty() {
-        calls.call(
-            Sqs.idempotent("SetQueueAttributes"),
-            json!({ "QueueUrl": url, "Attributes": attributes }),
-        )?;
+        let input = json!({ "QueueUrl": url, "Attributes": attributes });
+        calls.call(Sqs.idempotent("SetQueueAttributes"), input)?;
     }
     let (tags, keys) = change.tags();
     if !tags.is_empty() {
