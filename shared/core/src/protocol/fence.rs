@@ -10,7 +10,7 @@
 
 use super::journal::{Entry, Journal};
 use super::lock::{Hold, Release};
-use super::step::{Effect, Machine, Next, Reply, inside, only, out_of_step};
+use super::step::{Effect, Machine, Next, Reply, only, out_of_step};
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
 use crate::text::format_time;
@@ -111,38 +111,34 @@ impl Enter {
         Self { lease, tries: 0, renewed: false, doing: Entering::Starting { hold: false } }
     }
 
-    fn on(mut self, doing: Entering, effect: Effect) -> Next<Self> {
-        self.doing = doing;
-        Next::go(self, effect)
+    fn on(self, doing: Entering, effect: Effect) -> Next<Self> {
+        Next::go(Self { doing, ..self }, effect)
     }
 
-    fn read_current(mut self, now: i64) -> Next<Self> {
+    fn read_lock(mut self, now: i64) -> Next<Self> {
         match self.lease.hold().step(now, Vec::new()) {
             Next::Go(hold, effects) => {
                 self.doing = Entering::ReadingLock(hold);
                 Next::Go(self, [vec![Effect::ReadJournal], effects].concat())
             }
-            ended @ Next::End(_) => self.holding(ended),
+            ended @ Next::End(_) => self.checking_lock(ended),
         }
     }
 
     /// Uses the journal that was read if one read has confirmed the lock. Otherwise the journal is read again afterwards.
-    fn looked(self, now: i64, hold: Hold, replies: Vec<Reply>) -> Next<Self> {
+    fn lock_read(self, now: i64, hold: Hold, replies: Vec<Reply>) -> Next<Self> {
         let mut replies = replies.into_iter();
         match (replies.next(), hold.step(now, replies.collect())) {
             (Some(Reply::Journal(journal)), Next::End(Ok(_))) => self.fence(now, journal),
             (Some(Reply::Failed(error)), Next::End(Ok(_))) => Next::failed(error),
-            (_, next) => self.holding(next),
+            (_, next) => self.checking_lock(next),
         }
     }
 
     fn read(mut self) -> Next<Self> {
         if self.tries == TRIES {
-            let error = Error::new(
-                Code::EarlierInvocationAlive,
-                format!("an earlier invocation keeps writing the journal of {}", self.lease.key),
-            );
-            return Next::failed(error.hint("the state machine tries again"));
+            let message = format!("an earlier invocation keeps writing the journal of {}", self.lease.key);
+            return Next::failed(still_alive(message));
         }
         self.tries += 1;
         self.on(Entering::Reading, Effect::ReadJournal)
@@ -164,7 +160,7 @@ impl Enter {
         with_fence.take(self.lease.fence(&found, until));
         let entered =
             Entered { found, now: with_fence, next, until, renewed: self.renewed, has_records: false };
-        let Some(deadline) = busy else { return self.hold_on(now, entered) };
+        let Some(deadline) = busy else { return self.recheck_lock(now, entered) };
         if deadline + CLOCK_SKEW > self.lease.wait_until.max(now) {
             // This invocation ends its own fence, so that the next try does not wait for it as well.
             let alive = self.lease.alive(deadline);
@@ -192,28 +188,27 @@ impl Enter {
     /// over, finished and removed the journal. From now on, others find the fence.
     ///
     /// The records need not wait for that check. If the run still holds the lock, it has held it all the time.
-    fn hold_on(mut self, now: i64, entered: Entered) -> Next<Self> {
+    fn recheck_lock(mut self, now: i64, entered: Entered) -> Next<Self> {
         match self.lease.hold().step(now, Vec::new()) {
             Next::Go(hold, effects) => {
                 let read = Effect::ReadRecords(Box::new(entered.found.clone()));
                 self.doing = Entering::ReadingLockAgain(entered, hold);
                 Next::Go(self, [vec![read], effects].concat())
             }
-            ended @ Next::End(_) => self.holding_on(ended, entered),
+            ended @ Next::End(_) => self.rechecking_lock(ended, entered),
         }
     }
 
     fn read_again(self, now: i64, entered: Entered, hold: Hold, replies: Vec<Reply>) -> Next<Self> {
         let mut replies = replies.into_iter();
         let has_records = replies.next() == Some(Reply::Done);
-        self.holding_on(hold.step(now, replies.collect()), Entered { has_records, ..entered })
+        self.rechecking_lock(hold.step(now, replies.collect()), Entered { has_records, ..entered })
     }
 
-    fn holding_on(mut self, next: Next<Hold>, entered: Entered) -> Next<Self> {
+    fn rechecking_lock(self, next: Next<Hold>, entered: Entered) -> Next<Self> {
         match next {
             Next::Go(hold, effects) => {
-                self.doing = Entering::HoldingOn(entered, hold);
-                Next::Go(self, effects)
+                Next::Go(Self { doing: Entering::HoldingOn(entered, hold), ..self }, effects)
             }
             Next::End(Ok(renewed)) => {
                 Next::End(Ok(Entered { renewed: entered.renewed || renewed, ..entered }))
@@ -227,12 +222,9 @@ impl Enter {
         }
     }
 
-    fn holding(mut self, next: Next<Hold>) -> Next<Self> {
+    fn checking_lock(mut self, next: Next<Hold>) -> Next<Self> {
         match next {
-            Next::Go(hold, effects) => {
-                self.doing = Entering::Holding(hold);
-                Next::Go(self, effects)
-            }
+            Next::Go(hold, effects) => Next::Go(Self { doing: Entering::Holding(hold), ..self }, effects),
             Next::End(Ok(renewed)) => {
                 self.renewed |= renewed;
                 self.read()
@@ -285,17 +277,15 @@ impl Lease {
 
     /// Returns the error of an invocation that would have to wait for another one longer than it can.
     fn alive(&self, deadline: i64) -> Error {
-        Error::new(
-            Code::EarlierInvocationAlive,
-            format!(
-                "an earlier invocation may still be working on {} until {}",
-                self.key,
-                format_time(deadline)
-            ),
-        )
-        .hint("the state machine tries again")
-        .detail("until", deadline)
+        let (key, until) = (&self.key, format_time(deadline));
+        still_alive(format!("an earlier invocation may still be working on {key} until {until}"))
+            .detail("until", deadline)
     }
+}
+
+/// Returns the error of an invocation that has to give way to another one.
+fn still_alive(message: String) -> Error {
+    Error::new(Code::EarlierInvocationAlive, message).hint("the state machine tries again")
 }
 
 impl Machine for Enter {
@@ -304,25 +294,19 @@ impl Machine for Enter {
     fn step(self, now: i64, replies: Vec<Reply>) -> Next<Self> {
         let doing = self.doing.clone();
         match doing {
-            Entering::Starting { hold: true } => {
-                return self.read_current(now);
-            }
-            Entering::ReadingLock(hold) => return self.looked(now, hold, replies),
+            Entering::Starting { hold: true } => return self.read_lock(now),
+            Entering::ReadingLock(hold) => return self.lock_read(now, hold, replies),
             Entering::Starting { hold: false } => return self.read(),
-            Entering::Holding(hold) => return self.holding(hold.step(now, replies)),
+            Entering::Holding(hold) => return self.checking_lock(hold.step(now, replies)),
             Entering::ReadingLockAgain(entered, hold) => return self.read_again(now, entered, hold, replies),
-            Entering::HoldingOn(entered, hold) => return self.holding_on(hold.step(now, replies), entered),
+            Entering::HoldingOn(entered, hold) => {
+                return self.rechecking_lock(hold.step(now, replies), entered);
+            }
+            // It does not matter whether the last write succeeded.
+            Entering::Leaving(error) => return Next::failed(error),
             _ => {}
         }
-        if let Entering::Leaving(error) = doing {
-            // It does not matter whether the last write succeeded.
-            return Next::failed(error);
-        }
-        let reply = match only(replies) {
-            Ok(reply) => reply,
-            Err(error) => return Next::failed(error),
-        };
-        match (doing, reply) {
+        match (doing, only(replies)) {
             (Entering::Reading, Reply::Journal(journal)) => self.fence(now, journal),
             (Entering::Fencing(found, until, busy), Reply::Written(Some(_))) => {
                 self.fenced(now, found, until, busy)
@@ -330,17 +314,17 @@ impl Machine for Enter {
             (Entering::Renewing(mut entered, until), Reply::Written(Some(_))) => {
                 entered.now.take(self.lease.renew(now).0);
                 let next = entered.next + 1;
-                self.hold_on(now, Entered { next, until, ..entered })
+                self.recheck_lock(now, Entered { next, until, ..entered })
             }
             // Another invocation wrote this number first. This one reads the journal again and stores its
             // fence behind that entry. But first it checks the lock: if another run has the stack by now, the
             // fence would hold up that run.
             (Entering::Fencing(..) | Entering::Renewing(..), Reply::Written(None)) => {
                 let hold = self.lease.hold();
-                self.holding(hold.step(now, Vec::new()))
+                self.checking_lock(hold.step(now, Vec::new()))
             }
             (Entering::Waiting(entered), Reply::Done) => self.renew(now, entered),
-            _ => Next::failed(out_of_step()),
+            (_, reply) => Next::unexpected(reply),
         }
     }
 }
@@ -371,24 +355,19 @@ impl Append {
         Self { key: lease.key.clone(), hold: lease.hold(), number, entries, doing: Appending::Starting }
     }
 
-    fn looking(self, next: Next<Hold>) -> Next<Self> {
-        let key = self.key.clone();
-        inside(
-            next,
-            |hold| Self { doing: Appending::ReadingLock(hold), ..self },
-            |held| {
-                // The other writer is a later invocation of this run, or one of a former holder, which
-                // checked the lock just before the lock changed hands and will check it again. The next try
-                // stores a new fence and waits for that writer.
-                Next::failed(held.err().unwrap_or_else(|| {
-                    Error::new(
-                        Code::EarlierInvocationAlive,
-                        format!("another invocation wrote the journal of {key}"),
-                    )
-                    .hint("the state machine tries again")
-                }))
-            },
-        )
+    fn checking_lock(self, next: Next<Hold>) -> Next<Self> {
+        match next {
+            Next::Go(hold, effects) => {
+                Next::Go(Self { doing: Appending::ReadingLock(hold), ..self }, effects)
+            }
+            Next::End(Err(error)) => Next::failed(error),
+            // The other writer is a later invocation of this run, or one of a former lock owner, which
+            // checked the lock just before the lock changed hands and will check it again. The next try
+            // stores a new fence and waits for that writer.
+            Next::End(Ok(_)) => {
+                Next::failed(still_alive(format!("another invocation wrote the journal of {}", self.key)))
+            }
+        }
     }
 }
 
@@ -402,15 +381,14 @@ impl Machine for Append {
                 let write = Effect::WriteJournal { number: self.number, entries: self.entries.clone() };
                 Next::go(self, write)
             }
-            Appending::ReadingLock(hold) => self.looking(hold.step(now, replies)),
+            Appending::ReadingLock(hold) => self.checking_lock(hold.step(now, replies)),
             Appending::Writing => match only(replies) {
-                Ok(Reply::Written(Some(_))) => Next::End(Ok(())),
-                Ok(Reply::Written(None)) => {
+                Reply::Written(Some(_)) => Next::End(Ok(())),
+                Reply::Written(None) => {
                     let hold = self.hold.clone();
-                    self.looking(hold.step(now, Vec::new()))
+                    self.checking_lock(hold.step(now, Vec::new()))
                 }
-                Ok(_) => Next::failed(out_of_step()),
-                Err(error) => Next::failed(error),
+                reply => Next::unexpected(reply),
             },
         }
     }
@@ -455,13 +433,9 @@ impl FenceOff {
 
     fn list(mut self) -> Next<Self> {
         if self.tries == TRIES {
-            let error = Error::new(
-                Code::StateConflict,
-                format!("the journal of {} is written faster than it can be fenced off", self.key),
-            );
-            return Next::failed(
-                error.hint("its run is still in progress: stop its execution, and try again"),
-            );
+            let message = format!("the journal of {} is written faster than it can be fenced off", self.key);
+            let hint = "its run is still in progress: stop its execution, and try again";
+            return Next::failed(Error::new(Code::StateConflict, message).hint(hint));
         }
         self.tries += 1;
         self.doing = FencingOff::Listing;
@@ -476,11 +450,7 @@ impl Machine for FenceOff {
         if self.doing == FencingOff::Starting {
             return self.list();
         }
-        let reply = match only(replies) {
-            Ok(reply) => reply,
-            Err(error) => return Next::failed(error),
-        };
-        match (self.doing, reply) {
+        match (self.doing, only(replies)) {
             (FencingOff::Listing, Reply::Last(None)) if !self.ours => Next::End(Ok(())),
             (FencingOff::Listing, Reply::Last(last)) => {
                 self.doing = FencingOff::Writing;
@@ -490,7 +460,7 @@ impl Machine for FenceOff {
             }
             (FencingOff::Writing, Reply::Written(Some(_))) => Next::End(Ok(())),
             (FencingOff::Writing, Reply::Written(None)) => self.list(),
-            _ => Next::failed(out_of_step()),
+            (_, reply) => Next::unexpected(reply),
         }
     }
 }
@@ -524,16 +494,14 @@ impl TakeOver {
         Self { over, invocation, rewrites: 0, doing: TakingOver::Entering(Box::new(Enter::with_lock(lease))) }
     }
 
-    fn on(mut self, doing: TakingOver, effect: Effect) -> Next<Self> {
-        self.doing = doing;
-        Next::go(self, effect)
+    fn on(self, doing: TakingOver, effect: Effect) -> Next<Self> {
+        Next::go(Self { doing, ..self }, effect)
     }
 
-    fn entering(mut self, next: Next<Enter>) -> Next<Self> {
+    fn entering(self, next: Next<Enter>) -> Next<Self> {
         match next {
             Next::Go(enter, effects) => {
-                self.doing = TakingOver::Entering(Box::new(enter));
-                Next::Go(self, effects)
+                Next::Go(Self { doing: TakingOver::Entering(Box::new(enter)), ..self }, effects)
             }
             Next::End(Ok(entered)) if entered.has_records => self.rewrite(entered),
             Next::End(Ok(entered)) => self.read(entered),
@@ -574,20 +542,20 @@ impl Machine for TakeOver {
         match self.doing.clone() {
             TakingOver::Entering(enter) => self.entering(enter.step(now, replies)),
             TakingOver::Reading(entered) => match only(replies) {
-                Ok(Reply::Done) => self.rewrite(entered),
-                Ok(_) => Next::failed(out_of_step()),
-                Err(error) => self.retreat(&entered, error),
+                Reply::Done => self.rewrite(entered),
+                Reply::Failed(error) => self.retreat(&entered, error),
+                _ => Next::failed(out_of_step()),
             },
             TakingOver::Rewriting(entered) => match only(replies) {
-                Ok(Reply::Done) => Next::End(Ok(entered)),
-                Ok(_) => Next::failed(out_of_step()),
+                Reply::Done => Next::End(Ok(entered)),
                 // The last write of a dead invocation has just arrived, and no other follows. So the record
                 // is read again.
-                Err(error) if error.code() == Code::StateConflict && self.rewrites < TRIES => {
+                Reply::Failed(error) if error.code() == Code::StateConflict && self.rewrites < TRIES => {
                     self.rewrites += 1;
                     self.read(entered)
                 }
-                Err(error) => self.retreat(&entered, error),
+                Reply::Failed(error) => self.retreat(&entered, error),
+                _ => Next::failed(out_of_step()),
             },
             TakingOver::Retreating(error) => Next::failed(error),
         }
@@ -640,29 +608,26 @@ impl Close {
     }
 
     fn remove(mut self, now: i64) -> Next<Self> {
-        let Next::Go(release, read_current) = self.start_release(now) else {
+        let Next::Go(release, read_lock) = self.start_release(now) else {
             return Next::failed(out_of_step());
         };
         self.doing = Closing::Removing(release);
-        Next::Go(self, [read_current, vec![Effect::RemoveJournal]].concat())
+        Next::Go(self, [read_lock, vec![Effect::RemoveJournal]].concat())
     }
 
-    fn releasing(mut self, next: Next<Release>) -> Next<Self> {
-        inside(
-            next,
-            |release| {
-                self.doing = Closing::Releasing(release);
-                self
-            },
-            Next::End,
-        )
+    fn releasing(self, next: Next<Release>) -> Next<Self> {
+        match next {
+            Next::Go(release, effects) => {
+                Next::Go(Self { doing: Closing::Releasing(release), ..self }, effects)
+            }
+            Next::End(end) => Next::End(end),
+        }
     }
 
-    fn appending(mut self, now: i64, next: Next<Append>) -> Next<Self> {
+    fn appending(self, now: i64, next: Next<Append>) -> Next<Self> {
         match next {
             Next::Go(append, effects) => {
-                self.doing = Closing::Appending(append);
-                Next::Go(self, effects)
+                Next::Go(Self { doing: Closing::Appending(append), ..self }, effects)
             }
             Next::End(Ok(())) => self.release(now),
             Next::End(Err(error)) => Next::failed(error),

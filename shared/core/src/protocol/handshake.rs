@@ -77,14 +77,14 @@ enum Doing {
     CheckingLocks,
     CheckingRecords,
     CheckingOwners,
-    Scanning(Vec<(usize, Asked)>),
+    Scanning(Vec<(usize, Query)>),
     TakingBack(Error),
     IndexingBack(Error),
 }
 
 /// Which exports a scan looks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Asked {
+enum Query {
     All,
     Lost,
     Changed,
@@ -184,75 +184,75 @@ impl Handshake {
 
     fn check_owners(self, now: i64) -> Next<Self> {
         let claims = self.parts.iter().flat_map(|part| &part.claims).filter(|(_, names)| !names.is_empty());
-        let recheck_export = |(own, names): &(RecordKey, Vec<String>)| Effect::CheckOwners {
+        let check = |(own, names): &(RecordKey, Vec<String>)| Effect::CheckOwners {
             own: own.clone(),
             names: names.clone(),
             released: self.released.clone(),
         };
-        let effects = claims.map(recheck_export).collect();
+        let effects = claims.map(check).collect();
         self.on(Doing::CheckingOwners, effects, now)
     }
 
     fn scan(self, now: i64) -> Next<Self> {
-        let (mut asked, mut effects) = (Vec::new(), Vec::new());
+        let (mut queries, mut effects) = (Vec::new(), Vec::new());
         for (at, part) in self.parts.iter().enumerate() {
-            let mut ask = |what: Asked, exports: Option<Vec<String>>| {
-                asked.push((at, what));
+            let mut ask = |query: Query, exports: Option<Vec<String>>| {
+                queries.push((at, query));
                 effects.push(Effect::Scan { producer: part.key.clone(), exports });
             };
             let mut changes_values = false;
             match &part.takes {
-                ExportLoss::All => ask(Asked::All, None),
+                ExportLoss::All => ask(Query::All, None),
                 ExportLoss::Nothing => {}
                 ExportLoss::Some { lost, changed } => {
                     changes_values = !(lost.is_empty() && changed.is_empty());
                     let names = lost.iter().filter(|it| it.affects_all_importers()).map(|it| it.name.clone());
                     if !lost.is_empty() {
-                        ask(Asked::Lost, Some(names.collect()));
+                        ask(Query::Lost, Some(names.collect()));
                     }
                     if !changed.is_empty() {
-                        ask(Asked::Changed, Some(changed.clone()));
+                        ask(Query::Changed, Some(changed.clone()));
                     }
                 }
             }
             if changes_values || !part.removed.is_empty() {
-                asked.push((at, Asked::Dependents));
+                queries.push((at, Query::Dependents));
                 effects.push(Effect::FindDependents {
                     producer: part.key.clone(),
                     removed: part.removed.clone().into(),
                 });
             }
         }
-        self.on(Doing::Scanning(asked), effects, now)
+        self.on(Doing::Scanning(queries), effects, now)
     }
 
-    fn scanned(&self, asked: &[(usize, Asked)], replies: Vec<Reply>) -> Result<Vec<HandshakeResult>> {
-        let mut looked = vec![HandshakeResult::default(); self.parts.len()];
+    fn scanned(&self, queries: &[(usize, Query)], replies: Vec<Reply>) -> Result<Vec<HandshakeResult>> {
+        let mut results = vec![HandshakeResult::default(); self.parts.len()];
         let mut destroyed: BTreeMap<RecordKey, Scan> = BTreeMap::new();
         let mut held: Vec<(&RecordKey, Dependents)> = Vec::new();
-        for ((at, what), reply) in asked.iter().zip(all(replies)?) {
-            let (Some(part), Some(told)) = (self.parts.get(*at), looked.get_mut(*at)) else {
+        for ((at, query), reply) in queries.iter().zip(all(replies)?) {
+            let (Some(part), Some(result)) = (self.parts.get(*at), results.get_mut(*at)) else {
                 return Err(out_of_step());
             };
             let found = match reply {
                 Reply::Scanned(found) => found,
                 Reply::Dependents(mut found) => {
-                    let inside = found.take(|holder| self.is_inside(&holder.consumer));
-                    told.replaced = inside.into_iter().map(|holder| holder.consumer.export).collect();
-                    told.untraced = Some(found.untraced.iter().cloned().collect());
+                    let inside = found.take(|dependent| self.is_inside(&dependent.consumer));
+                    result.replaced = inside.into_iter().map(|dependent| dependent.consumer.export).collect();
+                    result.untraced = Some(found.untraced.iter().cloned().collect());
                     held.push((&part.key, found));
                     continue;
                 }
                 _ => return Err(out_of_step()),
             };
-            match (what, &part.takes) {
-                (Asked::Lost, ExportLoss::Some { lost, .. }) => {
-                    told.warnings.extend(found.warning(&part.key));
+            match (query, &part.takes) {
+                (Query::Lost, ExportLoss::Some { lost, .. }) => {
+                    result.warnings.extend(found.warning(&part.key));
                     self.lose(&part.key, lost, found)?;
                 }
-                (Asked::Changed, _) => {
+                (Query::Changed, _) => {
                     let found = found.without(|consumer| self.is_inside(consumer));
-                    told.warnings.extend(found.consumers.iter().map(|consumer| {
+                    result.warnings.extend(found.consumers.iter().map(|consumer| {
                         format!(
                             "the value of export `{}` changes; {} holds the old one until it is deployed again",
                             consumer.export, consumer.key
@@ -260,14 +260,14 @@ impl Handshake {
                     }));
                 }
                 _ => {
-                    told.warnings.extend(found.warning(&part.key));
+                    result.warnings.extend(found.warning(&part.key));
                     destroyed.insert(part.key.clone(), found.without(|consumer| self.is_inside(consumer)));
                 }
             }
         }
         refuse_destroy(&destroyed)?;
         scan::together(held.iter().filter_map(|(key, found)| found.refuse(key).err()).collect())?;
-        Ok(looked)
+        Ok(results)
     }
 
     /// Refuses the run if a consumer loses an export. A stack of the run may import one that gets a new value. An export that
@@ -333,8 +333,8 @@ impl Machine for Handshake {
                 Ok(_) => return self.scan(now),
                 Err(error) => error,
             },
-            Doing::Scanning(asked) => match self.scanned(&asked, replies) {
-                Ok(looked) => return Next::End(Ok(looked)),
+            Doing::Scanning(queries) => match self.scanned(&queries, replies) {
+                Ok(results) => return Next::End(Ok(results)),
                 Err(error) => error,
             },
             Doing::TakingBack(error) => return self.index_back(error, &replies, now),

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::digest::Digest;
 use crate::error::Result;
 use crate::format::{self, Format};
 use crate::provider::{Intent, Open};
@@ -315,14 +316,8 @@ pub fn client_token(
     operation: Operation,
     attempt: u64,
 ) -> String {
-    use sha2::{Digest as _, Sha256};
-
-    let mut hash = Sha256::new();
-    for part in [nonce, stack, logical_id, operation.name(), &attempt.to_string()] {
-        hash.update(part.as_bytes());
-        hash.update([0]);
-    }
-    hex::encode(hash.finalize())
+    let parts = format!("{nonce}\0{stack}\0{logical_id}\0{}\0{attempt}\0", operation.name());
+    Digest::of(parts.as_bytes()).to_string()
 }
 
 #[cfg(test)]

@@ -12,6 +12,11 @@ use crate::state::lock::{Decision, Liveness, Lock, LockOwner, decide};
 /// How often a lock that keeps changing hands is read.
 const MAX_READS: u32 = 8;
 
+/// Returns the execution or the tool that holds a lock.
+fn owner_of(lock: &Lock) -> &str {
+    lock.execution().unwrap_or_else(|| lock.owner())
+}
+
 /// A lock that was taken.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Taken {
@@ -27,8 +32,8 @@ pub struct Taken {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Acquire {
     key: RecordKey,
-    holder: LockOwner,
-    looks: u32,
+    owner: LockOwner,
+    reads: u32,
     asked: Option<(String, Liveness)>,
     doing: Acquiring,
 }
@@ -43,53 +48,46 @@ enum Acquiring {
 }
 
 impl Acquire {
-    pub fn new(key: RecordKey, holder: LockOwner) -> Self {
-        Self { key, holder, looks: 0, asked: None, doing: Acquiring::Starting }
+    pub fn new(key: RecordKey, owner: LockOwner) -> Self {
+        Self { key, owner, reads: 0, asked: None, doing: Acquiring::Starting }
     }
 
-    fn read_current(mut self) -> Next<Self> {
-        if self.looks == MAX_READS {
-            let error = Error::new(
-                Code::StackLocked,
-                format!("the lock of {} changes hands faster than it can be taken", self.key),
-            );
-            return Next::failed(error.hint("start the run again once the other runs are done"));
+    fn on(self, doing: Acquiring, effect: Effect) -> Next<Self> {
+        Next::go(Self { doing, ..self }, effect)
+    }
+
+    fn read_lock(mut self) -> Next<Self> {
+        if self.reads == MAX_READS {
+            let message = format!("the lock of {} changes hands faster than it can be taken", self.key);
+            let hint = "start the run again once the other runs are done";
+            return Next::failed(Error::new(Code::StackLocked, message).hint(hint));
         }
-        self.looks += 1;
-        self.doing = Acquiring::ReadingLock;
-        let read_current = Effect::ReadLock(self.key.clone());
-        Next::go(self, read_current)
+        self.reads += 1;
+        let read_lock = Effect::ReadLock(self.key.clone());
+        self.on(Acquiring::ReadingLock, read_lock)
     }
 
     fn taken(self, over: bool) -> Next<Self> {
-        Next::End(Ok(Taken { nonce: self.holder.nonce, over }))
+        Next::End(Ok(Taken { nonce: self.owner.nonce, over }))
     }
 
-    fn decide(mut self, now: i64, found: Option<FoundLock>) -> Next<Self> {
+    fn decide(self, now: i64, found: Option<FoundLock>) -> Next<Self> {
         let (lock, etag) = match found {
             Some(FoundLock { lock: Ok(lock), etag }) => (Some(lock), etag),
             Some(FoundLock { lock: Err(error), .. }) => return Next::failed(error),
             None => (None, String::new()),
         };
         let asked = self.asked.as_ref().map(|(of, liveness)| (of.as_str(), *liveness));
-        let fresh = Lock::new(&self.holder, now);
-        let effect = match decide(lock.as_ref(), &self.holder, &self.key, now, asked) {
-            Decision::Create => {
-                self.doing = Acquiring::Creating;
-                Effect::CreateLock(fresh)
-            }
-            Decision::Ours { nonce } => return Next::End(Ok(Taken { nonce, over: true })),
+        let fresh = Lock::new(&self.owner, now);
+        match decide(lock.as_ref(), &self.owner, &self.key, now, asked) {
+            Decision::Create => self.on(Acquiring::Creating, Effect::CreateLock(fresh)),
+            Decision::Ours { nonce } => Next::End(Ok(Taken { nonce, over: true })),
             Decision::Ask { execution } => {
-                self.doing = Acquiring::Asking(execution.clone());
-                Effect::AskExecution(execution)
+                self.on(Acquiring::Asking(execution.clone()), Effect::AskExecution(execution))
             }
-            Decision::TakeOver => {
-                self.doing = Acquiring::TakingOver;
-                Effect::ReplaceLock { lock: fresh, etag }
-            }
-            Decision::Refuse(error) => return Next::failed(error),
-        };
-        Next::go(self, effect)
+            Decision::TakeOver => self.on(Acquiring::TakingOver, Effect::ReplaceLock { lock: fresh, etag }),
+            Decision::Refuse(error) => Next::failed(error),
+        }
     }
 }
 
@@ -99,24 +97,19 @@ impl Machine for Acquire {
     fn step(mut self, now: i64, replies: Vec<Reply>) -> Next<Self> {
         if self.doing == Acquiring::Starting {
             // Most stacks are not locked, and this write fails if one is.
-            self.doing = Acquiring::Creating;
-            let create = Effect::CreateLock(Lock::new(&self.holder, now));
-            return Next::go(self, create);
+            let create = Effect::CreateLock(Lock::new(&self.owner, now));
+            return self.on(Acquiring::Creating, create);
         }
-        let reply = match only(replies) {
-            Ok(reply) => reply,
-            Err(error) => return Next::failed(error),
-        };
-        match (self.doing.clone(), reply) {
+        match (self.doing.clone(), only(replies)) {
             (Acquiring::ReadingLock, Reply::Lock(found)) => self.decide(now, found),
             (Acquiring::Creating, Reply::Written(Some(_))) => self.taken(false),
             (Acquiring::TakingOver, Reply::Written(Some(_))) => self.taken(true),
-            (Acquiring::Creating | Acquiring::TakingOver, Reply::Written(None)) => self.read_current(),
+            (Acquiring::Creating | Acquiring::TakingOver, Reply::Written(None)) => self.read_lock(),
             (Acquiring::Asking(execution), Reply::Execution(liveness)) => {
                 self.asked = Some((execution, liveness));
-                self.read_current()
+                self.read_lock()
             }
-            _ => Next::failed(out_of_step()),
+            (_, reply) => Next::unexpected(reply),
         }
     }
 }
@@ -131,7 +124,7 @@ pub struct Hold {
     execution: String,
     /// The nonce of the lock. If it is `None`, any lock of the run will do.
     nonce: Option<String>,
-    looks: u32,
+    reads: u32,
     doing: Holding,
 }
 
@@ -145,27 +138,26 @@ enum Holding {
 
 impl Hold {
     pub fn new(key: RecordKey, execution: String, nonce: String) -> Self {
-        Self { key, execution, nonce: Some(nonce), looks: 0, doing: Holding::Starting }
+        Self { key, execution, nonce: Some(nonce), reads: 0, doing: Holding::Starting }
     }
 
     /// Creates the machine for the lock of another stack of the run. That stack may have to wait for this one
     /// longer than a lock lasts (rule L15).
     pub fn of_run(key: RecordKey, execution: String) -> Self {
-        Self { key, execution, nonce: None, looks: 0, doing: Holding::Starting }
+        Self { key, execution, nonce: None, reads: 0, doing: Holding::Starting }
     }
 
-    fn on(mut self, doing: Holding, effect: Effect) -> Next<Self> {
-        self.doing = doing;
-        Next::go(self, effect)
+    fn on(self, doing: Holding, effect: Effect) -> Next<Self> {
+        Next::go(Self { doing, ..self }, effect)
     }
 
-    fn read_current(mut self) -> Next<Self> {
-        if self.looks == MAX_READS {
+    fn read_lock(mut self) -> Next<Self> {
+        if self.reads == MAX_READS {
             return self.lost("it changes hands while it is renewed");
         }
-        self.looks += 1;
-        let read_current = Effect::ReadLock(self.key.clone());
-        self.on(Holding::ReadingLock, read_current)
+        self.reads += 1;
+        let read_lock = Effect::ReadLock(self.key.clone());
+        self.on(Holding::ReadingLock, read_lock)
     }
 
     fn is_held(&self, lock: &Lock) -> bool {
@@ -175,19 +167,13 @@ impl Hold {
         }
     }
 
-    fn lost(&self, holder: &str) -> Next<Self> {
-        let error = Error::new(
-            Code::LockLostError,
-            format!("this run no longer holds the lock of {}; {holder}", self.key),
-        );
-        Next::failed(
-            error
-                .hint(
-                    "another run took over; this one stopped before any call. Start a new run if it is needed",
-                )
-                .detail("stack", self.key.stack.as_str())
-                .detail("region", self.key.region.as_str()),
-        )
+    fn lost(&self, reason: &str) -> Next<Self> {
+        let message = format!("this run no longer holds the lock of {}; {reason}", self.key);
+        let error = Error::new(Code::LockLostError, message)
+            .hint("another run took over; this one stopped before any call. Start a new run if it is needed")
+            .detail("stack", self.key.stack.as_str())
+            .detail("region", self.key.region.as_str());
+        Next::failed(error)
     }
 }
 
@@ -196,21 +182,16 @@ impl Machine for Hold {
 
     fn step(self, now: i64, replies: Vec<Reply>) -> Next<Self> {
         if self.doing == Holding::Starting {
-            return self.read_current();
+            return self.read_lock();
         }
-        let reply = match only(replies) {
-            Ok(reply) => reply,
-            Err(error) => return Next::failed(error),
-        };
-        match (self.doing, reply) {
+        match (self.doing, only(replies)) {
             (Holding::ReadingLock, Reply::Lock(None)) => self.lost("nobody does"),
             (Holding::ReadingLock, Reply::Lock(Some(FoundLock { lock: Err(error), .. }))) => {
                 Next::failed(error)
             }
             (Holding::ReadingLock, Reply::Lock(Some(FoundLock { lock: Ok(lock), etag }))) => {
                 if !self.is_held(&lock) {
-                    return self
-                        .lost(&format!("`{}` does", lock.execution().unwrap_or_else(|| lock.owner())));
+                    return self.lost(&format!("`{}` does", owner_of(&lock)));
                 }
                 if !lock.wants_renewal(now) {
                     return Next::End(Ok(false));
@@ -219,9 +200,9 @@ impl Machine for Hold {
             }
             (Holding::Renewing, Reply::Written(Some(_))) => self.on(Holding::Forgetting, Effect::ForgetLocks),
             // Another step of the run may have renewed the lock just now.
-            (Holding::Renewing, Reply::Written(None)) => self.read_current(),
+            (Holding::Renewing, Reply::Written(None)) => self.read_lock(),
             (Holding::Forgetting, Reply::Done) => Next::End(Ok(true)),
-            _ => Next::failed(out_of_step()),
+            (_, reply) => Next::unexpected(reply),
         }
     }
 }
@@ -233,7 +214,7 @@ pub struct Release {
     key: RecordKey,
     execution: String,
     nonce: String,
-    looks: u32,
+    reads: u32,
     doing: Releasing,
 }
 
@@ -247,18 +228,17 @@ enum Releasing {
 
 impl Release {
     pub fn new(key: RecordKey, execution: String, nonce: String) -> Self {
-        Self { key, execution, nonce, looks: 0, doing: Releasing::Starting }
+        Self { key, execution, nonce, reads: 0, doing: Releasing::Starting }
     }
 
-    fn read_current(mut self) -> Next<Self> {
-        self.looks += 1;
-        let read_current = Effect::ReadLock(self.key.clone());
-        self.on(Releasing::ReadingLock, read_current)
+    fn read_lock(mut self) -> Next<Self> {
+        self.reads += 1;
+        let read_lock = Effect::ReadLock(self.key.clone());
+        self.on(Releasing::ReadingLock, read_lock)
     }
 
-    fn on(mut self, doing: Releasing, effect: Effect) -> Next<Self> {
-        self.doing = doing;
-        Next::go(self, effect)
+    fn on(self, doing: Releasing, effect: Effect) -> Next<Self> {
+        Next::go(Self { doing, ..self }, effect)
     }
 }
 
@@ -267,20 +247,16 @@ impl Machine for Release {
 
     fn step(self, _now: i64, replies: Vec<Reply>) -> Next<Self> {
         if self.doing == Releasing::Starting {
-            return self.read_current();
+            return self.read_lock();
         }
-        let reply = match only(replies) {
-            Ok(reply) => reply,
-            Err(error) => return Next::failed(error),
-        };
-        match (self.doing, reply) {
+        match (self.doing, only(replies)) {
             (Releasing::ReadingLock, Reply::Lock(Some(FoundLock { lock: Ok(lock), etag })))
                 if lock.is_of(&self.execution, &self.nonce) =>
             {
                 self.on(Releasing::Deleting, Effect::DeleteLock { etag })
             }
             // Another step of the run may have renewed the lock since it was read.
-            (Releasing::Deleting, Reply::Written(None)) if self.looks < MAX_READS => self.read_current(),
+            (Releasing::Deleting, Reply::Written(None)) if self.reads < MAX_READS => self.read_lock(),
             (Releasing::ReadingLock, Reply::Lock(Some(_))) | (Releasing::Deleting, Reply::Written(None)) => {
                 Next::End(Ok(()))
             }
@@ -289,7 +265,7 @@ impl Machine for Release {
                 self.on(Releasing::Forgetting, Effect::ForgetLocks)
             }
             (Releasing::Forgetting, Reply::Done) => Next::End(Ok(())),
-            _ => Next::failed(out_of_step()),
+            (_, reply) => Next::unexpected(reply),
         }
     }
 }
@@ -343,8 +319,7 @@ impl Unlock {
     }
 
     fn broken(&self) -> Broken {
-        let holder = self.lock().map(|lock| lock.execution().unwrap_or_else(|| lock.owner()).to_owned());
-        Broken { holder }
+        Broken { holder: self.lock().map(|lock| owner_of(lock).to_owned()) }
     }
 
     /// Stores a fence. A writer that still takes the lock for its own then fails at its next entry in the
@@ -355,21 +330,17 @@ impl Unlock {
         self.fencing(fence.step(now, Vec::new()))
     }
 
-    fn fencing(mut self, next: Next<FenceOff>) -> Next<Self> {
+    fn fencing(self, next: Next<FenceOff>) -> Next<Self> {
         let etag = self.found.as_ref().map(|found| found.etag.clone()).unwrap_or_default();
         match next {
-            Next::Go(fence, effects) => {
-                self.doing = Unlocking::Fencing(fence);
-                Next::Go(self, effects)
-            }
+            Next::Go(fence, effects) => Next::Go(Self { doing: Unlocking::Fencing(fence), ..self }, effects),
             Next::End(Ok(())) => self.on(Unlocking::Deleting, Effect::DeleteLock { etag }),
             Next::End(Err(error)) => Next::failed(error),
         }
     }
 
-    fn on(mut self, doing: Unlocking, effect: Effect) -> Next<Self> {
-        self.doing = doing;
-        Next::go(self, effect)
+    fn on(self, doing: Unlocking, effect: Effect) -> Next<Self> {
+        Next::go(Self { doing, ..self }, effect)
     }
 }
 
@@ -378,17 +349,13 @@ impl Machine for Unlock {
 
     fn step(mut self, now: i64, replies: Vec<Reply>) -> Next<Self> {
         if self.doing == Unlocking::Starting {
-            let read_current = Effect::ReadLock(self.key.clone());
-            return self.on(Unlocking::ReadingLock, read_current);
+            let read_lock = Effect::ReadLock(self.key.clone());
+            return self.on(Unlocking::ReadingLock, read_lock);
         }
         if let Unlocking::Fencing(fence) = self.doing.clone() {
             return self.fencing(fence.step(now, replies));
         }
-        let reply = match only(replies) {
-            Ok(reply) => reply,
-            Err(error) => return Next::failed(error),
-        };
-        match (self.doing.clone(), reply) {
+        match (self.doing.clone(), only(replies)) {
             (Unlocking::ReadingLock, Reply::Lock(None)) => Next::End(Ok(None)),
             (Unlocking::ReadingLock, Reply::Lock(Some(found))) => {
                 self.found = Some(found);
@@ -411,14 +378,12 @@ impl Machine for Unlock {
                 self.on(Unlocking::Forgetting, Effect::ForgetLocks)
             }
             (Unlocking::Deleting, Reply::Written(None)) => {
-                let error = Error::new(
-                    Code::StateConflict,
-                    format!("the lock of {} changed hands just now", self.key),
-                );
-                Next::failed(error.hint("check who holds it now, and try again"))
+                let message = format!("the lock of {} changed hands just now", self.key);
+                let hint = "check who holds it now, and try again";
+                Next::failed(Error::new(Code::StateConflict, message).hint(hint))
             }
             (Unlocking::Forgetting, Reply::Done) => Next::End(Ok(Some(self.broken()))),
-            _ => Next::failed(out_of_step()),
+            (_, reply) => Next::unexpected(reply),
         }
     }
 }

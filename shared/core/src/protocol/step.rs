@@ -174,17 +174,9 @@ pub enum Seen {
     Gone,
 }
 
-/// Returns the one answer to the one effect of the last step.
-///
-/// # Errors
-/// Returns the failure, if the effect could not be carried out.
-pub(crate) fn only(replies: Vec<Reply>) -> Result<Reply> {
-    let mut replies = replies.into_iter();
-    match (replies.next(), replies.next()) {
-        (Some(Reply::Failed(error)), None) => Err(error),
-        (Some(reply), None) => Ok(reply),
-        _ => Err(out_of_step()),
-    }
+/// Returns the one response to the one effect of the last step. Any other number of responses is a failure.
+pub(crate) fn only(replies: Vec<Reply>) -> Reply {
+    <[Reply; 1]>::try_from(replies).map_or_else(|_| Reply::Failed(out_of_step()), |[reply]| reply)
 }
 
 /// Returns all answers.
@@ -213,17 +205,9 @@ impl<M: Machine> Next<M> {
     pub(crate) fn failed(error: Error) -> Self {
         Next::End(Err(error))
     }
-}
 
-/// Continues with a machine inside another one. `wrap` puts the inner machine back into its place, and `then`
-/// takes its output.
-pub(crate) fn inside<I: Machine, O: Machine>(
-    next: Next<I>,
-    wrap: impl FnOnce(I) -> O,
-    then: impl FnOnce(Result<I::Output>) -> Next<O>,
-) -> Next<O> {
-    match next {
-        Next::Go(inner, effects) => Next::Go(wrap(inner), effects),
-        Next::End(output) => then(output),
+    /// Fails because of a response that the machine cannot use: a failure, or the response to another effect.
+    pub(crate) fn unexpected(reply: Reply) -> Self {
+        Self::failed(if let Reply::Failed(error) = reply { error } else { out_of_step() })
     }
 }

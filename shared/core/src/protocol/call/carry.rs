@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-use super::outcome::{completed, failed_update, remnant};
+use super::outcome::{completed, failed_update, put_states, remnant};
 use super::verdict::{
     attributes, attributes_of_identifier, failed_call, model_of_identifier, stays_by_design, unknown,
 };
@@ -18,7 +18,7 @@ use crate::state::{Change, PendingDelete};
 use crate::{plan, schema};
 
 /// How often a read from AWS is repeated if it is throttled or not answered.
-const QUESTIONS: u32 = 5;
+const READS: u32 = 5;
 /// How often a call that may have arrived is sent again if it is denied.
 const DENIALS: u32 = 2;
 /// The first wait for an outcome, in milliseconds. Each wait is 1.5 times as long as the one before, up to
@@ -159,9 +159,8 @@ impl Carry {
         }
     }
 
-    fn on(mut self, doing: Carrying, effect: Effect) -> Next<Self> {
-        self.doing = doing;
-        Next::go(self, effect)
+    fn on(self, doing: Carrying, effect: Effect) -> Next<Self> {
+        Next::go(Self { doing, ..self }, effect)
     }
 
     fn is_late(&self, now: i64) -> bool {
@@ -244,8 +243,7 @@ impl Carry {
                 asked.silent += 1;
                 asked.wait = backoff(asked.silent);
                 let pause = Effect::Pause { millis: asked.wait, jitter: true };
-                self.doing = Carrying::Pausing(asked);
-                Next::go(self, pause)
+                self.on(Carrying::Pausing(asked), pause)
             }
             Err(refused) if refused.code == "RequestTokenNotFoundException" => {
                 // Cloud Control forgets a request after seven days. A delete is planned again, and if the
@@ -315,13 +313,11 @@ impl Carry {
             return self.pause(asked);
         }
         let mut changes = completed(&self.intent, identifier, Some(&attributes(&schema, &model)));
-        for change in &mut changes {
-            if let Change::Put { state, .. } = change {
-                if self.wait == Wait::Usable {
-                    state.set_stabilizing(Some(&asked.request_token));
-                } else {
-                    state.set_unfinished();
-                }
+        for state in put_states(&mut changes) {
+            if self.wait == Wait::Usable {
+                state.set_stabilizing(Some(&asked.request_token));
+            } else {
+                state.set_unfinished();
             }
         }
         if self.wait == Wait::Usable {
@@ -349,8 +345,8 @@ impl Carry {
         let type_name = &self.intent.type_name;
         if self.intent.provider.is_some_and(ProviderKind::is_opaque) {
             // The response of the handler, or the stack, has all attributes.
-            let told = model.as_ref().and_then(Value::as_object).cloned().unwrap_or_else(Map::new);
-            return self.done(&identifier, Some(&told));
+            let returned = model.as_ref().and_then(Value::as_object).cloned().unwrap_or_else(Map::new);
+            return self.done(&identifier, Some(&returned));
         }
         let Some(schema) = schema::lookup(&self.intent.type_name) else {
             return self.done(&identifier, Some(&Map::new()));
@@ -402,9 +398,7 @@ impl Carry {
             Ok(model) => model.is_none(),
             Err(refused) => refused.may_pass(),
         };
-        if may_pass && tries < QUESTIONS && !self.is_late(now) {
-            let tries = tries + 1;
-            let pause = Effect::Pause { millis: backoff(tries), jitter: true };
+        if let Some((tries, pause)) = self.retry_read(now, may_pass, tries) {
             return self.on(Carrying::PausingToRead { identifier, tries }, pause);
         }
         let model = response.ok().flatten();
@@ -419,8 +413,8 @@ impl Carry {
     }
 
     /// Returns the number of the next try and the pause before it, or `None` if the read is not repeated.
-    fn ask_again(&self, now: i64, refused: &Refused, tries: u32) -> Option<(u32, Effect)> {
-        if !refused.may_pass() || tries >= QUESTIONS || self.is_late(now) {
+    fn retry_read(&self, now: i64, may_pass: bool, tries: u32) -> Option<(u32, Effect)> {
+        if !may_pass || tries >= READS || self.is_late(now) {
             return None;
         }
         let tries = tries + 1;
@@ -527,7 +521,7 @@ impl Machine for Carry {
             // resource itself can tell.
             (Carrying::Finding { .. }, Reply::Found(Ok(_))) => self.see(0),
             (Carrying::Finding { tries }, Reply::Found(Err(refused))) => {
-                match self.ask_again(now, &refused, tries) {
+                match self.retry_read(now, refused.may_pass(), tries) {
                     Some((tries, pause)) => self.on(Carrying::PausingToFind { tries }, pause),
                     None => Next::failed(refused.error),
                 }
@@ -535,7 +529,7 @@ impl Machine for Carry {
             (Carrying::PausingToFind { tries }, Reply::Done) => self.find(tries),
             (Carrying::Seeing { .. }, Reply::Model(Ok(model))) => self.seen(model.as_ref()),
             (Carrying::Seeing { tries }, Reply::Model(Err(refused))) => {
-                match self.ask_again(now, &refused, tries) {
+                match self.retry_read(now, refused.may_pass(), tries) {
                     Some((tries, pause)) => self.on(Carrying::PausingToSee { tries }, pause),
                     None if refused.may_pass() => Next::failed(refused.error),
                     None if self.intent.operation == Operation::Delete => self.not_sent(),
@@ -548,11 +542,8 @@ impl Machine for Carry {
             }
             (Carrying::Failing { error, .. } | Carrying::Discarding(error), reply) => {
                 let is_on_record = self.is_on_record || reply == Reply::Is(false);
-                Next::End(Ok(if is_on_record {
-                    Carried::FailedOnRecord(error)
-                } else {
-                    Carried::Failed(error)
-                }))
+                let carried = if is_on_record { Carried::FailedOnRecord } else { Carried::Failed };
+                Next::End(Ok(carried(error)))
             }
             (Carrying::Leaving { identifier }, Reply::Done) => self.done(&identifier, None),
             (Carrying::Ending(carried), Reply::Done) => Next::End(Ok(carried)),

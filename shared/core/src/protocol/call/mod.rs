@@ -10,18 +10,17 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use self::carry::{Carried, Carry};
-use self::verdict::{Again, FailedCall, again, note_mark, note_response};
+use self::outcome::put_states;
+use self::verdict::{Again, FailedCall, again};
 pub use self::verdict::{attributes, is_refused_as_too_many};
 pub(crate) use self::verdict::{attributes_of_identifier, failed_call};
 use super::journal::{Entry, client_token};
-use super::step::{Effect, Machine, Next, Reply, all, inside, only, out_of_step};
+use super::step::{Effect, Machine, Next, Reply, all, only};
 use crate::error::Error;
 use crate::input::options::Wait;
 use crate::name::RecordKey;
 use crate::plan;
-use crate::provider::ProviderKind;
-use crate::provider::mark;
-use crate::provider::{Intent, Open};
+use crate::provider::{Intent, Open, ProviderKind, mark};
 use crate::schedule::backoff;
 use crate::schema;
 use crate::secrets::placeholders::SecretPlaceholders;
@@ -180,14 +179,18 @@ impl Call {
             && let Some(schema) = schema::lookup(&request.type_name)
         {
             let mark = mark(&token);
-            note_mark(&mut then, mark);
+            // An update of the tags sends the mark again.
+            put_states(&mut then).for_each(|state| state.set_token(mark));
             // The name of a stack tells as much, and its template would lose the marks with the next update.
             if !request.provider.is_opaque() {
                 body = plan::mark(&schema, body, stack, &request.logical_id, mark);
             }
         }
         if request.provider.responds_by_callback() {
-            note_response(&mut then, &token);
+            // This says from which call the attributes come.
+            for state in put_states(&mut then) {
+                state.change_own(|own| own.answered.set(Some(token.clone())));
+            }
         }
         Intent {
             id: format!("{attempt}"),
@@ -208,11 +211,10 @@ impl Call {
         }
     }
 
-    fn carrying(mut self, now: i64, next: Next<Carry>) -> Next<Self> {
+    fn carrying(self, now: i64, next: Next<Carry>) -> Next<Self> {
         match next {
             Next::Go(carry, effects) => {
-                self.doing = Calling::Carrying(Box::new(carry));
-                Next::Go(self, effects)
+                Next::Go(Self { doing: Calling::Carrying(Box::new(carry)), ..self }, effects)
             }
             Next::End(Ok(Carried::Done | Carried::NotSent)) => Next::End(Ok(End::Done)),
             Next::End(Ok(Carried::Later)) => Next::End(Ok(End::Later)),
@@ -225,7 +227,6 @@ impl Call {
     fn again(mut self, now: i64, error: Error) -> Next<Self> {
         self.tries += 1;
         let code = error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default();
-        let pause = |millis: u64| Effect::Pause { millis, jitter: true };
         let call = FailedCall {
             is_delete: self.request.operation == Operation::Delete,
             has_new_permissions: self.request.has_new_permissions,
@@ -233,18 +234,18 @@ impl Call {
             acting_role: &self.budget.acting_role,
         };
         let lasts = now - self.began.unwrap_or(now);
-        let effects = match again(code, error.message(), call) {
-            Again::Throttled if lasts < THROTTLED => vec![pause(backoff(self.tries).min(THROTTLED_PAUSE))],
-            Again::Busy if self.tries < TRIES => vec![pause(backoff(self.tries))],
+        let millis = match again(code, error.message(), call) {
+            Again::Throttled if lasts < THROTTLED => backoff(self.tries).min(THROTTLED_PAUSE),
+            Again::Busy if self.tries < TRIES => backoff(self.tries),
             // Most conflicts are over in a moment.
-            Again::Conflict if lasts < CONFLICTS => vec![pause(backoff(self.tries - 1).min(5000) / 2)],
-            Again::Propagating if lasts < PROPAGATION => vec![pause(PROPAGATES)],
-            Again::NotKnownYet if lasts < PROPAGATION_TIME => vec![pause(PROPAGATION_POLL)],
-            Again::InUse if now < self.budget.in_use_until => vec![pause(IN_USE)],
+            Again::Conflict if lasts < CONFLICTS => backoff(self.tries - 1).min(5000) / 2,
+            Again::Propagating if lasts < PROPAGATION => PROPAGATES,
+            Again::NotKnownYet if lasts < PROPAGATION_TIME => PROPAGATION_POLL,
+            Again::InUse if now < self.budget.in_use_until => IN_USE,
             _ => return Next::failed(error),
         };
         self.doing = Calling::Pausing;
-        Next::Go(self, effects)
+        Next::go(self, Effect::Pause { millis, jitter: true })
     }
 }
 
@@ -260,31 +261,28 @@ impl Machine for Call {
                 Err(error) => Next::failed(error),
             },
             Calling::Waiting => match only(replies) {
-                Ok(_) if now >= self.budget.ends => Next::End(Ok(End::Later)),
-                Ok(_) => {
+                Reply::Failed(error) => Next::failed(error),
+                _ if now >= self.budget.ends => Next::End(Ok(End::Later)),
+                _ => {
                     self.began.get_or_insert(now);
                     self.doing = Calling::Numbering;
                     Next::go(self, Effect::Number)
                 }
-                Err(error) => Next::failed(error),
             },
             Calling::Numbering => match only(replies) {
-                Ok(Reply::Number(attempt)) => {
+                Reply::Number(attempt) => {
                     let intent = self.intent(now, attempt);
                     self.doing = Calling::Noting(Box::new(intent.clone()));
                     Next::go(self, Effect::Append(vec![Entry::Intent(intent)]))
                 }
-                Ok(_) => Next::failed(out_of_step()),
-                Err(error) => Next::failed(error),
+                reply => Next::unexpected(reply),
             },
             Calling::Noting(intent) => match only(replies) {
-                Ok(Reply::Done) => {
-                    let carry = Carry::send(self.budget.clone(), *intent);
-                    let carry = carry.until(self.request.wait);
+                Reply::Done => {
+                    let carry = Carry::send(self.budget.clone(), *intent).until(self.request.wait);
                     self.carrying(now, carry.step(now, Vec::new()))
                 }
-                Ok(_) => Next::failed(out_of_step()),
-                Err(error) => Next::failed(error),
+                reply => Next::unexpected(reply),
             },
         }
     }
@@ -339,27 +337,21 @@ fn is_final(error: &Error, operation: Operation, lasts: i64, is_in_time: bool, a
 impl Machine for Recover {
     type Output = End;
 
-    fn step(self, now: i64, replies: Vec<Reply>) -> Next<Self> {
-        let Self { budget, open, carry, may_fail } = self;
-        let (operation, lasts) = (open.intent.operation, now - open.intent.at);
-        let (is_in_time, acting_role) = (now < budget.in_use_until, budget.acting_role.clone());
-        let carry = carry.map_or_else(|| Carry::resume(budget.clone(), &open, now), |carry| *carry);
-        inside(
-            carry.step(now, replies),
-            |carry| Self { budget, open, carry: Some(Box::new(carry)), may_fail },
-            |end| {
-                Next::End(end.and_then(|end| match end {
-                    Carried::Later => Ok(End::Later),
-                    Carried::Failed(error) | Carried::FailedOnRecord(error)
-                        if may_fail && is_final(&error, operation, lasts, is_in_time, &acting_role) =>
-                    {
-                        Err(error)
-                    }
-                    Carried::Done | Carried::NotSent | Carried::Failed(_) | Carried::FailedOnRecord(_) => {
-                        Ok(End::Done)
-                    }
-                }))
-            },
-        )
+    fn step(mut self, now: i64, replies: Vec<Reply>) -> Next<Self> {
+        let (operation, lasts) = (self.open.intent.operation, now - self.open.intent.at);
+        let is_in_time = now < self.budget.in_use_until;
+        let running = self.carry.take();
+        let carry = running.map_or_else(|| Carry::resume(self.budget.clone(), &self.open, now), |it| *it);
+        match carry.step(now, replies) {
+            Next::Go(carry, effects) => Next::Go(Self { carry: Some(Box::new(carry)), ..self }, effects),
+            Next::End(Ok(Carried::Later)) => Next::End(Ok(End::Later)),
+            Next::End(Ok(Carried::Failed(error) | Carried::FailedOnRecord(error)))
+                if self.may_fail
+                    && is_final(&error, operation, lasts, is_in_time, &self.budget.acting_role) =>
+            {
+                Next::failed(error)
+            }
+            Next::End(end) => Next::End(end.map(|_| End::Done)),
+        }
     }
 }

@@ -16,8 +16,7 @@ pub fn completed(intent: &Intent, identifier: &str, attributes: Option<&Map<Stri
     let in_stack = intent.provider.is_some_and(ProviderKind::has_own_stack);
     let mut changes = intent.then.clone();
     let mut now = None;
-    for change in &mut changes {
-        let Change::Put { state, .. } = change else { continue };
+    for state in put_states(&mut changes) {
         if let Some(attributes) = attributes.filter(|_| in_stack) {
             let mut attributes = attributes.clone();
             let reference = attributes.shift_remove(single_resource_stack::REFERENCE);
@@ -43,6 +42,11 @@ pub fn completed(intent: &Intent, identifier: &str, attributes: Option<&Map<Stri
         _ => true,
     });
     changes
+}
+
+/// Returns the resource states that changes put on record.
+pub(super) fn put_states(changes: &mut [Change]) -> impl Iterator<Item = &mut ResourceState> {
+    changes.iter_mut().filter_map(|it| if let Change::Put { state, .. } = it { Some(state) } else { None })
 }
 
 /// Returns the physical id of a resource with this identifier, in the form that its state says.

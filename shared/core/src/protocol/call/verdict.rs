@@ -9,26 +9,7 @@ use crate::resource_types::facts;
 use crate::schedule::is_throttled;
 use crate::schema::{self, ADDED_LATER, TypeSchema, names_of_attributes};
 use crate::services::Operation;
-use crate::state::Change;
 use crate::state::tree::{key_of, parts};
-
-/// Stores the mark of a create in the resource state, because an update of the tags sends it again.
-pub(super) fn note_mark(then: &mut [Change], mark: &str) {
-    for change in then {
-        if let Change::Put { state, .. } = change {
-            state.set_token(mark);
-        }
-    }
-}
-
-/// Stores in the resource state which call its attributes come from.
-pub(super) fn note_response(then: &mut [Change], token: &str) {
-    for change in then {
-        if let Change::Put { state, .. } = change {
-            state.change_own(|own| own.answered.set(Some(token.to_owned())));
-        }
-    }
-}
 
 /// Returns the attributes of a resource that are kept: those that AWS set and those that name the resource.
 /// Secrets that AWS generated are masked.
