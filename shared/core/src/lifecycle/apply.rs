@@ -52,10 +52,8 @@ impl Deploy<'_> {
             end => end.err(),
         };
         let (_, resource) = self.tree.resource(logical_id).ok_or_else(|| {
-            Error::new(
-                Code::InternalError,
-                format!("the plan has a step for `{logical_id}`, the template does not"),
-            )
+            let message = format!("the plan has a step for `{logical_id}`, the template does not");
+            Error::new(Code::InternalError, message)
         })?;
         if self.tree.stack(logical_id).is_ok() {
             failed.map_or(Ok(()), Err)?;
@@ -211,7 +209,7 @@ impl Deploy<'_> {
     /// on with a warning, unless AWS shows that the resource differs from the template.
     async fn fail_update(&self, target: &Target<'_>, state: &ResourceState, error: Error) -> Result<StepEnd> {
         let engine = self.engine;
-        let is_open = engine.open.borrow().iter().any(|open| open.intent.logical_id == target.logical_id);
+        let is_open = engine.has_open_call(target.logical_id);
         if error.code() != Code::ProvisioningFailed || is_open || !is_only_undo(state, target) {
             return Err(error);
         }
@@ -309,10 +307,8 @@ impl Deploy<'_> {
     fn new_id(&self, logical_id: &str) -> Option<String> {
         let mut steps = self.plan.steps().filter(|step| step.logical_id == logical_id);
         let is_new = steps.next()?.operation == Operation::Create && steps.next().is_none();
-        self.engine
-            .resource(logical_id)
-            .filter(|state| is_new && has_generated_id(state))
-            .map(|state| state.physical_id().to_owned())
+        let state = self.engine.resource(logical_id)?;
+        (is_new && has_generated_id(&state)).then(|| state.physical_id().to_owned())
     }
 
     /// Evaluates something with the resource states on record. It looks up dynamic references to `ssm` that the plan
@@ -342,18 +338,19 @@ impl Deploy<'_> {
             let Some(state) = engine.resource(&logical_id) else { continue };
             let live = engine.live_model(&state, &engine.identifier(&state)).await?;
             let (Some(live), Some(schema)) = (live, schema::lookup(state.resource_type())) else { continue };
-            let mut told = attributes(&schema, &live);
+            let mut found = attributes(&schema, &live);
             // By now, an empty list is the response. Attributes that are also properties are kept only if they are needed.
             let top = name.split('.').next().unwrap_or_default();
-            if let Some(value) = live.get(top).filter(|value| **value == json!([]) || !told.contains_key(top))
+            if let Some(value) =
+                live.get(top).filter(|value| **value == json!([]) || !found.contains_key(top))
             {
-                told.insert(top.to_owned(), value.clone());
+                found.insert(top.to_owned(), value.clone());
             }
             let Some(mut state) = engine.resource(&logical_id) else { continue };
-            told.extend(state.attributes());
+            found.extend(state.attributes());
             has_found |=
-                schema::attribute(state.resource_type(), &Value::Object(told.clone()), &name).is_some();
-            state.set_attributes(told);
+                schema::attribute(state.resource_type(), &Value::Object(found.clone()), &name).is_some();
+            state.set_attributes(found);
             engine.change(vec![put(&logical_id, state)]).await?;
         }
         Ok(has_found)
@@ -378,11 +375,8 @@ fn shows_attempt(target: &Target<'_>, state: &ResourceState, live: &Value) -> bo
         let has = |list: &Value, item: &Value| {
             list.as_array().is_some_and(|list| list.iter().any(|it| schema::same(it, item)))
         };
-        let is_added = attempted
-            .as_array()
-            .into_iter()
-            .flatten()
-            .any(|item| has(&live[name], item) && !has(&target.desired[name], item));
+        let mut items = attempted.as_array().into_iter().flatten();
+        let is_added = items.any(|item| has(&live[name], item) && !has(&target.desired[name], item));
         let is_set = live.get(name).is_some_and(|value| {
             schema::same(value, attempted) && !schema::same(value, &target.desired[name])
         });

@@ -114,10 +114,8 @@ impl Engine<'_> {
                 type_name: wanted.type_name.clone(),
                 identifier,
             };
-            if let Some(end) = self
-                .write(&RecordedResource::live(target.logical_id, state), Some(&after), &physical, request)
-                .await?
-            {
+            let own = RecordedResource::live(target.logical_id, state);
+            if let Some(end) = self.write(&own, Some(&after), &physical, request).await? {
                 return Ok(end);
             }
         }
@@ -140,14 +138,8 @@ impl Engine<'_> {
             .filter_map(|part| {
                 let identity =
                     ResourceIdentity::of(part.type_name, part.identifier.as_deref(), &part.desired)?;
-                Some((
-                    part.key,
-                    PhysicalResource {
-                        identity,
-                        type_name: part.type_name.to_owned(),
-                        identifier: part.identifier?,
-                    },
-                ))
+                let (type_name, identifier) = (part.type_name.to_owned(), part.identifier?);
+                Some((part.key, PhysicalResource { identity, type_name, identifier }))
             })
             .collect();
         // A rollback returns to the parts that existed, even if those were not all.
@@ -160,11 +152,8 @@ impl Engine<'_> {
         working.set_incomplete(lacks_parts);
         working.copy_parts(state);
         self.outrank(target, &mut working, wanted.iter().map(|(_, it)| &it.identity));
-        if let Some(name) = target
-            .desired
-            .get("PolicyName")
-            .and_then(Value::as_str)
-            .filter(|name| state.properties()["PolicyName"] != *name)
+        if let Some(name) = target.desired["PolicyName"].as_str()
+            && state.properties()["PolicyName"] != name
         {
             working.set_physical_id(name);
         }
@@ -181,12 +170,8 @@ impl Engine<'_> {
         {
             work.push((Some(key), there.iter().find(|it| it.identity == part.identity).unwrap_or(part)));
         }
-        work.extend(
-            there
-                .iter()
-                .filter(|it| wanted.iter().all(|(_, part)| part.identity != it.identity))
-                .map(|it| (None, it)),
-        );
+        let unwanted = there.iter().filter(|it| wanted.iter().all(|(_, part)| part.identity != it.identity));
+        work.extend(unwanted.map(|it| (None, it)));
         for part in outdated {
             working.set_stale(&part.identifier);
         }
@@ -204,17 +189,10 @@ impl Engine<'_> {
                 unsure.set_incomplete(true);
                 let request = Request {
                     part: (*key).to_owned(),
+                    otherwise: then(&unsure),
                     ..target.request(Operation::Update, Value::Null, then(&working))
                 };
-                finish!(
-                    self.write_part(
-                        target,
-                        (&own, &working),
-                        part,
-                        Request { otherwise: then(&unsure), ..request }
-                    )
-                    .await?
-                );
+                finish!(self.write_part(target, (&own, &working), part, request).await?);
             } else {
                 working.remove_part(&part.identifier, &part.type_name);
                 finish!(self.give_up(&own, part, DeletionPolicy::Delete, then(&working)).await?.end());
@@ -239,12 +217,8 @@ impl Engine<'_> {
         let (body, placeholders) =
             content(after, &part.identity).as_ref().map(with_placeholders).transpose()?.unwrap_or_default();
         let (operation, type_name) = (Operation::Create, part.type_name.clone());
-        self.send_create(
-            Request { operation, type_name, body, placeholders, otherwise: Vec::new(), ..request },
-            &target.new_ids,
-            after,
-        )
-        .await
+        let request = Request { operation, type_name, body, placeholders, otherwise: Vec::new(), ..request };
+        self.send_create(request, &target.new_ids, after).await
     }
 
     /// Leaves a thing to the other resource states that stand for it.
@@ -309,15 +283,8 @@ impl Engine<'_> {
         }
         let part = if request.part.is_empty() { identifier.clone() } else { request.part.clone() };
         let (type_name, identifier) = (type_name.clone(), Some(identifier.clone()));
-        let request = Request {
-            operation: Operation::Update,
-            type_name,
-            part,
-            identifier,
-            body: patch.into(),
-            placeholders,
-            ..request
-        };
+        let (operation, body) = (Operation::Update, Value::from(patch));
+        let request = Request { operation, type_name, part, identifier, body, placeholders, ..request };
         match self.call(request, None).await {
             Err(error) if Fault::of(&error) == Fault::NotFound => Ok(None),
             end => end.map(Some),

@@ -127,12 +127,9 @@ impl Engine<'_> {
             identities.extend(touched.into_iter().flatten());
             locked.clear();
         }
-        let end = self
-            .recover_calls_where(
-                &|intent| !identities.is_empty() && !self.touched(intent).is_disjoint(&identities),
-                false,
-            )
-            .await?;
+        let concerns =
+            |intent: &Intent| !identities.is_empty() && !self.touched(intent).is_disjoint(&identities);
+        let end = self.recover_calls_where(&concerns, false).await?;
         Ok((end == End::Done).then_some(locked))
     }
 
@@ -202,18 +199,15 @@ impl Engine<'_> {
             }
             Effect::Send(intent) => {
                 let again = running.sent.replace(intent.id.clone()).as_ref() == Some(&intent.id);
-                return self
-                    .send(running.provider, Sent { intent: &intent, state, again })
-                    .await
-                    .map(Reply::ProviderResult);
+                let call = Sent { intent: &intent, state, again };
+                return self.send(running.provider, call).await.map(Reply::ProviderResult);
             }
             Effect::Poll { request_token } => {
                 return provider.poll(&request_token).await.map(Reply::ProviderResult);
             }
             Effect::FindDelete { ref type_name, ref identifier, since } => {
-                return Ok(Reply::Found(
-                    provider.find_delete(Address { type_name, identifier, state }, since).await,
-                ));
+                let address = Address { type_name, identifier, state };
+                return Ok(Reply::Found(provider.find_delete(address, since).await));
             }
             Effect::ReadModel { ref type_name, ref identifier } => {
                 return Ok(Reply::Model(provider.read(Address { type_name, identifier, state }).await));
@@ -281,14 +275,11 @@ impl Engine<'_> {
     }
 
     /// Asks a question that changes nothing, and repeats it while it is throttled or not answered.
-    pub(super) async fn ask<'a, T>(
-        &self,
-        question: impl Fn() -> Pending<'a, ProviderResult<T>>,
-    ) -> Result<T> {
+    pub(super) async fn ask<'a, T>(&self, read: impl Fn() -> Pending<'a, ProviderResult<T>>) -> Result<T> {
         let mut tries = 0;
         loop {
             tries += 1;
-            match question().await {
+            match read().await {
                 Err(refused) if refused.may_pass() && tries < READS => self.pause(backoff(tries), true).await,
                 response => return response.map_err(|refused| refused.error),
             }

@@ -30,12 +30,9 @@ pub(super) enum Name {
 /// Returns the change that leaves a replaced resource to the clean-up, which deletes or retains it.
 pub(super) fn superseded(target: &Target<'_>, old: &ResourceState) -> Change {
     let mut state = old.clone();
+    let policy = plan::replacement_policy(target.update_replace_policy, old, target.type_name());
     // From now on, the policy for replacements is the one that counts.
-    state.set_deletion_policy(Some(plan::replacement_policy(
-        target.update_replace_policy,
-        old,
-        target.type_name(),
-    )));
+    state.set_deletion_policy(Some(policy));
     Change::Later(pending(target.logical_id, &state))
 }
 
@@ -52,26 +49,17 @@ impl Deploy<'_> {
         Box::pin(engine.check_departures(target.logical_id)).await?;
         if let Some(earlier) = engine.revivable(target).await? {
             let state = target.noted(&earlier.state);
-            engine
-                .change([earlier.leaves(), vec![put(target.logical_id, state.clone())], later].concat())
-                .await?;
+            let revived = vec![put(target.logical_id, state.clone())];
+            engine.change([earlier.leaves(), revived, later].concat()).await?;
             return engine.update(target, &state).await;
         }
-        let planned = self
-            .plan
-            .steps()
-            .filter(|it| it.logical_id == target.logical_id)
-            .filter_map(|it| it.before.clone());
+        let steps = self.plan.steps().filter(|it| it.logical_id == target.logical_id);
+        let planned = steps.filter_map(|it| it.before.clone());
         // The remnant of a part has another type, and was never the resource of this logical id.
         let counts =
             |it: &RecordedResource| it.remnant().is_none() || it.state.resource_type() == target.type_name();
-        let states = engine
-            .resources_of(target.logical_id)
-            .into_iter()
-            .filter(counts)
-            .map(|it| it.state)
-            .chain(planned);
-        let generation = states.map(|state| state.generation() + 1).max().unwrap_or(0);
+        let recorded = engine.resources_of(target.logical_id).into_iter().filter(counts).map(|it| it.state);
+        let generation = recorded.chain(planned).map(|state| state.generation() + 1).max().unwrap_or(0);
         let (path, logical_id) = parts(target.logical_id);
         let stack = self.tree.stack(path)?;
         let seed = NameSeed {

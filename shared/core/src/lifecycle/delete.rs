@@ -105,10 +105,8 @@ impl Engine<'_> {
         PhysicalResource { type_name, identifier, .. }: &PhysicalResource,
         why: &str,
     ) {
-        self.log.warn(
-            logical_id,
-            format!("the {type_name} `{identifier}` of `{logical_id}` stays in AWS, because {why}"),
-        );
+        let warning = format!("the {type_name} `{identifier}` of `{logical_id}` stays in AWS, because {why}");
+        self.log.warn(logical_id, warning);
     }
 
     /// Takes a resource state off the record, and does with its things what a deletion policy says.
@@ -129,11 +127,8 @@ impl Engine<'_> {
         // Shared parts go first, so that the last part says what the step has done, also if it takes several slices.
         physical_resources.sort_by_cached_key(|it| self.other_users(&it.identity, &recorded).is_empty());
         let Some(last) = physical_resources.pop().filter(|_| recorded.state.resource_type() != NESTED) else {
-            return Ok(self.change(recorded.leaves()).await?.did(if is_deleted {
-                Work::Delete
-            } else {
-                Work::Retain
-            }));
+            let work = if is_deleted { Work::Delete } else { Work::Retain };
+            return Ok(self.change(recorded.leaves()).await?.did(work));
         };
         for physical in physical_resources {
             let mut rest = recorded.state.clone();
@@ -185,9 +180,8 @@ impl Engine<'_> {
         Box::pin(self.check_former_stack(recorded)).await?;
         match self.ownership(recorded, physical).await? {
             Ownership::Own => {
-                Ok(Box::pin(self.send_delete(state, request, policy == DeletionPolicy::Snapshot))
-                    .await?
-                    .did(Work::Delete))
+                let takes_snapshot = policy == DeletionPolicy::Snapshot;
+                Ok(Box::pin(self.send_delete(state, request, takes_snapshot)).await?.did(Work::Delete))
             }
             Ownership::Gone => Ok(self.change(request.then).await?.did(Work::Delete)),
             Ownership::Foreign(why) => {
@@ -221,14 +215,9 @@ impl Engine<'_> {
                         return Ok(ownership);
                     }
                 }
+                Ok(None) if remnant == Some(Remnant::Unproven) => return Ok(Ownership::Gone),
                 // A read may miss what is new, so a delete is sent all the same where that is allowed.
-                Ok(None) => {
-                    return Ok(if remnant == Some(Remnant::Unproven) {
-                        Ownership::Gone
-                    } else {
-                        Ownership::Own
-                    });
-                }
+                Ok(None) => return Ok(Ownership::Own),
                 Err(error) if is_unsure => return Err(error),
                 // The record is proof enough for a role that may delete, but not read.
                 Err(_) => {}

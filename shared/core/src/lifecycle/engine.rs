@@ -1,6 +1,5 @@
 //! The state that the steps of one invocation share.
 
-use crate::provider;
 use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -12,17 +11,14 @@ use super::host::{Host, Reach};
 use super::step_log::StepLog;
 use crate::error::Result;
 use crate::name::RecordKey;
-use crate::plan::identity;
-use crate::plan::identity::{PhysicalResource, ResourceIdentity};
+use crate::plan::identity::{self, PhysicalResource, ResourceIdentity};
 use crate::protocol::call::{End, TimeBudget};
 use crate::protocol::journal::{Entry, Journal};
 use crate::protocol::rollback::pending;
-use crate::provider::Open;
-use crate::provider::Routing;
+use crate::provider::{self, Open, Routing};
 use crate::resource_types::facts;
 use crate::safeguard::Safeguard;
-use crate::state::Change;
-use crate::state::{Record, ResourceState};
+use crate::state::{Change, Record, ResourceState};
 
 /// What stays the same during an invocation.
 #[derive(Clone, Debug)]
@@ -106,29 +102,17 @@ pub(super) fn put(logical_id: &str, state: ResourceState) -> Change {
 
 /// Returns the resource states of a record and its pending deletes.
 pub(super) fn all_recorded(record: &Record) -> Vec<RecordedResource> {
-    let waiting =
-        record.pending_deletes().into_iter().map(|it| RecordedResource::pending(&it.logical_id, &it.state));
-    record
-        .resources()
-        .map(|(id, state)| RecordedResource {
-            logical_id: id.to_owned(),
-            state: state.clone(),
-            is_pending: false,
-        })
-        .chain(waiting)
-        .collect()
+    let live = record.resources().map(|(id, state)| RecordedResource::live(id, state));
+    live.chain(record.pending_states().map(|(id, state)| RecordedResource::pending(id, state))).collect()
 }
 
 /// Returns the things that a resource state has, or is about to have.
 pub(super) fn concerned(logical_id: &str, state: &ResourceState) -> BTreeSet<ResourceIdentity> {
-    let mut identities = if state.physical_id().is_empty() {
-        BTreeSet::new()
-    } else {
-        identity::identities(logical_id, state)
-    };
-    identities.extend(
-        identity::described(state.resource_type(), state.properties()).into_iter().map(|it| it.identity),
-    );
+    let described = identity::described(state.resource_type(), state.properties());
+    let mut identities: BTreeSet<_> = described.into_iter().map(|it| it.identity).collect();
+    if !state.physical_id().is_empty() {
+        identities.extend(identity::identities(logical_id, state));
+    }
     identities
 }
 
@@ -168,23 +152,21 @@ impl<'h> Engine<'h> {
         self.record().resource(logical_id)
     }
 
+    /// Whether a logical id has a call without an outcome that no step follows at the moment.
+    pub(super) fn has_open_call(&self, logical_id: &str) -> bool {
+        self.open.borrow().iter().any(|open| open.intent.logical_id == logical_id)
+    }
+
     /// Returns the pending deletes.
     pub(super) fn waiting(&self) -> Vec<RecordedResource> {
-        self.record()
-            .pending_deletes()
-            .iter()
-            .map(|it| RecordedResource::pending(&it.logical_id, &it.state))
-            .collect()
+        self.record().pending_states().map(|(id, state)| RecordedResource::pending(id, state)).collect()
     }
 
     /// Returns the resource state of a logical id and its pending deletes.
     pub(super) fn resources_of(&self, logical_id: &str) -> Vec<RecordedResource> {
         let waiting = self.waiting().into_iter().filter(|it| it.logical_id == logical_id);
-        self.resource(logical_id)
-            .map(|state| RecordedResource::live(logical_id, &state))
-            .into_iter()
-            .chain(waiting)
-            .collect()
+        let live = self.resource(logical_id).map(|state| RecordedResource::live(logical_id, &state));
+        live.into_iter().chain(waiting).collect()
     }
 
     /// Returns a resource state as the record has it by now.
@@ -321,12 +303,8 @@ impl<'h> Engine<'h> {
         for RecordedResource { state, .. } in self.resources_of(logical_id) {
             identities.extend(concerned(logical_id, &state));
             if let Some(embedded) = &facts(state.resource_type()).embedded {
-                identities.extend(
-                    self.index()
-                        .keys()
-                        .filter(|it| it.kind == embedded.type_name && it.belongs_to(&state))
-                        .cloned(),
-                );
+                let is_item = |it: &&ResourceIdentity| it.kind == embedded.type_name && it.belongs_to(&state);
+                identities.extend(self.index().keys().filter(is_item).cloned());
             }
         }
         identities

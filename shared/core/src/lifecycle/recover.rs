@@ -59,11 +59,10 @@ impl Engine<'_> {
             self.confirm_all(id).await?;
             let has_work = calls.iter().any(|intent| intent.logical_id == id)
                 || self.resource(id).is_some_and(|state| state.is_unfinished());
-            Ok(if has_work {
-                self.discard_unfinished(id).await?.did(Work::Recover)
-            } else {
-                StepEnd::Unchanged
-            })
+            if !has_work {
+                return Ok(StepEnd::Unchanged);
+            }
+            Ok(self.discard_unfinished(id).await?.did(Work::Recover))
         });
         Ok(Worked::by(end.await?, 0))
     }
@@ -157,17 +156,13 @@ impl Engine<'_> {
     /// Takes a resource off the record whose create has failed after others could use it (rule P30), and deletes it. If AWS refuses
     /// that because others still use it, a later clean-up deletes it after them.
     pub(super) async fn discard_unfinished(&self, logical_id: &str) -> Result<End> {
-        let state = self
-            .resource(logical_id)
-            .filter(|state| state.is_unfinished() && state.resource_type() != NESTED);
-        let is_open = self.open.borrow().iter().any(|open| open.intent.logical_id == logical_id);
-        let Some(mut state) = state.filter(|_| !is_open) else { return Ok(End::Done) };
+        let Some(mut state) = self.resource(logical_id) else { return Ok(End::Done) };
+        if !state.is_unfinished() || state.resource_type() == NESTED || self.has_open_call(logical_id) {
+            return Ok(End::Done);
+        }
         Remnant::Proven.note(&mut state);
-        self.change(vec![
-            Change::Remove { logical_id: logical_id.to_owned() },
-            Change::Later(pending(logical_id, &state)),
-        ])
-        .await?;
+        let remove = Change::Remove { logical_id: logical_id.to_owned() };
+        self.change(vec![remove, Change::Later(pending(logical_id, &state))]).await?;
         Ok(self.discard(&RecordedResource::pending(logical_id, &state)).await?.unwrap_or(End::Done))
     }
 }

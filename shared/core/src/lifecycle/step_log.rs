@@ -93,13 +93,9 @@ impl StepLog {
 
     /// Says how far the steps are.
     pub fn progress(&self, execution: &str) -> Progress {
+        let (schedule, planned, running) =
+            (self.schedule.borrow(), self.planned.borrow(), self.running.borrow());
         let ended = (&self.done.borrow()[..], &self.failed.borrow()[..]);
-        Progress::of(
-            execution,
-            &self.schedule.borrow(),
-            &self.planned.borrow(),
-            &self.running.borrow(),
-            ended,
-        )
+        Progress::of(execution, &schedule, &planned, &running, ended)
     }
 }

@@ -150,12 +150,8 @@ impl Engine<'_> {
         });
         let undone = self.run(OtherSteps::GoOn, steps, async |id| {
             failed.borrow_mut().remove(id).map_or(Ok(()), Err)?;
-            let identities = before
-                .resource(id)
-                .iter()
-                .flat_map(|state| concerned(id, state))
-                .chain(self.identities_of(id))
-                .collect();
+            let mut identities = self.identities_of(id);
+            identities.extend(before.view(id).into_iter().flat_map(|state| concerned(id, state)));
             let Some(_locked) = self.take(&identities).await? else { return Ok(StepEnd::Later) };
             match back.iter().find(|step| step.logical_id() == id) {
                 Some(Undo::Delete { state, .. }) => self.undo_create(plan, id, state).await,
@@ -325,16 +321,12 @@ impl Engine<'_> {
             let target = Target::of_state(id, before)?;
             let mut state = target.after(&ResourceState::new(before.resource_type(), ""));
             state.set_generation(before.generation());
-            self.log.warn(
-                id,
-                format!(
-                    "`{id}` was deleted to make room for its replacement; only its properties can be restored"
-                ),
+            let warning = format!(
+                "`{id}` was deleted to make room for its replacement; only its properties can be restored"
             );
-            Ok(self
-                .create(&target, state, before.generated_name().map(Name::Former), Vec::new())
-                .await?
-                .did(Work::Restore))
+            self.log.warn(id, warning);
+            let name = before.generated_name().map(Name::Former);
+            Ok(self.create(&target, state, name, Vec::new()).await?.did(Work::Restore))
         });
         recreated.await
     }
@@ -342,13 +334,11 @@ impl Engine<'_> {
     /// Returns what is not as before about the resource of a step, although all calls of the rollback have been made.
     fn difference(&self, plan: &Plan, step: &Step) -> Option<Error> {
         let id = step.id.as_str();
-        let what = if let Some(left) = self
-            .added_deletes(plan, id)
-            .iter()
-            .find(|it| it.remnant().is_some() && plan::is_deleted(&it.state))
-        {
+        let added = self.added_deletes(plan, id);
+        let left = added.iter().find(|it| it.remnant().is_some() && plan::is_deleted(&it.state));
+        let difference = if let Some(left) = left {
             format!("has left `{}` in AWS", left.state.physical_id())
-        } else if self.open.borrow().iter().any(|open| open.intent.logical_id == id) {
+        } else if self.has_open_call(id) {
             "has a call whose outcome is not known".to_owned()
         } else if let Some(before) = step.before.as_ref().filter(|_| self.resource(id).is_none()) {
             format!("was `{}`, which is gone", before.physical_id())
@@ -373,7 +363,7 @@ impl Engine<'_> {
                 return None;
             }
         };
-        let error = Error::new(Code::ProvisioningFailed, format!("`{id}` ({}) {what}", step.type_name));
+        let error = Error::new(Code::ProvisioningFailed, format!("`{id}` ({}) {difference}", step.type_name));
         Some(error.hint("deploy the template that you want").detail("logicalId", id))
     }
 }

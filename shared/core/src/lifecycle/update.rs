@@ -36,13 +36,9 @@ impl Target<'_> {
         let changed = schema::changed(&self.before(state), &self.desired);
         let is_of_handler = |minted: &GeneratedSecret| schema::is_custom(&minted.type_name);
         patch.retain(|operation| {
+            let value = self.placeholders.node(&operation["value"]);
             changed.contains(&schema::patched(operation).unwrap_or_default())
-                || !self
-                    .placeholders
-                    .node(&operation["value"])
-                    .secrets()
-                    .iter()
-                    .any(|it| it.minted.as_ref().is_some_and(is_of_handler))
+                || !value.secrets().iter().any(|it| it.minted.as_ref().is_some_and(is_of_handler))
         });
     }
 }

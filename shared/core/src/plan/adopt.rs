@@ -4,8 +4,9 @@
 use indexmap::IndexMap;
 
 use super::build::is_passed_over;
+use super::validation::place;
 use super::{Operation, Plan, PlannedResources, Step, is_wanted_in};
-use crate::error::{Code, Error, Result, TemplateLocation, nearest};
+use crate::error::{Code, Error, Result, nearest};
 use crate::name::{Account, Region};
 use crate::provider::single_resource_stack::is_only_a_note;
 use crate::schema;
@@ -32,15 +33,11 @@ fn is_found(step: &Step, place: (&Account, &Region), physical_id: &str) -> bool 
 /// Fails if a resource cannot be found, or if the plan would do anything else to one. Then the stack has changed since an
 /// adoption of it was interrupted.
 pub fn adopt(plan: &mut Plan, account: &Account, there: &IndexMap<String, String>) -> Result<()> {
-    let stack = plan.key.stack.to_string();
-    let place = |id: &str| TemplateLocation::stack(stack.as_str()).at(id);
     let mut errors = Vec::new();
     for step in &plan.deletes {
-        let error = Error::new(
-            Code::CannotAdopt,
-            format!("`{}` is in the state, but CloudFormation does not have it any more", step.logical_id),
-        );
-        errors.push(error.place(&place(&step.logical_id)));
+        let id = &step.logical_id;
+        let message = format!("`{id}` is in the state, but CloudFormation does not have it any more");
+        errors.push(Error::new(Code::CannotAdopt, message).place(&place(&plan.key, id)));
     }
     for step in &mut plan.applies {
         let adopted = match there.get(&step.logical_id) {
@@ -50,7 +47,7 @@ pub fn adopt(plan: &mut Plan, account: &Account, there: &IndexMap<String, String
                 format!("CloudFormation has no resource for `{}` of the template", step.logical_id),
             )),
         };
-        errors.extend(adopted.err().map(|error| error.place(&place(&step.logical_id))));
+        errors.extend(adopted.err().map(|error| error.place(&place(&plan.key, &step.logical_id))));
     }
     Error::all(errors)
 }
@@ -64,8 +61,7 @@ impl Resources for AdoptedResources<'_> {
     }
 
     fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
-        let is_it = |step: &&Step| step.logical_id == logical_id && !step.provisioner.can_read();
-        if self.1.applies.iter().any(|step| is_it(&step)) {
+        if self.1.applies.iter().any(|step| step.logical_id == logical_id && !step.provisioner.can_read()) {
             let message = format!(
                 "CloudFormation does not return the attribute `{name}` of the custom resource `{logical_id}`"
             );
@@ -95,15 +91,14 @@ pub fn check_adoption(
         let message = format!("CloudFormation has `{}`, but its condition is false", parts(id).1);
         Error::new(Code::CannotAdopt, message)
             .hint("give the parameters the values with which the stack was deployed")
-            .place(&TemplateLocation::stack(plan.key.stack.as_str()).at(id))
+            .place(&place(&plan.key, id))
     });
     let mut errors: Vec<Error> = left_out.collect();
     let adopted = AdoptedResources(PlannedResources::new(record, plan), plan);
     let known = ValueSources { resources: &adopted, imports };
     let steps = plan.applies.iter().filter(|step| !step.provisioner.is_container());
     errors.extend(steps.filter_map(|step| {
-        let place = TemplateLocation::stack(plan.key.stack.as_str()).at(&step.logical_id);
-        tree.properties(&step.logical_id, known).err().map(|error| error.place(&place))
+        Some(tree.properties(&step.logical_id, known).err()?.place(&place(&plan.key, &step.logical_id)))
     }));
     errors.extend(tree.stacks().filter_map(|(path, _)| tree.outputs(path, known).err()));
     Error::all(errors)
@@ -138,8 +133,7 @@ pub fn adopt_existing(
 ) -> Result<()> {
     let hint = "leave it out of `adopt`, and write its name or ARN into the app instead";
     let errors = existing.iter().filter_map(|(logical_id, physical_id)| {
-        let refused = |message: String| Some(Error::new(Code::CannotAdopt, message));
-        let place = TemplateLocation::stack(plan.key.stack.as_str()).at(logical_id);
+        let place = place(&plan.key, logical_id);
         if let Some(state) = record.view(logical_id) {
             let known = state.physical_id();
             // An earlier run may have taken it over.
@@ -151,12 +145,12 @@ pub fn adopt_existing(
         let names: Vec<&str> = plan.applies.iter().map(|step| step.logical_id.as_str()).collect();
         let near = nearest(logical_id, names).map(|near| format!("did you mean `{near}`?"));
         let Some(step) = plan.applies.iter_mut().find(|step| step.logical_id == *logical_id) else {
-            let error = refused(format!("the template has no resource `{logical_id}`"))?;
+            let error = Error::new(Code::CannotAdopt, format!("the template has no resource `{logical_id}`"));
             return Some(near.into_iter().fold(error, Error::hint));
         };
         if !step.provisioner.has_schema() {
             let message = format!("a resource of the type {} cannot be taken over", step.type_name);
-            return Some(refused(message)?.hint(hint).place(&place));
+            return Some(Error::new(Code::CannotAdopt, message).hint(hint).place(&place));
         }
         let taken = take_over(step, (account, &plan.key.region), physical_id, hint);
         taken.err().map(|error| error.place(&place))

@@ -24,7 +24,7 @@ use crate::schedule::reachable;
 use crate::schema::{self, TypeSchema};
 use crate::services;
 use crate::state::tree::{is_inside, parts};
-use crate::state::{Record, ResourceState};
+use crate::state::{Record, Remnant, ResourceState};
 use crate::template::{Doubt, Imports, Resource, StackTree, Template, ValueSources};
 use crate::value::{Node, Reason};
 
@@ -161,10 +161,7 @@ fn warning_of_type(step: &Step) -> Option<String> {
 
 /// Says that a resource which an earlier deploy has left may be taken into use again, instead of a new one.
 fn warning_about_revival(left: &Step, applies: &[Step]) -> Option<String> {
-    let state = left
-        .before
-        .as_ref()
-        .filter(|state| left.id != left.logical_id && crate::plan::ownership::Remnant::of(state).is_none())?;
+    let state = left.before.as_ref().filter(|it| left.id != left.logical_id && Remnant::of(it).is_none())?;
     let step = applies.iter().find(|step| step.id == left.logical_id && step.type_name == left.type_name)?;
     let is_new = step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace);
     (is_new && step.provisioner.can_import()).then(|| {
@@ -260,10 +257,8 @@ impl Planner<'_> {
             && state.is_some_and(|state| {
                 let needs_new = |desired: &Value| PropertyChange { desired, ..change }.may_replace(state);
                 let at_worst = || {
-                    let Ok(worst) = self
-                        .planned_values
-                        .doubting(Doubt::Remote, || self.tree.properties(id, self.known()))
-                    else {
+                    let evaluate = || self.tree.properties(id, self.known());
+                    let Ok(worst) = self.planned_values.doubting(Doubt::Remote, evaluate) else {
                         return true;
                     };
                     let mut worst = with_stack_tags(schema, worst.into_preview(), &tags);
@@ -272,13 +267,8 @@ impl Planner<'_> {
                 };
                 is_doubtful || needs_new(&desired) || met_change && at_worst()
             });
-        let mut step = self.step_of(
-            id,
-            resource,
-            Action { provider, operation, why },
-            desired,
-            self.record.resource(id),
-        )?;
+        let action = Action { provider, operation, why };
+        let mut step = self.step_of(id, resource, action, desired, self.record.resource(id))?;
         if may_replace && let Some(old) = &step.before {
             let given = resource.update_replace_policy;
             step.policy = Some(replacement_policy(given, old, &resource.type_name));
@@ -292,11 +282,8 @@ impl Planner<'_> {
         let Node::Map(properties) = desired else { return Vec::new() };
         let is_unread = |reason: &Reason| match reason {
             Reason::Pending { logical_id, attribute: Some(name) } => {
-                let state = self
-                    .record
-                    .view(logical_id)
-                    .filter(|_| self.planned_values.planned_change(logical_id) != PlannedChange::New);
-                state.is_some_and(|state| can_be_read(state, name))
+                self.planned_values.planned_change(logical_id) != PlannedChange::New
+                    && self.record.view(logical_id).is_some_and(|state| can_be_read(state, name))
             }
             _ => false,
         };

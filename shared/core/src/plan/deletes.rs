@@ -53,11 +53,9 @@ pub(super) fn deletes_but(
     retained: &Retained<'_>,
 ) -> Result<Vec<Step>> {
     let mut gone: IndexMap<String, (String, ResourceState)> = record
-        .ids()
-        .filter(|logical_id| !wanted(logical_id))
-        .filter_map(|logical_id| {
-            Some((logical_id.to_owned(), (logical_id.to_owned(), record.resource(logical_id)?)))
-        })
+        .resources()
+        .filter(|(id, _)| !wanted(id))
+        .map(|(id, state)| (id.to_owned(), (id.to_owned(), state.clone())))
         .collect();
     let mut held = HashSet::new();
     for (number, pending) in record.pending_deletes().into_iter().enumerate() {
@@ -98,6 +96,7 @@ pub(super) fn deletes_but(
             .and_then(|_| check_missing_stack(state, operation, properties))
             .map_err(|error| error.place(&place(key, logical_id)))?;
         let provisioner = choose(Subject::Planned { type_name, properties, state: Some(state) });
+        let dependents = needs.iter().filter(|(_, list)| list.contains(id));
         steps.push(Step {
             id: id.clone(),
             stack: key_of(key, parts(logical_id).0).stack.to_string(),
@@ -116,11 +115,7 @@ pub(super) fn deletes_but(
             exports: Vec::new(),
             is_exposed: false,
             // Dependents go first.
-            needs: needs
-                .iter()
-                .filter(|(_, list)| list.contains(id))
-                .map(|(other, _)| other.clone())
-                .collect(),
+            needs: dependents.map(|(other, _)| other.clone()).collect(),
             weight: weights.get(id).copied().unwrap_or(1),
             policy: Some(policy),
         });

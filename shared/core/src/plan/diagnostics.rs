@@ -1,7 +1,8 @@
 //! Finds in a plan what AWS would refuse in the middle of the deploy.
 
+use super::validation::place;
 use super::{Operation, Plan, Step};
-use crate::error::{Code, Error, TemplateLocation};
+use crate::error::{Code, Error};
 use crate::json;
 use crate::name::{Account, RecordKey};
 use crate::provider::single_resource_stack::without_attributes;
@@ -48,9 +49,8 @@ pub fn check_properties(plan: &Plan) -> PropertyFindings {
                 }
             };
             if is_strict && is_certain {
-                findings.errors.push(
-                    Error::new(Code::InvalidTemplate, message).hint(hint).place(&place(&plan.key, step)),
-                );
+                let error = Error::new(Code::InvalidTemplate, message).hint(hint);
+                findings.errors.push(error.place(&place(&plan.key, id)));
             } else {
                 findings.warnings.push(format!("`{id}`: {message}; {hint}"));
             }
@@ -93,11 +93,8 @@ pub fn fixed_names<'p>(plan: &'p Plan, record: &Record, account: &Account) -> Ve
             None => schema::identifier(&schema, &step.desired)?,
         };
         let is_known = !identifier.contains("(known after");
-        (is_new && is_name && is_known && !step.before.as_ref().is_some_and(is_kept)).then_some(FixedName {
-            step,
-            name,
-            identifier,
-        })
+        let is_needed = is_new && is_name && is_known && !step.before.as_ref().is_some_and(is_kept);
+        is_needed.then_some(FixedName { step, name, identifier })
     };
     plan.applies.iter().filter_map(of_step).collect()
 }
@@ -111,16 +108,10 @@ impl FixedName<'_> {
              belongs to nobody with `--adopt {}:{logical_id}=ID`",
             key.stack
         );
-        Error::new(
-            Code::ProvisioningFailed,
-            format!("the name `{}` is taken by an existing {type_name}", self.name),
-        )
-        .hint(hint)
-        .detail("awsCode", "AlreadyExists")
-        .place(&place(key, self.step))
+        let message = format!("the name `{}` is taken by an existing {type_name}", self.name);
+        Error::new(Code::ProvisioningFailed, message)
+            .hint(hint)
+            .detail("awsCode", "AlreadyExists")
+            .place(&place(key, logical_id))
     }
-}
-
-fn place(key: &RecordKey, step: &Step) -> TemplateLocation {
-    TemplateLocation::stack(key.stack.as_str()).at(&step.logical_id)
 }

@@ -2,19 +2,18 @@
 //!
 //! An `AWS::IAM::Policy`, an `AWS::IAM::RolePolicy` and an item in the `Policies` of a role may all be the same inline policy.
 
-use crate::provider;
 use std::collections::BTreeSet;
-use std::fmt;
 
 use serde_json::{Value, json};
 
 use crate::resource_types::{facts, is_of_iam};
 use crate::state::ResourceState;
 use crate::value::MASK;
-use crate::{json, schema};
+use crate::{json, provider, schema};
 
 /// A thing in AWS. Equal values are the same thing, within an account and a region.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("the {kind} `{name}`")]
 pub struct ResourceIdentity {
     pub kind: String,
     pub name: String,
@@ -36,13 +35,11 @@ impl ResourceIdentity {
             name = format!("{scope}|{name}");
         }
         let kind = facts.same_as.unwrap_or(type_name).to_owned();
-        let identity = Self { kind, name };
         // IAM does not tell names apart by their case.
-        Some(if identity.is_global() {
-            Self { name: identity.name.to_lowercase(), ..identity }
-        } else {
-            identity
-        })
+        if is_of_iam(&kind) {
+            name = name.to_lowercase();
+        }
+        Some(Self { kind, name })
     }
 
     /// Whether the thing is named after the resource of a resource state, as a policy is after its role.
@@ -58,12 +55,6 @@ impl ResourceIdentity {
     /// See [`crate::resource_types::TypeFacts::is_attachment`].
     pub fn is_attachment(&self) -> bool {
         facts(&self.kind).is_attachment
-    }
-}
-
-impl fmt::Display for ResourceIdentity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the {} `{}`", self.kind, self.name)
     }
 }
 
@@ -139,11 +130,8 @@ pub fn identities(logical_id: &str, state: &ResourceState) -> BTreeSet<ResourceI
     let attempted: Value = state.attempted().map(|(name, value)| (name, value.clone())).collect();
     let lists =
         [state.properties(), &attempted].into_iter().flat_map(|properties| embedded(state, properties));
-    physical_resources(logical_id, state)
-        .into_iter()
-        .map(|it| it.identity)
-        .chain(lists.map(|it| it.identity))
-        .collect()
+    let own = physical_resources(logical_id, state).into_iter().map(|it| it.identity);
+    own.chain(lists.map(|it| it.identity)).collect()
 }
 
 /// Whether a text in some properties is a physical id, or an ARN that ends with it.

@@ -72,15 +72,13 @@ use crate::references::proxy::ProxyPlan;
 use crate::state::{PendingDelete, Provenances, Record, ResourceState, RetiredExports};
 use crate::template::{BoundParameters, DeletionPolicy, Doubt, LookupResults};
 
-/// The largest number of resources that a warning names.
-const MAX_NAMED: usize = 10;
-
 /// What [`Step::why`] says of a replacement that the input has asked for.
 const FORCED: &str = "--recreate";
 
 /// What a step does to its resource.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "camelCase")]
+#[strum(serialize_all = "camelCase")]
 pub enum Operation {
     Create,
     /// CloudFormation has created the resource, and cdkd takes it over as it is.
@@ -99,16 +97,7 @@ pub enum Operation {
 
 impl Operation {
     pub fn name(self) -> &'static str {
-        match self {
-            Self::Create => "create",
-            Self::Adopt => "adopt",
-            Self::Update => "update",
-            Self::Replace => "replace",
-            Self::Check => "check",
-            Self::Note => "note",
-            Self::Delete => "delete",
-            Self::Retain => "retain",
-        }
+        self.into()
     }
 }
 
@@ -177,28 +166,21 @@ fn stored_policy<'de, D: serde::Deserializer<'de>>(
 }
 
 /// The number of steps that a plan has for each operation.
+#[serde_with::apply(_ => #[serde(default, skip_serializing_if = "is_zero")])]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
-    #[serde(default, skip_serializing_if = "is_zero")]
     pub create: usize,
-    #[serde(default, skip_serializing_if = "is_zero")]
     pub adopt: usize,
     /// The number of resources that get another logical id or stack. They are also counted by what happens to them there.
-    #[serde(default, skip_serializing_if = "is_zero")]
     pub r#move: usize,
-    #[serde(default, skip_serializing_if = "is_zero")]
     pub update: usize,
-    #[serde(default, skip_serializing_if = "is_zero")]
     pub replace: usize,
-    #[serde(default, skip_serializing_if = "is_zero")]
     pub check: usize,
-    #[serde(default, skip_serializing_if = "is_zero")]
     pub note: usize,
-    #[serde(default, skip_serializing_if = "is_zero")]
     pub delete: usize,
-    #[serde(default, skip_serializing_if = "is_zero")]
     pub retain: usize,
     /// The number of resources that stay as they are.
+    #[serde_with(skip_apply)]
     #[serde(default)]
     pub unchanged: usize,
 }
@@ -315,17 +297,14 @@ impl Plan {
     /// Returns a warning about the resources that change only because their assets moved to another storage
     /// (rule A29).
     fn repointed(&self) -> Option<String> {
-        let of = |operation: Operation| {
-            let steps = self.applies.iter().filter(move |step| step.repoints && step.operation == operation);
-            steps.map(|step| format!("`{}`", step.id)).collect::<Vec<_>>()
+        let list = |(operation, verb): (Operation, &str)| {
+            let steps = self.applies.iter().filter(|step| step.repoints && step.operation == operation);
+            let ids: Vec<String> = steps.map(|step| format!("`{}`", step.id)).collect();
+            let ids: Vec<&str> = ids.iter().map(String::as_str).collect();
+            (!ids.is_empty()).then(|| format!("{verb}: {}", show::listed(&ids)))
         };
-        let told = |list: Vec<String>, how: &str| {
-            let (shown, more) = list.split_at(list.len().min(MAX_NAMED));
-            let more = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
-            (!shown.is_empty()).then(|| format!("{how}: {}{more}", shown.join(", ")))
-        };
-        let parts = [told(of(Operation::Update), "updated"), told(of(Operation::Replace), "replaced")];
-        let parts: Vec<String> = parts.into_iter().flatten().collect();
+        let operations = [(Operation::Update, "updated"), (Operation::Replace, "replaced")];
+        let parts: Vec<String> = operations.into_iter().filter_map(list).collect();
         (!parts.is_empty()).then(|| {
             format!(
                 "resources of {} change only because their assets are in another storage than at the last deploy; {}",

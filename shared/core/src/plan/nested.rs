@@ -7,10 +7,10 @@
 
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
-use sha2::{Digest as _, Sha256};
 
 use super::build::{Action, Planner, differs_on_record};
 use super::{Operation, Step};
+use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
 use crate::name::{Account, RecordKey};
 use crate::provider::ProviderKind;
@@ -55,12 +55,9 @@ pub(super) fn check_type(before: &str, after: &str) -> Result<()> {
     if (before == NESTED) == (after == NESTED) && !is_renamed {
         return Ok(());
     }
-    Err(Error::new(
-        Code::UnsupportedResourceType,
-        format!("a resource of type {after} cannot take the place of a {before}"),
-    )
-    .hint("give the new one another logical id")
-    .detail("type", after))
+    let message = format!("a resource of type {after} cannot take the place of a {before}");
+    let hint = "give the new one another logical id";
+    Err(Error::new(Code::UnsupportedResourceType, message).hint(hint).detail("type", after))
 }
 
 /// Returns the properties of a nested stack that are compared. Its template is compared resource by resource,
@@ -180,12 +177,8 @@ pub fn dependents_to_undo(steps: &[Step], id: &str) -> Vec<String> {
 /// of the execution, so the id stays the same within a run. A nested stack that another run creates again
 /// gets another id, and its resources get new names with it.
 pub fn new_stack_id(key: &RecordKey, account: &Account, parent_stack_id: &str, seed: &str) -> String {
-    let mut hash = Sha256::new();
-    for part in [parent_stack_id, key.stack.as_str(), seed] {
-        hash.update(part.as_bytes());
-        hash.update([0]);
-    }
-    let digits = hex::encode(hash.finalize());
+    let parts = format!("{parent_stack_id}\0{}\0{seed}\0", key.stack.as_str());
+    let digits = Digest::of(parts.as_bytes()).to_string();
     // This is the form of a UUID of version 8, whose digits can be chosen freely (RFC 9562).
     let group = |from: usize, to: usize| digits.get(from..to).unwrap_or_default();
     format!(

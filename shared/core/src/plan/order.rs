@@ -1,6 +1,6 @@
 //! Sorts resources by their dependencies, and finds the critical path.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use indexmap::IndexMap;
 
@@ -13,45 +13,33 @@ use crate::resource_types::facts;
 /// # Errors
 /// Returns `CircularDependency` with the circle.
 pub fn dependencies_first(needs: &IndexMap<String, Vec<String>>) -> Result<Vec<String>> {
-    let mut waiting: HashMap<&str, usize> = HashMap::new();
-    let mut dependents: HashMap<&str, Vec<&str>> = HashMap::new();
-    for (id, list) in needs {
-        let mut count = 0;
-        for need in list.iter().filter(|need| needs.contains_key(*need)) {
-            dependents.entry(need).or_default().push(id);
-            count += 1;
+    // For each position, these say how many needs are not sorted yet, and which positions need it.
+    let mut waiting = vec![0_usize; needs.len()];
+    let mut dependents: Vec<Vec<usize>> = vec![Vec::new(); needs.len()];
+    for (position, list) in needs.values().enumerate() {
+        for need in list.iter().filter_map(|need| needs.get_index_of(need)) {
+            dependents[need].push(position);
+            waiting[position] += 1;
         }
-        waiting.insert(id, count);
     }
     // Repeated passes would take quadratic time. A sorted queue of positions keeps the order and is much
     // faster.
-    let position: HashMap<&str, usize> = needs.keys().enumerate().map(|(n, id)| (id.as_str(), n)).collect();
-    let mut ready: std::collections::BTreeSet<(usize, &str)> = needs
-        .keys()
-        .filter(|id| waiting.get(id.as_str()) == Some(&0))
-        .map(|id| (position.get(id.as_str()).copied().unwrap_or(0), id.as_str()))
-        .collect();
-    let mut order = Vec::with_capacity(needs.len());
-    while let Some((_, id)) = ready.pop_first() {
-        order.push(id.to_owned());
-        for dependent in dependents.get(id).into_iter().flatten() {
-            if let Some(count) = waiting.get_mut(dependent) {
-                *count -= 1;
-                if *count == 0 {
-                    ready.insert((position.get(dependent).copied().unwrap_or(0), dependent));
-                }
+    let mut ready: BTreeSet<usize> = (0..needs.len()).filter(|position| waiting[*position] == 0).collect();
+    let mut order: Vec<String> = Vec::with_capacity(needs.len());
+    while let Some(position) = ready.pop_first() {
+        order.extend(needs.get_index(position).map(|(id, _)| id.clone()));
+        for &dependent in &dependents[position] {
+            waiting[dependent] -= 1;
+            if waiting[dependent] == 0 {
+                ready.insert(dependent);
             }
         }
     }
     if order.len() == needs.len() {
         return Ok(order);
     }
-    let circle = circle(needs, &order);
-    Err(Error::new(
-        Code::CircularDependency,
-        format!("these depend on each other in a cycle: {}", circle.join(" → ")),
-    )
-    .hint("take one of the references out of the cycle"))
+    let message = format!("these depend on each other in a cycle: {}", circle(needs, &order).join(" → "));
+    Err(Error::new(Code::CircularDependency, message).hint("take one of the references out of the cycle"))
 }
 
 /// Finds a circle among the ids that could not be sorted. The first id comes again at the end.

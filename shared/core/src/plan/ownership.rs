@@ -127,15 +127,8 @@ pub fn after_failed_delete(state: &ResourceState, physical: &PhysicalResource) -
                 schema.create_only.iter().chain(&schema.conditional_create_only).chain(&schema.write_only);
             !delicate.any(|it| it.touches(&path))
         };
-        let properties = state.properties();
-        after.add_changed_by_hand(
-            properties
-                .as_object()
-                .into_iter()
-                .flatten()
-                .map(|(name, _)| name.as_str())
-                .filter(can_be_set_again),
-        );
+        let names = state.properties().as_object().into_iter().flatten().map(|(name, _)| name.as_str());
+        after.add_changed_by_hand(names.filter(can_be_set_again));
     }
     after
 }

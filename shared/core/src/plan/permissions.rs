@@ -7,6 +7,7 @@ use indexmap::IndexMap;
 
 use super::{Operation, Step};
 use crate::resource_types::is_of_iam;
+use crate::state::tree::ancestors;
 
 /// Whether resources of this type give permissions.
 pub fn gives_permissions(type_name: &str) -> bool {
@@ -48,12 +49,12 @@ fn dependents(
     if reads_from_run {
         return needs.keys().cloned().collect();
     }
-    let steps = applies.iter().filter(|step| counts(step));
-    let mut found: BTreeSet<String> = steps.flat_map(|step| with_parents(&step.logical_id)).collect();
+    let ids = applies.iter().filter(|step| counts(step)).flat_map(|step| with_parents(&step.logical_id));
+    let mut found: BTreeSet<String> = ids.map(str::to_owned).collect();
     loop {
         let uses = |id: &str, needs: &[String]| {
             needs.iter().any(|need| found.contains(need))
-                || with_parents(id).any(|parent| found.contains(&parent))
+                || with_parents(id).any(|parent| found.contains(parent))
         };
         let more: Vec<String> = needs
             .iter()
@@ -68,9 +69,8 @@ fn dependents(
 }
 
 /// Returns an id and those of the nested stacks around it.
-fn with_parents(id: &str) -> impl Iterator<Item = String> {
-    let ends = id.match_indices('~').map(|(end, _)| end).chain([id.len()]);
-    ends.filter_map(|end| id.get(..end)).map(str::to_owned).collect::<Vec<_>>().into_iter()
+fn with_parents(id: &str) -> impl Iterator<Item = &str> {
+    ancestors(id).chain([id])
 }
 
 #[cfg(test)]

@@ -82,12 +82,12 @@ pub(super) fn attribute(logical_id: &str, state: &ResourceState, name: &str) -> 
         |model: Option<&'_ Value>| model.and_then(|model| schema::attribute(type_name, model, name)).cloned();
     // A custom resource has only the attributes that its handler returned.
     let custom = schema::is_custom(type_name);
-    let (told, sent) = (of(state.stored_attributes()), of((!custom).then(|| state.properties())));
-    match (told, sent) {
-        (Some(told), sent) if sent.as_ref() != Some(&told) => {
+    let (returned, sent) = (of(state.stored_attributes()), of((!custom).then(|| state.properties())));
+    match (returned, sent) {
+        (Some(returned), sent) if sent.as_ref() != Some(&returned) => {
             let answered = state.own().answered.as_str().unwrap_or_default();
             let identifier = if custom { answered } else { state.identifier() };
-            return Ok(seen(&told, type_name, identifier, name));
+            return Ok(seen(&returned, type_name, identifier, name));
         }
         (_, Some(sent)) => return Ok(placeholders::lift_part(&sent, state.own().texts.as_ref())),
         _ => {}

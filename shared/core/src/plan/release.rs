@@ -141,7 +141,7 @@ fn inline_policies(state: &ResourceState) -> Vec<InlinePolicy> {
 }
 
 /// What was deployed, for the update after the import.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Deployed {
     pub template: Value,
@@ -180,44 +180,36 @@ fn hand_back_all(
     revision: &Revision,
 ) -> Result<Vec<HandBack>> {
     let plans = records.iter().rev().map(|(path, record)| {
-        let settings = match path.as_str() {
-            "" => of_root(root, revision, needs(root, records)?),
-            path => of_nested(records.get("").and_then(|parent| parent.resource(path)).as_ref())
-                .ok_or_else(|| too_deep(&key_of(root, path)))?,
+        let key = key_of(root, path);
+        let (name, mut deployed) = match path.as_str() {
+            "" => (root.stack.to_string(), of_root(revision, needs(root, records)?)),
+            path => of_nested(records.get("").and_then(|parent| parent.view(path)))
+                .ok_or_else(|| too_deep(&key))?,
         };
-        let template = revision.templates.get(path).unwrap_or(&Value::Null);
-        hand_back(account, &key_of(root, path), record, template, settings)
+        deployed.template = revision.templates.get(path).cloned().unwrap_or_default();
+        hand_back(account, &key, record, name, deployed)
     });
     plans.collect()
 }
 
-/// What CloudFormation has to know of a stack besides its template.
-#[derive(Default)]
-struct Settings {
-    name: String,
-    parameters: Map<String, Value>,
-    tags: Map<String, Value>,
-    termination_protection: bool,
-    needs: Vec<RecordKey>,
-}
-
-fn of_root(key: &RecordKey, revision: &Revision, needs: Vec<RecordKey>) -> Settings {
-    Settings {
-        name: key.stack.to_string(),
+/// Returns what CloudFormation has to know of the root stack besides its template.
+fn of_root(revision: &Revision, needs: Vec<RecordKey>) -> Deployed {
+    Deployed {
         parameters: revision.parameters.clone(),
         tags: revision.tags.clone(),
         termination_protection: revision.termination_protection,
         needs,
+        ..Deployed::default()
     }
 }
 
-/// Returns what the resource state of a nested stack says about it.
-fn of_nested(state: Option<&ResourceState>) -> Option<Settings> {
+/// Returns the name of a nested stack, and what else its resource state says about it.
+fn of_nested(state: Option<&ResourceState>) -> Option<(String, Deployed)> {
     let (name, properties) = (name_of(state?.physical_id()), state?.properties());
     let tags = properties["Tags"].as_array().into_iter().flatten();
     let tags = tags.filter_map(|tag| Some((tag["Key"].as_str()?.to_owned(), tag["Value"].clone()))).collect();
     let parameters = properties["Parameters"].as_object().cloned().unwrap_or_default();
-    Some(Settings { name, parameters, tags, ..Settings::default() })
+    Some((name, Deployed { parameters, tags, ..Deployed::default() }))
 }
 
 fn too_deep(key: &RecordKey) -> Error {
@@ -312,11 +304,11 @@ fn hand_back(
     account: &Account,
     key: &RecordKey,
     record: &Record,
-    template: &Value,
-    settings: Settings,
+    name: String,
+    mut deployed: Deployed,
 ) -> Result<HandBack> {
     let (mut resources, mut imported, mut anew) = (Map::new(), Vec::new(), Vec::new());
-    let (mut moved, mut unused, mut policies) = (IndexMap::new(), Vec::new(), Vec::new());
+    let mut moved = IndexMap::new();
     for (logical_id, state) in record.resources() {
         match way(key, logical_id, state)? {
             Way::Import(mut resource) => {
@@ -328,8 +320,8 @@ fn hand_back(
             }
             Way::Move(resource) => drop(moved.insert(logical_id.to_owned(), resource)),
             Way::Anew => {
-                policies.extend(inline_policies(state));
-                unused.extend(state.stack().map(str::to_owned));
+                deployed.policies.extend(inline_policies(state));
+                deployed.unused.extend(state.stack().map(str::to_owned));
                 anew.push((logical_id.to_owned(), state.resource_type().to_owned()));
             }
         }
@@ -341,11 +333,7 @@ fn hand_back(
     let needs_of =
         |id: &String| (id.clone(), record.resource(id).map(|state| state.dependencies()).unwrap_or_default());
     let order = dependencies_first(&moved.keys().map(needs_of).collect())?;
-    let Settings { name, parameters, tags, termination_protection, needs } = settings;
-    let moved = order.iter().filter_map(|id| moved.shift_remove(id)).collect();
-    let template = template.clone();
-    let deployed =
-        Deployed { template, parameters, tags, termination_protection, needs, moved, unused, policies };
+    deployed.moved = order.iter().filter_map(|id| moved.shift_remove(id)).collect();
     let template = json!({ "Metadata": { DEPLOYED: deployed }, "Resources": resources });
     Ok(HandBack { key: key.clone(), name, template, imported, anew })
 }

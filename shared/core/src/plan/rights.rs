@@ -10,7 +10,8 @@ use crate::resource_types::{Grant, facts};
 use crate::value::same;
 
 /// How a resource widens permissions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "camelCase")]
 enum Change {
     /// A new statement allows something.
     Allow,
@@ -27,15 +28,8 @@ enum Change {
 }
 
 impl Change {
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Allow => "allow",
-            Self::NoLongerDeny => "noLongerDeny",
-            Self::Attach => "attach",
-            Self::Unbind => "unbind",
-            Self::LetIn => "letIn",
-            Self::LetOut => "letOut",
-        }
+    fn name(self) -> &'static str {
+        self.into()
     }
 }
 
@@ -62,12 +56,9 @@ fn of_step(step: &Step) -> Vec<Value> {
     {
         found.push((Change::Allow, statement(after)));
     }
-    let who: Vec<&Value> = ["Roles", "Users", "Groups"]
-        .into_iter()
-        .filter_map(|field| after[field].as_array())
-        .flatten()
-        .collect();
-    let entry = |(change, what): (Change, Value)| json!({ "id": step.logical_id, "change": change.name(), "who": who, "what": what });
+    let identities = ["Roles", "Users", "Groups"].into_iter().filter_map(|field| after[field].as_array());
+    let who: Vec<&Value> = identities.flatten().collect();
+    let entry = |(change, right): (Change, Value)| json!({ "id": step.logical_id, "change": change.name(), "who": who, "what": right });
     found.into_iter().map(entry).collect()
 }
 
@@ -91,17 +82,17 @@ fn of_statements(before: &Value, after: &Value) -> Vec<(Change, Value)> {
 pub(super) fn changed_statements(before: &Value, after: &Value) -> Vec<Value> {
     let properties: indexmap::IndexSet<&String> =
         [after, before].into_iter().filter_map(Value::as_object).flat_map(|it| it.keys()).collect();
-    let mut states = Vec::new();
+    let mut entries = Vec::new();
     for property in properties {
         let (mut old, mut new) = (Vec::new(), Vec::new());
         collect_statements(&before[property], &mut old);
         collect_statements(&after[property], &mut new);
         for (field, own, others) in [("before", &old, &new), ("after", &new, &old)] {
             let only = own.iter().filter(|statement| !others.iter().any(|other| same(other, statement)));
-            states.extend(only.map(|statement| json!({ "property": property, field: statement })));
+            entries.extend(only.map(|statement| json!({ "property": property, field: statement })));
         }
     }
-    states
+    entries
 }
 
 /// Finds the statements of policies, which may be objects or their JSON as text.

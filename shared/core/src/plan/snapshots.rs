@@ -73,8 +73,8 @@ impl<'c> Capture<'c> {
     fn captured(&self, mut properties: Value) -> Value {
         for (parent, name) in self.facts.ignored.iter().map(|path| path.split_once('.').unwrap_or(("", path)))
         {
-            let holder = if parent.is_empty() { Some(&mut properties) } else { properties.get_mut(parent) };
-            holder.and_then(Value::as_object_mut).map(|members| members.shift_remove(name));
+            let object = if parent.is_empty() { Some(&mut properties) } else { properties.get_mut(parent) };
+            object.and_then(Value::as_object_mut).map(|members| members.shift_remove(name));
         }
         properties.sort_all_objects();
         properties
@@ -95,10 +95,7 @@ impl<'c> Capture<'c> {
     fn state(&self, record: &Record, is_wanted: &dyn Fn(&str) -> bool) -> Option<String> {
         let has_leftovers = self.facts.parent.is_some()
             && (record.resources().any(|(id, state)| self.is_part(state) && !is_wanted(id))
-                || record
-                    .pending_deletes()
-                    .iter()
-                    .any(|it| self.is_part(&it.state) && it.state.destination().is_none()));
+                || record.pending_states().any(|(_, it)| self.is_part(it) && it.destination().is_none()));
         if has_leftovers { Some(WITH_LEFTOVERS.to_owned()) } else { self.digest(record) }
     }
 

@@ -25,12 +25,12 @@ pub fn with_stack_tags(schema: &TypeSchema, mut properties: Value, tags: &Map<St
 /// The marks are not stored, so they never count as a difference. In the id of a resource in a nested stack,
 /// `/` replaces `~`, because not every service accepts `~` in a tag.
 pub fn mark(schema: &TypeSchema, mut properties: Value, stack: &str, logical_id: &str, token: &str) -> Value {
-    let mut placeholders = Map::new();
-    placeholders.insert("cdkd:stack".into(), json!(stack));
-    placeholders.insert("cdkd:logical-id".into(), json!(logical_id.replace('~', "/")));
-    placeholders.insert(MARK.into(), json!(token));
+    let mut marks = Map::new();
+    marks.insert("cdkd:stack".into(), json!(stack));
+    marks.insert("cdkd:logical-id".into(), json!(logical_id.replace('~', "/")));
+    marks.insert(MARK.into(), json!(token));
     if can_be_marked(schema) {
-        merge(schema, &mut properties, &placeholders, true);
+        merge(schema, &mut properties, &marks, true);
     }
     properties
 }
@@ -43,9 +43,8 @@ pub fn is_marked(schema: &TypeSchema, model: &Value, token: &str) -> bool {
 
 /// Returns the value of a tag in the model of a resource.
 pub fn tag<'m>(schema: &TypeSchema, model: &'m Value, key: &str) -> Option<&'m str> {
-    let (_, found) = entries(schema.tagging.as_ref()?.property.first(model)?)
-        .into_iter()
-        .find(|(known, _)| *known == key)?;
+    let tags = entries(schema.tagging.as_ref()?.property.first(model)?);
+    let (_, found) = tags.into_iter().find(|(known, _)| *known == key)?;
     found.get("Value").unwrap_or(found).as_str()
 }
 
@@ -57,10 +56,8 @@ fn entries(tags: &Value) -> Vec<(&str, &Value)> {
 
 /// Whether a patch sets or removes the tags.
 pub fn changes_tags(schema: &TypeSchema, patch: &[Value]) -> bool {
-    schema
-        .tagging
-        .as_ref()
-        .is_some_and(|tagging| patch.iter().filter_map(patched).any(|name| name == tagging.property.top()))
+    let Some(tagging) = &schema.tagging else { return false };
+    patch.iter().filter_map(patched).any(|name| name == tagging.property.top())
 }
 
 /// Keeps in a patch the tags of the `live` model that no template of this resource state has set: the marks, and those
@@ -129,36 +126,27 @@ fn merge(schema: &TypeSchema, properties: &mut Value, tags: &Map<String, Value>,
     let Some(tagging) = &schema.tagging else { return };
     let [property] = tagging.property.segments() else { return };
     let Some(properties) = properties.as_object_mut() else { return };
-    match tagging.shape {
-        TagShape::Map => {
-            let known = properties.entry(property.clone()).or_insert_with(|| json!({}));
-            if let Some(known) = known.as_object_mut() {
-                if all && known.len() + tags.len() > tagging.most {
-                    return;
-                }
-                for (key, value) in tags {
-                    known.entry(key.clone()).or_insert_with(|| value.clone());
-                }
+    let is_map = tagging.shape == TagShape::Map;
+    let has_room = |known: usize| !all || known + tags.len() <= tagging.most;
+    match properties.entry(property.clone()).or_insert_with(|| if is_map { json!({}) } else { json!([]) }) {
+        Value::Object(known) if is_map && has_room(known.len()) => {
+            for (key, value) in tags {
+                known.entry(key.clone()).or_insert_with(|| value.clone());
             }
         }
-        TagShape::List | TagShape::PropagatingList => {
-            let known = properties.entry(property.clone()).or_insert_with(|| json!([]));
-            if let Some(known) = known.as_array_mut() {
-                if all && known.len() + tags.len() > tagging.most {
-                    return;
+        Value::Array(known) if !is_map && has_room(known.len()) => {
+            for (key, value) in tags {
+                if known.iter().any(|tag| tag["Key"] == json!(key)) {
+                    continue;
                 }
-                for (key, value) in tags {
-                    if known.iter().any(|tag| tag["Key"] == json!(key)) {
-                        continue;
-                    }
-                    let mut tag = json!({ "Key": key, "Value": value });
-                    if tagging.shape == TagShape::PropagatingList {
-                        tag["PropagateAtLaunch"] = json!(true);
-                    }
-                    known.push(tag);
+                let mut tag = json!({ "Key": key, "Value": value });
+                if tagging.shape == TagShape::PropagatingList {
+                    tag["PropagateAtLaunch"] = json!(true);
                 }
+                known.push(tag);
             }
         }
+        _ => {}
     }
 }
 

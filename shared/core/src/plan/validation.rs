@@ -29,20 +29,17 @@ pub fn check_types(
 ) -> Result<BTreeMap<String, TemplateLocation>> {
     let wanted =
         template.resources.iter().filter(|(logical_id, _)| is_wanted(template, conditions, logical_id));
-    let mut fine = BTreeMap::new();
-    let errors = wanted.filter_map(|(logical_id, resource)| {
+    let (mut fine, mut errors) = (BTreeMap::new(), Vec::new());
+    for (logical_id, resource) in wanted {
         if fine.contains_key(&resource.type_name) {
-            return None;
+            continue;
         }
         match schema_of(&resource.type_name) {
-            Ok(_) => {
-                fine.insert(resource.type_name.clone(), place(key, logical_id));
-                None
-            }
-            Err(error) => Some(error.place(&place(key, logical_id))),
+            Ok(_) => drop(fine.insert(resource.type_name.clone(), place(key, logical_id))),
+            Err(error) => errors.push(error.place(&place(key, logical_id))),
         }
-    });
-    Error::all(errors.collect())?;
+    }
+    Error::all(errors)?;
     fine.retain(|type_name, _| !schema::is_listed(type_name) && !schema::is_custom(type_name));
     Ok(fine)
 }
@@ -124,7 +121,6 @@ pub fn check_service_only(type_name: &str, desired: &Node) -> Result<()> {
             "check the spelling, or deploy this stack with CloudFormation until a later release knows it";
         return refuse(&property, "it does not know this property", hint);
     }
-    let Node::Map(properties) = desired else { return Ok(()) };
     match properties.iter().find(|(_, value)| !value.secrets().is_empty()) {
         Some((property, _)) => refuse(
             property,

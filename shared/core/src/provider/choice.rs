@@ -79,10 +79,8 @@ pub fn choose(subject: Subject<'_>) -> ProviderKind {
             let read = reading(routing.place(), (type_name, call.identifier), &desired);
             let task = Task { operation: call.operation, before: &before, ..read };
             let is_direct = allows_service && services::next(&task, &[]) != Next::ByCloudControl;
-            (
-                is_needed(type_name, &desired),
-                if is_direct { ProviderKind::Service } else { ProviderKind::CloudControl },
-            )
+            let provider = if is_direct { ProviderKind::Service } else { ProviderKind::CloudControl };
+            (is_needed(type_name, &desired), provider)
         }
     };
     if needs_stack || state.is_some_and(|state| state.stack().is_some()) {

@@ -74,12 +74,12 @@ pub fn service_token(properties: &Value) -> Result<&str> {
     if token.starts_with("arn:") && matches!(service, "lambda" | "sns") {
         return Ok(token);
     }
-    let what = if token.is_empty() {
+    let message = if token.is_empty() {
         "a custom resource has no `ServiceToken`".to_owned()
     } else {
         format!("`{token}` is not the ARN of a function or topic")
     };
-    Err(Error::new(Code::InvalidTemplate, what)
+    Err(Error::new(Code::InvalidTemplate, message)
         .hint("name the function or topic that makes the resource: `ServiceToken` is its ARN"))
 }
 

@@ -22,49 +22,44 @@ pub fn identifiers(state: &ResourceState) -> Vec<(String, String)> {
 }
 
 fn identifiers_on_record(state: &ResourceState) -> Vec<(String, String)> {
+    let (type_name, physical_id, properties) =
+        (state.resource_type(), state.physical_id(), state.properties());
     if !state.lists_parts()
-        && let Some(parts) = schema::expand(state.resource_type(), state.properties())
+        && let Some(parts) = schema::expand(type_name, properties)
     {
-        return parts
-            .into_iter()
-            .filter_map(|part| Some((part.type_name.to_owned(), part.identifier?)))
-            .collect();
+        let parts = parts.into_iter();
+        return parts.filter_map(|part| Some((part.type_name.to_owned(), part.identifier?))).collect();
     }
-    if schema::is_expanded(state.resource_type()) {
+    if schema::is_expanded(type_name) {
         return state.cloud_control_resources();
     }
     let stack = state.stack();
-    if stack.is_some() || single_resource_stack::is_made_by_cloudformation(state.resource_type()) {
+    if stack.is_some() || single_resource_stack::is_made_by_cloudformation(type_name) {
         let known = match stack {
-            Some(_) if single_resource_stack::handle(state.resource_type(), state.properties()).is_some() => {
-                None
-            }
+            Some(_) if single_resource_stack::handle(type_name, properties).is_some() => None,
             Some(stack) => Some(vec![stack.to_owned()]),
             // The command line tool has made it.
-            None => deletes::identifiers(state.resource_type(), state.physical_id(), state.properties()),
+            None => deletes::identifiers(type_name, physical_id, properties),
         };
-        let type_name = || state.resource_type().to_owned();
-        return known.into_iter().flatten().map(|identifier| (type_name(), identifier)).collect();
+        return known.into_iter().flatten().map(|identifier| (type_name.to_owned(), identifier)).collect();
     }
     let model = state.model();
     if model.get("Id").is_none()
-        && let Some(rule) = deletes::rule(state.resource_type(), state.physical_id(), state.properties())
+        && let Some(rule) = deletes::rule(type_name, physical_id, properties)
     {
-        return vec![(state.resource_type().to_owned(), rule)];
+        return vec![(type_name.to_owned(), rule)];
     }
     if let Some(arn) = unrecorded_arn(state, &model) {
-        return vec![(state.resource_type().to_owned(), arn)];
+        return vec![(type_name.to_owned(), arn)];
     }
     if !state.is_by_cloud_control()
-        && !facts(state.resource_type()).physical_id_is_identifier
-        && let Some(schema) = schema::lookup(state.resource_type())
+        && !facts(type_name).physical_id_is_identifier
+        && let Some(schema) = schema::lookup(type_name)
+        && let Some(identifier) = tool_identifier(state)
+            .or_else(|| schema::identifier(&schema, &model))
+            .or_else(|| schema::identifier_with(&schema, physical_id, &model))
     {
-        let identifier = tool_identifier(state)
-            .or_else(|| schema::identifier(&schema, &state.model()))
-            .or_else(|| schema::identifier_with(&schema, state.physical_id(), &state.model()));
-        if let Some(identifier) = identifier {
-            return vec![(state.resource_type().to_owned(), identifier)];
-        }
+        return vec![(type_name.to_owned(), identifier)];
     }
     state.cloud_control_resources()
 }

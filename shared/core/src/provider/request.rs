@@ -84,17 +84,13 @@ impl<'a> Sent<'a> {
 
     /// Returns the call as the code of a service takes it.
     pub fn task(self, states: &'a States, (account, region): (&'a Account, &'a Region)) -> Task<'a> {
+        let is_create = self.intent.operation == Operation::Create;
         Task {
             type_name: &self.intent.type_name,
             operation: self.intent.operation,
             account,
             region,
-            identifier: self
-                .intent
-                .identifier
-                .as_deref()
-                .filter(|_| self.intent.operation != Operation::Create)
-                .unwrap_or_default(),
+            identifier: if is_create { "" } else { self.intent.identifier.as_deref().unwrap_or_default() },
             before: &states.before,
             desired: &states.desired,
             again: self.again,
@@ -156,10 +152,9 @@ pub fn reading<'a>(
     (type_name, identifier): (&'a str, &'a str),
     desired: &'a Value,
 ) -> Task<'a> {
-    let operation = Operation::Create;
     Task {
         type_name,
-        operation,
+        operation: Operation::Create,
         account,
         region,
         identifier,

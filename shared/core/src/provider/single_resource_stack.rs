@@ -58,12 +58,11 @@ const NO_ATTRIBUTES: [&str; 2] = ["Id", "StackId"];
 
 /// Whether CloudFormation makes resources of this type.
 pub fn is_made_by_cloudformation(type_name: &str) -> bool {
-    let is_handled = |schema: &TypeSchema| schema.provisionable();
     type_name != NESTED
         && !schema::is_custom(type_name)
         && !schema::is_expanded(type_name)
         && !services::is_only_way(type_name)
-        && schema::lookup(type_name).is_some_and(|schema| !is_handled(&schema))
+        && schema::lookup(type_name).is_some_and(|schema| !schema.provisionable())
 }
 
 /// Returns the URL of the handle at which a wait condition looks for signals. CloudFormation accepts a handle only from the stack
@@ -164,10 +163,8 @@ pub fn template(
             let secret = format!("{logical_id}{name}");
             let description = format!("{attribute} of {logical_id} in the stack {stack}");
             let properties = json!({ "Description": description, "SecretString": value });
-            resources.insert(
-                secret.clone(),
-                json!({ "Type": "AWS::SecretsManager::Secret", "Properties": properties }),
-            );
+            let resource = json!({ "Type": "AWS::SecretsManager::Secret", "Properties": properties });
+            resources.insert(secret.clone(), resource);
             value = json!({ "Ref": secret });
         }
         outputs.insert(name, json!({ "Value": value }));

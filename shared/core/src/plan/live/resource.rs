@@ -1,12 +1,11 @@
 //! Lists what has to be read to check the resource of a resource state.
 
-use crate::provider;
 use std::borrow::Cow;
 
 use serde_json::Value;
 
 use super::compare::deployed;
-use crate::provider::single_resource_stack;
+use crate::provider::{self, single_resource_stack};
 use crate::schema::{self, Handler};
 use crate::services;
 use crate::services::deletes::is_rule;

@@ -44,9 +44,9 @@ fn resources(plans: &[Value], counts: fn(&Value) -> bool) -> Vec<&str> {
     plans.iter().flat_map(|plan| items(&plan["resources"])).filter(|it| counts(it)).map(name_of).collect()
 }
 
-fn about(what: &str, names: Vec<&str>) -> Option<String> {
+fn about(prefix: &str, names: Vec<&str>) -> Option<String> {
     let names: Vec<&str> = indexmap::IndexSet::<&str>::from_iter(names).into_iter().collect();
-    (!names.is_empty()).then(|| format!("{what} {}", listed(&names)))
+    (!names.is_empty()).then(|| format!("{prefix} {}", listed(&names)))
 }
 
 #[cfg(test)]

@@ -11,12 +11,14 @@ mod text;
 use std::collections::BTreeMap;
 
 pub use page::page;
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 pub use text::{Remarks, report, security, text};
 
 use super::losses::loses_data;
 use super::{Operation, Plan, Step, rights};
 use crate::schema::same;
+use crate::state::ResourceState;
 use crate::state::tree::parts;
 use crate::value::MASK;
 
@@ -24,7 +26,8 @@ use crate::value::MASK;
 const NAMED: usize = 10;
 
 /// An output or an export, before and after the deploy.
-#[derive(Clone, Debug, PartialEq)]
+#[serde_with::skip_serializing_none]
+#[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Published {
     /// For an output of a nested stack, the path of the stack comes first.
     pub name: String,
@@ -66,7 +69,8 @@ pub struct Around {
 }
 
 /// A difference between two sets of properties.
-#[derive(Clone, Debug, PartialEq)]
+#[serde_with::skip_serializing_none]
+#[derive(Clone, Debug, PartialEq, Serialize)]
 struct Difference {
     path: String,
     before: Option<Value>,
@@ -83,24 +87,24 @@ pub fn document(plan: &Plan, around: &Around) -> Value {
     let resources: Vec<Value> =
         steps.map(|step| resource(step, around.paths.get(&step.logical_id))).collect();
     let changed = |it: &Published| !is_same(it.before.as_ref(), it.after.as_ref());
-    let outputs: Vec<Value> = around.outputs.iter().filter(|it| changed(it)).map(published).collect();
+    let outputs: Vec<Value> = around.outputs.iter().filter(|it| changed(it)).map(|it| json!(it)).collect();
     let exports: Vec<Value> = around
         .exports
         .iter()
         .filter(|it| changed(&it.published) || it.names.is_some())
         .map(|it| {
-            let mut state = published(&it.published);
+            let mut entry = json!(it.published);
             let change = match (&it.published.before, &it.published.after) {
                 (None, _) => "add",
                 (Some(_), Some(_)) if it.names.is_none() => "change",
                 (Some(_), _) => "withdraw",
             };
-            state["change"] = json!(change);
+            entry["change"] = json!(change);
             if let Some(names) = &it.names {
-                state["because"] = json!(names);
+                entry["because"] = json!(names);
             }
-            state["consumers"] = json!(it.consumers);
-            state
+            entry["consumers"] = json!(it.consumers);
+            entry
         })
         .collect();
     // A resource that is only checked may well stay as it is.
@@ -116,11 +120,11 @@ pub fn document(plan: &Plan, around: &Around) -> Value {
         "assets": around.assets,
         "warnings": plan.warnings,
         "rights": rights::widened(plan), });
-    for (field, states) in
+    for (field, entries) in
         [("moves", &around.moves), ("offeredMoves", &around.offered), ("ambiguousMoves", &around.ambiguous)]
     {
-        if !states.is_empty() {
-            document[field] = json!(states);
+        if !entries.is_empty() {
+            document[field] = json!(entries);
         }
     }
     if let Some(stage) = &around.unnamed_stage {
@@ -132,57 +136,46 @@ pub fn document(plan: &Plan, around: &Around) -> Value {
     document
 }
 
-fn published(it: &Published) -> Value {
-    let mut state = Map::new();
-    state.insert("name".into(), json!(it.name));
-    state.extend(it.before.clone().map(|value| ("before".to_owned(), value)));
-    state.extend(it.after.clone().map(|value| ("after".to_owned(), value)));
-    Value::Object(state)
-}
-
 fn resource(step: &Step, construct: Option<&String>) -> Value {
-    let mut state = Map::new();
-    state.insert("id".into(), json!(step.logical_id));
-    state.extend(construct.map(|it| ("path".to_owned(), json!(it))));
+    let mut entry = Map::new();
+    entry.insert("id".into(), json!(step.logical_id));
+    entry.extend(construct.map(|it| ("path".to_owned(), json!(it))));
     let (path, _) = parts(&step.logical_id);
     if !path.is_empty() {
-        state.insert("nested".into(), json!(path));
+        entry.insert("nested".into(), json!(path));
     }
-    state.insert("type".into(), json!(step.type_name));
-    state.insert("operation".into(), json!(step.operation.name()));
-    state.extend(step.identifier.as_ref().map(|it| ("identifier".to_owned(), json!(it))));
+    entry.insert("type".into(), json!(step.type_name));
+    entry.insert("operation".into(), json!(step.operation.name()));
+    entry.extend(step.identifier.as_ref().map(|it| ("identifier".to_owned(), json!(it))));
     if step.operation == Operation::Replace {
-        state.insert("because".into(), json!(step.why));
+        entry.insert("because".into(), json!(step.why));
         // By default a replacement deletes the old resource, so the policy is shown.
-        state.extend(step.policy.as_ref().map(|it| ("policy".to_owned(), json!(it))));
+        entry.extend(step.policy.as_ref().map(|it| ("policy".to_owned(), json!(it))));
     }
     if step.may_replace {
-        state.insert("mayReplace".into(), json!(true));
-        state.extend(step.policy.as_ref().map(|it| ("policy".to_owned(), json!(it))));
+        entry.insert("mayReplace".into(), json!(true));
+        entry.extend(step.policy.as_ref().map(|it| ("policy".to_owned(), json!(it))));
     }
     if loses_data(step) {
-        state.insert("losesData".into(), json!(true));
+        entry.insert("losesData".into(), json!(true));
     }
     if step.repoints {
-        state.insert("repoints".into(), json!(true));
+        entry.insert("repoints".into(), json!(true));
     }
     let nothing = Value::Object(Map::new());
-    let before = step.before.as_ref().map(|state| state.properties().clone());
     let differences = match step.operation {
         Operation::Create => differences(&nothing, &step.desired),
         Operation::Update | Operation::Replace => {
-            let before = before.unwrap_or_else(|| nothing.clone());
-            let mut found = differences(&before, &step.desired);
-            let statements = rights::changed_statements(&before, &step.desired);
-            state.extend((!statements.is_empty()).then(|| ("statements".to_owned(), statements.into())));
+            let before = step.before.as_ref().map_or(&nothing, ResourceState::properties);
+            let mut found = differences(before, &step.desired);
+            let statements = rights::changed_statements(before, &step.desired);
+            entry.extend((!statements.is_empty()).then(|| ("statements".to_owned(), statements.into())));
             // If a secret now comes from another resource, its stored form is still the same. Only `why`
             // names the property.
             for name in &step.why {
                 let masked = step.desired.get(name).filter(|value| value.to_string().contains(MASK));
-                if let Some(value) =
-                    masked.filter(|_| !found.iter().any(|it| it.path.starts_with(name.as_str())))
-                {
-                    let value = Some(value.clone());
+                if masked.is_some() && !found.iter().any(|it| it.path.starts_with(name.as_str())) {
+                    let value = masked.cloned();
                     found.push(Difference { path: name.clone(), before: value.clone(), after: value });
                 }
             }
@@ -191,16 +184,9 @@ fn resource(step: &Step, construct: Option<&String>) -> Value {
         _ => Vec::new(),
     };
     if !differences.is_empty() {
-        let all = differences.into_iter().map(|it| {
-            let mut state = Map::new();
-            state.insert("path".into(), json!(it.path));
-            state.extend(it.before.map(|value| ("before".to_owned(), value)));
-            state.extend(it.after.map(|value| ("after".to_owned(), value)));
-            Value::Object(state)
-        });
-        state.insert("properties".into(), all.collect());
+        entry.insert("properties".into(), json!(differences));
     }
-    Value::Object(state)
+    Value::Object(entry)
 }
 
 /// Returns the warning for a resource of the document that may be replaced, or whose data is deleted.
@@ -218,14 +204,14 @@ fn risk(resource: &Value) -> Option<&'static str> {
 
 /// Returns the properties of a resource of the document, without those that its `statements` show better.
 fn other_properties(resource: &Value) -> Vec<&Value> {
-    let is_policy = |state: &Value| {
-        let mut path = word(&state["path"]).split('.');
+    let is_policy = |entry: &Value| {
+        let mut path = word(&entry["path"]).split('.');
         let property = path.next().unwrap_or_default();
-        let is_json = word(&state["after"]).contains("\"Statement\"");
+        let is_json = word(&entry["after"]).contains("\"Statement\"");
         (is_json || path.any(|name| name == "Statement"))
             && items(&resource["statements"]).iter().any(|it| it["property"] == property)
     };
-    items(&resource["properties"]).iter().filter(|state| !is_policy(state)).collect()
+    items(&resource["properties"]).iter().filter(|entry| !is_policy(entry)).collect()
 }
 
 /// Describes the moves in the document of a plan: those that a deploy makes, and those that it does not.
@@ -265,7 +251,7 @@ fn word(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-fn listed(names: &[&str]) -> String {
+pub(super) fn listed(names: &[&str]) -> String {
     let (shown, more) = names.split_at(names.len().min(NAMED));
     let rest = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
     format!("{}{rest}", shown.join(", "))
@@ -283,42 +269,30 @@ fn is_same(before: Option<&Value>, after: Option<&Value>) -> bool {
 /// length are compared element by element, and others as a whole.
 fn differences(before: &Value, after: &Value) -> Vec<Difference> {
     let mut found = Vec::new();
-    compare(Some(before), Some(after), &mut String::new(), &mut found);
+    compare(Some(before), Some(after), "", &mut found);
     found
 }
 
-fn compare(before: Option<&Value>, after: Option<&Value>, at: &mut String, found: &mut Vec<Difference>) {
+fn compare(before: Option<&Value>, after: Option<&Value>, at: &str, found: &mut Vec<Difference>) {
     if is_same(before, after) {
         return;
     }
-    let length = at.len();
-    let down = |at: &mut String, segment: &str| {
-        if !at.is_empty() {
-            at.push('.');
-        }
-        at.push_str(segment);
-    };
+    let below = |segment: &str| if at.is_empty() { segment.to_owned() } else { format!("{at}.{segment}") };
     match (before, after) {
         (Some(Value::Object(before)), Some(Value::Object(after))) => {
             for (key, value) in after {
-                down(at, key);
-                compare(before.get(key), Some(value), at, found);
-                at.truncate(length);
+                compare(before.get(key), Some(value), &below(key), found);
             }
             for (key, value) in before.iter().filter(|(key, _)| !after.contains_key(*key)) {
-                down(at, key);
-                compare(Some(value), None, at, found);
-                at.truncate(length);
+                compare(Some(value), None, &below(key), found);
             }
         }
         (Some(Value::Array(before)), Some(Value::Array(after))) if before.len() == after.len() => {
             for (index, (before, after)) in before.iter().zip(after).enumerate() {
-                down(at, &index.to_string());
-                compare(Some(before), Some(after), at, found);
-                at.truncate(length);
+                compare(Some(before), Some(after), &below(&index.to_string()), found);
             }
         }
-        _ => found.push(Difference { path: at.clone(), before: before.cloned(), after: after.cloned() }),
+        _ => found.push(Difference { path: at.to_owned(), before: before.cloned(), after: after.cloned() }),
     }
 }
 

@@ -29,12 +29,8 @@ fn rights(plan: &Value) -> String {
     let mut out =
         format!("<div class=\"rights\"><h2>{} widens permissions</h2>\n<ul>\n", word(&plan["stack"]));
     for right in rights {
-        let _ = writeln!(
-            out,
-            "<li>{} <small>{}</small></li>",
-            escaped(&right::in_words(right)),
-            word(&right["id"])
-        );
+        let (text, id) = (escaped(&right::in_words(right)), word(&right["id"]));
+        let _ = writeln!(out, "<li>{text} <small>{id}</small></li>");
     }
     out + "</ul></div>\n"
 }
@@ -58,7 +54,7 @@ fn stack(plan: &Value) -> String {
         id.extend(resource.get("path").map(|path| format!("<small>{}</small>", word(path))));
         let statements = items(&resource["statements"])
             .iter()
-            .map(|row| format!("<div>{}</div>", escaped(&right::statement_in_words(row))));
+            .map(|entry| format!("<div>{}</div>", escaped(&right::statement_in_words(entry))));
         let properties: String = statements.chain([properties(&other_properties(resource))]).collect();
         let _ = writeln!(
             out,
@@ -66,13 +62,9 @@ fn stack(plan: &Value) -> String {
         );
     }
     for (field, kind) in [("outputs", "output"), ("exports", "export")] {
-        for row in items(&plan[field]) {
-            let _ = writeln!(
-                out,
-                "<tr><td>{kind}</td><td>{}</td><td>{}</td></tr>",
-                word(&row["name"]),
-                change(row)
-            );
+        for entry in items(&plan[field]) {
+            let name = word(&entry["name"]);
+            let _ = writeln!(out, "<tr><td>{kind}</td><td>{name}</td><td>{}</td></tr>", change(entry));
         }
     }
     out.push_str("</table>\n");
@@ -91,7 +83,7 @@ fn stack(plan: &Value) -> String {
 }
 
 fn properties(all: &[&Value]) -> String {
-    let line = |row: &&Value| format!("<div>{}: {}</div>", word(&row["path"]), change(row));
+    let line = |entry: &&Value| format!("<div>{}: {}</div>", word(&entry["path"]), change(entry));
     let (first, more) = all.split_at(all.len().min(SHOWN));
     let mut out: String = first.iter().map(line).collect();
     if !more.is_empty() {
@@ -102,9 +94,9 @@ fn properties(all: &[&Value]) -> String {
 }
 
 /// Writes a value before and after the deploy.
-fn change(row: &Value) -> String {
+fn change(entry: &Value) -> String {
     let value =
-        |field: &str| row.get(field).map(|value| format!("<code>{}</code>", escaped(&value.to_string())));
+        |field: &str| entry.get(field).map(|value| format!("<code>{}</code>", escaped(&value.to_string())));
     match (value("before"), value("after")) {
         (Some(before), Some(after)) => format!("{before} → {after}"),
         (Some(before), None) => format!("<s>{before}</s>"),

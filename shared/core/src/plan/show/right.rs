@@ -4,48 +4,48 @@ use serde_json::Value;
 
 /// Describes a resource state of the field `rights` of a plan's document.
 pub(super) fn in_words(right: &Value) -> String {
-    let what = &right["what"];
+    let content = &right["what"];
     let name = || right["id"].as_str().unwrap_or_default().to_owned();
     let who = || {
         let given = texts(&right["who"]);
-        let who = if given.is_empty() { principals(&what["Principal"]) } else { given };
+        let who = if given.is_empty() { principals(&content["Principal"]) } else { given };
         if who.is_empty() { name() } else { who.join(", ") }
     };
     match right["change"].as_str().unwrap_or_default() {
-        "allow" => format!("+ {} may {}", who(), statement(what)),
-        "noLongerDeny" => format!("- {} is no longer denied {}", who(), statement(what)),
-        "attach" => format!("+ {} gets the policy {}", name(), text(what)),
-        "unbind" => format!("- {} loses the permissions boundary {}", name(), text(what)),
-        "letOut" => format!("+ {} to {}", traffic(what), peer(what)),
-        _ => format!("+ {} from {}", traffic(what), peer(what)),
+        "allow" => format!("+ {} may {}", who(), statement(content)),
+        "noLongerDeny" => format!("- {} is no longer denied {}", who(), statement(content)),
+        "attach" => format!("+ {} gets the policy {}", name(), text(content)),
+        "unbind" => format!("- {} loses the permissions boundary {}", name(), text(content)),
+        "letOut" => format!("+ {} to {}", traffic(content), peer(content)),
+        _ => format!("+ {} from {}", traffic(content), peer(content)),
     }
 }
 
 /// Describes a resource state of the field `statements` of a resource.
-pub(super) fn statement_in_words(state: &Value) -> String {
-    let (sign, what) = state.get("after").map_or(('-', &state["before"]), |after| ('+', after));
-    let mut words = vec![sign.to_string(), text(&what["Effect"])];
+pub(super) fn statement_in_words(entry: &Value) -> String {
+    let (sign, content) = entry.get("after").map_or(('-', &entry["before"]), |after| ('+', after));
+    let mut words = vec![sign.to_string(), text(&content["Effect"])];
     for (field, joint) in [("Principal", ""), ("NotPrincipal", "all but ")] {
-        words.extend(what.get(field).map(|who| format!("{joint}{}:", principals(who).join(", "))));
+        words.extend(content.get(field).map(|who| format!("{joint}{}:", principals(who).join(", "))));
     }
-    words.push(statement(what));
-    words.extend(what["Sid"].as_str().map(|sid| format!("({sid})")));
+    words.push(statement(content));
+    words.extend(content["Sid"].as_str().map(|sid| format!("({sid})")));
     words.join(" ")
 }
 
 /// Describes the actions, resources and conditions of a statement.
-fn statement(what: &Value) -> String {
-    let except = texts(&what["NotAction"]).join(", ");
-    let actions = texts(&what["Action"]).join(", ");
+fn statement(content: &Value) -> String {
+    let except = texts(&content["NotAction"]).join(", ");
+    let actions = texts(&content["Action"]).join(", ");
     let mut words = vec![if except.is_empty() { actions } else { format!("do everything but {except}") }];
     for (field, joint) in [("Resource", "on"), ("NotResource", "on everything but"), ("SourceArn", "for")] {
-        let named = texts(&what[field]).join(", ");
+        let named = texts(&content[field]).join(", ");
         if !named.is_empty() {
             words.push(format!("{joint} {named}"));
         }
     }
-    if !what["Condition"].is_null() {
-        words.push(format!("if {}", what["Condition"]));
+    if !content["Condition"].is_null() {
+        words.push(format!("if {}", content["Condition"]));
     }
     words.join(" ")
 }

@@ -11,6 +11,7 @@ use crate::text::several;
 const WIDTH: usize = 80;
 /// How many properties of a new resource are shown. The document has all of them.
 const SHOWN: usize = 8;
+
 /// Returns the character at the beginning of a resource's line.
 fn sign(operation: &str) -> char {
     match operation {
@@ -22,6 +23,15 @@ fn sign(operation: &str) -> char {
         "retain" => '=',
         "note" => '·',
         _ => '?',
+    }
+}
+
+/// Returns the character at the beginning of the line of a property or an output.
+fn sign_of_change(entry: &Value) -> char {
+    match (entry.get("before"), entry.get("after")) {
+        (None, _) => '+',
+        (_, None) => '-',
+        _ => '~',
     }
 }
 
@@ -132,40 +142,29 @@ fn stack(out: &mut String, plan: &Value) {
         let path = word(&resource["nested"]);
         if path != nested {
             nested = path;
-            line(
-                out,
-                2,
-                &if path.is_empty() {
-                    "in the stack itself".to_owned()
-                } else {
-                    format!("in nested stack {path}")
-                },
-            );
+            let heading =
+                if path.is_empty() { "in the stack itself" } else { &format!("in nested stack {path}") };
+            line(out, 2, heading);
         }
         one(out, resource, if path.is_empty() { 2 } else { 4 });
     }
     for moved in moves_in_words(plan) {
         wrapped(out, 2, &moved);
     }
-    rows(out, "outputs", items(&plan["outputs"]), |out, row| {
-        let change = match (row.get("before"), row.get("after")) {
-            (None, _) => '+',
-            (_, None) => '-',
-            _ => '~',
-        };
-        value(out, 4, change, word(&row["name"]), row);
+    section(out, "outputs", items(&plan["outputs"]), |out, entry| {
+        value(out, 4, sign_of_change(entry), word(&entry["name"]), entry);
     });
-    rows(out, "exports", items(&plan["exports"]), |out, row| {
-        let change = match word(&row["change"]) {
+    section(out, "exports", items(&plan["exports"]), |out, entry| {
+        let change = match word(&entry["change"]) {
             "add" => '+',
             "change" => '~',
             _ => '-',
         };
-        value(out, 4, change, word(&row["name"]), row);
-        if let Some(because) = row["because"].as_str() {
+        value(out, 4, change, word(&entry["name"]), entry);
+        if let Some(because) = entry["because"].as_str() {
             wrapped(out, 8, &format!("its value refers to {because}, which is deleted or replaced"));
         }
-        let consumers: Vec<&str> = items(&row["consumers"]).iter().map(word).collect();
+        let consumers: Vec<&str> = items(&entry["consumers"]).iter().map(word).collect();
         if !consumers.is_empty() {
             wrapped(out, 8, &format!("imported by {}", listed(&consumers)));
         }
@@ -187,7 +186,7 @@ fn stack(out: &mut String, plan: &Value) {
 
 fn counts(plan: &Value) -> String {
     let resources = items(&plan["resources"]);
-    let mut told: Vec<String> = COUNTED
+    let mut phrases: Vec<String> = COUNTED
         .iter()
         .filter_map(|(operation, words)| {
             let count = resources.iter().filter(|it| it["operation"] == *operation).count();
@@ -195,15 +194,15 @@ fn counts(plan: &Value) -> String {
         })
         .collect();
     let moves = items(&plan["moves"]).len();
-    told.extend((moves > 0).then(|| format!("{moves} to move")));
+    phrases.extend((moves > 0).then(|| format!("{moves} to move")));
     let unchanged = plan["unchanged"].as_u64().unwrap_or(0);
-    if told.is_empty() && plan["changes"] != true {
+    if phrases.is_empty() && plan["changes"] != true {
         return "nothing to change".to_owned();
     }
     if unchanged > 0 {
-        told.push(format!("{unchanged} unchanged"));
+        phrases.push(format!("{unchanged} unchanged"));
     }
-    if told.is_empty() { "only its outputs or exports change".to_owned() } else { told.join(", ") }
+    if phrases.is_empty() { "only its outputs or exports change".to_owned() } else { phrases.join(", ") }
 }
 
 fn one(out: &mut String, resource: &Value, indent: usize) {
@@ -237,12 +236,7 @@ fn one(out: &mut String, resource: &Value, indent: usize) {
     let properties = other_properties(resource);
     let most = if operation == "create" { SHOWN } else { usize::MAX };
     for property in properties.iter().take(most) {
-        let change = match (property.get("before"), property.get("after")) {
-            (None, _) => '+',
-            (_, None) => '-',
-            _ => '~',
-        };
-        value(out, indent + 4, change, word(&property["path"]), property);
+        value(out, indent + 4, sign_of_change(property), word(&property["path"]), property);
     }
     if properties.len() > most {
         line(out, indent + 4, &format!("and {} more", properties.len() - most));
@@ -250,8 +244,8 @@ fn one(out: &mut String, resource: &Value, indent: usize) {
 }
 
 /// Writes `sign name: before → after`, on one line if it fits.
-fn value(out: &mut String, indent: usize, sign: char, name: &str, row: &Value) {
-    let shown = |field: &str| row.get(field).map(written);
+fn value(out: &mut String, indent: usize, sign: char, name: &str, entry: &Value) {
+    let shown = |field: &str| entry.get(field).map(written);
     let values: Vec<String> = match (shown("before"), shown("after")) {
         (Some(before), Some(after)) if before == after => vec![format!("{after} (another secret)")],
         (before, after) => before.into_iter().chain(after).collect(),
@@ -261,7 +255,7 @@ fn value(out: &mut String, indent: usize, sign: char, name: &str, row: &Value) {
         return line(out, indent, &joined);
     }
     line(out, indent, &format!("{sign} {name}:"));
-    let placeholders: &[&str] = if values.len() == 2 { &["  ", "→ "] } else { &["  "] };
+    let marks: &[&str] = if values.len() == 2 { &["  ", "→ "] } else { &["  "] };
     // Long values would look the same if they were cut before their first difference.
     let room = WIDTH.saturating_sub(indent + 4);
     let equal = match values.as_slice() {
@@ -271,7 +265,7 @@ fn value(out: &mut String, indent: usize, sign: char, name: &str, row: &Value) {
         _ => 0,
     };
     let (skipped, dots) = if equal > room / 2 { (equal - room / 4, "…") } else { (0, "") };
-    for (mark, value) in placeholders.iter().zip(values) {
+    for (mark, value) in marks.iter().zip(values) {
         line(out, indent + 2, &format!("{mark}{dots}{}", value.chars().skip(skipped).collect::<String>()));
     }
 }
@@ -284,11 +278,11 @@ fn written(value: &Value) -> String {
     }
 }
 
-fn rows(out: &mut String, title: &str, rows: &[Value], show: impl Fn(&mut String, &Value)) {
-    if !rows.is_empty() {
+fn section(out: &mut String, title: &str, entries: &[Value], show: impl Fn(&mut String, &Value)) {
+    if !entries.is_empty() {
         line(out, 2, title);
-        for row in rows {
-            show(out, row);
+        for entry in entries {
+            show(out, entry);
         }
     }
 }
