@@ -89,7 +89,8 @@ impl Deploy<'_> {
             && end != StepEnd::Did(Work::Replace)
             && states.is_some_and(|(old, new)| old.is_replaced_by(&new))
         {
-            // Only the response has told, such as that of a handler. The old resource is there until the clean-up.
+            // Only the response, such as that of a handler, has shown the replacement. The old resource is
+            // there until the clean-up.
             self.allow_replacement(step).await?;
             return Ok(if end == StepEnd::Did(Work::Update) { StepEnd::Did(Work::Replace) } else { end });
         }
@@ -101,7 +102,7 @@ impl Deploy<'_> {
         if step.operation == Operation::Adopt {
             return engine.adopt(step, target, self.existing.contains_key(target.logical_id)).await;
         }
-        // An earlier slice may have done a part of the step. Its create may also have failed since.
+        // An earlier invocation may have done a part of the step. Its create may also have failed since.
         finish!(engine.discard_unfinished(target.logical_id).await?);
         let making = if step.before.is_some() { Work::Replace } else { Work::Create };
         let Some(state) = engine.resource(target.logical_id) else {
@@ -111,7 +112,7 @@ impl Deploy<'_> {
             return Ok(self.create(step, target, Some(&state)).await?.did(making));
         }
         if state.failed_undo() == Some(&engine.settings.budget.nonce) && is_only_undo(&state, target) {
-            // An earlier slice of this run has tried it.
+            // An earlier invocation of this run has tried it.
             return Ok(StepEnd::Unchanged);
         }
         let state = engine.confirm(&RecordedResource::live(target.logical_id, &state)).await?;

@@ -20,7 +20,7 @@ use crate::state::{Change, ResourceState};
 use crate::template::DeletionPolicy;
 use crate::value::Node;
 
-/// Returns the properties that a resource state gives a thing.
+/// Returns the properties that a resource state gives an attachment.
 fn content(state: &ResourceState, identity: &ResourceIdentity) -> Option<Node> {
     let (body, placeholders) = with_placeholders(&state.lifted()).ok()?;
     let own = identity::described(state.resource_type(), state.properties())
@@ -40,7 +40,7 @@ fn last_written<'r>(
     contents.max_by_key(|(rank, _)| *rank).map(|(_, content)| content)
 }
 
-/// Whether the resource states that stand for a thing prove that it has these properties.
+/// Whether the resource states that stand for an attachment prove that it has these properties.
 fn is_written(sharers: &[RecordedResource], physical: &PhysicalResource, wanted: &Node) -> bool {
     let highest = sharers.iter().map(|it| it.state.rank()).max();
     let agrees = |recorded: &RecordedResource| {
@@ -65,7 +65,8 @@ impl Engine<'_> {
         (state.is_incomplete() || !self.other_users(&wanted.identity, &own).is_empty()).then_some(wanted)
     }
 
-    /// Makes a resource state the last that has written some things. A rollback gives it the rank that it had.
+    /// Makes a resource state the last that has written some attachments. A rollback gives it the rank that
+    /// it had.
     fn outrank<'t>(
         &self,
         target: &Target<'_>,
@@ -221,7 +222,7 @@ impl Engine<'_> {
         self.send_create(request, &target.new_ids, after).await
     }
 
-    /// Leaves a thing to the other resource states that stand for it.
+    /// Leaves a physical resource to the other resource states that stand for it.
     pub(super) async fn hand_over(
         &self,
         own: &RecordedResource,

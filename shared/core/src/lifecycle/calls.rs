@@ -25,13 +25,13 @@ use crate::state::{Change, ResourceState};
 
 /// How often a read is repeated if it is throttled or not answered.
 const READS: u32 = 8;
-/// The time between two questions whether AWS has finished a resource, in milliseconds.
+/// The time between two polls of whether AWS has finished a resource, in milliseconds.
 const NEXT_POLL: u64 = 2000;
 
 /// A call while its machine runs.
 struct Running {
     provider: ProviderKind,
-    /// See [`Sent::resource`].
+    /// See [`Sent::state`].
     state: Option<ResourceState>,
     /// The entries of this call, which say whether it is open.
     journal: Journal,
@@ -44,7 +44,7 @@ impl Engine<'_> {
         TimeBudget { in_use_until: self.in_use_until.get(), ..self.settings.budget.clone() }
     }
 
-    /// Returns the provider for a call about the resource of a resource state.
+    /// Returns the provider for a call about a resource on record.
     pub(super) fn provider_for(&self, request: &Request, state: Option<&ResourceState>) -> ProviderKind {
         choose(Subject::Call(
             &self.settings.routing,
@@ -58,7 +58,8 @@ impl Engine<'_> {
         ))
     }
 
-    /// Makes a call and follows it until it ends or the time of the slice is over. `resource` is that of [`Sent::resource`].
+    /// Makes a call and follows it until it ends or the time budget is spent. `state` is that of
+    /// [`Sent::state`].
     pub(super) fn call<'a>(
         &'a self,
         mut request: Request,
@@ -93,8 +94,8 @@ impl Engine<'_> {
         Ok(stabilization_of(&self.host.provider(ProviderKind::CloudControl).poll(request_token).await?))
     }
 
-    /// Settles the calls that an earlier slice or run left open for a logical id. With `may_fail`, it fails if one of them has
-    /// failed for good.
+    /// Recovers the calls that an earlier invocation or run left open for a logical id. With `may_fail`, it
+    /// fails if one of them has failed for good.
     pub(super) async fn recover_calls(&self, logical_id: &str, may_fail: bool) -> Result<End> {
         let is_own = |intent: &Intent| intent.logical_id == logical_id;
         let identities = self
@@ -108,12 +109,13 @@ impl Engine<'_> {
         self.recover_calls_where(&is_own, may_fail).await
     }
 
-    /// Takes things for a step, once no call is open that could change them. Returns `None` if the slice ends before.
+    /// Locks physical resources for a step, once no call is open that could change them. Returns `None` if
+    /// the time budget ends before.
     pub(super) async fn take(&self, identities: &BTreeSet<ResourceIdentity>) -> Result<Option<Locked>> {
         let (mut identities, mut locked) = (identities.clone(), Locked::new());
         while !identities.is_empty() {
             locked = self.lock(&identities).await;
-            // An open call may also change other things, and whoever settles it needs them all.
+            // An open call may also change other physical resources, and whoever recovers it needs them all.
             let touched: Vec<_> = self
                 .open
                 .borrow()
@@ -133,7 +135,7 @@ impl Engine<'_> {
         Ok((end == End::Done).then_some(locked))
     }
 
-    /// Returns the things that a call may change.
+    /// Returns the physical resources that a call may change.
     fn touched(&self, intent: &Intent) -> BTreeSet<ResourceIdentity> {
         let states =
             intent.then.iter().filter_map(Change::resource).flat_map(|(id, state)| concerned(id, state));
@@ -160,7 +162,7 @@ impl Engine<'_> {
         }
     }
 
-    /// Returns the [resource state](Sent::resource) of a call that an earlier invocation has made.
+    /// Returns the [resource state](Sent::state) of a call that an earlier invocation has made.
     fn subject(&self, intent: &Intent) -> Option<ResourceState> {
         let named = intent.then.iter().find_map(|change| match change {
             Change::Put { state, .. } if intent.operation == Operation::Create => Some(state.clone()),
@@ -274,7 +276,7 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// Asks a question that changes nothing, and repeats it while it is throttled or not answered.
+    /// Makes a read, and repeats it while it is throttled or not answered.
     pub(super) async fn ask<'a, T>(&self, read: impl Fn() -> Pending<'a, ProviderResult<T>>) -> Result<T> {
         let mut tries = 0;
         loop {
@@ -286,8 +288,7 @@ impl Engine<'_> {
         }
     }
 
-    /// Reads the resource of a resource state, or a part of it. The model may have secrets of the resource state, so it
-    /// is neither kept nor told.
+    /// Reads a resource, or a part of it. The model may have secrets, so it is neither stored nor shown.
     pub(super) async fn read(
         &self,
         state: &ResourceState,
@@ -298,7 +299,7 @@ impl Engine<'_> {
         self.ask(|| provider.read(Address { type_name, identifier, state: Some(state) })).await
     }
 
-    /// Reads the resource of a resource state, and masks its secrets. Returns `None` if it does not exist.
+    /// Reads a resource on record, and masks its secrets. Returns `None` if it does not exist.
     pub(super) async fn live_model(&self, state: &ResourceState, identifier: &str) -> Result<Option<Value>> {
         self.host.recognize_secrets(state).await;
         self.read(state, state.resource_type(), identifier).await

@@ -114,7 +114,7 @@ impl Engine<'_> {
         Ok(None)
     }
 
-    /// Creates the resource of a resource state. The changes `later` are made when the resource state goes on record.
+    /// Creates a resource. The changes `later` are made when its state goes on record.
     pub(super) async fn create(
         &self,
         target: &Target<'_>,
@@ -190,7 +190,8 @@ impl Engine<'_> {
         self.call(request, is_whole.then_some(state)).await
     }
 
-    /// Whether it is proven that a thing does not exist. Fails if a create would overwrite it, or collide with it.
+    /// Whether it is proven that a physical resource does not exist. Fails if a create would overwrite it, or
+    /// collide with it.
     pub(super) async fn is_vacant(
         &self,
         logical_id: &str,
@@ -204,7 +205,7 @@ impl Engine<'_> {
         if !Safeguard::CheckBeforeCreate.is_on() {
             return Ok(false);
         }
-        // Two stacks could both find nothing, and no mark would tell later whose the thing is.
+        // Two stacks could both find nothing, and no mark would tell later who owns the resource.
         if (overwrites || !can_be_marked(&schema)) && !self.host.claim(identity, overwrites).await? {
             return Err(self.taken(logical_id, identity, "another stack is creating it"));
         }

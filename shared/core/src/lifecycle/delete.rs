@@ -109,7 +109,8 @@ impl Engine<'_> {
         self.log.warn(logical_id, warning);
     }
 
-    /// Takes a resource state off the record, and does with its things what a deletion policy says.
+    /// Takes a resource state off the record, and does with its physical resources what a deletion policy
+    /// says.
     pub(super) async fn dispose(
         &self,
         recorded: &RecordedResource,
@@ -124,7 +125,8 @@ impl Engine<'_> {
             return Ok(StepEnd::Later);
         }
         let mut physical_resources = self.physical_resources(&recorded.logical_id, &recorded.state);
-        // Shared parts go first, so that the last part says what the step has done, also if it takes several slices.
+        // Shared parts go first, so that the last part says what the step has done, also if it takes several
+        // invocations.
         physical_resources.sort_by_cached_key(|it| self.other_users(&it.identity, &recorded).is_empty());
         let Some(last) = physical_resources.pop().filter(|_| recorded.state.resource_type() != NESTED) else {
             let work = if is_deleted { Work::Delete } else { Work::Retain };
@@ -142,8 +144,9 @@ impl Engine<'_> {
         self.give_up(&recorded, &last, policy, recorded.leaves()).await
     }
 
-    /// Ends a resource state's claim to a thing, and then makes the changes `then`. The thing is deleted only if the
-    /// policy says so, no other resource state stands for it (rule P11), and it is the stack's own (rule P2).
+    /// Ends a resource state's claim to a physical resource, and then makes the changes `then`. The resource
+    /// is deleted only if the policy says so, no other resource state stands for it (rule P11), and it is the
+    /// stack's own (rule P2).
     pub(super) async fn give_up(
         &self,
         recorded: &RecordedResource,
@@ -191,7 +194,8 @@ impl Engine<'_> {
         }
     }
 
-    /// Finds out whether a thing on record is the stack's own. A name from a template may be somebody else's by now.
+    /// Finds out whether a physical resource on record is the stack's own. A name from a template may be
+    /// somebody else's by now.
     pub(super) async fn ownership(
         &self,
         recorded: &RecordedResource,

@@ -47,10 +47,11 @@ pub struct Engine<'h> {
     pub(super) undeletable: RefCell<BTreeSet<String>>,
     /// The resources that the clean-up, destroy or rollback of this invocation deletes.
     pub(super) to_delete: RefCell<Vec<RecordedResource>>,
-    /// The logical ids whose states stand or stood for each thing. It is made when it is first needed.
+    /// The logical ids whose states stand or stood for each physical resource. It is made when it is first
+    /// needed.
     index: RefCell<Option<HashMap<ResourceIdentity, BTreeSet<String>>>>,
     locks: RefCell<HashMap<ResourceIdentity, Arc<Mutex<()>>>>,
-    /// The things of other stacks, as far as they were needed.
+    /// The physical resources of other stacks, as far as they were needed.
     elsewhere: Mutex<HashMap<Reach, BTreeMap<ResourceIdentity, RecordKey>>>,
 }
 
@@ -106,7 +107,7 @@ pub(super) fn all_recorded(record: &Record) -> Vec<RecordedResource> {
     live.chain(record.pending_states().map(|(id, state)| RecordedResource::pending(id, state))).collect()
 }
 
-/// Returns the things that a resource state has, or is about to have.
+/// Returns the physical resources that a resource state has, or is about to have.
 pub(super) fn concerned(logical_id: &str, state: &ResourceState) -> BTreeSet<ResourceIdentity> {
     let described = identity::described(state.resource_type(), state.properties());
     let mut identities: BTreeSet<_> = described.into_iter().map(|it| it.identity).collect();
@@ -116,7 +117,7 @@ pub(super) fn concerned(logical_id: &str, state: &ResourceState) -> BTreeSet<Res
     identities
 }
 
-/// The right to work on some things. It ends when it is dropped.
+/// The right to work on some physical resources. It ends when it is dropped.
 pub(super) type Locked = Vec<OwnedMutexGuard<()>>;
 
 impl<'h> Engine<'h> {
@@ -129,7 +130,7 @@ impl<'h> Engine<'h> {
             open: RefCell::new(found.open.clone()),
             intents: Cell::new(found.intents),
             in_use_until: Cell::new(0),
-            // An earlier slice may have changed some just now.
+            // An earlier invocation may have changed some just now.
             permissions_changed: Cell::new(if found.intents > 0 { host.now() } else { 0 }),
             usable: RefCell::default(),
             undeletable: RefCell::default(),
@@ -186,17 +187,18 @@ impl<'h> Engine<'h> {
         identity::physical_resources(logical_id, state).into_iter().map(locate).collect()
     }
 
-    /// Returns the identifier of the resource of a resource state.
+    /// Returns the identifier of a resource on record.
     pub(super) fn identifier(&self, state: &ResourceState) -> String {
         self.physical_resources("", state).into_iter().next().map(|it| it.identifier).unwrap_or_default()
     }
 
-    /// Whether the time of this slice is over. Then no new step starts, and calls that still run are left to the next slice.
+    /// Whether the time budget is spent. Then no new step starts, and calls that still run are left to the
+    /// next invocation.
     pub(super) fn is_late(&self) -> bool {
         self.host.now() >= self.settings.budget.ends
     }
 
-    /// Waits, but not past the end of the slice.
+    /// Waits, but not past the end of the time budget.
     pub(super) async fn pause(&self, millis: u64, jitter: bool) {
         let left = u64::try_from(self.settings.budget.ends - self.host.now()).unwrap_or(0);
         self.host.sleep(millis.min(left), jitter && millis <= left).await;
@@ -244,8 +246,8 @@ impl<'h> Engine<'h> {
         note(&mut self.index(), logical_id, state);
     }
 
-    /// Returns the resource states that stand for a thing, except `own`. What is only to be thrown away, or has left
-    /// for another stack, does not count.
+    /// Returns the resource states that stand for a physical resource, except `own`. What is only to be
+    /// thrown away, or has left for another stack, does not count.
     pub(super) fn other_users(
         &self,
         identity: &ResourceIdentity,
@@ -261,7 +263,7 @@ impl<'h> Engine<'h> {
         index.get(identity).into_iter().flatten().flat_map(|id| self.resources_of(id)).filter(holds).collect()
     }
 
-    /// Returns another stack that has a thing on record.
+    /// Returns another stack that has a physical resource on record.
     pub(super) async fn other_owner(
         &self,
         identity: &ResourceIdentity,
@@ -286,7 +288,8 @@ impl<'h> Engine<'h> {
         Ok(known.entry(reach).or_insert(identities).get(identity).cloned())
     }
 
-    /// Waits until no other step works on these things. They are taken in their order, so two steps never wait for each other.
+    /// Waits until no other step works on these physical resources. They are taken in their order, so two
+    /// steps never wait for each other.
     pub(super) async fn lock(&self, identities: &BTreeSet<ResourceIdentity>) -> Locked {
         let mut locked = Vec::new();
         for identity in identities.iter().filter(|_| Safeguard::LockIdentities.is_on()) {
@@ -296,8 +299,8 @@ impl<'h> Engine<'h> {
         locked
     }
 
-    /// Returns the things that a step for a logical id may write. An update of a role writes all of its policies back as it has read
-    /// them, also those of other resource states.
+    /// Returns the physical resources that a step for a logical id may write. An update of a role writes all
+    /// of its policies back as it has read them, also those of other resource states.
     pub(super) fn identities_of(&self, logical_id: &str) -> BTreeSet<ResourceIdentity> {
         let mut identities = BTreeSet::new();
         for RecordedResource { state, .. } in self.resources_of(logical_id) {
@@ -317,7 +320,7 @@ fn note(index: &mut HashMap<ResourceIdentity, BTreeSet<String>>, logical_id: &st
     }
 }
 
-/// Returns from a function unless a call or step has come to its end in this slice.
+/// Returns from a function unless a call or step has come to its end in this invocation.
 macro_rules! finish {
     ($end:expr) => {
         if $end == $crate::protocol::call::End::Later {

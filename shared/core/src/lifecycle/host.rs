@@ -69,8 +69,8 @@ pub trait Host {
     /// Withdraws the [exports](Step::exports) of a step. Fails while a stack outside of the run imports one.
     fn withdraw_exports<'a>(&'a self, step: &'a Step) -> Pending<'a, Result<()>>;
 
-    /// Reserves a thing for this stack. Returns `false` if another stack was first. `overwrites` says whether its create
-    /// succeeds although the thing exists.
+    /// Reserves a physical resource for this stack. Returns `false` if another stack was first. `overwrites`
+    /// says whether its create succeeds although the resource exists.
     fn claim<'a>(&'a self, identity: &'a ResourceIdentity, overwrites: bool) -> Pending<'a, Result<bool>>;
 
     /// Shows the records of other stacks to `visit`, except of those that the same run destroys.

@@ -1,4 +1,5 @@
-//! Makes the record true again before a run is planned: it settles open calls, and reads what failed deletes have left.
+//! Makes the record true again before a run is planned: it recovers open calls, and reads what failed deletes
+//! have left.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +38,7 @@ fn unsure(record: &Record) -> BTreeSet<String> {
 }
 
 impl Engine<'_> {
-    /// Settles what earlier runs have left.
+    /// Recovers what earlier runs have left.
     pub async fn recover(&self) -> Result<Worked> {
         let calls: Vec<Intent> = self.open.borrow().iter().map(|open| open.intent.clone()).collect();
         let planned = |it: &Intent| PlannedStep {

@@ -73,7 +73,7 @@ impl Engine<'_> {
             retirement::keep_as_planned(&mut deletes, plan);
             Ok::<_, crate::Error>(deletes)
         };
-        // An earlier slice may have made the deployment, and not yet given it to the stage.
+        // An earlier invocation may have made the deployment, and not yet given it to the stage.
         let is_of_api =
             |state: &ResourceState| snapshot(state.resource_type()).is_some_and(|it| it.parent.is_some());
         if self.waiting().iter().any(|it| is_of_api(&it.state))

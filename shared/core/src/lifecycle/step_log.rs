@@ -1,4 +1,4 @@
-//! This module notes what the steps of a slice do, for people: `progress.json` while they run, and
+//! This module notes what the steps of an invocation do, for people: `progress.json` while they run, and
 //! `result.json` afterwards.
 
 use std::cell::RefCell;
@@ -9,7 +9,7 @@ use crate::run::reports::progress::Progress;
 use crate::run::steps::apply::{DoneStep, PlannedStep, Work, logical_id};
 use crate::schedule::Schedule;
 
-/// What the steps of a slice have done, and what they do now.
+/// What the steps of an invocation have done, and what they do now.
 #[derive(Default)]
 pub struct StepLog {
     /// The finished steps that had an effect.
@@ -31,12 +31,12 @@ impl StepLog {
         self.planned.replace(steps.into_iter().map(|(id, step)| (id, step.into())).collect());
     }
 
-    /// Notes that a step starts. If an earlier slice of this run has begun its call, the step has started
-    /// then.
+    /// Notes that a step starts. If an earlier invocation of this run has begun its call, the step has
+    /// started then.
     pub(super) fn start(&self, engine: &Engine<'_>, id: &str) {
         let recovers = self.planned.borrow().get(id).is_some_and(|step| step.operation == Work::Recover);
         let open = engine.open.borrow();
-        // A call to be settled is that of another run.
+        // A call to be recovered is that of another run.
         let calls = open.iter().filter(|open| !recovers && open.intent.logical_id == logical_id(id));
         let since = calls.map(|open| open.intent.at).min().unwrap_or_else(|| engine.host.now());
         self.running.borrow_mut().insert(id.to_owned(), since);

@@ -20,7 +20,7 @@ const MOST_STEPS: usize = 100;
 /// How a step ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StepEnd {
-    /// Some of its calls have not ended. A later slice continues with the step.
+    /// Some of its calls have not ended. A later invocation continues with the step.
     Later,
     /// It uses an attribute that AWS does not return yet, because the resource is still being created. It
     /// starts again after that.
@@ -128,7 +128,7 @@ impl Engine<'_> {
         let is_interrupted = is_later || schedule.borrow().has_ready();
         error_of_steps(errors, others, is_interrupted)?;
         if is_interrupted {
-            // The next slice tries the failed steps again, so they have not failed yet.
+            // The next invocation tries the failed steps again, so they have not failed yet.
             self.log.failed.borrow_mut().truncate(failed_earlier);
         }
         Ok(if schedule.borrow().is_done() { End::Done } else { End::Later })

@@ -95,7 +95,7 @@ impl<'a> Target<'a> {
         plan::comparable(state, &self.node()).into_owned()
     }
 
-    /// Decides what has to be done with the resource of a resource state.
+    /// Decides what has to be done with a resource on record.
     pub fn required_change(&self, state: &ResourceState) -> RequiredChange {
         let (type_name, desired) = (self.type_name(), &self.desired);
         let provider = choose(Subject::Planned { type_name, properties: desired, state: Some(state) });

@@ -21,14 +21,14 @@ use crate::state::{self, Change, Record, ResourceState};
 use crate::template::DeletionPolicy;
 
 impl Engine<'_> {
-    /// Brings the stack back to the resource states that it had before this run. `goes_on` says whether an earlier
-    /// slice has begun with it.
+    /// Brings the stack back to the resource states that it had before this run. `goes_on` says whether an
+    /// earlier invocation has begun with it.
     pub(super) async fn undo(&self, plan: &Plan, goes_on: bool) -> Result<End> {
         self.stop_waiting().await;
         self.allow_late_release(&plan.applies).await?;
-        // A call of the rollback that has failed is not repeated by each slice.
+        // A call of the rollback that has failed is not repeated by each invocation.
         let failed = RefCell::new(BTreeMap::new());
-        // Calls that are still open decide what there is to undo, so they are settled first.
+        // Calls that are still open decide what there is to undo, so they are recovered first.
         let steps = plan.applies.iter().map(|step| (step.id.clone(), Vec::new(), 1));
         let recovered = self.run(OtherSteps::Stop, steps, async |id| {
             let is_undoing = goes_on && self.is_undoing(plan.step(id)?);
@@ -128,7 +128,7 @@ impl Engine<'_> {
             }) {
                 keep_stack(&mut state, &now);
                 if now.token() != state.token() && !schema::is_expanded(state.resource_type()) {
-                    // An earlier slice of the rollback has created it again.
+                    // An earlier invocation of the rollback has created it again.
                     state = now;
                 }
             }
@@ -192,7 +192,7 @@ impl Engine<'_> {
         self.dispose(&own, DeletionPolicy::Delete).await
     }
 
-    /// Whether another resource state stands for a thing of this one.
+    /// Whether another resource state stands for a physical resource of this one.
     fn is_shared(&self, own: &RecordedResource) -> bool {
         self.physical_resources(&own.logical_id, &own.state)
             .iter()
@@ -386,8 +386,8 @@ fn orphaned(state: &ResourceState) -> ResourceState {
     state
 }
 
-/// Notes the single-resource stack in a row that goes back to an earlier state. CloudFormation may have imported the resource only
-/// in the failed run, and keeps it there. It may also have replaced it.
+/// Notes the single-resource stack in a resource state that a rollback restores. CloudFormation may have
+/// imported the resource only in the failed run, and keeps it there. It may also have replaced it.
 fn keep_stack(state: &mut ResourceState, now: &ResourceState) {
     if let Some(stack) = now.stack() {
         state.set_stack(stack);

@@ -15,7 +15,7 @@ use crate::value::GeneratedSecret;
 use crate::{plan, schema};
 
 impl Target<'_> {
-    /// Returns the patch for the resource of a resource state, with placeholders for secrets.
+    /// Returns the patch for a resource on record, with placeholders for secrets.
     pub(super) fn patch(&self, state: &ResourceState) -> Vec<Value> {
         let mut before = self.before(state);
         schema::coerce(&self.schema, &mut before);
@@ -44,7 +44,7 @@ impl Target<'_> {
 }
 
 impl Engine<'_> {
-    /// Brings the resource of a resource state to the desired state.
+    /// Brings a resource on record to the desired state.
     pub(super) async fn update(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
         if target.by_type.has_parts() {
             Box::pin(self.write_parts(target, state, Vec::new())).await

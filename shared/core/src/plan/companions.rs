@@ -10,7 +10,7 @@ pub fn on_delete(state: &ResourceState) -> OnDelete {
     companion(state.resource_type()).map_or(OnDelete::KeepsData, |it| (it.on_delete)(state.properties()))
 }
 
-/// Whether `resource` is a companion whose handler works on the resource of `target`.
+/// Whether `state` is that of a companion whose handler works on the resource of `target`.
 pub fn works_on(state: &ResourceState, target: &ResourceState) -> bool {
     companion(state.resource_type()).is_some_and(|it| {
         it.target_type == target.resource_type() && state.properties()[it.target] == target.physical_id()

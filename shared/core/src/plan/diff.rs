@@ -213,9 +213,10 @@ pub fn changes_shared_list(type_name: &str, patch: &[Value]) -> bool {
     patch.iter().filter_map(patched).any(is_shared)
 }
 
-/// Keeps in a patch what other resources have added to lists: the items of the `live` model that were not deployed with the
-/// resource of this resource state. A failed update may have deployed some, too. Of the rules of a security group that
-/// were changed by hand, only those stay that are other resources on record, because the rest is what has to be undone.
+/// Keeps in a patch what other resources have added to lists: the items of the `live` model that were not
+/// deployed with this resource. A failed update may have deployed some, too. Of the rules of a security group
+/// that were changed by hand, only those stay that are other resources on record, because the rest is what
+/// has to be undone.
 ///
 /// # Errors
 /// Fails if they contain a secret, whose text the model does not have.

@@ -1,4 +1,4 @@
-//! Says which things in AWS a resource state stands for, whatever its type and logical id.
+//! Says which physical resources a resource state stands for, whatever its type and logical id.
 //!
 //! An `AWS::IAM::Policy`, an `AWS::IAM::RolePolicy` and an item in the `Policies` of a role may all be the same inline policy.
 
@@ -11,7 +11,7 @@ use crate::state::ResourceState;
 use crate::value::MASK;
 use crate::{json, provider, schema};
 
-/// A thing in AWS. Equal values are the same thing, within an account and a region.
+/// The identity of a physical resource. Equal values name the same one, within an account and a region.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 #[display("the {kind} `{name}`")]
 pub struct ResourceIdentity {
@@ -20,7 +20,7 @@ pub struct ResourceIdentity {
 }
 
 impl ResourceIdentity {
-    /// Returns the thing that a resource is. Returns `None` if only its create will tell.
+    /// Returns the identity of a resource. Returns `None` if only its create will tell.
     pub fn of(type_name: &str, identifier: Option<&str>, properties: &Value) -> Option<Self> {
         let facts = facts(type_name);
         // The stored form of a secret does not tell whether two are the same.
@@ -42,12 +42,12 @@ impl ResourceIdentity {
         Some(Self { kind, name })
     }
 
-    /// Whether the thing is named after the resource of a resource state, as a policy is after its role.
+    /// Whether the resource is named after a resource on record, as a policy is after its role.
     pub fn belongs_to(&self, parent: &ResourceState) -> bool {
         self.name.split('|').any(|part| part.eq_ignore_ascii_case(parent.physical_id()))
     }
 
-    /// Whether the thing is the same in all regions.
+    /// Whether the resource is the same in all regions.
     pub fn is_global(&self) -> bool {
         is_of_iam(&self.kind)
     }
@@ -58,7 +58,7 @@ impl ResourceIdentity {
     }
 }
 
-/// A thing that exists, and that a call deletes when its state goes.
+/// A physical resource that exists, and that a call deletes when its state goes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PhysicalResource {
     pub identity: ResourceIdentity,
@@ -66,7 +66,7 @@ pub struct PhysicalResource {
     pub identifier: String,
 }
 
-/// Returns the resource of a resource state, or its parts.
+/// Returns the physical resource that a resource state names, or its parts.
 pub fn physical_resources(logical_id: &str, state: &ResourceState) -> Vec<PhysicalResource> {
     let properties = state.properties();
     let physical = |(type_name, identifier): (String, String)| {
@@ -85,7 +85,7 @@ pub fn physical_resources(logical_id: &str, state: &ResourceState) -> Vec<Physic
     provider::identifiers(state).into_iter().filter_map(physical).collect()
 }
 
-/// A thing that properties describe, with its own properties.
+/// A physical resource that properties describe, with its own properties.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Described {
     pub identity: ResourceIdentity,
@@ -102,7 +102,8 @@ impl Described {
     }
 }
 
-/// Returns the things that a resource with these properties is, as far as the properties tell.
+/// Returns the physical resources that make up a resource with these properties, as far as the properties
+/// tell.
 pub fn described(type_name: &str, properties: &Value) -> Vec<Described> {
     match schema::expand(type_name, properties) {
         Some(parts) => {
@@ -112,8 +113,8 @@ pub fn described(type_name: &str, properties: &Value) -> Vec<Described> {
     }
 }
 
-/// Returns the things that the resource of a resource state has in a list if it has these properties, such as the
-/// policies of a role.
+/// Returns the attachments that a resource has in a list if it has these properties, such as the policies of
+/// a role.
 pub fn embedded(state: &ResourceState, properties: &Value) -> Vec<Described> {
     let Some(embedded) = &facts(state.resource_type()).embedded else { return Vec::new() };
     let items = properties[embedded.list].as_array().into_iter().flatten().filter(|item| item.is_object());
@@ -125,7 +126,8 @@ pub fn embedded(state: &ResourceState, properties: &Value) -> Vec<Described> {
     items.filter_map(describe).collect()
 }
 
-/// Returns all things that a resource state stands for, also those that a failed update may have added.
+/// Returns all physical resources that a resource state stands for, also those that a failed update may have
+/// added.
 pub fn identities(logical_id: &str, state: &ResourceState) -> BTreeSet<ResourceIdentity> {
     let attempted: Value = state.attempted().map(|(name, value)| (name, value.clone())).collect();
     let lists =

@@ -14,7 +14,7 @@ pub use crate::state::Remnant;
 use crate::state::ResourceState;
 use crate::template::DeletionPolicy;
 
-/// Whose a thing on record is.
+/// Who owns a physical resource on record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ownership {
     Own,

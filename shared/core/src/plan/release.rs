@@ -129,7 +129,7 @@ pub fn copied_policies(template: &Value) -> Vec<InlinePolicy> {
     copies.and_then(|copies| serde_json::from_value(copies).ok()).unwrap_or_default()
 }
 
-/// Returns the inline policies in a row.
+/// Returns the inline policies of a resource.
 fn inline_policies(state: &ResourceState) -> Vec<InlinePolicy> {
     let policies = identifiers(state).into_iter().filter_map(|(type_name, identifier)| {
         let of = facts(&type_name).inline_policy_of?.to_owned();

@@ -33,8 +33,8 @@ impl Change {
     }
 }
 
-/// Returns a resource state `{id, change, who, what}` for each right that the plan widens. `who` are the identities to
-/// which a policy belongs. `what` is the whole statement or rule, or the ARN of a policy.
+/// Returns an entry `{id, change, who, what}` for each right that the plan widens. `who` are the identities
+/// to which a policy belongs. `what` is the whole statement or rule, or the ARN of a policy.
 pub(super) fn widened(plan: &Plan) -> Vec<Value> {
     plan.steps().flat_map(of_step).collect()
 }
@@ -77,8 +77,8 @@ fn of_statements(before: &Value, after: &Value) -> Vec<(Change, Value)> {
     allows.chain(denied_no_longer.map(|statement| (Change::NoLongerDeny, statement))).collect()
 }
 
-/// Returns a resource state `{property, before}` for each statement that an update removes, and `{property, after}` for
-/// each that it adds.
+/// Returns an entry `{property, before}` for each statement that an update removes, and `{property, after}`
+/// for each that it adds.
 pub(super) fn changed_statements(before: &Value, after: &Value) -> Vec<Value> {
     let properties: indexmap::IndexSet<&String> =
         [after, before].into_iter().filter_map(Value::as_object).flat_map(|it| it.keys()).collect();

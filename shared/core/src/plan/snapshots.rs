@@ -99,7 +99,7 @@ impl<'c> Capture<'c> {
         if has_leftovers { Some(WITH_LEFTOVERS.to_owned()) } else { self.digest(record) }
     }
 
-    /// Notes in a row that its snapshot shows the sources as they are now.
+    /// Notes in a resource state that its snapshot shows the sources as they are now.
     pub fn note(&self, state: &mut ResourceState, record: &Record, is_wanted: &dyn Fn(&str) -> bool) {
         state.change_own(|own| own.source_digest.set(self.state(record, is_wanted)));
     }

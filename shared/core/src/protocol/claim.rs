@@ -1,4 +1,4 @@
-//! Reserves the name of a thing in AWS while a stack creates it.
+//! Reserves the name of a physical resource while a stack creates it.
 //!
 //! Some creates overwrite what exists. Two stacks could both find nothing, and both write.
 
@@ -9,7 +9,7 @@ use crate::format::Format;
 use crate::name::RecordKey;
 use crate::plan::identity::ResourceIdentity;
 
-/// Who is about to create a thing.
+/// Who is about to create a physical resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
     pub stack: RecordKey,
@@ -27,8 +27,8 @@ impl Claim {
         format!("claims/{}", Digest::of(format!("{region} {identity}").as_bytes()))
     }
 
-    /// Whether this claim stands against another. `locked_by` is the execution that holds the lock of this claim's stack. Once
-    /// that lock is gone, AWS shows whether the thing exists.
+    /// Whether this claim stands against another. `locked_by` is the execution that holds the lock of this
+    /// claim's stack. Once that lock is gone, AWS shows whether the resource exists.
     pub fn excludes(&self, other: &Self, locked_by: Option<&str>) -> bool {
         self.stack != other.stack && (self.execution == other.execution || locked_by == Some(&self.execution))
     }

@@ -85,7 +85,7 @@ enum Entering {
     Starting {
         hold: bool,
     },
-    /// The journal is read together with the first look at the lock.
+    /// The journal is read together with the first read of the lock.
     ReadingLock(Hold),
     Holding(Hold),
     Reading,
@@ -94,7 +94,7 @@ enum Entering {
     Waiting(Entered),
     /// The wait is over, and the fence is renewed until this time.
     Renewing(Entered, i64),
-    /// The records are read together with the second look at the lock.
+    /// The records are read together with the second read of the lock.
     ReadingLockAgain(Entered, Hold),
     HoldingOn(Entered, Hold),
     /// The invocation takes its fence back and then fails with this error.
@@ -586,7 +586,7 @@ pub enum JournalRemainder {
 #[derive(Clone, Debug, PartialEq)]
 enum Closing {
     Starting,
-    /// The journal is removed together with the look at the lock.
+    /// The journal is removed together with the read of the lock.
     Removing(Release),
     Appending(Append),
     Releasing(Release),

@@ -27,8 +27,8 @@ pub struct Taken {
 
 /// The machine that takes the lock of a stack. It also succeeds if this run has taken the lock already.
 ///
-/// Fails with `StackLocked` if someone else holds the lock. The error names the holder, the operation and the
-/// times, and says how to free the lock.
+/// Fails with `StackLocked` if someone else holds the lock. The error names the lock owner, the operation and
+/// the times, and says how to free the lock.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Acquire {
     key: RecordKey,
@@ -277,16 +277,16 @@ pub struct Broken {
     pub holder: Option<String>,
 }
 
-/// Whether a lock may be broken without proof that its holder has ended: nobody can tell whether it has, and
+/// Whether a lock may be broken without proof that its owner has ended: nobody can tell whether it has, and
 /// the lock has expired.
 fn is_given_up(lock: &Lock, liveness: Liveness, now: i64) -> bool {
     liveness == Liveness::Unknown && lock.has_expired(now)
 }
 
-/// The machine by which a person breaks a lock whose holder is surely dead. Its output is `None` if there was
+/// The machine by which a person breaks a lock whose owner is surely dead. Its output is `None` if there was
 /// no lock.
 ///
-/// Fails with `StackLocked` while the execution of the holder may still be running.
+/// Fails with `StackLocked` while the execution of the owner may still be running.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Unlock {
     key: RecordKey,

@@ -3,8 +3,8 @@
 //! Most of it consists of machines, which decide step by step and leave the requests to their callers
 //! ([`step`]). They take and release the [`lock`] of a stack, let an invocation enter and leave a stack
 //! ([`fence`]), do the [`handshake`] with other stacks, and make each [`call`] from its intent to its
-//! outcome. The other modules are the document of the [`journal`], the choice of a provider ([`routing`])
-//! and the rules for undoing a run ([`rollback`]). How a run ends is decided in [`crate::run::steps::finish`].
+//! outcome. The other modules are the document of the [`journal`] and the rules for undoing a run
+//! ([`rollback`]). How a run ends is decided in [`crate::run::steps::finish`].
 
 pub mod call;
 pub mod claim;

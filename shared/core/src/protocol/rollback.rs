@@ -86,7 +86,7 @@ fn has_failed(before: &ResourceState, now: &ResourceState) -> bool {
 /// restored only after the resources on which it depends: the old code of a handler, or the old permissions of a role. So the
 /// restore of such a resource comes after theirs, and they do not wait for it.
 pub fn order(steps: &[Undo], dependents: impl Fn(&str) -> Vec<String>) -> Vec<Vec<String>> {
-    // Each answer takes a look at all steps of the plan.
+    // Each call of `dependents` goes through all steps of the plan.
     let known: RefCell<BTreeMap<String, Vec<String>>> = RefCell::default();
     let dependents = |id: &str| -> Vec<String> {
         known.borrow_mut().entry(id.to_owned()).or_insert_with(|| dependents(id)).clone()

@@ -1,6 +1,6 @@
-//! A run does not wait until AWS has spread a new web distribution to all edge locations (rule P31).
-//! This module says what is noted about such resources for the schedule that follows them, and what the
-//! answers of Cloud Control mean for them.
+//! A run does not wait until AWS has spread a new web distribution to all edge locations (rule P31). This
+//! module says what is noted about such resources for the schedule that follows them, and what the responses
+//! of Cloud Control mean for them.
 
 use serde::{Deserialize, Serialize};
 

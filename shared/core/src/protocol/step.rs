@@ -68,7 +68,7 @@ pub enum Effect {
     /// Reads the records of the stack and of its nested stacks, and applies the changes of a journal to them.
     /// The response is [`Reply::Done`].
     ReadRecords(Box<Journal>),
-    /// Writes these records with `If-Match`, even if nothing has changed. A write that an earlier holder of
+    /// Writes these records with `If-Match`, even if nothing has changed. A write that an earlier owner of
     /// the lock has sent then fails, because the `ETag` is another one. The response is [`Reply::Done`].
     Rewrite,
     /// Brings the records of a stack of the run, and of its nested stacks, to a [`Draft`]. Saves those that
@@ -97,15 +97,15 @@ pub enum Effect {
     /// Asks for the status of a request. The response is [`Reply::ProviderResult`].
     Poll { request_token: String },
     /// Looks for the delete of a resource among the requests since a time in milliseconds since 1970. The
-    /// answer is [`Reply::Found`].
+    /// response is [`Reply::Found`].
     FindDelete { type_name: String, identifier: String, since: i64 },
     /// Reads a resource. The response is [`Reply::Model`].
     ReadModel { type_name: String, identifier: String },
     /// Deletes what a failed create has left, if it is proven that the create has made it. The response is
     /// [`Reply::Is`], and says whether the create may be tried again.
     Discard(PendingDelete),
-    /// Waits for a time, but not past the end of the slice. With `jitter` it waits for a random part of the
-    /// time. The response is [`Reply::Done`].
+    /// Waits for a time, but not past the end of the time budget. With `jitter` it waits for a random part of
+    /// the time. The response is [`Reply::Done`].
     Pause { millis: u64, jitter: bool },
     /// Asks for the number of the next intent, which is unique within the journal. The response is
     /// [`Reply::Number`].
@@ -179,7 +179,7 @@ pub(crate) fn only(replies: Vec<Reply>) -> Reply {
     <[Reply; 1]>::try_from(replies).map_or_else(|_| Reply::Failed(out_of_step()), |[reply]| reply)
 }
 
-/// Returns all answers.
+/// Returns all responses.
 ///
 /// # Errors
 /// Returns the first failure among them.

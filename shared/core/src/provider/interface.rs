@@ -2,7 +2,7 @@
 //!
 //! A response says whether anything may have changed:
 //!
-//! | answer | changed |
+//! | response | changed |
 //! |---|---|
 //! | [`Refused`](super::Refused) | nothing |
 //! | the same with `unknown` | nobody knows, so the call is sent again under its token |
@@ -48,7 +48,8 @@ pub trait Provider {
         Box::pin(ready(Ok(None)))
     }
 
-    /// Returns the identifier of what a create with these properties would overwrite: see [`services::looks`].
+    /// Returns the identifier of what a create with these properties would overwrite: see
+    /// [`crate::services::has_existence_check`].
     fn find_existing<'a>(
         &'a self,
         _type_name: &'a str,

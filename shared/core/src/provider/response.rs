@@ -43,7 +43,7 @@ pub struct Refused {
 }
 
 impl Refused {
-    /// Whether the same question may be asked again.
+    /// Whether the same request may be sent again.
     pub fn may_pass(&self) -> bool {
         self.throttled || self.unknown
     }

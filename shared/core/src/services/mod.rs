@@ -8,9 +8,10 @@
 //! Cloud Control does not support some types at all. For these, the service is the only way
 //! ([`is_only_way`]).
 //!
-//! Each type has a file, in which its calls stand in their order as plain code. [`Calls::call`] returns the response if
-//! it is known already. Otherwise the code ends with the request, and runs again from its beginning with one more
-//! answer. So it is a pure function, and a run that died in the middle carries out the same calls again.
+//! Each type has a file, in which its calls stand in their order as plain code. [`Calls::call`] returns the
+//! response if it is known already. Otherwise the code ends with the request, and runs again from its
+//! beginning with one more response. So it is a pure function, and a run that died in the middle carries out
+//! the same calls again.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -192,13 +193,13 @@ pub fn region_of_existence_check(type_name: &str, desired: &Value) -> Option<Reg
     sns_subscription::region(desired).filter(|_| type_name == sns_subscription::TYPE.name)
 }
 
-/// Returns what follows after the responses so far, to find out whether the thing exists already that a create
-/// of `task.desired` would make. All requests only read. `task.region` must be that of [`region_of_existence_check`], if
-/// that names one.
+/// Returns what follows after the responses so far, to find out whether the resource exists already that a
+/// create of `task.desired` would make. All requests only read. `task.region` must be that of
+/// [`region_of_existence_check`], if that names one.
 ///
-/// At the end, the model is `{}` and the identifier is that of the thing. The model is `Null` if the thing or
-/// its parent does not exist. Only the properties that name the thing count, so the look also serves a create
-/// through Cloud Control.
+/// At the end, the model is `{}` and the identifier is that of the resource. The model is `Null` if the
+/// resource or its parent does not exist. Only the properties that name the resource count, so the check also
+/// serves a create through Cloud Control.
 pub fn next_of_existence_check(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
     let Some(check) = EXISTENCE_CHECKS.iter().find(|check| check.name == task.type_name) else {
         return Next::ByCloudControl;

@@ -17,7 +17,7 @@ pub fn without_other_resources(resource: &Resource, found: &mut Value, all: &[Re
     }
 }
 
-/// Returns what AWS has for the resource of a resource state, without the items that are other resources on record.
+/// Returns what AWS has for a resource on record, without the items that are other resources on record.
 pub fn without_recorded(record: &Record, state: &ResourceState, live: &Value) -> Value {
     let mut own = live.clone();
     let resources = |state: &ResourceState| of_state("", state).unwrap_or_default();

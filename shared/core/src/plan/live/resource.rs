@@ -1,4 +1,4 @@
-//! Lists what has to be read to check the resource of a resource state.
+//! Lists what has to be read to check a resource on record.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,4 @@
-//! Says which values of AWS may be told and kept. People type secrets into variables and parameters.
+//! Says which values of AWS may be shown and stored. People type secrets into variables and parameters.
 
 use serde_json::Value;
 

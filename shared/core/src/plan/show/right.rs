@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-/// Describes a resource state of the field `rights` of a plan's document.
+/// Describes an entry of the field `rights` of a plan's document.
 pub(super) fn in_words(right: &Value) -> String {
     let content = &right["what"];
     let name = || right["id"].as_str().unwrap_or_default().to_owned();
@@ -21,7 +21,7 @@ pub(super) fn in_words(right: &Value) -> String {
     }
 }
 
-/// Describes a resource state of the field `statements` of a resource.
+/// Describes an entry of the field `statements` of a resource.
 pub(super) fn statement_in_words(entry: &Value) -> String {
     let (sign, content) = entry.get("after").map_or(('-', &entry["before"]), |after| ('+', after));
     let mut words = vec![sign.to_string(), text(&content["Effect"])];

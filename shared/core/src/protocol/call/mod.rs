@@ -130,7 +130,7 @@ pub struct TimeBudget {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     Done,
-    /// The slice ended before the call or step did. The next slice continues it.
+    /// The time budget ended before the call or step did. The next invocation continues it.
     Later,
 }
 
@@ -288,8 +288,8 @@ impl Machine for Call {
     }
 }
 
-/// The machine that finds out the outcome of a call that an earlier slice or run left open (rules P1, P10).
-/// It succeeds even if that call failed, because the step of the call then tries again.
+/// The machine that finds out the outcome of a call that an earlier invocation or run left open (rules P1,
+/// P10). It succeeds even if that call failed, because the step of the call then tries again.
 ///
 /// Fails with `UnknownOutcome` if the outcome can no longer be found out.
 #[derive(Clone, Debug, PartialEq)]
@@ -305,8 +305,8 @@ impl Recover {
         Self { budget, open, carry: None, may_fail: false }
     }
 
-    /// Continues a call of the same run. It fails if that call has failed for good. Otherwise a step whose call always fails after
-    /// more than one slice would repeat it forever.
+    /// Continues a call of the same run. It fails if that call has failed for good. Otherwise a step whose
+    /// call always fails after more than one invocation would repeat it forever.
     pub fn of_same_run(budget: TimeBudget, open: Open) -> Self {
         Self { may_fail: true, ..Self::new(budget, open) }
     }
@@ -322,8 +322,8 @@ fn is_final(error: &Error, operation: Operation, lasts: i64, is_in_time: bool, a
         has_new_dependencies: is_fresh,
         acting_role,
     };
-    // A step knows another way if such an update is refused. It tries that only in the slice in which it has sent the update, so
-    // one that is slow to fail would be repeated forever.
+    // A step knows another way if such an update is refused. It tries that only in the invocation in which it
+    // has sent the update, so one that is slow to fail would be repeated forever.
     let has_other_way = operation == Operation::Update
         && ["InvalidRequest", "NotFound", "NotUpdatable", "ValidationException"].contains(&code);
     match again(code, error.message(), call) {
