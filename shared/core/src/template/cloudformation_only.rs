@@ -190,13 +190,14 @@ fn refers_to(value: &Value, id: &str) -> bool {
 
 /// Lets commands name another resource.
 fn rename_resource(value: &mut Value, id: &str, other: &str) {
-    let before = format!("--resource {id}");
+    let (before, after) = (format!("--resource {id}"), format!("--resource {other}"));
     edit_strings(value, &mut |text| {
         let mut from = 0;
         while let Some(at) = text.get(from..).and_then(|rest| rest.find(&before)).map(|at| from + at) {
             from = at + before.len();
             if is_end_of_id(text, from) {
-                text.replace_range(at..from, &format!("--resource {other}"));
+                text.replace_range(at..from, &after);
+                from = at + after.len();
             }
         }
     });
@@ -308,6 +309,14 @@ mod tests {
 
     fn resources(document: &Value) -> IndexMap<String, Resource> {
         Template::parse(json!({ "Resources": document }).to_string().as_bytes(), "Web").unwrap().resources
+    }
+
+    #[test]
+    fn a_shorter_id_reaches_every_signal() {
+        let id = "Fleet".repeat(8);
+        let mut script = json!(format!("cfn-init --resource {id}; cfn-signal --resource {id}"));
+        rename_resource(&mut script, &id, "A");
+        assert_eq!(script, "cfn-init --resource A; cfn-signal --resource A");
     }
 
     #[test]
