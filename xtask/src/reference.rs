@@ -1,5 +1,7 @@
 //! Generates the reference pages that follow from the core. `cdkdctl` generates its own.
 
+mod state_record;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 

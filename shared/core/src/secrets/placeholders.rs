@@ -212,11 +212,11 @@ fn lift_at(stored: &Value, pointer: &str, notes: Option<&Value>) -> Node {
 
 /// Restores the secrets in a string by the first note that fits it, if there is one.
 fn lift_text<'n>(text: &str, notes: impl IntoIterator<Item = &'n Value>) -> Node {
-    let noted = notes.into_iter().find_map(|note| match Node::from_document(note) {
+    let fitting = notes.into_iter().find_map(|note| match Node::from_document(note) {
         Ok(Node::Text(pieces)) if pieces.stored().as_deref() == Some(text) => Some(pieces),
         _ => None,
     });
-    Node::Text(noted.unwrap_or_else(|| dynamic_reference::stored_pieces(text)))
+    Node::Text(fitting.unwrap_or_else(|| dynamic_reference::stored_pieces(text)))
 }
 
 /// Returns the JSON pointer of a key in the object at `pointer`.

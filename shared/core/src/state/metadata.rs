@@ -1,4 +1,4 @@
-//! What cdkd notes in the state of a resource: the field `metadata.cdkd` (`docs/state-documents.md`).
+//! What cdkd notes in the state of a resource: the field `metadata.cdkd` (`docs/state-record.md`).
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -24,6 +24,7 @@ pub(super) struct Metadata {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct OwnMetadata {
+    /// How often the logical id got a new resource.
     pub generation: Field<u64>,
     /// The mark of the create, which is the tag `cdkd:token` of the resource.
     pub token: Field<String>,
@@ -31,26 +32,33 @@ pub(crate) struct OwnMetadata {
     pub stack: Field<String>,
     /// The logical id that a moved resource has in its single-resource stack.
     pub id_in_stack: Field<String>,
+    /// The inline policies of a policy with several targets.
     pub parts: List<Part>,
-    /// Which parts of the properties are secrets, where the texts alone do not say so ([`crate::secrets::placeholders::lift`]).
+    /// By JSON pointer, which parts of the properties are secrets, where the text alone does not say so.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub texts: Option<Value>,
     /// The client token of the call that the attributes of a custom resource come from. While the run lasts, it leads to
     /// secret values of the response, which the record does not contain.
     pub answered: Field<String>,
+    /// The create has not ended.
     pub unfinished: Field<bool>,
+    /// The token of the Cloud Control request for a resource that has not stabilized.
     pub settling: Field<String>,
+    /// Not all of an attachment is written.
     pub incomplete: Field<bool>,
+    /// The resource may be gone, so the next run reads it first.
     pub doubtful: Field<bool>,
+    /// Of several resources that share an attachment, the one with the highest rank has written it last.
     pub rank: Field<u64>,
+    /// The properties that the next deploy sets again.
     pub changed_by_hand: List<String>,
     pub attempted: Field<Attempted>,
     /// The properties that a rollback could not take back, because AWS keeps their values.
     pub residue: List<String>,
-    /// It is there if the resource state is only to be thrown away.
+    /// `proven` or `unproven`, in a pending delete that a failed create or a rollback has left.
     pub remnant: Field<Remnant>,
-    /// The digest of what a snapshot has captured. Without it, nothing would tell that a run has changed a source and has ended
-    /// before it made the next snapshot.
+    /// The digest of what a version or an API deployment has captured, or `withLeftovers` if the clean-up
+    /// deletes some of that. It shows that a run has changed a source and has ended before the next snapshot.
     pub source_digest: Field<String>,
     /// It is there in a pending delete that stands for a resource which leaves for another stack.
     pub departure: Field<Verbatim<Departure>>,
@@ -94,7 +102,7 @@ impl Part {
 pub(crate) struct Attempted {
     /// Its client token.
     pub call: Field<String>,
-    /// The properties that it may have changed.
+    /// The values that it should have set. The next deploy sets these properties as its template says.
     pub properties: Field<Object>,
     /// The nonce of the last run that could not undo it.
     pub undo: Field<String>,

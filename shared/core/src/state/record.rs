@@ -36,13 +36,16 @@ pub struct Record {
     version: u64,
     stack_name: Field<String>,
     region: Field<String>,
+    /// The resource states by logical id.
     #[serde(deserialize_with = "Field::strict")]
     pub(super) resources: Field<IndexMap<String, ResourceState>>,
     #[serde(deserialize_with = "Field::strict")]
     pub(super) outputs: Field<Object>,
+    /// By output, which parts are secrets, where the text alone does not say so.
     pub(super) output_texts: Field<Object>,
     #[serde(deserialize_with = "Field::strict")]
     pub(super) imports: List<Verbatim<Import>>,
+    /// The parent of a nested stack, with the next two fields.
     pub(super) parent_stack: Field<String>,
     pub(super) parent_logical_id: Field<String>,
     pub(super) parent_region: Field<String>,
@@ -50,21 +53,30 @@ pub struct Record {
     pub(super) output_reads: List<Verbatim<OutputRead>>,
     #[serde(deserialize_with = "Field::strict")]
     pub(super) cfn_imports: List<Verbatim<CfnImport>>,
+    /// The keys of `outputs` that are exports.
     #[serde(deserialize_with = "Field::strict")]
     pub(super) export_names: List<String>,
+    /// The exports that a run has begun to take away, with their values. They cannot be imported.
     #[serde(deserialize_with = "Field::strict")]
     pub(super) withdrawing: Field<Object>,
+    /// By export, a list of earlier values that consumers hold without their provenance.
     pub(super) superseded: Field<Object>,
+    /// The names that a run of this stack is about to export.
     #[serde(deserialize_with = "Field::strict")]
     pub(super) claims: List<String>,
+    /// The exports that stay only for their importers, with the ids of the resources that they name.
     pub(super) retired: Field<Verbatim<RetiredExports>>,
+    /// By export, where the values come from that the stack exports or remembers.
     pub(super) origins: Field<Verbatim<Provenances>>,
+    /// In a root, the fingerprints of the resources that an export has ever named.
     pub(super) exposed: List<String>,
+    /// By export, where the imported values come from that the resources may have.
     pub(super) holds: Field<Verbatim<Provenances>>,
     pub(super) proxy_stack: Field<Verbatim<ProxySettings>>,
     #[serde(deserialize_with = "Field::strict")]
     pending_deletes: List<StoredDelete>,
     deploy: Field<Verbatim<Deploy>>,
+    /// The digest of the resources, outputs and settings as cdkd has written them.
     pub(super) checksum: Field<Digest>,
     #[serde(flatten)]
     unknown: Object,
@@ -72,7 +84,7 @@ pub struct Record {
     last_modified: Field<i64>,
 }
 
-/// A [`PendingDelete`] as a record has it. Plans and journals have the resource state in a field of its own.
+/// A resource that a replacement left behind, or that AWS refused to delete, in the form of a record.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct StoredDelete {
@@ -109,8 +121,8 @@ pub struct Deploy {
     #[serde_with(skip_apply)]
     #[serde(default, deserialize_with = "or_default")]
     pub deployed: bool,
-    /// The digest of the [revision](crate::revision) that was published last. Only the record of a root has it. The next four fields are
-    /// copies from the revision.
+    /// The digest of the revision that was published last. Only the record of a root has it. The next four
+    /// fields are copies from the revision.
     pub revision: Option<Digest>,
     /// The parameter values, in stored form.
     pub parameters: Map<String, Value>,
@@ -119,16 +131,15 @@ pub struct Deploy {
     /// The role of the stack, if it is not that of cdkd (rule U9).
     pub role: Option<RoleArn>,
     pub attempt: Option<Attempt>,
-    /// The ids of the resources that the revision does not have, and that its deploy has yet to delete. Pending deletes
-    /// have a [`Deploy::pending_id`].
+    /// The ids of the resources that the revision does not have, and that its deploy has yet to delete. `Id#`
+    /// stands for the pending deletes of `Id`.
     pub left_over: Vec<String>,
     /// Whether another tool has deployed the stack, and cdkd has published no revision since.
     #[serde(rename = "takenOver")]
     pub is_taken_over: bool,
-    /// For each export that the last successful deploy imported, the
-    /// [`digest`](crate::references::extract::digest) of the value that the stack was built on.
+    /// By export, the digest of the value that the last successful deploy imported.
     pub built_on: Map<String, Value>,
-    /// Whether changes made by hand were accepted since the last successful deploy, so that the next one undoes them.
+    /// Whether drift was accepted since the last successful deploy, so that the next one undoes it.
     #[serde(rename = "acceptedChanges")]
     pub has_accepted_changes: bool,
     /// The generated names of resources that were deleted by hand, by logical id and type. The next deploy gives them again.

@@ -73,7 +73,7 @@ pub struct CfnImport {
 /// The retired exports, each with the ids of the resources that it names.
 pub type RetiredExports = BTreeMap<String, BTreeSet<String>>;
 
-/// What the [proxy stack](crate::references::proxy) of a stack is for. If it is for nothing, there is none.
+/// What the proxy stack of a stack is for. If it is for nothing, there is none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ProxySettings {

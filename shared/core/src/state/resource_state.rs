@@ -25,11 +25,14 @@ use crate::schema::{changed, does_harm_again};
 pub struct ResourceState {
     physical_id: String,
     resource_type: String,
+    /// The properties that were last sent. A secret is stored as its reference, or as `***`.
     properties: Option<Value>,
     attributes: Option<Value>,
+    /// The logical ids of the resources that this one was built on.
     dependencies: List<String>,
     pub(super) deletion_policy: Field<DeletionPolicy>,
     update_replace_policy: Field<DeletionPolicy>,
+    /// `cc-api` or `sdk`, which says in which form the physical id is on record.
     provisioned_by: Field<ProvisionedBy>,
     metadata: Field<Box<Metadata>>,
     #[serde(flatten)]
