@@ -14,6 +14,7 @@ use cdkd_core::assets::table::Storage;
 use cdkd_core::garbage::{Count, Protection, Reason, StoredAsset, count, images, parse_age};
 use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::name::Region;
+use cdkd_core::text::several;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -195,19 +196,15 @@ async fn report(
     let counts = count(assets.iter().zip(reasons.iter().copied()));
     let of = |reason: Reason| counts.get(&reason).map_or(0, |count| count.assets);
     let (deleted, due, marked) = (of(Reason::Deleted), of(Reason::Due), of(Reason::Marked));
+    let deleted = several(deleted, "asset");
     let done = payload.dry_run || due == 0;
     let message = if payload.dry_run {
-        format!(
-            "Nothing was done. A run would delete {due} assets now, and {marked} a day after they were marked."
-        )
+        let due = several(due, "asset");
+        format!("Nothing was done. A run would delete {due} now, and {marked} a day after they were marked.")
     } else if done {
-        format!(
-            "Deleted {deleted} assets. {marked} are marked, and are deleted a day later if they are still unused."
-        )
+        format!("Deleted {deleted}. Marked for deletion after a day without use: {marked}.")
     } else {
-        format!(
-            "Deleted {deleted} assets, and {due} are left: invoke the function again with the same payload."
-        )
+        format!("Deleted {deleted}, with {due} left: invoke the function again with the same payload.")
     };
     let entries = assets.iter().zip(reasons).map(|(asset, reason)| ReportedAsset {
         name: &asset.name,

@@ -77,7 +77,7 @@ pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<B
             let line = Line::read(invocation, Position { started, execution: run.execution.clone() });
             let (config, line) = futures::join!(documents.read::<RunConfig>(), line);
             let (config, line) = (config?, line?);
-            let timeout = config.deploy()?.options.patience;
+            let timeout = config.deploy()?.options.lock_timeout;
             let ids = config.deploy()?.stacks.iter().filter_map(|stack| {
                 let adopted = stack.adopted.as_ref()?;
                 Some((RecordKey::new(stack.stack.clone(), stack.region.clone()), adopted.stack_id.clone()))

@@ -15,5 +15,5 @@ pub(crate) struct Unlocked {
 
 pub(crate) async fn unlock(stack: &StackRef, invocation: &Invocation) -> Result<Unlocked> {
     let broken = break_lock(invocation, &stack.key()).await?;
-    Ok(Unlocked { unlocked: broken.is_some(), holder: broken.and_then(|broken| broken.holder) })
+    Ok(Unlocked { unlocked: broken.is_some(), holder: broken.and_then(|broken| broken.owner) })
 }

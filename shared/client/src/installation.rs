@@ -9,6 +9,7 @@ use aws_sdk_cloudformation::types::{Capability, OnFailure, Parameter, Stack, Sta
 use aws_sdk_s3::primitives::ByteStream;
 use aws_sdk_s3::types::{BucketLocationConstraint, CreateBucketConfiguration, Delete, ObjectIdentifier};
 use cdkd_core::Code;
+use cdkd_core::text::several;
 use cdkd_http::Failure;
 use serde_json::{Value, json};
 
@@ -381,7 +382,7 @@ impl Client {
                 let done = done.filter_map(StackEvent::logical_resource_id).collect::<BTreeSet<_>>().len();
                 if done > logged {
                     logged = done;
-                    log(&format!("CloudFormation has finished {done} resources"));
+                    log(&format!("CloudFormation has finished {}", several(done, "resource")));
                 }
             }
             tokio::time::sleep(wait).await;

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 const WIDTH: usize = 80;
 
 /// Returns a number with what it counts, in the plural if it has to be.
-pub(crate) fn several(number: usize, noun: &str) -> String {
+pub fn several(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 

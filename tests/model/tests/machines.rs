@@ -316,7 +316,7 @@ fn a_broken_lock_is_fenced_off_first() {
     let breaker = Worker::new("P", &world, unlock(), nothing);
     in_every_order(&world, &writer, &breaker, &mut |world, writer, breaker| {
         let broken = breaker.end.as_ref().unwrap().as_ref().unwrap().clone().unwrap();
-        assert_eq!(broken.holder.as_deref(), Some("one"));
+        assert_eq!(broken.owner.as_deref(), Some("one"));
         assert!(world.locks.is_empty());
         // A write that came before the fence of the breaker succeeded. A later one has lost.
         let stored = world.journals[&key("P")].len();

@@ -464,8 +464,8 @@ impl Generator {
             _ => {
                 let mut deploy = Deploy { is_planned: false, ..self.deploy(stack) };
                 if self.chance(50) {
-                    deploy.options.patience.lock_wait_seconds = 600;
-                    deploy.options.patience.supersede = self.chance(30);
+                    deploy.options.lock_timeout.lock_wait_seconds = 600;
+                    deploy.options.lock_timeout.supersede = self.chance(30);
                 }
                 Action::Deploy(deploy)
             }

@@ -95,9 +95,9 @@ impl Api {
         self.wait_at_most(execution, Duration::from_mins(5))
     }
 
-    /// Waits for an execution to end. If it takes longer than `patience`, the error names its last event.
-    pub fn wait_at_most(&self, execution: &str, patience: Duration) -> Result<Outcome> {
-        self.plain(Method::GET, &format!("/_local/ended/{}/{execution}", patience.as_secs_f64()), &[])?;
+    /// Waits for an execution to end. If it takes longer than `timeout`, the error names its last event.
+    pub fn wait_at_most(&self, execution: &str, timeout: Duration) -> Result<Outcome> {
+        self.plain(Method::GET, &format!("/_local/ended/{}/{execution}", timeout.as_secs_f64()), &[])?;
         let outcome = self.describe_execution(execution)?;
         if outcome.status == "RUNNING" {
             let last = self.history(execution)?.pop().unwrap_or_default();

@@ -46,10 +46,10 @@ impl Process {
         if !self.is_alive() {
             return Ok(false);
         }
-        for (signal, patience) in [(Signal::TERM, 10), (Signal::KILL, 5)] {
+        for (signal, timeout) in [(Signal::TERM, 10), (Signal::KILL, 5)] {
             // This fails if the process has ended meanwhile.
             let _ = pidfd_send_signal(&process, signal);
-            let deadline = Instant::now() + Duration::from_secs(patience);
+            let deadline = Instant::now() + Duration::from_secs(timeout);
             while self.is_alive() && Instant::now() < deadline {
                 sleep(Duration::from_millis(20));
             }

@@ -128,9 +128,9 @@ async fn plan(request: &mut Request, approver: Approver, terminal: &Terminal) ->
 
 /// Returns the input that deploys a plan, and carries it out as `input` says.
 fn of_plan(input: &StartDeploy, id: &str) -> StartDeploy {
-    let Options { rollback, wait, service_calls, stack_concurrency, patience, .. } = input.options;
+    let Options { rollback, wait, service_calls, stack_concurrency, lock_timeout, .. } = input.options;
     let options =
-        Options { rollback, wait, service_calls, stack_concurrency, patience, ..Options::default() };
+        Options { rollback, wait, service_calls, stack_concurrency, lock_timeout, ..Options::default() };
     StartDeploy {
         plan_id: Some(id.to_owned()),
         options,

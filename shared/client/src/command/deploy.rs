@@ -145,7 +145,7 @@ impl Deploy {
         options.rollback = !self.no_rollback && (self.rollback || rollback != Some(false));
         options.wait = if self.settled { Wait::Settled } else { Wait::Usable };
         options.stack_concurrency = self.stack_concurrency;
-        options.patience =
+        options.lock_timeout =
             LockTimeout { lock_wait_seconds: self.wait_in_line.unwrap_or(0), supersede: self.supersede };
         Ok(Approver { approval: self.require_approval.or(of_environment).or(approval), is_agreed: self.yes })
     }

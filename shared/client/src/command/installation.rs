@@ -8,6 +8,7 @@ use cdkd_core::Code;
 use cdkd_core::assets::info::{RegionInfo, StorageInfo};
 use cdkd_core::name::Account;
 use cdkd_core::run::reports::result::view;
+use cdkd_core::text::several;
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -361,8 +362,10 @@ fn of_stack(installation: Option<&Installation>) -> Finding {
 fn of_info(
     StorageInfo { version, state_bucket, stacks, unreadable, assets, .. }: StorageInfo,
 ) -> Vec<Finding> {
-    let message =
-        format!("the functions have version {version}; `{state_bucket}` has the records of {stacks} stacks");
+    let message = format!(
+        "the functions have version {version}; `{state_bucket}` has the records of {}",
+        several(stacks, "stack")
+    );
     let mut findings = vec![Finding::healthy(message)];
     if !unreadable.is_empty() {
         let names = unreadable.join(", ");

@@ -8,6 +8,7 @@ use cdkd_core::input::execution::{StartDeploy, StartDestroy};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::plan::{Deployed, HandBack};
 use cdkd_core::schema::is_expanded;
+use cdkd_core::text::several;
 use clap::Args;
 use serde_json::json;
 
@@ -226,7 +227,8 @@ async fn refuse_producers(
 fn described(plan: &HandBack) -> String {
     let moved = Deployed::of_template(&plan.template).map_or(0, |deployed| deployed.moved.len());
     let count = plan.imported.len() + moved;
-    let mut lines = vec![format!("{}: CloudFormation imports {count} resources as they are", plan.key)];
+    let mut lines =
+        vec![format!("{}: CloudFormation imports {} without changes", plan.key, several(count, "resource"))];
     if !plan.anew.is_empty() {
         lines.push("  and creates these again:".to_owned());
     }

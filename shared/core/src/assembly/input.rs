@@ -385,7 +385,7 @@ fn check_options(options: &Options) -> Result<()> {
             "add `\"dryRun\": true`, or leave `fail` out",
         );
     }
-    check_wait(&forms::DEPLOY, "options.lockWaitSeconds", options.patience.lock_wait_seconds)
+    check_wait(&forms::DEPLOY, "options.lockWaitSeconds", options.lock_timeout.lock_wait_seconds)
 }
 
 #[cfg(test)]
@@ -433,9 +433,9 @@ mod tests {
         let options = input.options;
         assert!(options.dry_run && !options.publish_only && !options.rollback && !options.cfn_fallback);
         assert_eq!(options.use_cdk_bootstrap_assets, Some(true));
-        assert!(options.exclusively && options.patience.supersede && !options.service_calls);
+        assert!(options.exclusively && options.lock_timeout.supersede && !options.service_calls);
         assert_eq!(
-            (options.on_export_change, options.wait, options.patience.lock_wait_seconds),
+            (options.on_export_change, options.wait, options.lock_timeout.lock_wait_seconds),
             (OnExportChange::Refuse, Wait::Settled, 60)
         );
     }

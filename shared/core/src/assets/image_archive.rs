@@ -504,8 +504,8 @@ fn damaged(why: &str) -> Error {
         .hint("write it with `docker save`, and upload it as it is")
 }
 
-fn too_large(what: &str) -> Error {
-    Error::new(Code::AssetTooLarge, format!("the archive of the image has {what}"))
+fn too_large(excess: &str) -> Error {
+    Error::new(Code::AssetTooLarge, format!("the archive of the image has {excess}"))
         .hint("save only the image that the app uses")
 }
 

@@ -40,11 +40,11 @@ pub struct BuildInput {
 /// Fails with `UnsupportedAsset` if the build needs something that only the developer's machine has.
 pub fn build_input(image: &Image, build: &ImageBuild, reference: &str, cache: &str) -> Result<BuildInput> {
     let mut errors = Vec::new();
-    let mut refuse = |what: String, hint: &str| {
+    let mut refuse = |reason: String, hint: &str| {
         errors.push(
             Error::new(
                 Code::UnsupportedAsset,
-                format!("the image `{}` cannot be built: {what}", image.title),
+                format!("the image `{}` cannot be built: {reason}", image.title),
             )
             .hint(hint)
             .detail("asset", image.title.as_str()),

@@ -23,8 +23,8 @@ pub fn opted_out(option: Option<bool>, cdk_json: Option<&[u8]>) -> Result<bool> 
         return Ok(said);
     }
     let Some(bytes) = cdk_json else { return Ok(false) };
-    let invalid_file = |what: &str| {
-        Error::new(Code::InvalidAssembly, format!("`{CDK_JSON}` at the root of the upload {what}"))
+    let invalid_file = |problem: &str| {
+        Error::new(Code::InvalidAssembly, format!("`{CDK_JSON}` at the root of the upload {problem}"))
             .hint("give `true` or `false` as `context.cdkd.useCdkBootstrapAssets`, or leave the file out")
     };
     let file: Value =

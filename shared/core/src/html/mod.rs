@@ -37,23 +37,19 @@ pub(crate) fn escaped(text: &str) -> String {
     out
 }
 
-/// Writes a number with its noun, such as `1 stack` or `2 stacks`.
-pub(crate) fn counted(count: usize, one: &str) -> String {
-    format!("{count} {one}{}", if count == 1 { "" } else { "s" })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::text::several;
 
     #[test]
     fn what_is_put_in_is_put_in_once_and_is_no_markup() {
-        let parts = [("{a}", escaped("{b} & <script>'\"")), ("{b}", counted(1, "stack"))];
+        let parts = [("{a}", escaped("{b} & <script>'\"")), ("{b}", several(1, "stack"))];
         let page = fill("<style>{style}</style>{a} {b} {c}", &parts);
         assert_eq!(
             page,
             format!("<style>{STYLE}</style>{{b}} &amp; &lt;script&gt;&#39;&quot; 1 stack {{c}}")
         );
-        assert_eq!((counted(0, "stack"), counted(2, "stack")), ("0 stacks".into(), "2 stacks".into()));
+        assert_eq!((several(0, "stack"), several(2, "stack")), ("0 stacks".into(), "2 stacks".into()));
     }
 }

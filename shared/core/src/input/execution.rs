@@ -162,7 +162,7 @@ mod tests {
             on_data_loss: OnDataLoss::Refuse,
             previous_parameters: false,
             stack_concurrency: NonZero::new(2),
-            patience: LockTimeout { lock_wait_seconds: 9, supersede: true },
+            lock_timeout: LockTimeout { lock_wait_seconds: 9, supersede: true },
         };
         assert_eq!(json!(Options::default()), json!({}));
         for options in [changed, Options { publish_only: true, ..Options::default() }, Options::default()] {

@@ -47,7 +47,7 @@ pub struct Options {
     /// How many stacks are deployed at the same time. Only the state machine reads it.
     pub stack_concurrency: Option<NonZero<u32>>,
     #[serde(flatten)]
-    pub patience: LockTimeout,
+    pub lock_timeout: LockTimeout,
 }
 
 impl Default for Options {
@@ -68,7 +68,7 @@ impl Default for Options {
             on_data_loss: OnDataLoss::Allow,
             previous_parameters: true,
             stack_concurrency: None,
-            patience: LockTimeout::default(),
+            lock_timeout: LockTimeout::default(),
         }
     }
 }

@@ -274,7 +274,7 @@ impl Machine for Release {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken {
     /// The execution or tool that held the lock, or `None` if the lock could not be read.
-    pub holder: Option<String>,
+    pub owner: Option<String>,
 }
 
 /// Whether a lock may be broken without proof that its owner has ended: nobody can tell whether it has, and
@@ -319,7 +319,7 @@ impl Unlock {
     }
 
     fn broken(&self) -> Broken {
-        Broken { holder: self.lock().map(|lock| owner_of(lock).to_owned()) }
+        Broken { owner: self.lock().map(|lock| owner_of(lock).to_owned()) }
     }
 
     /// Stores a fence. A writer that still takes the lock for its own then fails at its next entry in the

@@ -235,14 +235,14 @@ impl<'t> CrossStackCall<'t> {
     }
 }
 
-/// Evaluates an argument that says what to read from another stack. Errors call it `what`. Returns `None` for
+/// Evaluates an argument that says what to read from another stack. Errors call it `subject`. Returns `None` for
 /// `AWS::NoValue`.
 ///
 /// The argument may not depend on resources or on other stacks, not even on values that are already on
 /// record. So it is known before anything is deployed (rule E30), and it is the same in every run.
 pub(super) fn read_argument(
     function: &Function,
-    what: &str,
+    subject: &str,
     expression: &Value,
     context: Context,
     scope: &Scope<'_>,
@@ -257,16 +257,16 @@ pub(super) fn read_argument(
         return Ok(None);
     }
     let Some(text) = node.scalar_text() else {
-        return Err(function.error(&format!("needs a string as {what}, not {}", kind(&node)), at));
+        return Err(function.error(&format!("needs a string as {subject}, not {}", kind(&node)), at));
     };
     // The error contains neither the reason nor the dynamic reference, because both may reveal something
     // about a secret.
     if text.unknown().is_some() {
-        return Err(function.error(&format!("needs {what} to be known before the deploy"), at));
+        return Err(function.error(&format!("needs {subject} to be known before the deploy"), at));
     }
     match text.as_plain() {
-        None => Err(function.error(&format!("cannot take a secret as {what}"), at)),
-        Some("") => Err(function.error(&format!("has an empty string as {what}"), at)),
+        None => Err(function.error(&format!("cannot take a secret as {subject}"), at)),
+        Some("") => Err(function.error(&format!("has an empty string as {subject}"), at)),
         Some(plain) => Ok(Some(plain.to_owned())),
     }
 }

@@ -5,7 +5,8 @@ use std::fmt::Write as _;
 use serde_json::Value;
 
 use super::{items, moves_in_words, other_properties, right};
-use crate::html::{counted, escaped, fill};
+use crate::html::{escaped, fill};
+use crate::text::several;
 
 /// The number of properties of a resource that are shown at once. The others unfold.
 const SHOWN: usize = 6;
@@ -71,7 +72,7 @@ fn stack(plan: &Value) -> String {
     let unchanged =
         plan["unchanged"].as_u64().and_then(|count| usize::try_from(count).ok()).unwrap_or_default();
     if unchanged > 0 {
-        let _ = writeln!(out, "<p>{} unchanged</p>", counted(unchanged, "resource"));
+        let _ = writeln!(out, "<p>{} unchanged</p>", several(unchanged, "resource"));
     }
     for moved in moves_in_words(plan) {
         let _ = writeln!(out, "<p>{}</p>", escaped(&moved));

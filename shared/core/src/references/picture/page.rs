@@ -6,7 +6,8 @@ use std::fmt::Write as _;
 use super::layout::{HEIGHT, ends, spots};
 use super::text::label;
 use super::{Drawing, Kind, Line, Picture, StackNode};
-use crate::html::{counted, escaped, fill};
+use crate::html::{escaped, fill};
+use crate::text::several;
 
 const PAGE: &str = include_str!("page.html");
 
@@ -33,9 +34,9 @@ fn summary(picture: &Picture, drawing: &Drawing<'_>) -> String {
     };
     let mut text = format!(
         "{}, {}, {}.",
-        counted(picture.stacks.len(), "stack"),
-        counted(reads(Kind::Strong), "import"),
-        counted(reads(Kind::Weak) + reads(Kind::Foreign), "weak read")
+        several(picture.stacks.len(), "stack"),
+        several(reads(Kind::Strong), "import"),
+        several(reads(Kind::Weak) + reads(Kind::Foreign), "weak read")
     );
     for (word, said) in [("old value", "held in an old value"), ("missing", "missing")] {
         let count = trouble(word);
@@ -89,7 +90,7 @@ fn svg(drawing: &Drawing<'_>) -> String {
                 ("going", format!("takes away {}", stack.withdrawing.len()))
             }
             Some(stack) if stack.exports.is_empty() => ("", String::new()),
-            Some(stack) => ("", counted(stack.exports.len(), "export")),
+            Some(stack) => ("", several(stack.exports.len(), "export")),
         };
         let exports = stack.iter().flat_map(|stack| stack.exports.iter().chain(&stack.withdrawing));
         let exports = exports.map(String::as_str).collect::<Vec<_>>().join(", ");

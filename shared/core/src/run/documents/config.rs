@@ -58,11 +58,11 @@ fn with_required_options<S: serde::Serializer>(
     options: &Options,
     to: S,
 ) -> std::result::Result<S::Ok, S::Error> {
-    let Options { rollback, fail, cfn_fallback, on_export_change, wait, service_calls, patience, .. } =
+    let Options { rollback, fail, cfn_fallback, on_export_change, wait, service_calls, lock_timeout, .. } =
         options;
     let mut all = serde_json::json!({
         "rollback": rollback, "fail": fail, "cfnFallback": cfn_fallback, "onExportChange": on_export_change, "wait": wait,
-        "serviceCalls": service_calls, "lockWaitSeconds": patience.lock_wait_seconds, "supersede": patience.supersede,
+        "serviceCalls": service_calls, "lockWaitSeconds": lock_timeout.lock_wait_seconds, "supersede": lock_timeout.supersede,
     });
     for (name, value) in serde_json::json!(options).as_object().into_iter().flatten() {
         all[name] = value.clone();
@@ -303,7 +303,7 @@ mod tests {
         let config = read_own::<RunConfig>("k", &body, &run).unwrap().unwrap();
         assert_eq!(config.stacks(), [db.clone(), web.clone()]);
         let task = config.deploy().unwrap();
-        assert_eq!((task.options.rollback, task.options.patience.lock_wait_seconds), (false, 60));
+        assert_eq!((task.options.rollback, task.options.lock_timeout.lock_wait_seconds), (false, 60));
         assert_eq!(task.stack(&web).unwrap().parameters.run["Size"], "2");
         assert_eq!(task.stack(&db).unwrap_err().code(), Code::InvalidState);
         assert_eq!(config.destroy().unwrap_err().code(), Code::InternalError);

@@ -223,8 +223,8 @@ mod tests {
             stacks.split(' ').map(|stack| RecordKey::parse(stack, "us-east-1").unwrap()).collect();
         let started = NOW - at * SECOND;
         let place = Position { started, execution: format!("{} at {at}", keys[0].stack) };
-        let patience = LockTimeout { lock_wait_seconds: 600, supersede: false };
-        WaitingRun::new(place, RunOperation::Deploy, keys, patience, started)
+        let lock_timeout = LockTimeout { lock_wait_seconds: 600, supersede: false };
+        WaitingRun::new(place, RunOperation::Deploy, keys, lock_timeout, started)
     }
 
     /// Returns a run that comes now.

@@ -40,10 +40,10 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
             })?;
     }
     let [block, count, bits] = &arguments;
-    let number = |text: &str, what: &str, least: u32, most: u32| {
+    let number = |text: &str, argument: &str, least: u32, most: u32| {
         let number = text.trim().parse::<u32>().ok().filter(|number| (least..=most).contains(number));
         number.ok_or_else(|| {
-            FUNCTION.error(&format!("takes {least} to {most} as its `{what}`, not `{text}`"), at)
+            FUNCTION.error(&format!("takes {least} to {most} as its `{argument}`, not `{text}`"), at)
         })
     };
     let parsed = Block::parse(block);

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use super::{Bar, Timeline, reason};
-use crate::html::{counted, escaped, fill};
+use crate::html::{escaped, fill};
 use crate::run::steps::apply::Work;
 use crate::run::steps::finish::{RunResult, StackResult};
 use crate::text::format_time;
+use crate::text::several;
 
 const PAGE: &str = include_str!("page.html");
 
@@ -108,7 +109,7 @@ fn summary(result: &RunResult, timeline: &Timeline<'_>, scale: &Scale) -> String
         escaped(&result.run.name),
         result.outcome.in_words(),
         resources(timeline.bars.iter()),
-        counted(stacks.len(), "stack"),
+        several(stacks.len(), "stack"),
         duration(scale.length),
         format_time(scale.start),
     );
@@ -127,7 +128,7 @@ fn summary(result: &RunResult, timeline: &Timeline<'_>, scale: &Scale) -> String
 /// Says how many resources these steps are about.
 fn resources<'b>(bars: impl Iterator<Item = &'b Bar<'b>>) -> String {
     let names: BTreeSet<_> = bars.map(|bar| (bar.stack, &bar.step.logical_id)).collect();
-    counted(names.len(), "resource")
+    several(names.len(), "resource")
 }
 
 /// How a bar looks, in the order of the legend. The page has a class of this name for each.
