@@ -103,6 +103,7 @@ impl Installations {
                 needs: run.needs.clone(),
             }));
             describe(run, &mut planned.result);
+            planned.view = view(&planned.result);
         }
         let is_kept = |planned: &Ended| {
             planned.plan_id().is_some() || planned.error.is_none() && planned.shown().is_empty()
