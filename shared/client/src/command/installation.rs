@@ -7,7 +7,6 @@ use cdkd_client::{Client, Error, InstallOptions, Installation, Machine, Package,
 use cdkd_core::Code;
 use cdkd_core::assets::info::{RegionInfo, StorageInfo};
 use cdkd_core::name::Account;
-use cdkd_core::run::reports::result::view;
 use cdkd_core::text::several;
 use clap::Args;
 use serde_json::{Value, json};
@@ -269,7 +268,7 @@ impl Uninstall {
 
 /// Deletes the asset storage of all regions, and then the state bucket.
 async fn destroy_storage(client: &Client, terminal: &Terminal) -> Result<()> {
-    let info: StorageInfo = view(&client.invoke("cdkd-bootstrap", &json!({ "action": "info" })).await?);
+    let info = StorageInfo::read(&client.invoke("cdkd-bootstrap", &json!({ "action": "info" })).await?)?;
     let mut regions: Vec<&str> = info.assets.iter().map(|it| it.region.as_str()).collect();
     if regions.is_empty() {
         regions.push(client.region.as_str());
@@ -316,8 +315,8 @@ pub async fn doctor(output: &Output, terminal: &Terminal) -> Result<()> {
     let installation = client.installation().await?;
     findings.push(of_stack(installation.as_ref()));
     if installation.is_some() {
-        match client.invoke("cdkd-bootstrap", &info).await {
-            Ok(info) => findings.extend(of_info(view(&info))),
+        match client.invoke("cdkd-bootstrap", &info).await.and_then(|it| Ok(StorageInfo::read(&it)?)) {
+            Ok(info) => findings.extend(of_info(info)),
             Err(error) => findings.push(Finding::problem(error.to_string())),
         }
         match client.alarms().await {
@@ -399,13 +398,14 @@ mod tests {
             "assets": [
                 { "region": "eu-west-1", "assetBucketExists": true, "containerRepoExists": true },
                 { "region": "us-east-1", "assetBucketExists": false, "containerRepoExists": true },
-                { "region": "us-west-2", "error": { "message": "the marker is no JSON" } },
+                { "region": "us-west-2", "error": { "code": "InvalidState", "message": "the marker is no JSON" } },
             ],
         });
-        let findings = of_info(view(&info));
+        let findings = of_info(StorageInfo::read(&info).unwrap());
         let told: Vec<bool> = findings.iter().map(|finding| finding.is_healthy).collect();
         assert_eq!(told, [true, false, true, false, false]);
         assert!(findings[3].message.contains("`cdkdctl bootstrap us-east-1`"), "{}", findings[3].message);
         assert!(!of_stack(None).is_healthy);
+        assert!(StorageInfo::read(&json!({ "assets": 5 })).is_err());
     }
 }

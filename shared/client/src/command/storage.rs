@@ -2,7 +2,6 @@
 
 use cdkd_client::Result;
 use cdkd_core::assets::info::StorageInfo;
-use cdkd_core::run::reports::result::view;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
@@ -56,7 +55,7 @@ pub enum State {
 
 pub async fn info(output: &Output, terminal: &Terminal) -> Result<()> {
     let Some(response) = invoke(&json!({ "action": "info" }), output, terminal).await? else { return Ok(()) };
-    let info: StorageInfo = view(&response);
+    let info = StorageInfo::read(&response)?;
     let mut rows = vec![
         vec!["stateBucket".to_owned(), info.state_bucket],
         vec!["prefix".to_owned(), info.prefix],

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::error::Cause;
+use crate::error::{Cause, Code, Error, Result};
 
 /// What the state bucket has, and which regions have asset storage.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -24,6 +24,20 @@ pub struct StorageInfo {
     pub versions: BTreeMap<String, u64>,
     pub unreadable: Vec<String>,
     pub assets: Vec<RegionInfo>,
+}
+
+impl StorageInfo {
+    /// # Errors
+    /// Returns `InternalError` if the response has another form. It must not pass for an empty installation.
+    pub fn read(response: &Value) -> Result<Self> {
+        serde_json::from_str(&response.to_string()).map_err(|error| {
+            Error::new(
+                Code::InternalError,
+                format!("the response of `cdkd-bootstrap` cannot be read: {error}"),
+            )
+            .hint("use the `cdkdctl` of the release that is installed")
+        })
+    }
 }
 
 /// The asset storage of a region, or the reason why it cannot be described.

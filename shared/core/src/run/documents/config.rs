@@ -44,7 +44,7 @@ pub enum Task {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DeployTask {
-    #[serde(flatten, serialize_with = "with_required_options")]
+    #[serde(flatten, serialize_with = "with_required_options", deserialize_with = "required_options")]
     pub options: Options,
     #[serde(default, skip_serializing_if = "is_default")]
     pub review: Review,
@@ -68,6 +68,16 @@ fn with_required_options<S: serde::Serializer>(
         all[name] = value.clone();
     }
     all.serialize(to)
+}
+
+/// Reads the options. What decides whether a run may change or undo something is not guessed.
+fn required_options<'de, D: serde::Deserializer<'de>>(from: D) -> std::result::Result<Options, D::Error> {
+    let all = Map::deserialize(from)?;
+    let required = ["rollback", "fail", "cfnFallback", "onExportChange", "wait", "serviceCalls"];
+    match required.into_iter().find(|name| !all.contains_key(*name)) {
+        Some(name) => Err(serde::de::Error::missing_field(name)),
+        None => serde_json::from_value(all.into()).map_err(serde::de::Error::custom),
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
