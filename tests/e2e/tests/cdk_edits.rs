@@ -239,11 +239,11 @@ fn p35_a_bucket_that_stays_keeps_its_objects() {
 
     // The bucket gets `Retain`, and leaves the app.
     cdkdctl(&world, "deploy emptied/3").shows("deployed");
-    cdkdctl(&world, "deploy emptied/4 --refuse-data-loss").shows("1 left in AWS");
+    cdkdctl(&world, "deploy emptied/4 --refuse-data-loss").shows("1 retained");
     assert!(is_full(&bucket));
 
     let bucket = filled(2);
-    run(api, &["destroy", "Emptied", "--retain", "Files8E6940B8", "--yes"]).shows("1 left in AWS");
+    run(api, &["destroy", "Emptied", "--retain", "Files8E6940B8", "--yes"]).shows("1 retained");
     assert!(is_full(&bucket));
 
     // A bucket that goes is still emptied first, and one flag allows that.

@@ -102,7 +102,7 @@ fn a_zip_is_planned_and_a_resource_is_imported() {
     run(api, &["plan", text(&zip)]).refuses("the name `usual-existing` is taken");
     run(api, &["publish-assets", text(&zip)]).shows("0 published");
     run(api, &["import", text(&zip), "-m", text(&mapping)]).refuses("ApprovalRequired");
-    run(api, &["import", text(&zip), "-m", text(&mapping), "-f"]).shows("1 taken over");
+    run(api, &["import", text(&zip), "-m", text(&mapping), "-f"]).shows("1 adopted");
     assert_eq!(world.held("UsualImport"), made["QueueUrl"]);
 }
 

@@ -125,7 +125,7 @@ fn a_failed_deploy_says_why_and_the_next_one_succeeds() {
         said.contains("CommandF  could not create  ") && said.contains("cdkdctl explain ProvisioningFailed"),
         "{said}"
     );
-    run(&["logs"]).shows("CommandF us-east-1: rolledBack");
+    run(&["logs"]).shows("CommandF us-east-1: rolled back");
     let right = folder(&world, "right", &App::from(Stack::with("CommandF", &queue(60))));
     let said = run(&["deploy", text(&right)]);
     assert!(said.progress.contains("CommandF  created  "), "{}", said.progress);

@@ -71,7 +71,7 @@ fn a_single_resource_is_forgotten_while_the_others_keep_its_values() {
     let (succeeded, said) = release(&world, &[name, "--resource", "Job", "--yes"]);
     assert!(!succeeded && said.contains("did you mean `Jobs`?"), "{said}");
     let (succeeded, said) = release(&world, &[name, "--resource", "Jobs", "--yes"]);
-    assert!(succeeded && said.contains("1 left in AWS"), "{said}");
+    assert!(succeeded && said.contains("1 retained"), "{said}");
     assert!(is_there());
     assert_eq!(world.record(name)["resources"].get("Jobs"), None);
     let after = world.row(name, "Place");
@@ -97,7 +97,7 @@ fn resources_are_forgotten_down_to_the_last_one_of_templates_without_other_secti
     );
     for (stack, resource) in [("ForgetBare", "Outer"), ("ForgetBare", "Inner"), ("ForgetLast", "Last")] {
         let (succeeded, said) = release(&world, &[stack, "--resource", resource, "--yes"]);
-        assert!(succeeded && said.contains("1 left in AWS"), "{resource}: {said}");
+        assert!(succeeded && said.contains("1 retained"), "{resource}: {said}");
     }
     world.destroy_all(&["ForgetBare", "ForgetLast"]);
     assert_eq!(

@@ -398,7 +398,7 @@ mod tests {
             "assets": [
                 { "region": "eu-west-1", "assetBucketExists": true, "containerRepoExists": true },
                 { "region": "us-east-1", "assetBucketExists": false, "containerRepoExists": true },
-                { "region": "us-west-2", "error": { "code": "InvalidState", "message": "the marker is no JSON" } },
+                { "region": "us-west-2", "error": { "code": "InvalidState", "message": "the marker is no JSON", "details": {} } },
             ],
         });
         let findings = of_info(StorageInfo::read(&info).unwrap());

@@ -150,7 +150,7 @@ mod tests {
             (&["Path"][..], "relies"),
             (&["Home"], "relies"),
             (&["LdPreload"], "relies"),
-            (&["2fa"], "no name"),
+            (&["2fa"], "not a valid variable name"),
             (&["ApiUrl", "APIUrl"], "so would"),
         ] {
             assert!(lines(names, "").unwrap_err().message.contains(why), "{names:?}");

@@ -128,16 +128,16 @@ const ALLOWED: &[(&str, &str)] = &[
     ("shared/core/src/state/tree.rs", "AWS::CloudFormation::Stack"),
     ("shared/core/src/schema/expand.rs", "AWS::CloudFormation::CustomResource"),
     ("shared/core/src/schema/mod.rs", "AWS::Serverless::"),
-    ("shared/core/src/plan/build.rs", "AWS::Serverless::"),
+    ("shared/core/src/provider/choice.rs", "AWS::Serverless::"),
     ("shared/core/src/assembly/description.rs", "AWS::CloudFormation::"),
     ("shared/core/src/assets/rewrite/mod.rs", "AWS::CloudFormation::"),
     ("shared/core/src/template/cloudformation_only.rs", "AWS::CloudFormation::"),
     // A hint gives it as an example.
-    ("shared/core/src/plan/build.rs", "AWS::Lambda::Function"),
+    ("shared/core/src/provider/choice.rs", "AWS::Lambda::Function"),
     // cdkd writes these resources into templates of its own.
     ("shared/core/src/plan/release.rs", "AWS::CloudFormation::WaitConditionHandle"),
     ("shared/core/src/references/proxy.rs", "AWS::CloudFormation::WaitConditionHandle"),
-    ("shared/core/src/plan/single_resource_stack.rs", "AWS::SecretsManager::Secret"),
+    ("shared/core/src/provider/single_resource_stack.rs", "AWS::SecretsManager::Secret"),
 ];
 
 #[test]

@@ -37,7 +37,7 @@ fn refused(code: &str) -> ServiceResult {
 }
 
 #[test]
-fn the_requests_that_look() {
+fn the_requests_of_existence_checks() {
     let of_role = ("AWS::IAM::RolePolicy", json!({"PolicyName": "p", "RoleName": "n"}));
     let of_user = ("AWS::IAM::UserPolicy", json!({"PolicyName": "p", "UserName": "n"}));
     let of_group = ("AWS::IAM::GroupPolicy", json!({"PolicyName": "p", "GroupName": "n"}));

@@ -162,7 +162,7 @@ impl Deploy {
 /// A run that has made calls with another role than that of the stack, and has not published.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempt {
-    /// It is `None` for the role of cdkd.
+    /// The role of cdkd itself is left empty.
     pub role: Option<RoleArn>,
 }
 

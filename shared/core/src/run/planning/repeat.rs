@@ -54,13 +54,9 @@ impl UnplannedStack {
                 && !is_asked_for(step)
         };
         let Some(step) = planned.plan.deletes.iter().find(is_unknown) else { return Ok(()) };
-        let (code, verb) = if config.follows {
-            (Code::StackHasActiveImportsError, "follow")
-        } else {
-            (Code::RevisionMismatch, "be deployed again")
-        };
+        let code = if config.follows { Code::StackHasActiveImportsError } else { Code::RevisionMismatch };
         let message = format!(
-            "{} cannot {verb}, because its last successful deploy did not have `{}`",
+            "{} cannot be redeployed, because its last successful deploy did not have `{}`",
             self.key(),
             step.id
         );
