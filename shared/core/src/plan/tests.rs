@@ -1,5 +1,7 @@
 //! Tests with plans of whole, small templates.
 
+mod replacements;
+
 use indexmap::IndexMap;
 use serde_json::{Map, Value, json};
 
@@ -201,26 +203,6 @@ fn an_unchanged_stack_has_no_steps() {
 }
 
 #[test]
-fn p6_a_replacement_reaches_what_refers_to_it_and_an_update_makes_it_look_again() {
-    let (queue, topic) = deployed("q");
-    let replaced = Case::new(queue_and_topic(&json!({"FifoQueue": true})))
-        .on_record("Queue", queue.clone())
-        .on_record("Topic", topic.clone());
-    assert_eq!(replaced.steps(), ["replace Queue (FifoQueue)", "update Topic (DisplayName)"]);
-    let mut updated = Case::new(queue_and_topic(&json!({"DelaySeconds": 5})))
-        .on_record("Queue", queue.clone())
-        .on_record("Topic", topic);
-    assert_eq!(updated.steps(), ["update Queue (DelaySeconds)"], "an update never changes a name");
-    // It may change another attribute. The topic is then checked again when the value is known.
-    let mut queue = queue;
-    queue.set_attributes([("KmsMasterKeyId".to_owned(), json!("q"))].into_iter().collect());
-    updated.record.put_resource("Queue", queue);
-    updated.template["Resources"]["Topic"]["Properties"]["DisplayName"] =
-        json!({"Fn::GetAtt": ["Queue", "KmsMasterKeyId"]});
-    assert_eq!(updated.steps(), ["update Queue (DelaySeconds)", "check Topic"]);
-}
-
-#[test]
 fn t6_a_resource_whose_condition_turned_false_is_deleted() {
     let template = json!({
         "Parameters": {"On": {"Type": "String"}},
@@ -278,62 +260,6 @@ fn t13_a_dependency_on_what_does_not_exist_is_dropped_and_all_others_are_on_reco
     // The resource state on record lacks the dependency, so only the record changes.
     let case = case.on_record("First", queue("f", json!({}))).on_record("Queue", queue("q", json!({})));
     assert_eq!(case.steps(), ["note Queue"]);
-}
-
-#[test]
-fn p11_a_replacement_whose_fixed_name_does_not_change_is_refused() {
-    let template = |name: &str, fifo: bool| {
-        json!({"Resources": {
-            "Queue": {"Type": "AWS::SQS::Queue", "Properties": {"QueueName": name, "FifoQueue": fifo}},
-        }})
-    };
-    let before = queue("q", json!({"QueueName": "jobs", "FifoQueue": false}));
-    let error = Case::new(template("jobs", true)).on_record("Queue", before.clone()).plan().unwrap_err();
-    assert_eq!(error.code(), Code::CustomNamedResourceReplacement);
-    assert!(error.to_string().contains("FifoQueue") && error.to_string().contains("QueueName"), "{error}");
-    assert_eq!(error.cause()["details"]["logicalId"], "Queue");
-    let renamed = Case::new(template("jobs.fifo", true)).on_record("Queue", before);
-    assert_eq!(renamed.steps(), ["replace Queue (FifoQueue, QueueName)"]);
-}
-
-#[test]
-fn p11_a_physical_id_that_another_row_holds_is_never_deleted() {
-    let template = json!({"Resources": {"New": {"Type": "AWS::SQS::Queue"}}});
-    let mut case = Case::new(template).on_record("New", queue("q", json!({})));
-    case.record.add_pending_delete(&PendingDelete { logical_id: "Old".into(), state: queue("q", json!({})) });
-    assert_eq!(case.steps(), ["note Old#0"]);
-    case.record
-        .add_pending_delete(&PendingDelete { logical_id: "New".into(), state: queue("before", json!({})) });
-    assert_eq!(case.steps(), ["delete New#1", "note Old#0"]);
-}
-
-#[test]
-fn a_replacement_shows_what_happens_to_the_old_resource() {
-    // (`UpdateReplacePolicy` in the template, the one on record, the policy that applies)
-    let table = [
-        (None, None, "Delete"),
-        (Some("Retain"), None, "Retain"),
-        (None, Some("Retain"), "Retain"),
-        (Some("Delete"), Some("Retain"), "Delete"),
-    ];
-    for (given, recorded, expected) in table {
-        // The `DeletionPolicy` is for a resource that leaves the template.
-        let mut resource =
-            json!({"Type": "AWS::SQS::Queue", "DeletionPolicy": "Retain", "Properties": {"FifoQueue": true}});
-        if let Some(given) = given {
-            resource["UpdateReplacePolicy"] = json!(given);
-        }
-        let mut old = queue("q", json!({"FifoQueue": false}));
-        old.set_update_replace_policy(recorded.and_then(DeletionPolicy::parse));
-        let plan =
-            Case::new(json!({"Resources": {"Queue": resource}})).on_record("Queue", old).plan().unwrap();
-        let step = &plan.applies[0];
-        assert_eq!(
-            (step.operation, step.policy.map(DeletionPolicy::name)),
-            (Operation::Replace, Some(expected)),
-            "{given:?}"
-        );
-    }
 }
 
 #[test]
@@ -534,54 +460,6 @@ fn a19_a29_what_moves_to_another_storage_alone_is_an_update_and_told_apart() {
     let error = case.plan().unwrap_err();
     assert_eq!(error.code(), Code::UnrewrittenAssetReference);
     assert_eq!(error.details()["path"], "Resources.Setting.Properties.Value");
-}
-
-#[test]
-fn cloudformation_may_replace_what_has_a_stack_of_its_own() {
-    let template = |days: u32| {
-        json!({"Resources": {
-            "Db": {"Type": "AWS::DocDB::DBCluster", "Properties": {"BackupRetentionPeriod": days}},
-            "Topic": {"Type": "AWS::SNS::Topic", "Properties": {"DisplayName": {"Ref": "Db"}}},
-        }})
-    };
-    let mut db =
-        resource_state("AWS::DocDB::DBCluster", "db", json!({"BackupRetentionPeriod": 1}), &json!({}));
-    let topic = resource_state("AWS::SNS::Topic", "topic", json!({"DisplayName": "db"}), &json!({}));
-    let of = |db: &ResourceState, days: u32| {
-        Case::new(template(days)).on_record("Db", db.clone()).on_record("Topic", topic.clone()).plan()
-    };
-    assert!(of(&db, 7).unwrap_err().message().contains("another tool"));
-    db.set_stack("cdkd-resource-Web-Db-1");
-    let plan = of(&db, 7).unwrap();
-    let operations: Vec<Operation> = plan.applies.iter().map(|step| step.operation).collect();
-    assert_eq!(operations, [Operation::Update, Operation::Check]);
-    assert_eq!(plan.applies[0].provisioner, ProviderKind::SingleResourceStack);
-}
-
-#[test]
-fn what_refers_to_a_table_looks_again_if_the_table_may_be_replaced_or_gets_another_stream() {
-    let template = |key: &str, view: &str, attribute: &str| {
-        let table = json!({"KeySchema": [{"AttributeName": key, "KeyType": "HASH"}], "StreamSpecification": {"StreamViewType": view}});
-        json!({"Resources": {
-            "Table": {"Type": "AWS::DynamoDB::Table", "Properties": table},
-            "Topic": {"Type": "AWS::SNS::Topic", "Properties": {"DisplayName": {"Fn::GetAtt": ["Table", attribute]}}},
-        }})
-    };
-    let old = template("a", "KEYS_ONLY", "Arn")["Resources"]["Table"]["Properties"].clone();
-    let table =
-        resource_state("AWS::DynamoDB::Table", "t", old, &json!({"Arn": "arn:t", "StreamArn": "arn:s"}));
-    for (key, view, attribute, told, looks) in [
-        ("b", "KEYS_ONLY", "Arn", "arn:t", true),
-        ("a", "NEW_IMAGE", "Arn", "arn:t", false),
-        ("a", "NEW_IMAGE", "StreamArn", "arn:s", true),
-    ] {
-        let topic = resource_state("AWS::SNS::Topic", "topic", json!({"DisplayName": told}), &json!({}));
-        let case = Case::new(template(key, view, attribute));
-        let plan = case.on_record("Table", table.clone()).on_record("Topic", topic).plan().unwrap();
-        // Otherwise only its dependencies are put on record.
-        let expected = if looks { Operation::Check } else { Operation::Note };
-        assert_eq!(plan.applies[1].operation, expected, "{key} {view} {attribute}");
-    }
 }
 
 #[test]
@@ -796,39 +674,6 @@ fn p12_only_the_deploy_that_creates_a_resource_may_delete_what_is_retained_other
 }
 
 #[test]
-fn replaced_resources_are_deleted_in_their_order() {
-    let mut policy = resource_state("AWS::S3::BucketPolicy", "old", json!({"Bucket": "old"}), &json!({}));
-    policy.set_dependencies(&["Bucket".to_owned()]);
-    let bucket = resource_state("AWS::S3::Bucket", "old", json!({"BucketName": "old"}), &json!({}));
-    let mut record = Record::new(&key());
-    for (logical_id, state) in [("Bucket", bucket), ("Policy", policy)] {
-        record.add_pending_delete(&PendingDelete { logical_id: logical_id.to_owned(), state });
-    }
-    let steps = super::deletes(&key(), &record, |_| true).unwrap();
-    let order: Vec<_> = steps.iter().map(|step| (step.id.as_str(), step.needs.as_slice())).collect();
-    assert_eq!(order, [("Policy#1", &[][..]), ("Bucket#0", &["Policy#1".to_owned()])]);
-}
-
-#[test]
-fn p12_a_retained_resource_is_not_deleted_to_make_room_for_its_replacement() {
-    const ASSOCIATION: &str = "AWS::EC2::SubnetRouteTableAssociation";
-    let mut old = resource_state(ASSOCIATION, "a", json!({}), &json!({}));
-    for (given, on_record, new_type, expected) in [
-        (None, None, ASSOCIATION, true),
-        (Some("Delete"), Some("Retain"), ASSOCIATION, true),
-        (Some("Retain"), None, ASSOCIATION, false),
-        (None, Some("Retain"), ASSOCIATION, false),
-        (None, None, "AWS::SQS::Queue", false),
-    ] {
-        old.set_update_replace_policy(on_record.and_then(DeletionPolicy::parse));
-        let given = given.and_then(DeletionPolicy::parse);
-        assert_eq!(super::is_deleted_first(given, &old, new_type), expected, "{given:?} {on_record:?}");
-    }
-    let queue = queue("q", json!({}));
-    assert!(!super::is_deleted_first(None, &queue, "AWS::SQS::Queue"), "a queue can exist beside another");
-}
-
-#[test]
 fn attributes_that_are_not_on_record_are_read_before_anything_changes() {
     let mut queue = queue("q", json!({}));
     queue.set_attributes(Map::new());
@@ -849,58 +694,4 @@ fn attributes_that_are_not_on_record_are_read_before_anything_changes() {
     let record = case(queue_and_topic(&json!({}))).record;
     let error = template::Resources::attribute(&Recorded(&record), "Queue", "QueueName").unwrap_err();
     assert_eq!(unread_attributes(&record, &error), [("Queue".to_owned(), "QueueName".to_owned())]);
-}
-
-#[test]
-fn p32_the_plan_says_what_may_be_replaced() {
-    const TABLE: &str = "AWS::DynamoDB::Table";
-    let table = |key: &str, class: &str| json!({"KeySchema": [{"AttributeName": key}], "TableClass": class});
-    let plan = |properties: Value| {
-        let user =
-            |property: &str| json!({"Type": "AWS::SQS::Queue", "Properties": {property: {"Ref": "Table"}}});
-        let resources = json!({"Table": {"Type": TABLE, "Properties": properties}, "Named": user("QueueName"), "Keyed": user("KmsMasterKeyId")});
-        let case = Case::new(json!({ "Resources": resources }))
-            .on_record("Table", resource_state(TABLE, "orders", table("id", "a"), &json!({})))
-            .on_record("Named", queue("orders", json!({"QueueName": "orders"})))
-            .on_record("Keyed", queue("keyed", json!({"KmsMasterKeyId": "orders"})));
-        case.plan().unwrap()
-    };
-    let risky = plan(table("other", "a"));
-    let ids: Vec<_> = risky.steps().filter(|step| step.may_replace).map(|step| step.id.as_str()).collect();
-    assert_eq!(ids, ["Table", "Named"]);
-    let text = show::text(&[show::document(&risky, &show::Around::default())]);
-    assert!(text.contains("may be replaced, data would be lost"), "{text}");
-    assert!(plan(table("id", "b")).steps().all(|step| !step.may_replace));
-}
-
-#[test]
-fn p6_an_update_that_changes_an_arn_reaches_what_refers_to_it() {
-    for (type_name, property, before) in [
-        ("AWS::IAM::User", "Path", json!({})),
-        ("AWS::CodeCommit::Repository", "RepositoryName", json!({"RepositoryName": "old"})),
-    ] {
-        let arn = "arn:aws:any:us-east-1:123456789012:old";
-        let case = Case::new(json!({"Resources": {
-            "It": {"Type": type_name, "Properties": {property: "new"}},
-            "User": {"Type": "AWS::SQS::Queue", "Properties": {"KmsMasterKeyId": {"Fn::GetAtt": ["It", "Arn"]}}},
-        }}))
-        .on_record("It", resource_state(type_name, "it", before, &json!({"Arn": arn})))
-        .on_record("User", queue("q", json!({"KmsMasterKeyId": arn})));
-        assert_eq!(case.steps(), [format!("update It ({property})"), "check User".to_owned()]);
-    }
-}
-
-#[test]
-fn p11_a_fixed_name_is_free_under_another_parent() {
-    for (type_name, name, changed, is_free) in [
-        ("AWS::EC2::SecurityGroup", "GroupName", "VpcId", true),
-        ("AWS::EC2::SecurityGroup", "GroupName", "GroupDescription", false),
-        ("AWS::ECS::Service", "ServiceName", "Cluster", true),
-        ("AWS::EKS::Nodegroup", "NodegroupName", "ClusterName", true),
-        ("AWS::EKS::Cluster", "Name", "RoleArn", false),
-    ] {
-        let [before, desired] = ["a", "b"].map(|value| json!({name: "web", changed: value}));
-        let fixed = fixed_identity(&crate::schema::lookup(type_name).unwrap(), &before, &desired);
-        assert_eq!(fixed.is_empty(), is_free, "{type_name} {changed}");
-    }
 }

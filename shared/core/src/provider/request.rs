@@ -133,8 +133,10 @@ pub struct States {
 
 impl States {
     pub(crate) fn new(operation: Operation, body: Value, state: Option<&ResourceState>) -> Self {
-        let before =
-            state.filter(|_| operation != Operation::Create).map(ResourceState::model).unwrap_or_default();
+        let before = match state {
+            Some(state) if operation != Operation::Create => state.model(),
+            _ => Value::Null,
+        };
         let desired = match operation {
             Operation::Create => body,
             Operation::Update => {

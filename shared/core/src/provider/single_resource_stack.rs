@@ -68,7 +68,7 @@ pub fn is_made_by_cloudformation(type_name: &str) -> bool {
 /// Returns the URL of the handle at which a wait condition looks for signals. CloudFormation accepts a handle only from the stack
 /// of the condition, so the condition is added to the stack of the handle, and is deleted with it.
 pub fn handle<'p>(type_name: &str, properties: &'p Value) -> Option<&'p str> {
-    properties.get("Handle").filter(|_| type_name == WAIT_CONDITION)?.as_str()
+    if type_name == WAIT_CONDITION { properties["Handle"].as_str() } else { None }
 }
 
 /// Adds a wait condition to the template of its handle. `mark` tells it from an earlier one, because CloudFormation cannot
@@ -115,8 +115,7 @@ pub fn is_only_a_note(type_name: &str, physical_id: &str, properties: &Value) ->
 
 /// Returns the name of the stack that instances know for a resource with these properties.
 pub fn known_name<'p>(type_name: &str, properties: &'p Value) -> Option<&'p str> {
-    let may_have = cloudformation_only::may_have_attributes(type_name);
-    properties.get(STACK_NAME).filter(|_| may_have)?.as_str()
+    if cloudformation_only::may_have_attributes(type_name) { properties[STACK_NAME].as_str() } else { None }
 }
 
 /// Returns the name of the stack for a resource of `stack`. `mark` tells it from the stacks of earlier resources.
@@ -197,7 +196,7 @@ pub fn template(
 
 /// Returns the ARN of the nested stack that CloudFormation has made of a resource. Its outputs are attributes of the resource.
 pub fn nested_stack<'a>(type_name: &str, attributes: &'a Value) -> Option<&'a str> {
-    attributes.get(REFERENCE).filter(|_| type_name == APPLICATION)?.as_str()
+    if type_name == APPLICATION { attributes[REFERENCE].as_str() } else { None }
 }
 
 /// Returns the template with which CloudFormation imports an existing resource. It can neither add outputs nor do without a policy.
@@ -314,7 +313,9 @@ fn is_secret(type_name: &str, attribute: &str) -> bool {
 
 /// Returns an attribute of a resource in a single-resource stack that is a secret. The record has a dynamic reference to it.
 pub fn secret_attribute(state: &ResourceState, attribute: &str) -> Option<Secret> {
-    state.stack().filter(|_| is_secret(state.resource_type(), attribute))?;
+    if state.stack().is_none() || !is_secret(state.resource_type(), attribute) {
+        return None;
+    }
     Some(Secret::own(state.stored_attributes()?.get(attribute)?.as_str()?))
 }
 
@@ -325,9 +326,12 @@ pub fn read_outputs(schema: &TypeSchema, outputs: &Map<String, Value>) -> Map<St
     let attributes = attributes(schema).chain([(reference, REFERENCE.to_owned())]);
     let read = |(output, name): (String, String)| {
         let value = outputs.get(&output)?;
-        let arn = value.as_str().filter(|_| is_secret(&schema.type_name, &name));
-        let value =
-            arn.map_or_else(|| value.clone(), |arn| json!(format!("{{{{resolve:secretsmanager:{arn}}}}}")));
+        let value = match value.as_str() {
+            Some(arn) if is_secret(&schema.type_name, &name) => {
+                json!(format!("{{{{resolve:secretsmanager:{arn}}}}}"))
+            }
+            _ => value.clone(),
+        };
         Some((name, value))
     };
     attributes.filter_map(read).collect()

@@ -40,7 +40,7 @@ use crate::world::{Print, World};
 /// How long an invocation may take, in milliseconds.
 const LIMIT: i64 = 60_000;
 /// How many bytes of a request are shown.
-const TOLD: usize = 160;
+const SHOWN_BYTES: usize = 160;
 /// How often an invocation that failed with a retryable error is tried again.
 const TRIES: u32 = 4;
 
@@ -652,7 +652,7 @@ impl Run {
         let effect = self.effect().map_or_else(String::new, |effect| format!("{effect:?}"));
         let writes: Vec<&str> =
             self.memory.writes.iter().flatten().map(|write| write.path.as_str()).collect();
-        let end = effect.floor_char_boundary(TOLD);
+        let end = effect.floor_char_boundary(SHOWN_BYTES);
         let (stack, step) = (&self.parts[at].key.stack, self.step());
         format!("{} {stack} {group:?} {step:?} {} {writes:?}", self.execution, &effect[..end])
     }

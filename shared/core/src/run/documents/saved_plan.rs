@@ -107,9 +107,9 @@ impl SavedPlan {
         let (id, body) = self.write();
         let has_values =
             ["parameters", "stackTags", "adopt"].iter().any(|field| self.input.get(field).is_some());
-        let stacks = self.stacks.keys().filter(|_| has_values);
-        let stacks = stacks.map(|stack| (format!("runs/~{id}/{stack}/planned.json"), "{}".to_owned()));
-        let objects = stacks.chain([(Self::key(&id), String::from_utf8_lossy(&body).into_owned())]).collect();
+        let marker = |stack| (format!("runs/~{id}/{stack}/planned.json"), "{}".to_owned());
+        let mut objects = if has_values { self.stacks.keys().map(marker).collect() } else { Vec::new() };
+        objects.push((Self::key(&id), String::from_utf8_lossy(&body).into_owned()));
         (id, objects)
     }
 

@@ -52,7 +52,7 @@ impl Producers {
             let names = names.chain(reads.cfn_imports.iter().map(|it| &it.export_name));
             let owners =
                 names.filter_map(|name| exporters.get(&(&key.region, name.as_str()))).flatten().cloned();
-            let owners = owners.filter(|_| Safeguard::FollowExportNames.is_on());
+            let owners = if Safeguard::FollowExportNames.is_on() { owners.collect() } else { Vec::new() };
             let root = lock_of(key);
             let all: Vec<RecordKey> =
                 sources.chain(owners).map(|it| lock_of(&it)).filter(|it| *it != root).collect();

@@ -19,9 +19,10 @@ impl UnplannedStack {
         let (key, on_record) = (self.key(), self.record.proxy());
         // The record also has what a deploy has asked for that has failed.
         let settings = proxy::settings(template, self.deployed.proxy.unwrap_or(on_record))?;
-        let Some(root) = planned.parts.get("").filter(|_| on_record.or(settings).has_any()) else {
+        if !on_record.or(settings).has_any() {
             return Ok(());
-        };
+        }
+        let Some(root) = planned.parts.get("") else { return Ok(()) };
         let mut kept = self.adopted.iter().flat_map(|adopted| &adopted.kept_outputs);
         if let Some(name) = kept.find(|name| root.listing.entries.get(*name).is_some_and(is_secret)) {
             return Err(secret_in_use(&key.to_string(), name));

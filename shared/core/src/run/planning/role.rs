@@ -13,16 +13,20 @@ use crate::state::{Attempt, Deploy, Record};
 
 /// Returns the role of a destroy. A stack without a revision has to be destroyed too, so the record has a copy of the role.
 pub fn of_destroy(record: &Record, revision: Option<Revision>) -> Option<RoleArn> {
-    revision
-        .filter(|_| Safeguard::KeepRoleUntilPublished.is_on())
-        .map_or_else(|| record.deploy()?.role, |revision| revision.role)
+    match revision {
+        Some(revision) if Safeguard::KeepRoleUntilPublished.is_on() => revision.role,
+        _ => record.deploy()?.role,
+    }
 }
 
 /// Returns the role with which a run finishes the work of an earlier one. `has_open_calls` says whether that one has calls without an
 /// outcome.
 pub fn of_recovery(record: &Record, has_open_calls: bool) -> Option<RoleArn> {
     let deploy = record.deploy()?;
-    deploy.attempt.filter(|_| has_open_calls).map_or(deploy.role, |attempt| attempt.role)
+    match deploy.attempt {
+        Some(attempt) if has_open_calls => attempt.role,
+        _ => deploy.role,
+    }
 }
 
 /// Notes the role of a run before its first call. Returns whether the records have to be saved. `stack_id` is for a stack that has no

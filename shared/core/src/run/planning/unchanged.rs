@@ -70,8 +70,10 @@ impl Certainty {
     pub fn add(&mut self, stack: &UnplannedStack, planned: &Planned, is_idle: bool) -> bool {
         let holds = self.holds(stack, planned);
         let is_certain = holds && !waits(planned);
-        for (path, part) in planned.parts.iter().filter(|_| holds) {
-            self.values.insert(key_of(stack.key(), path), part.certain.clone());
+        if holds {
+            for (path, part) in &planned.parts {
+                self.values.insert(key_of(stack.key(), path), part.certain.clone());
+            }
         }
         self.has_changes |= !(is_certain && is_idle);
         is_certain && is_idle

@@ -66,8 +66,11 @@ impl Uses {
         let (mut strong, mut moving, mut weak) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         let records: Vec<(usize, &Record)> =
             records.into_iter().filter_map(|(key, record)| Some((place(key)?, record))).collect();
-        let held =
-            consumers_and_owners(&stacks, &records).into_iter().filter(|_| Safeguard::OrderByHolds.is_on());
+        let held = if Safeguard::OrderByHolds.is_on() {
+            consumers_and_owners(&stacks, &records)
+        } else {
+            BTreeSet::new()
+        };
         for (user, record) in records {
             let imports = record.reads::<Import>().unwrap_or_default();
             let sources = imports.iter().filter_map(|it| source(&it.source_stack, &it.source_region));

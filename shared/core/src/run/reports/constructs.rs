@@ -55,8 +55,10 @@ impl Constructs {
 
     fn of_error(&self, Cause { details, .. }: &Cause) -> Option<&Construct> {
         let text = |name: &str| details.get(name)?.as_str();
-        let (stack, logical_id) =
-            (text("stack")?, text("logicalId").filter(|_| text("construct").is_none())?);
+        if text("construct").is_some() {
+            return None;
+        }
+        let (stack, logical_id) = (text("stack")?, text("logicalId")?);
         let (root, nested) = stack.split_once('~').unwrap_or((stack, ""));
         let is_meant = |key: &str| {
             key.split_once('/')

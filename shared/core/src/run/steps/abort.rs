@@ -134,7 +134,7 @@ pub fn close_unfinished(
         export_state::unclaim(record);
         if let (Some(UnfinishedState::RolledBack), Some(begun)) = (left, begun) {
             exports_again |= !export_state::take_back_except(record, begun.withdrawn(path)).is_empty();
-            if let Some(found) = begun.reads.get(path).filter(|_| is_as_before) {
+            if is_as_before && let Some(found) = begun.reads.get(path) {
                 record_imports(record, found, Save::RolledBack);
             }
         }

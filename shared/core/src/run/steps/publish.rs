@@ -99,7 +99,7 @@ impl Evaluation {
                 parameters: tree.parameters(path, known)?.stored(),
                 tags: tree.tags(path, known)?,
                 termination_protection: root && bound.inputs.config.termination_protection,
-                role: bound.inputs.config.role.clone().filter(|_| root),
+                role: if root { bound.inputs.config.role.clone() } else { None },
                 is_dissolving: root && bound.inputs.config.is_former,
                 ..Deploy::default()
             };
@@ -238,7 +238,7 @@ pub(crate) fn record_deploy(
             ..stack.deploy.clone()
         });
     }
-    let earlier = earlier.filter(|_| !deployed && !Safeguard::SwitchRevisionWithOutputs.is_on());
+    let earlier = if deployed || Safeguard::SwitchRevisionWithOutputs.is_on() { None } else { earlier };
     if let Some(digest) = earlier.or_else(|| Some(evaluation.revision.as_ref()?.digest.clone())) {
         records.switch_to(digest);
     }

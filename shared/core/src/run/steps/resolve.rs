@@ -519,7 +519,7 @@ impl UnplannedStack {
                     consumers: consumers.get(&name).cloned().unwrap_or_default(),
                     published: show::Published {
                         before: exports.get(&name).cloned(),
-                        after: now(&name).filter(|_| is_export),
+                        after: if is_export { now(&name) } else { None },
                         name,
                     },
                 }

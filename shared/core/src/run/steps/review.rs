@@ -178,7 +178,10 @@ impl Review {
         let is_removed = |step: &&Step| {
             matches!(step.operation, Operation::Delete | Operation::Replace) || loses_data(step)
         };
-        let step = plan.steps().find(is_removed).filter(|_| self.only_forgets)?;
+        if !self.only_forgets {
+            return None;
+        }
+        let step = plan.steps().find(is_removed)?;
         let message = format!(
             "{} cannot only forget resources, because its last successful deploy would also delete or replace `{}`",
             plan.key, step.logical_id

@@ -211,11 +211,9 @@ fn constants(stack: &BoundStack, tree: &StackTree<'_>, path: &str) -> Result<Con
     // The condition of a nested stack may leave it out of the tree. Then its parameters have no values.
     if tree.stack(path).is_ok() {
         let bound = tree.parameters(path, ValueSources::nothing())?;
-        let plain = |(name, value): (&String, &Node)| {
-            let text = value.as_plain().filter(|_| !bound.no_echo.contains(name))?;
-            Some((name.clone(), text.to_owned()))
-        };
-        values.extend(bound.values.iter().filter_map(plain));
+        let plain = |(name, value): (&String, &Node)| Some((name.clone(), value.as_plain()?.to_owned()));
+        values
+            .extend(bound.values.iter().filter(|(name, _)| !bound.no_echo.contains(*name)).filter_map(plain));
     }
     Ok(Constants { values })
 }

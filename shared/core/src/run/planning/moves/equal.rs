@@ -167,10 +167,11 @@ impl Mover {
             // If the resource state does not tell what it has captured, only a move of something else
             // explains its new logical id.
             let is_comparable = snapshots::knows_sources(state) || !self.moves.is_empty();
-            let plan = plans
-                .iter()
-                .find(|plan| plan.key == target.key)
-                .filter(|_| is_comparable && (keeps_id || !is_of_api));
+            let plan = if is_comparable && (keeps_id || !is_of_api) {
+                plans.iter().find(|plan| plan.key == target.key)
+            } else {
+                None
+            };
             let capture = plan.zip(Capture::of(state, &new.needs));
             match capture.and_then(|(plan, capture)| capture.freshness(state, &target.record, &plan.applies))
             {

@@ -20,9 +20,12 @@ impl Entry {
         let place = |text: &str| {
             let (stack, id) = text.split_once('.').unwrap_or((text, ""));
             let is_whole = !from.contains('.') && !to.contains('.');
-            let stack =
-                stack.parse().ok().filter(|_| id.is_empty() == is_whole).ok_or_else(|| malformed(text))?;
-            Ok::<_, Error>(ResourceLocation { stack, logical_id: id.to_owned() })
+            match stack.parse() {
+                Ok(stack) if id.is_empty() == is_whole => {
+                    Ok(ResourceLocation { stack, logical_id: id.to_owned() })
+                }
+                _ => Err(malformed(text)),
+            }
         };
         Ok(Self { from: place(from)?, to: place(to)? })
     }

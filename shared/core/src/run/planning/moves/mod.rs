@@ -140,7 +140,7 @@ impl MovingStack {
 
     /// Returns the type of a resource that the templates have, and the record does not.
     fn vacancy(&self, id: &str) -> Option<&str> {
-        self.wanted.get(id).filter(|_| self.record.view(id).is_none()).map(String::as_str)
+        if self.record.view(id).is_some() { None } else { self.wanted.get(id).map(String::as_str) }
     }
 }
 
@@ -178,7 +178,8 @@ impl Mover {
                 (false, true) => Membership::App(config.stage.clone()),
                 (false, false) => Membership::Repeated,
             };
-            let retired = stack.record.retired().into_values().flatten();
+            let retired =
+                if Safeguard::PinRetiredResources.is_on() { stack.record.retired() } else { BTreeMap::new() };
             Ok(MovingStack {
                 key: stack.key().clone(),
                 membership,
@@ -186,7 +187,7 @@ impl Mover {
                 pinned: templates
                     .flat_map(pinned)
                     .chain(config.do_not_refactor.iter().cloned())
-                    .chain(retired.filter(|_| Safeguard::PinRetiredResources.is_on()))
+                    .chain(retired.into_values().flatten())
                     .collect(),
                 record: stack.record.clone(),
                 wanted: wanted.collect(),

@@ -176,7 +176,7 @@ fn rows(at: usize, stack: &StackResult, timeline: &Timeline<'_>, scale: &Scale) 
         let before = reason(&timeline.bars, &timeline.related, *position);
         let is_critical = timeline.critical_path.binary_search(position).is_ok();
         let row_before =
-            before.filter(|_| is_critical).and_then(|before| positions.binary_search(&before).ok());
+            if is_critical { before.and_then(|before| positions.binary_search(&before).ok()) } else { None };
         let before = before.and_then(|before| timeline.bars.get(before));
         let link = match (row_before, before) {
             (Some(above), Some(before)) => link(scale, bar, before, row - above),
@@ -248,7 +248,7 @@ fn explanation(bar: &Bar<'_>, before: Option<&Bar<'_>>, scale: &Scale, is_critic
             let _ = write!(out, ", and then {} for its turn", duration(turn));
         }
         out.push('.');
-    } else if let Some(before) = before.filter(|_| is_critical) {
+    } else if is_critical && let Some(before) = before {
         let _ = write!(out, "<br>It started after {} had ended.", escaped(&before.step.logical_id));
     }
     if is_critical {
