@@ -128,12 +128,9 @@ async fn plan(request: &mut Request, approver: Approver, terminal: &Terminal) ->
 
 /// Returns the input that deploys a plan, and carries it out as `input` says.
 fn of_plan(input: &StartDeploy, id: &str) -> StartDeploy {
-    let Options { rollback, wait, service_calls, stack_concurrency, lock_timeout, .. } = input.options;
-    let options =
-        Options { rollback, wait, service_calls, stack_concurrency, lock_timeout, ..Options::default() };
     StartDeploy {
         plan_id: Some(id.to_owned()),
-        options,
+        options: input.options.split().execution,
         started_by: input.started_by.clone(),
         ..StartDeploy::default()
     }

@@ -73,6 +73,58 @@ impl Default for Options {
     }
 }
 
+/// The options of a deploy by plan. Each part has the defaults of the other.
+pub struct OptionParts {
+    /// What decides the changes. A saved plan keeps it.
+    pub planning: Options,
+    /// What decides only how a plan is carried out.
+    pub execution: Options,
+}
+
+impl Options {
+    /// Divides the options. Every field is named, so that a new one does not compile until it has its part.
+    pub fn split(&self) -> OptionParts {
+        let Self {
+            dry_run: _,
+            fail: _,
+            publish_only: _,
+            require_approval: _,
+            cfn_fallback,
+            use_cdk_bootstrap_assets,
+            exclusively,
+            on_export_change,
+            on_export_removal,
+            on_data_loss,
+            previous_parameters,
+            rollback,
+            wait,
+            service_calls,
+            stack_concurrency,
+            lock_timeout,
+        } = *self;
+        OptionParts {
+            planning: Self {
+                cfn_fallback,
+                use_cdk_bootstrap_assets,
+                exclusively,
+                on_export_change,
+                on_export_removal,
+                on_data_loss,
+                previous_parameters,
+                ..Self::default()
+            },
+            execution: Self {
+                rollback,
+                wait,
+                service_calls,
+                stack_concurrency,
+                lock_timeout,
+                ..Self::default()
+            },
+        }
+    }
+}
+
 /// What a deploy does when it changes the value of an export that stacks outside of the run import.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]

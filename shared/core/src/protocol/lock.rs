@@ -7,7 +7,7 @@ use super::fence::FenceOff;
 use super::step::{Effect, FoundLock, Machine, Next, Reply, only, out_of_step};
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
-use crate::state::lock::{Decision, Liveness, Lock, LockOwner, decide};
+use crate::state::lock::{Decision, Liveness, Lock, LockOwner, decide, is_given_up};
 
 /// How often a lock that keeps changing hands is read.
 const MAX_READS: u32 = 8;
@@ -275,12 +275,6 @@ impl Machine for Release {
 pub struct Broken {
     /// The execution or tool that held the lock, or `None` if the lock could not be read.
     pub owner: Option<String>,
-}
-
-/// Whether a lock may be broken without proof that its owner has ended: nobody can tell whether it has, and
-/// the lock has expired.
-fn is_given_up(lock: &Lock, liveness: Liveness, now: i64) -> bool {
-    liveness == Liveness::Unknown && lock.has_expired(now)
 }
 
 /// The machine by which a person breaks a lock whose owner is surely dead. Its output is `None` if there was

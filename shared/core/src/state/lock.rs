@@ -184,6 +184,12 @@ impl Lock {
     }
 }
 
+/// Whether a lock may be broken without proof that its owner has ended: nobody can tell whether it has, and
+/// the lock has expired.
+pub(crate) fn is_given_up(lock: &Lock, liveness: Liveness, now: i64) -> bool {
+    liveness == Liveness::Unknown && lock.has_expired(now)
+}
+
 /// Decides what to do about a lock. `asked` is an execution that Step Functions was asked about, with the
 /// response. That says nothing about another execution that may have taken over the lock meanwhile.
 ///
@@ -208,10 +214,10 @@ pub fn decide(
         (Some(execution), Some((asked, liveness))) if asked == execution => liveness,
         (Some(execution), _) => return Decision::Ask { execution: execution.to_owned() },
     };
-    match liveness {
-        Liveness::Ended => Decision::TakeOver,
-        Liveness::Unknown if lock.has_expired(now) => Decision::TakeOver,
-        Liveness::Running | Liveness::Unknown => Decision::Refuse(lock.refusal(key)),
+    if liveness == Liveness::Ended || is_given_up(lock, liveness, now) {
+        Decision::TakeOver
+    } else {
+        Decision::Refuse(lock.refusal(key))
     }
 }
 

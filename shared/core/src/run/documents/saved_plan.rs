@@ -70,16 +70,7 @@ pub fn requested_id(input: &Value) -> Result<Option<String>> {
 
 /// Leaves out of an input what only decides how a plan is carried out.
 fn planned_part(given: StartDeploy) -> StartDeploy {
-    let options = Options {
-        cfn_fallback: given.options.cfn_fallback,
-        use_cdk_bootstrap_assets: given.options.use_cdk_bootstrap_assets,
-        exclusively: given.options.exclusively,
-        on_export_change: given.options.on_export_change,
-        on_export_removal: given.options.on_export_removal,
-        on_data_loss: given.options.on_data_loss,
-        previous_parameters: given.options.previous_parameters,
-        ..Options::default()
-    };
+    let options = given.options.split().planning;
     StartDeploy { options, plan_id: None, started_by: String::new(), ..given }
 }
 
