@@ -7,7 +7,9 @@ use cdkd_client::{Client, Consumer, Error, Machine, Result};
 use cdkd_core::Code;
 use cdkd_core::input::execution::StartDestroy;
 use cdkd_core::name::{RecordKey, StackName};
+use cdkd_core::resource_types::holds_data;
 use cdkd_core::template::DeletionPolicy;
+use cdkd_core::text::several;
 use clap::Args;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -232,12 +234,13 @@ impl Destroy {
                 || self.retain.iter().any(|retained| retained == id)
                 || policy.is_some_and(DeletionPolicy::retains)
         };
-        let mut lines = vec![format!("{key}: {} resources", resources.len())];
+        let mut lines = vec![format!("{key}: {}", several(resources.len(), "resource"))];
         for (id, state) in resources.iter().take(LISTED) {
             let line = if stays(id, state.deletion_policy()) {
                 format!("  = {id}  {}  stays in AWS", state.resource_type())
             } else {
-                terminal.paint_result(Color::Red, &format!("  - {id}  {}", state.resource_type()))
+                let warning = if holds_data(state.resource_type()) { "  ! holds data" } else { "" };
+                terminal.paint_result(Color::Red, &format!("  - {id}  {}{warning}", state.resource_type()))
             };
             lines.push(line);
         }

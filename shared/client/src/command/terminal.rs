@@ -307,7 +307,11 @@ impl Terminal {
             return Err(error.hint("add `--yes`"));
         }
         let response = self.ask(&format!("{question} [y/N] "))?.to_lowercase();
-        Ok(["y", "yes"].contains(&response.as_str()))
+        let is_confirmed = ["y", "yes"].contains(&response.as_str());
+        if !is_confirmed {
+            self.note("Cancelled.");
+        }
+        Ok(is_confirmed)
     }
 }
 
