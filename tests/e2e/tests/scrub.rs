@@ -199,7 +199,7 @@ fn s22_nothing_of_fifty_planted_secrets_is_left_and_nothing_else_has_changed() {
     // The report says which secrets to rotate.
     let text = api.get_object(world.aws.runs_bucket(), answer["text"].as_str().unwrap()).unwrap().unwrap();
     let text = String::from_utf8(text).unwrap();
-    assert!(text.starts_with("50 secrets stood in plain text"), "{text}");
+    assert!(text.starts_with("50 secrets were found in plain text"), "{text}");
     let after =
         |token: String| text.split(&format!("{token}\n")).nth(1).unwrap().lines().next().unwrap().to_owned();
     assert!(after(token(2)).ends_with("rotated since") && !after(token(2)).contains("NOT"), "{text}");

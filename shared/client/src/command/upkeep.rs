@@ -45,16 +45,27 @@ impl Scrub {
             return Ok(());
         }
         terminal.status("searching what is stored for all stacks");
-        let response = search(&client, Machine::Scrub, &input, terminal).await?;
+        let response = search(&client, Machine::Scrub, &input, output, terminal).await?;
         report(&client, &response, output, terminal).await
     }
 }
 
-/// Runs a search to its end, and returns its response.
-async fn search(client: &Client, machine: Machine, input: &Value, terminal: &Terminal) -> Result<Value> {
+/// Runs a search to its end, and returns its response. If the search fails because of what it has found, its report is printed.
+async fn search(
+    client: &Client,
+    machine: Machine,
+    input: &Value,
+    output: &Output,
+    terminal: &Terminal,
+) -> Result<Value> {
     let execution = client.start(machine, input).await?;
     let response = client.follow(&execution).await?.output();
     terminal.clear();
+    if let Err(error) = &response
+        && let Some(found) = error.details.get("answer")
+    {
+        report(client, found, output, terminal).await?;
+    }
     response
 }
 
@@ -112,13 +123,7 @@ impl Drift {
             return Ok(());
         }
         terminal.status("comparing AWS with what was deployed");
-        let response = match search(&client, Machine::Drift, &input, terminal).await {
-            Err(error) if error.details.contains_key("answer") => {
-                report(&client, &error.details["answer"], output, terminal).await?;
-                return Err(error);
-            }
-            response => response?,
-        };
+        let response = search(&client, Machine::Drift, &input, output, terminal).await?;
         // The result of a revert is that of its deploy.
         let is_quiet = self.revert && output.json;
         if !is_quiet {

@@ -333,18 +333,21 @@ impl Report {
         if fail && !secrets.is_empty() {
             let references: Vec<String> =
                 secrets.iter().map(|secret| format!("`{}`", secret.reference)).collect();
-            let message = format!("{}: {}", self.summary(secrets.len()), abridged(&references, 5, ", "));
+            let message = format!("{}: {}", Self::summary(secrets.len()), abridged(&references, 5, ", "));
             return Err(Error::new(Code::PlaintextSecretsFound, message)
-                .hint("`details.answer.text` names a text in the runs bucket that says where, and which to rotate")
+                .hint("the report says where, and which secrets to rotate; `details.answer.text` is its key in the runs bucket")
                 .detail("answer", response));
         }
         Ok(response)
     }
 
-    /// Says how many secrets stand or stood in plain text.
-    fn summary(&self, secrets: usize) -> String {
-        let verb = if self.dry_run { "stand" } else { "stood" };
-        format!("{} {verb} in plain text", several(secrets, "secret"))
+    /// Says how many secrets were found.
+    fn summary(secrets: usize) -> String {
+        format!(
+            "{} {} found in plain text",
+            several(secrets, "secret"),
+            if secrets == 1 { "was" } else { "were" }
+        )
     }
 
     /// Returns the report as a text for people.
@@ -355,7 +358,7 @@ impl Report {
         match secrets.len() {
             0 => say(0, "No secret in plain text was found."),
             number => {
-                say(0, &format!("{}. Rotate each that has not been rotated since.", self.summary(number)));
+                say(0, &format!("{}. Rotate each that has not been rotated since.", Self::summary(number)));
             }
         }
         for secret in &secrets {
