@@ -71,8 +71,10 @@ pub(crate) async fn info(invocation: &Invocation) -> Result<Value> {
 fn message(regions: &[RegionInfo]) -> String {
     let names: Vec<&str> = regions.iter().map(|it| it.region.as_str()).collect();
     match names.as_slice() {
-        [] => "Asset mode is on in no region: assets go where the assembly says.".to_owned(),
-        names => format!("Asset mode is on for {}.", names.join(", ")),
+        [] => {
+            "Asset storage is off in all regions, so assets go to the storage of `cdk bootstrap`.".to_owned()
+        }
+        names => format!("Asset storage is on for {}.", names.join(", ")),
     }
 }
 

@@ -112,7 +112,7 @@ async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> 
     if payload.assets == Some(false) {
         let mode = if marker.is_some() { "stays on" } else { "is off" };
         response["message"] = json!(format!(
-            "Asset mode {mode} for {region}: only the state bucket was set up, because of `assets: false`."
+            "Asset storage {mode} for {region}: only the state bucket was set up, because of `assets: false`."
         ));
         return Ok(response);
     }
@@ -175,7 +175,7 @@ async fn preview_create(
             would.push(format!("enable blob mounting for the registry of {region}"));
         }
         if !has_marker {
-            would.push(format!("switch asset mode on for {region}"));
+            would.push(format!("switch asset storage on for {region}"));
         }
     }
     let message = match would.as_slice() {
@@ -187,7 +187,7 @@ async fn preview_create(
 
 fn asset_mode_is_on(region: &Region, storage: &Storage) -> String {
     format!(
-        "Asset mode is on for {region}: the next deploy of each stack publishes its assets to {} and {}, and updates \
+        "Asset storage is on for {region}: the next deploy of each stack publishes its assets to {} and {}, and updates \
          every resource that refers to them, once and with the same content. Until then nothing changes.",
         storage.bucket, storage.repository
     )

@@ -200,7 +200,9 @@ async fn report(
     let done = payload.dry_run || due == 0;
     let message = if payload.dry_run {
         let due = several(due, "asset");
-        format!("Nothing was done. A run would delete {due} now, and {marked} a day after they were marked.")
+        format!(
+            "Nothing was done. A run would delete {due} now. Marked for deletion after a day without use: {marked}."
+        )
     } else if done {
         format!("Deleted {deleted}. Marked for deletion after a day without use: {marked}.")
     } else {

@@ -92,7 +92,8 @@ fn check_found(
     let known = stacks.values().filter_map(|stack| stack.template["Resources"].as_object());
     let known: Vec<&str> = known.flat_map(|resources| resources.keys()).map(String::as_str).collect();
     let errors = wanted.iter().filter(|id| !found.iter().any(|found| found == id.as_str())).map(|id| {
-        let message = format!("`forget` names `{id}`, which no template of the stacks has");
+        let message =
+            format!("`{id}` cannot be forgotten, because no template of the stacks has this logical id");
         let error = Error::new(Code::InvalidInput, message);
         match nearest(id.as_str(), known.iter().copied()) {
             Some(near) => error.hint(format!("did you mean `{near}`?")),

@@ -420,7 +420,7 @@ fn not_found(estate: &Estate, name: &StackName, region: Option<&Region>) -> Erro
     let names = estate.records.iter().map(|(key, _)| key.stack.as_str());
     match nearest(name.as_str(), names) {
         Some(near) => error.hint(format!("did you mean `{near}`?")),
-        None => error.hint("`stacks` takes the names of deployed stacks"),
+        None => error.hint("`cdkdctl status` lists the deployed stacks"),
     }
 }
 
@@ -574,7 +574,7 @@ mod tests {
         let table = [
             ("Frontendd", None, "did you mean `Frontend`?"),
             ("Only", Some(&region), "it is deployed in eu-west-1"),
-            ("Zzz", None, "`stacks` takes the names of deployed stacks"),
+            ("Zzz", None, "`cdkdctl status` lists the deployed stacks"),
         ];
         for (name, region, hint) in table {
             let error = not_found(&estate, &name.parse().unwrap(), region);

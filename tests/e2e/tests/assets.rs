@@ -1,6 +1,6 @@
 //! Runs of stacks with assets: where these go, and what the resources that refer to them contain.
 //!
-//! Asset mode is on or off for a whole region, so each test that switches it on has regions of its own.
+//! Asset storage is on or off for a whole region, so each test that switches it on has regions of its own.
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
@@ -40,7 +40,7 @@ impl<'a> Region<'a> {
         Self { world, api, name }
     }
 
-    /// Switches asset mode on for the region.
+    /// Switches asset storage on for the region.
     fn bootstrap(&self) -> Value {
         self.world.aws.api().invoke("cdkd-bootstrap", &json!({ "region": self.name })).unwrap()
     }
@@ -198,7 +198,7 @@ fn a30_a_deployed_stack_moves_to_storage_of_its_own() {
     assert!(region.record("Moving").contains(&cdk_bucket("eu-west-1")));
 
     let made = region.bootstrap();
-    assert!(made["message"].as_str().unwrap().starts_with("Asset mode is on for eu-west-1"), "{made}");
+    assert!(made["message"].as_str().unwrap().starts_with("Asset storage is on for eu-west-1"), "{made}");
 
     // The plan shows the move, and publishes nothing.
     let plan = world.deploy_with(app("Moving", &region), json!({"options": {"dryRun": true}}));

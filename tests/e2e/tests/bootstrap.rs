@@ -59,7 +59,10 @@ fn a21_storage_is_made_with_its_settings_and_the_marker_last() {
     let mark = world.mark();
     let made = bootstrap(&world, &json!({"region": "AP-NORTHEAST-3"}));
     assert!(
-        made["message"].as_str().unwrap().starts_with("Asset mode is on for ap-northeast-3: the next deploy"),
+        made["message"]
+            .as_str()
+            .unwrap()
+            .starts_with("Asset storage is on for ap-northeast-3: the next deploy"),
         "{made}"
     );
     assert_eq!(
@@ -155,9 +158,9 @@ fn a25_names_are_kept_and_storage_that_is_gone_is_made_anew() {
     // With `assets: false`, the function only takes care of the state bucket.
     let before = marker(&world, "eu-west-2");
     let state = bootstrap(&world, &json!({"region": "eu-west-2", "assets": false}));
-    assert!(state["message"].as_str().unwrap().starts_with("Asset mode stays on"), "{state}");
+    assert!(state["message"].as_str().unwrap().starts_with("Asset storage stays on"), "{state}");
     let none = bootstrap(&world, &json!({"region": "eu-south-1", "assets": false}));
-    assert!(none["message"].as_str().unwrap().starts_with("Asset mode is off"), "{none}");
+    assert!(none["message"].as_str().unwrap().starts_with("Asset storage is off"), "{none}");
     assert_eq!((marker(&world, "eu-west-2"), marker(&world, "eu-south-1")), (before, None));
 }
 

@@ -48,7 +48,7 @@ fn check_answers(world: &World, bucket: &str, mark: &str) {
 
 #[test]
 fn a30_a29_an_app_with_code_moves_to_storage_of_its_own_and_runs_from_there() {
-    // This test has a world of its own, because it switches asset mode on for the region of the other tests.
+    // This test has a world of its own, because it switches asset storage on for the region of the other tests.
     let world = World::start(Options::default());
     let (api, cdk) = (world.aws.api(), format!("cdk-hnb659fds-assets-{ACCOUNT}-{REGION}"));
     let own = format!("cdkd-assets-{ACCOUNT}-{REGION}");

@@ -49,7 +49,7 @@ fn work(world: &World, mark: u64) -> Vec<String> {
 
 #[test]
 fn images_are_built_uploaded_and_copied() {
-    // This test has a world of its own, because it switches asset mode on for the region of the other tests.
+    // This test has a world of its own, because it switches asset storage on for the region of the other tests.
     let world = World::start(Options::default());
     world.change_settings(&json!({ "sorted_builds": 0 }));
     let api = world.aws.api();

@@ -52,7 +52,7 @@ pub struct Deploy {
     /// Waits until all resources have stabilized, such as CloudFront distributions
     #[arg(long)]
     settled: bool,
-    /// How many stacks are deployed at the same time; at most 40, which is the default
+    /// How many stacks are deployed at the same time; 40 is the default, and a higher number counts as 40
     #[arg(long, visible_alias = "concurrency", value_name = "NUMBER")]
     stack_concurrency: Option<NonZero<u32>>,
     /// Waits up to this many seconds for other runs on the same stacks to finish

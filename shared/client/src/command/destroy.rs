@@ -38,14 +38,14 @@ pub struct Destroy {
     /// Destroys only the named stacks, as cdkd always does
     #[arg(long, short)]
     exclusively: bool,
-    /// How many stacks are destroyed at the same time; at most 40, which is the default
+    /// How many stacks are destroyed at the same time; 40 is the default, and a higher number counts as 40
     #[arg(long, visible_alias = "concurrency", value_name = "NUMBER")]
     stack_concurrency: Option<NonZero<u32>>,
     /// The region of the stacks, if they are deployed in more than one
     #[arg(long)]
     region: Option<String>,
     /// Retains this resource instead of deleting it
-    #[arg(long, value_name = "LOGICAL ID")]
+    #[arg(long, value_name = "LOGICAL_ID")]
     retain: Vec<String>,
     /// Retains all resources, and only removes the stacks from cdkd's state
     #[arg(long, conflicts_with = "retain")]

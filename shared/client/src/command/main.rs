@@ -273,7 +273,7 @@ mod tests {
         };
         let mut page = format!(
             "# The commands of cdkdctl\n\n`cargo xtask test generated_page` writes this page from the code. \
-             Every command has these options:\n\n```\n{}\n```\n",
+             `--version` takes no command, and every command has the other options:\n\n```\n{}\n```\n",
             help(&root, "{options}")
         );
         for command in root.get_subcommands() {

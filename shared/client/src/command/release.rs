@@ -27,7 +27,7 @@ pub struct Release {
     #[arg(long)]
     region: Option<String>,
     /// Stops managing only this resource, which stays in AWS, and returns nothing to CloudFormation
-    #[arg(long = "resource", value_name = "LOGICAL ID")]
+    #[arg(long = "resource", value_name = "LOGICAL_ID")]
     resources: Vec<String>,
     /// Releases the stacks even if other cdkd stacks import from them. Those import from CloudFormation afterwards
     #[arg(long, conflicts_with = "resources")]

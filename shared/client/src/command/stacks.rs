@@ -78,6 +78,7 @@ async fn graph_of(client: &Client, terminal: &Terminal) -> PictureView {
 /// A deployed stack.
 #[derive(Args)]
 pub struct OfStack {
+    /// The name of the stack
     stack: String,
     /// The region of the stack, if it is deployed in more than one
     #[arg(long)]

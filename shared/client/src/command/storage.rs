@@ -57,13 +57,15 @@ pub async fn info(output: &Output, terminal: &Terminal) -> Result<()> {
     let Some(response) = invoke(&json!({ "action": "info" }), output, terminal).await? else { return Ok(()) };
     let info = StorageInfo::read(&response)?;
     let mut rows = vec![
-        vec!["stateBucket".to_owned(), info.state_bucket],
+        vec!["state bucket".to_owned(), info.state_bucket],
         vec!["prefix".to_owned(), info.prefix],
         vec!["region".to_owned(), info.region],
         vec!["stacks".to_owned(), info.stacks.to_string()],
         vec!["records".to_owned(), info.records.to_string()],
-        vec!["versions".to_owned(), json!(info.versions).to_string()],
     ];
+    rows.extend(
+        info.versions.iter().map(|(version, count)| vec![format!("of version {version}"), count.to_string()]),
+    );
     rows.extend(info.unreadable.into_iter().map(|record| vec!["unreadable".to_owned(), record]));
     let name = |name: Option<String>, exists| {
         name.unwrap_or_default() + if exists == Some(false) { " (missing)" } else { "" }

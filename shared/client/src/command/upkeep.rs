@@ -8,7 +8,9 @@ use cdkd_core::garbage::CollectionSummary;
 use cdkd_core::input::execution::{StartDeploy, StartDrift, StartScrub};
 use cdkd_core::name::Region;
 use cdkd_core::run::reports::result::{OutputView, view};
+use cdkd_core::text::several;
 use clap::Args;
+use indicatif::DecimalBytes;
 use serde_json::{Value, json};
 
 use crate::account::connect;
@@ -214,8 +216,8 @@ impl CollectGarbage {
         let CollectionSummary { message, counts } = view(&response);
         terminal.print(&message);
         let rows = counts.into_iter().map(|(reason, count)| {
-            let megabytes = count.bytes.div_ceil(1_000_000);
-            vec![reason, format!("{} assets", count.assets), format!("{megabytes} MB")]
+            let reason = reason.replace("inUse", "in use").replace("noHash", "no hash");
+            vec![reason, several(count.assets, "asset"), DecimalBytes(count.bytes).to_string()]
         });
         terminal.print(&table(&rows.collect::<Vec<_>>()));
         Ok(())

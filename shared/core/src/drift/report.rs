@@ -172,11 +172,8 @@ impl Report {
         }
         if fail && !drifted.is_empty() {
             let names: Vec<String> = drifted.iter().map(|stack| stack.key.to_string()).collect();
-            let resources = match self.drifted() {
-                1 => "1 resource is".to_owned(),
-                number => format!("{number} resources are"),
-            };
-            let message = format!("{resources} not as deployed, in {}", abridged(&names, 5, ", "));
+            let resources = several(self.drifted(), "resource");
+            let message = format!("drift was found in {resources} of {}", abridged(&names, 5, ", "));
             let stacks: Vec<String> = drifted.iter().map(|stack| stack.key.stack.to_string()).collect();
             let hint = format!(
                 "`cdkdctl drift {}` shows the changes, and with `--revert`, it undoes them",
@@ -192,8 +189,8 @@ impl Report {
         let mut out = String::new();
         let compared = several(self.compared(), "resource");
         let first = match self.drifted() {
-            0 => format!("All {compared} that were compared are as deployed."),
-            drifted => format!("{drifted} of {compared} are not as deployed."),
+            0 => format!("No drift was found in {compared}."),
+            drifted => format!("Drift was found in {drifted} of {compared}."),
         };
         wrap(&mut out, 0, &first);
         let not_compared = self.not_compared();
@@ -309,14 +306,14 @@ mod tests {
         let report = Report { stacks: vec![stack("A"), changed()], warnings: vec![] };
         assert_eq!(
             report.text(),
-            "2 of 6 resources are not as deployed.\n\nNet (eu-west-1)\n  Gone (AWS::SQS::Queue) does not exist any more\n  \
+            "Drift was found in 2 of 6 resources.\n\nNet (eu-west-1)\n  Gone (AWS::SQS::Queue) does not exist any more\n  \
              Queue (AWS::SQS::Queue)\n    DelaySeconds: 0 → 5\n    Tags[pw]: (not shown) is new\n    \
              AWS or other resources may have changed this, so it is not undone:\n      KmsMasterKeyId: alias/a is gone\n  \
              These import from the stack: Web (eu-west-1)\n\n(not shown) stands for values that may be secrets.\n"
         );
         assert_eq!(report.document("e")["stacks"].as_array().unwrap().len(), 1);
         let same = Report { stacks: vec![stack("A")], warnings: vec![] };
-        assert_eq!(same.text(), "All 3 resources that were compared are as deployed.\n");
+        assert_eq!(same.text(), "No drift was found in 3 resources.\n");
     }
 
     #[test]
@@ -331,7 +328,7 @@ mod tests {
         let error = report.respond(true, "r", "t").unwrap_err();
         assert_eq!(
             (error.code(), error.message()),
-            (Code::DriftFound, "2 resources are not as deployed, in Net (eu-west-1)")
+            (Code::DriftFound, "drift was found in 2 resources of Net (eu-west-1)")
         );
         let key = RecordKey::parse("X", "eu-west-1").unwrap();
         let failed = CheckedStack::failed(key, &Error::new(Code::InvalidState, "no record"));

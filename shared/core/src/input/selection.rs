@@ -34,7 +34,7 @@ impl Selection {
             match nearest(stack.as_str(), known.iter().copied()) {
                 Some(near) => error.hint(format!("did you mean `{near}`?")),
                 None => error.hint(
-                    "`stacks` takes the names of deployed stacks; nested stacks belong to their parents",
+                    "`cdkdctl status` lists the deployed stacks; nested stacks belong to their parents",
                 ),
             }
         });

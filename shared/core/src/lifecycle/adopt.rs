@@ -37,7 +37,8 @@ impl Engine<'_> {
                     target.logical_id,
                     target.type_name()
                 );
-                Error::new(Code::CannotAdopt, message).hint(plan::ADOPT_HINT)
+                Error::new(Code::CannotAdopt, message)
+                    .hint("check the identifier, and that the resource exists in this account and region")
             })?;
             state.set_attributes(attributes(&target.schema, &model));
             if is_alone {

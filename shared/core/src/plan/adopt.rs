@@ -16,7 +16,7 @@ use crate::template::{Imports, Resources, StackTree, ValueSources};
 use crate::value::Node;
 
 /// What to do about a resource that cdkd cannot take over.
-pub const HINT: &str =
+const HINT: &str =
     "remove it from the stack with `DeletionPolicy: Retain`, or leave the stack with CloudFormation";
 
 /// Whether Cloud Control can find the resource. Values that are not known yet are known when it is looked for.

@@ -35,7 +35,7 @@ mod validation;
 
 use std::collections::BTreeMap;
 
-pub use adopt::{HINT as ADOPT_HINT, adopt, adopt_existing, check_adoption};
+pub use adopt::{adopt, adopt_existing, check_adoption};
 pub use build::{build, differs_on_record, is_wanted, is_wanted_in};
 pub use deletes::{Retained, deletes, deletes_in, destroy, is_deleted, is_deleting, policy_of};
 pub use diff::{

@@ -140,9 +140,9 @@ pub fn check_identity(
     Err(Error::new(
         Code::CustomNamedResourceReplacement,
         format!(
-            "a change of {} replaces this {}, but its {} is fixed, so the new one cannot exist beside the old one",
-            because.join(", "),
+            "this {} has to be replaced because of {}, but its {} is fixed, so the new one cannot exist beside the old one",
             schema.type_name,
+            because.join(", "),
             fixed.join(" and "),
         ),
     )

@@ -172,7 +172,8 @@ fn undeclared_parameters(
         .filter(|name| !template.parameters.contains_key(*name))
         .map(|name| {
             let message = format!("the template declares no parameter `{name}`");
-            let error = Error::new(Code::UnknownParameter, message).place(root);
+            let hint = format!("if only another stack declares it, name that stack: `Stack:{name}=…`");
+            let error = Error::new(Code::UnknownParameter, message).place(root).hint(hint);
             error.suggest(name, template.parameters.keys().map(String::as_str))
         })
         .collect()

@@ -38,12 +38,12 @@ fn sign_of_change(entry: &Value) -> char {
 /// The words with which a summary counts each operation.
 const COUNTED: [(&str, &str); 8] = [
     ("create", "to create"),
-    ("adopt", "to take over as they are"),
+    ("adopt", "to adopt"),
     ("update", "to update"),
     ("replace", "to replace"),
     ("delete", "to delete"),
     ("retain", "to leave in AWS"),
-    ("note", "of which only the record changes"),
+    ("note", "to update in the state only"),
     ("check", "that may change with others"),
 ];
 
@@ -399,7 +399,7 @@ mod tests {
             text(&[document]),
             "\
 Web (eu-west-1): 1 to create, 1 to update, 2 to replace, 1 to delete, 1 to leave
-  in AWS, 1 of which only the record changes, 1 that may change with others, 5
+  in AWS, 1 to update in the state only, 1 that may change with others, 5
   unchanged
   + Queue  AWS::SQS::Queue
       + VisibilityTimeout: 30
