@@ -3,7 +3,7 @@
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
 use cdkd_core::input::execution::StartDeploy;
-use cdkd_core::input::options::{Approval, OnDataLoss, Options};
+use cdkd_core::input::options::{Approval, OnDataLoss};
 use cdkd_core::plan::show::approval;
 use serde_json::json;
 

@@ -166,7 +166,7 @@ impl Drift {
                 started_by: show::person(&client.caller).to_owned(),
             };
             terminal.status("recording the changes in the state");
-            search(client, Machine::Drift, &json!(accept), terminal).await?;
+            search(client, Machine::Drift, &json!(accept), output, terminal).await?;
             let StartDrift { stacks, region, started_by, .. } = accept;
             let redeploy =
                 StartDeploy { redeploy: true, stacks, region, started_by, ..StartDeploy::default() };

@@ -5,7 +5,7 @@ use super::steps::StepEnd;
 use super::target::Target;
 use crate::error::{Code, Error, Result};
 use crate::plan::live::compare::{changed_properties, compare, deployed};
-use crate::plan::{self, Step};
+use crate::plan::Step;
 use crate::protocol::call::attributes;
 use crate::run::steps::apply::Work;
 use crate::schema;

@@ -12,6 +12,7 @@ mod requested;
 mod tests;
 mod unmade;
 
+use crate::run::BTreeMap;
 use std::collections::BTreeSet;
 
 use indexmap::IndexMap;
