@@ -184,6 +184,10 @@ fn p34_a_terminal_asks_and_a_pipeline_is_refused() {
     let last = folder(&world, "last", &app("Last", "s3:*"));
     run(api, &["deploy", text(&last), "--allow-data-loss", "Asked/Reports/New"]).shows("1 deleted");
     assert!(!world.queue_lives(&url));
+
+    let (succeeded, screen) = on_terminal(&world, &["destroy", "Asked"], "n\n");
+    assert!(screen.contains("AWS::SQS::Queue ! holds data") && screen.contains("Cancelled."), "{screen}");
+    assert!(succeeded && world.queues("Asked") == 1, "{screen}");
 }
 
 #[test]

@@ -234,7 +234,7 @@ fn a_revert_undoes_what_people_have_changed_and_deploys_nothing_else() {
     let (succeeded, shown, said) = command(&["drift", stack, "--revert", "--yes"]);
     assert!(succeeded && shown.contains("DriftRevert us-east-1: deployed"), "{shown}{said}");
     let (succeeded, shown, said) = command(&["drift", stack, "--fail"]);
-    assert!(succeeded && shown.contains("are as deployed"), "{shown}{said}");
+    assert!(succeeded && shown.contains("No drift was found"), "{shown}{said}");
     let queue = world.aws.api().queue(&world.physical_id(stack, "Queue0")).unwrap().unwrap();
     assert_eq!(queue["VisibilityTimeout"], "45");
 }

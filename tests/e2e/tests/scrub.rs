@@ -166,6 +166,10 @@ fn s22_nothing_of_fifty_planted_secrets_is_left_and_nothing_else_has_changed() {
     let after: Vec<_> = everything(&world).into_iter().filter(|(key, _)| !key.contains("/scrub/")).collect();
     assert_eq!(after.len(), before.len());
     assert!(after == before, "a dry run changes nothing");
+    let gate = world.aws.api().cdkdctl().unwrap().args(["scrub", "--dry-run", "--fail"]).output().unwrap();
+    let report = String::from_utf8(gate.stdout).unwrap();
+    assert!(!gate.status.success() && report.starts_with("50 secrets were found in plain text"), "{report}");
+    assert!(report.contains("Leaky0") && !report.contains(&plaintexts[COUNT - 1]), "{report}");
 
     let run = scrub(&world, &json!({}));
     assert_eq!(run.word(), "cleaned", "{}", run.outcome);
