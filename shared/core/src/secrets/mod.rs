@@ -5,6 +5,7 @@
 //! - [`redactor`] removes plaintexts from what AWS returns.
 //!
 //! This module does not read secrets. `cdkd_aws::secrets` does, and lends the plaintexts to the [`redactor`].
+//! `Secrets::live` of the function `provision` puts them into the body of a call.
 
 pub mod dynamic_reference;
 mod forms;
