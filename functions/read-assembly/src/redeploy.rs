@@ -12,7 +12,6 @@ use cdkd_core::assembly::input::{DeployInput, Location, StackValues};
 use cdkd_core::assembly::{AssemblyReader, Request, SelectedStack};
 use cdkd_core::assets::table::AssetRedirections;
 use cdkd_core::digest::Digest;
-use cdkd_core::error::nearest;
 use cdkd_core::name::{LogicalId, RecordKey, Region};
 use cdkd_core::plan::Recorded;
 use cdkd_core::revision::{Revision, is_lacking};
@@ -95,10 +94,9 @@ fn check_found(
         let message =
             format!("`{id}` cannot be forgotten, because no template of the stacks has this logical id");
         let error = Error::new(Code::InvalidInput, message);
-        match nearest(id.as_str(), known.iter().copied()) {
-            Some(near) => error.hint(format!("did you mean `{near}`?")),
-            None => error.hint("`forget` takes logical ids of resources in these stacks"),
-        }
+        error
+            .hint("`forget` takes logical ids of resources in these stacks")
+            .suggest(id.as_str(), known.iter().copied())
     });
     Error::all(errors.collect())
 }

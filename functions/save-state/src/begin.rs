@@ -8,7 +8,7 @@ use cdkd_aws::store::estate::Estate;
 use cdkd_aws::store::stack::{Session, Taken};
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::assembly::input::DestroyInput;
-use cdkd_core::error::{Cause, nearest};
+use cdkd_core::error::Cause;
 use cdkd_core::input::options::LockTimeout;
 use cdkd_core::lifecycle::needs_recovery;
 use cdkd_core::name::{LogicalId, RecordKey, Region, StackName};
@@ -405,7 +405,7 @@ async fn find(
                 Code::AmbiguousStack,
                 format!("stack `{name}` is deployed in {}", names.join(" and ")),
             )
-            .hint("specify one with `region`")
+            .hint("specify the region")
             .detail("regions", names))
         }
     }
@@ -418,10 +418,7 @@ fn not_found(estate: &Estate, name: &StackName, region: Option<&Region>) -> Erro
         return error.hint(format!("it is deployed in {}", elsewhere.region));
     }
     let names = estate.records.iter().map(|(key, _)| key.stack.as_str());
-    match nearest(name.as_str(), names) {
-        Some(near) => error.hint(format!("did you mean `{near}`?")),
-        None => error.hint("`cdkdctl status` lists the deployed stacks"),
-    }
+    error.hint("`cdkdctl status` lists the deployed stacks").suggest(name.as_str(), names)
 }
 
 /// Reads the records of the run's stacks and nested stacks, also those that are where version 1 stored them.
@@ -535,12 +532,11 @@ async fn check_retain(
     let errors = retain.iter().filter(|id| !known.contains(id.as_str())).map(|id| {
         let error = Error::new(
             Code::InvalidInput,
-            format!("`retain` names `{id}`, which no stack of the run has in its state"),
+            format!("`{id}` cannot be retained, because no stack of the run has it in its state"),
         );
-        match nearest(id.as_str(), known.iter().map(String::as_str)) {
-            Some(near) => error.hint(format!("did you mean `{near}`?")),
-            None => error.hint("`retain` takes logical ids of the stacks that are destroyed"),
-        }
+        error
+            .hint("name the logical id of a resource in the stacks that are destroyed")
+            .suggest(id.as_str(), known.iter().map(String::as_str))
     });
     Error::all(errors.collect())
 }

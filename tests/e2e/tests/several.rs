@@ -196,7 +196,7 @@ fn e34_a_name_in_two_regions_is_refused_naming_both() {
     world.deploy(producer("OnePlace", &[]));
     let mark = world.mark();
     let cause = world.try_destroy(&["OnePlace", "TwoPlaces"]).refused("AmbiguousStack");
-    says(&cause, &["TwoPlaces", "us-east-1", "eu-west-1", "`region`"]);
+    says(&cause, &["TwoPlaces", "us-east-1", "eu-west-1", "the region"]);
     world.check_nothing_changed(mark);
     settled(&world, &["OnePlace", "TwoPlaces"]);
     let run = world.run("cdkd-destroy", &json!({ "stacks": ["TwoPlaces"], "region": "eu-west-1" }));

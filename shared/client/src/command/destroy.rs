@@ -39,7 +39,7 @@ pub struct Destroy {
     #[arg(long, short)]
     exclusively: bool,
     /// How many stacks are destroyed at the same time; 40 is the default, and a higher number counts as 40
-    #[arg(long, visible_alias = "concurrency", value_name = "NUMBER")]
+    #[arg(long, visible_alias = "concurrency", value_name = "NUMBER", value_parser = crate::at_least_one)]
     stack_concurrency: Option<NonZero<u32>>,
     /// The region of the stacks, if they are deployed in more than one
     #[arg(long)]
@@ -51,7 +51,7 @@ pub struct Destroy {
     #[arg(long, conflicts_with = "retain")]
     retain_all: bool,
     /// Waits up to this many seconds for other runs on the same stacks to finish
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, value_name = "SECONDS", value_parser = crate::seconds_to_wait)]
     wait_in_line: Option<u32>,
     /// Shows only what would be deleted and what would be retained, and fails if a destroy would be refused
     #[arg(long)]

@@ -36,10 +36,12 @@ mod watch;
 mod watched_files;
 
 use std::ffi::OsString;
+use std::num::NonZero;
 use std::path::Path;
 use std::process::ExitCode;
 
 use cdkd_client::Result;
+use cdkd_core::input::options::LONGEST_WAIT;
 use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
@@ -241,6 +243,15 @@ fn assignment(text: &str) -> std::result::Result<(String, String), String> {
     Ok((name.to_owned(), value.to_owned()))
 }
 
+fn at_least_one(text: &str) -> std::result::Result<NonZero<u32>, String> {
+    text.parse().map_err(|_| "write a whole number that is at least 1".to_owned())
+}
+
+fn seconds_to_wait(text: &str) -> std::result::Result<u32, String> {
+    let seconds = text.parse().ok().filter(|seconds| *seconds <= LONGEST_WAIT);
+    seconds.ok_or_else(|| format!("write a number of seconds, at most {LONGEST_WAIT}, which is a day"))
+}
+
 #[cfg(test)]
 mod tests {
     use std::fmt::Write as _;
@@ -284,6 +295,16 @@ mod tests {
             writeln!(page, "\n## {}\n\n{about}.\n\n```\n{usage}\n```", names.join(", ")).unwrap();
         }
         workspace::check_generated("docs/cdkdctl.md", &page).unwrap();
+    }
+
+    #[test]
+    fn a_number_out_of_range_is_refused_by_the_name_of_its_flag() {
+        for (flag, value, why) in [("--concurrency", "0", "at least 1"), ("--wait-in-line", "90000", "a day")]
+        {
+            let error =
+                parse(["cdkdctl", "deploy", flag, value].map(OsString::from)).err().unwrap().to_string();
+            assert!(error.contains(why) && error.contains(flag.trim_start_matches('-')), "{error}");
+        }
     }
 
     /// The documents show only commands that exist.

@@ -163,12 +163,16 @@ pub fn runs(rows: &[RunRow], as_json: bool) -> String {
     table(&rows.iter().map(cells).collect::<Vec<_>>())
 }
 
-/// Returns what a table shows for the status that the JSON of a stack or a run has.
+/// Returns what a table shows for the status that the JSON of a stack, a run or an asset has.
 pub fn status(in_json: &str) -> &str {
     match in_json {
         "in work" | "at work" => "in progress",
         "rolledBack" => "rolled back",
         "notStarted" => "not started",
+        "inUse" => "in use",
+        "noHash" => "no hash",
+        "ABORTED" => "stopped",
+        "TIMED_OUT" => "timed out",
         other => other,
     }
 }

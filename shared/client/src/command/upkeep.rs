@@ -216,8 +216,11 @@ impl CollectGarbage {
         let CollectionSummary { message, counts } = view(&response);
         terminal.print(&message);
         let rows = counts.into_iter().map(|(reason, count)| {
-            let reason = reason.replace("inUse", "in use").replace("noHash", "no hash");
-            vec![reason, several(count.assets, "asset"), DecimalBytes(count.bytes).to_string()]
+            vec![
+                show::status(&reason).to_owned(),
+                several(count.assets, "asset"),
+                DecimalBytes(count.bytes).to_string(),
+            ]
         });
         terminal.print(&table(&rows.collect::<Vec<_>>()));
         Ok(())

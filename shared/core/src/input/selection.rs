@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::error::{Code, Error, Result, nearest};
+use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, Region, StackName};
 
 /// Which stacks a run examines. An empty list stands for all.
@@ -31,12 +31,9 @@ impl Selection {
         let missing = self.stacks.iter().filter(|stack| !known.contains(stack.as_str()));
         let errors = missing.map(|stack| {
             let error = Error::new(Code::StackNotFound, format!("nothing is stored for a stack `{stack}`"));
-            match nearest(stack.as_str(), known.iter().copied()) {
-                Some(near) => error.hint(format!("did you mean `{near}`?")),
-                None => error.hint(
-                    "`cdkdctl status` lists the deployed stacks; nested stacks belong to their parents",
-                ),
-            }
+            error
+                .hint("`cdkdctl status` lists the deployed stacks; nested stacks belong to their parents")
+                .suggest(stack.as_str(), known.iter().copied())
         });
         Error::all(errors.collect())
     }

@@ -13,7 +13,7 @@ use super::export_state::ReleasedExports;
 use super::extract::{RecordReferences, digest};
 use super::index::{Index, precedence};
 use super::{origins, quoted};
-use crate::error::{Code, Error, Result, nearest};
+use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::secrets::placeholders;
 use crate::state::{Import, Provenance, Record};
@@ -299,13 +299,10 @@ impl Resolver {
                 format!("keep the export in `{}`, or remove the import in the same execution", key.stack);
             return error.with_message(message).hint(hint);
         }
-        match nearest(name, self.exported.iter().map(String::as_str)) {
-            Some(near) => error.hint(format!("did you mean `{near}`?")),
-            None => error.hint(
+        error.hint(
                 "deploy the stack that exports it first, or in the same execution; `Fn::GetStackOutput` reads from \
                  another region",
-            ),
-        }
+            ).suggest(name, self.exported.iter().map(String::as_str))
     }
 }
 
@@ -369,10 +366,7 @@ pub(super) fn missing_output<'n>(
     let quoted: Vec<String> = names.clone().map(|name| format!("`{name}`")).collect();
     let list = if quoted.is_empty() { "none".to_owned() } else { super::abridged(&quoted, 50, ", ") };
     let error = output_not_found(source, name, format!("{source} has no output `{name}`{lead_in} {list}"));
-    match nearest(name, names) {
-        Some(near) => error.hint(format!("did you mean `{near}`?")),
-        None => error,
-    }
+    error.suggest(name, names)
 }
 
 fn output_not_found(source: &RecordKey, name: &str, message: String) -> Error {
