@@ -8,7 +8,7 @@ mod page;
 mod right;
 mod text;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use page::page;
 use serde::Serialize;
@@ -56,6 +56,8 @@ pub struct Around {
     pub assets: usize,
     /// The construct paths by the ids of the resources.
     pub paths: BTreeMap<String, String>,
+    /// The physical ids of the resources on record that deny something.
+    pub denying: BTreeSet<String>,
     /// The moves into and out of the stack, each as `{from, to, type, physicalId}`.
     pub moves: Vec<Value>,
     /// The moves that would keep resources which the stack loses without them.
@@ -119,7 +121,8 @@ pub fn document(plan: &Plan, around: &Around) -> Value {
         "exports": exports,
         "assets": around.assets,
         "warnings": plan.warnings,
-        "rights": rights::widened(plan), });
+        "rights": rights::widened(plan, &around.denying),
+    });
     for (field, entries) in
         [("moves", &around.moves), ("offeredMoves", &around.offered), ("ambiguousMoves", &around.ambiguous)]
     {

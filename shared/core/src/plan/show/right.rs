@@ -2,22 +2,74 @@
 
 use serde_json::Value;
 
+use super::{name_of, word};
+
+const EVERYBODY: &str = "everybody";
+
 /// Describes an entry of the field `rights` of a plan's document.
 pub(super) fn in_words(right: &Value) -> String {
-    let content = &right["what"];
-    let name = || right["id"].as_str().unwrap_or_default().to_owned();
+    let (content, name) = (gained(right), name_of(right));
     let who = || {
-        let given = texts(&right["who"]);
+        let given = texts(right.get("whoPaths").unwrap_or(&right["who"]));
         let who = if given.is_empty() { principals(&content["Principal"]) } else { given };
-        if who.is_empty() { name() } else { who.join(", ") }
+        if who.is_empty() { name.to_owned() } else { who.join(", ") }
     };
-    match right["change"].as_str().unwrap_or_default() {
-        "allow" => format!("+ {} may {}", who(), statement(content)),
-        "noLongerDeny" => format!("- {} is no longer denied {}", who(), statement(content)),
-        "attach" => format!("+ {} gets the policy {}", name(), text(content)),
-        "unbind" => format!("- {} loses the permissions boundary {}", name(), text(content)),
-        "letOut" => format!("+ {} to {}", traffic(content), peer(content)),
-        _ => format!("+ {} from {}", traffic(content), peer(content)),
+    let what = || format!("{}{}", statement(content), holders(right));
+    match word(&right["change"]) {
+        "allow" if content.is_string() => format!("+ {} gets the statement {}", who(), text(content)),
+        "allow" => format!("+ {} may {}", who(), what()),
+        "noLongerDeny" => format!("- {} is no longer denied {}", who(), what()),
+        "attach" => format!("+ {name} gets the policy {}", text(content)),
+        "detach" => format!("- {name} loses the restrictions of the policy {}", text(content)),
+        "unbind" => format!("- {name} loses the permissions boundary {}", text(content)),
+        "useRole" => format!("+ {name} uses the role {}", text(content)),
+        "letIn" => format!("+ {name} lets in {} from {}", traffic(content), peer(content)),
+        "letOut" => format!("+ {name} lets out {} to {}", traffic(content), peer(content)),
+        _ => {
+            let fields = content.as_object().into_iter().flatten();
+            let fields: Vec<String> =
+                fields.map(|(name, it)| format!("{name} {}", texts(it).join(", "))).collect();
+            format!("+ {name} grants access: {}", fields.join("; "))
+        }
+    }
+}
+
+pub(super) fn gained(right: &Value) -> &Value {
+    right.get("gained").unwrap_or(&right["what"])
+}
+
+/// Names the resources that have a resource policy, unless its statement does so.
+fn holders(right: &Value) -> String {
+    let (content, resources) = (gained(right), texts(&gained(right)["Resource"]).join(" "));
+    let mut holders = texts(right.get("onPaths").unwrap_or(&right["on"]));
+    if holders.is_empty() && content.get("Principal").is_some() && ["", "*"].contains(&resources.as_str()) {
+        holders.push(name_of(right).to_owned());
+    }
+    let is_named = |holder: &String| resources.contains(holder.as_str());
+    match resources.as_str() {
+        _ if holders.iter().all(is_named) => String::new(),
+        "" if content.get("Condition").is_none() => format!(" on {}", holders.join(", ")),
+        _ => format!(", in the policy of {}", holders.join(", ")),
+    }
+}
+
+/// Says how much a permission opens: 0 for the broadest ones.
+pub(super) fn rank(right: &Value) -> u8 {
+    let content = gained(right);
+    let actions = texts(&content["Action"]);
+    let is_public = principals(&content["Principal"]).iter().any(|it| it == EVERYBODY)
+        && content.get("Condition").is_none();
+    match word(&right["change"]) {
+        "allow" if is_public || actions.iter().any(|it| it == "*") || content.get("NotAction").is_some() => 0,
+        "attach" if ["Admin", "PowerUser", "FullAccess"].iter().any(|it| text(content).contains(it)) => 0,
+        "letIn" if peer(content).ends_with("/0") => 0,
+        "allow" if actions.iter().any(|it| it.ends_with(":*")) => 1,
+        "noLongerDeny" | "detach" | "unbind" | "grant" => 1,
+        // Almost every function has these.
+        "allow" if content["Principal"].get("Service").is_some() => 3,
+        "attach" if text(content).contains("/service-role/") => 3,
+        "letOut" => 3,
+        _ => 2,
     }
 }
 
@@ -45,7 +97,7 @@ fn statement(content: &Value) -> String {
         }
     }
     if !content["Condition"].is_null() {
-        words.push(format!("if {}", content["Condition"]));
+        words.push(format!("if {}", text(&content["Condition"])));
     }
     words.join(" ")
 }
@@ -56,7 +108,7 @@ fn principals(principal: &Value) -> Vec<String> {
         Value::Object(kinds) => kinds.values().flat_map(texts).collect(),
         other => texts(other),
     };
-    named.into_iter().map(|name| if name == "*" { "everybody".to_owned() } else { name }).collect()
+    named.into_iter().map(|name| if name == "*" { EVERYBODY.to_owned() } else { name }).collect()
 }
 
 fn traffic(rule: &Value) -> String {
@@ -94,9 +146,15 @@ fn texts(value: &Value) -> Vec<String> {
 fn text(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
-        Value::String(text) => text.replace("(known after `", "").replace("`)", ""),
-        other => other.to_string(),
+        Value::String(text) => without_marks(text),
+        other => without_marks(&other.to_string()),
     }
+}
+
+fn without_marks(text: &str) -> String {
+    let mut parts = text.split("(known after `");
+    let first = parts.next().unwrap_or_default().to_owned();
+    parts.fold(first, |text, part| text + &part.replacen("`)", "", 1))
 }
 
 #[cfg(test)]
@@ -112,7 +170,18 @@ mod tests {
             "Principal": "*", "Action": ["s3:GetObject"], "Resource": "arn:b/*", "Condition": { "Bool": { "x": "y" } },
         });
         let table = [
-            (json!({ "change": "allow", "what": trust }), "+ lambda.amazonaws.com may sts:AssumeRole"),
+            (
+                json!({ "change": "allow", "id": "Role", "what": trust }),
+                "+ lambda.amazonaws.com may sts:AssumeRole on Role",
+            ),
+            (
+                json!({ "change": "allow", "on": ["url"], "onPaths": ["Api/Jobs"], "what": { "Principal": "*", "Action": "sqs:*", "Resource": "*" } }),
+                "+ everybody may sqs:* on *, in the policy of Api/Jobs",
+            ),
+            (
+                json!({ "change": "grant", "path": "Sso/Ada", "what": { "PrincipalId": "ada", "TargetId": "1" } }),
+                "+ Sso/Ada grants access: PrincipalId ada; TargetId 1",
+            ),
             (
                 json!({ "change": "allow", "what": bucket }),
                 r#"+ everybody may s3:GetObject on arn:b/* if {"Bool":{"x":"y"}}"#,
@@ -127,12 +196,12 @@ mod tests {
                 "+ Role may a:B on Q.Arn/*",
             ),
             (
-                json!({ "change": "letIn", "what": { "IpProtocol": "tcp", "FromPort": 80, "ToPort": 443, "CidrIp": "0.0.0.0/0" } }),
-                "+ tcp 80-443 from 0.0.0.0/0",
+                json!({ "change": "letIn", "id": "Web", "what": { "IpProtocol": "tcp", "FromPort": 80, "ToPort": 443, "CidrIp": "0.0.0.0/0" } }),
+                "+ Web lets in tcp 80-443 from 0.0.0.0/0",
             ),
             (
-                json!({ "change": "letOut", "what": { "IpProtocol": "-1", "CidrIpv6": "::/0" } }),
-                "+ all traffic to ::/0",
+                json!({ "change": "letOut", "id": "Web", "what": { "IpProtocol": "-1", "CidrIpv6": "::/0" } }),
+                "+ Web lets out all traffic to ::/0",
             ),
         ];
         for (right, expected) in table {

@@ -484,9 +484,11 @@ impl UnplannedStack {
     /// Returns the assets, outputs and exports that are shown with a plan. `consumers` are those of its
     /// exports, by the name of the export.
     pub fn around(&self, planned: &Planned, consumers: &BTreeMap<String, Vec<String>>) -> show::Around {
+        let denying = self.record.resources().filter(|(_, state)| plan::has_denials(state.properties()));
         let mut around = show::Around {
             assets: self.stack.inputs.config.templates.asset_count,
             follows: self.follows(),
+            denying: denying.map(|(_, state)| state.physical_id().to_owned()).collect(),
             ..show::Around::default()
         };
         for (path, part) in &planned.parts {

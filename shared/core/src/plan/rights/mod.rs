@@ -1,0 +1,292 @@
+//! Finds the permissions that a plan widens. A permission is who, what and on what, together, so it is also new if a policy
+//! stays as it is and gets another holder.
+
+mod statements;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use serde_json::{Map, Value, json};
+
+pub use self::statements::{changed_statements, has_denials};
+use self::statements::{denies, in_property, list, properties, uncovered};
+use super::{Operation, Plan, Step};
+use crate::resource_types::{Grant, facts, granting_properties};
+use crate::value::same;
+
+/// The properties that name the identities to which a policy belongs.
+const IDENTITIES: [&str; 6] = ["Roles", "Users", "Groups", "RoleName", "UserName", "GroupName"];
+/// The properties that say nothing about who may do what.
+const LABELS: [&str; 9] = [
+    "BlockPublicPolicy",
+    "Description",
+    "ManagedPolicyName",
+    "Name",
+    "Path",
+    "PolicyName",
+    "StatementId",
+    "Tags",
+    "Type",
+];
+/// The lists of the managed policies of an identity or a permission set.
+const ATTACHMENTS: [&str; 3] = ["ManagedPolicyArns", "ManagedPolicies", "CustomerManagedPolicyReferences"];
+
+/// How a resource widens permissions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "camelCase")]
+enum Change {
+    /// A statement allows something that it did not, or to somebody else.
+    Allow,
+    /// A statement no longer denies something.
+    NoLongerDeny,
+    /// An identity gets a managed policy.
+    Attach,
+    /// An identity loses a managed policy that denies something.
+    Detach,
+    /// An identity no longer has this permissions boundary.
+    Unbind,
+    /// A resource acts with a role that exists already.
+    UseRole,
+    /// A resource gives a permission without a policy document, or with one that cannot be read.
+    Grant,
+    /// A security group lets more traffic in.
+    LetIn,
+    /// A security group lets more traffic out.
+    LetOut,
+}
+
+/// Something to which a policy is attached: an identity, or a resource.
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct Holder<'v> {
+    is_identity: bool,
+    name: &'v Value,
+}
+
+/// A permission that a step widens.
+struct Widening<'v> {
+    change: Change,
+    what: Value,
+    /// The part of a statement that its holders did not have.
+    part: Option<Value>,
+    holders: Vec<Holder<'v>>,
+}
+
+impl Widening<'_> {
+    fn of(change: Change, what: &Value) -> Self {
+        Self { change, what: what.clone(), part: None, holders: Vec::new() }
+    }
+
+    fn entry(&self, id: &str) -> Value {
+        let names = |is_identity: bool| -> Vec<&Value> {
+            self.holders.iter().filter(|it| it.is_identity == is_identity).map(|it| it.name).collect()
+        };
+        let mut entry =
+            json!({ "id": id, "change": <&str>::from(self.change), "who": names(true), "what": self.what });
+        if let Some(part) = self.part.as_ref().filter(|part| **part != self.what) {
+            entry["gained"] = part.clone();
+        }
+        if !names(false).is_empty() {
+            entry["on"] = json!(names(false));
+        }
+        entry
+    }
+}
+
+/// Returns an entry `{id, change, who, what, gained?, on?}` for each permission that the plan widens. `who` are the identities and `on`
+/// the resources to which a policy is attached. `what` is the whole statement or rule, or the ARN of a policy or a role.
+/// `gained` is the statement without what was allowed before.
+///
+/// `denying` are the physical ids of the resources on record that deny something.
+pub(super) fn widened(plan: &Plan, denying: &BTreeSet<String>) -> Vec<Value> {
+    let steps = plan.steps().filter(|step| step.operation == Operation::Delete);
+    let deleted: BTreeSet<&str> = steps.filter_map(|step| step.identifier.as_deref()).collect();
+    let of_step = |step: &Step| {
+        let before = step.before.as_ref().map_or(&Value::Null, |state| state.properties());
+        let after = match step.operation {
+            Operation::Adopt | Operation::Note | Operation::Retain => return Vec::new(),
+            Operation::Delete => &Value::Null,
+            _ => &step.desired,
+        };
+        let models = Models { type_name: &step.type_name, before, after };
+        models.widenings(&deleted, denying).iter().map(|it| it.entry(&step.logical_id)).collect()
+    };
+    plan.steps().flat_map(of_step).collect()
+}
+
+/// The properties of a resource before and after a step. They are null while it does not exist.
+struct Models<'v> {
+    type_name: &'v str,
+    before: &'v Value,
+    after: &'v Value,
+}
+
+impl<'v> Models<'v> {
+    fn widenings(&self, deleted: &BTreeSet<&str>, denying: &BTreeSet<String>) -> Vec<Widening<'v>> {
+        let mut found = self.of_statements(deleted);
+        if !self.after.is_null() {
+            found.extend(self.of_identity(denying));
+            found.extend(self.of_roles());
+            found.extend(self.of_grants());
+            found.extend(self.of_type());
+        }
+        found
+    }
+
+    /// Whether the resource is a policy that other resources hold.
+    fn is_policy(&self) -> bool {
+        self.type_name.ends_with("Policy")
+    }
+
+    fn holders(&self, model: &'v Value) -> Vec<Holder<'v>> {
+        if !self.is_policy() {
+            return Vec::new();
+        }
+        let names_holders = |name: &&str| !LABELS.contains(name) && in_property(model, name).is_empty();
+        let of_property = |name: &str| {
+            let is_identity = IDENTITIES.contains(&name);
+            list(&model[name]).into_iter().map(move |name| Holder { is_identity, name })
+        };
+        properties(model, model).into_iter().filter(names_holders).flat_map(of_property).collect()
+    }
+
+    /// Returns the items that a property gains.
+    fn added(&self, property: &str) -> Vec<&'v Value> {
+        only_in(&self.after[property], &self.before[property])
+    }
+
+    fn of_statements(&self, deleted: &BTreeSet<&str>) -> Vec<Widening<'v>> {
+        let (old_holders, new_holders) = (self.holders(self.before), self.holders(self.after));
+        let stays = |holder: &&Holder<'_>| holder.name.as_str().is_none_or(|name| !deleted.contains(name));
+        let staying: Vec<Holder<'v>> = old_holders.iter().filter(stays).copied().collect();
+        // A denial does not matter any more once all that it protects is deleted.
+        let is_gone = if self.is_policy() {
+            staying.is_empty() && !old_holders.is_empty()
+        } else {
+            self.after.is_null()
+        };
+        let mut found = Vec::new();
+        for property in properties(self.before, self.after) {
+            let (old, new) = (in_property(self.before, property), in_property(self.after, property));
+            let allows = new.iter().filter(|it| !denies(it));
+            let allows = allows.map(|it| (Change::Allow, it, &old, &new_holders, &old_holders));
+            let denials = old.iter().filter(|it| denies(it) && !is_gone);
+            let denials = denials.map(|it| (Change::NoLongerDeny, it, &new, &staying, &new_holders));
+            for (change, statement, others, holders, other_holders) in allows.chain(denials) {
+                let (kept, joined): (Vec<_>, Vec<_>) =
+                    holders.iter().partition(|it| other_holders.contains(it));
+                let widening = |holders, part| Widening { change, what: statement.clone(), part, holders };
+                if !kept.is_empty() || joined.is_empty() {
+                    found.extend(uncovered(statement, others).map(|part| widening(kept, Some(part))));
+                }
+                found.extend((!joined.is_empty()).then(|| widening(joined, None)));
+            }
+            if new.is_empty() && self.added(property).into_iter().any(|it| is_unreadable_policy(property, it))
+            {
+                found.push(Widening::of(Change::Grant, &json!({ property: self.after[property] })));
+            }
+        }
+        found
+    }
+
+    /// Compares the managed policies and the permissions boundary of an identity.
+    fn of_identity(&self, denying: &BTreeSet<String>) -> Vec<Widening<'v>> {
+        let mut found = Vec::new();
+        let has_denials = |policy: &&Value| {
+            policy.as_str().is_some_and(|arn| denying.contains(arn)) || policy.to_string().contains("Deny")
+        };
+        for property in ATTACHMENTS {
+            found.extend(self.added(property).into_iter().map(|policy| Widening::of(Change::Attach, policy)));
+            let detached = only_in(&self.before[property], &self.after[property]).into_iter();
+            found.extend(detached.filter(has_denials).map(|policy| Widening::of(Change::Detach, policy)));
+        }
+        let boundaries = only_in(&self.before["PermissionsBoundary"], &self.after["PermissionsBoundary"]);
+        found.extend(boundaries.into_iter().map(|boundary| Widening::of(Change::Unbind, boundary)));
+        found
+    }
+
+    /// Finds the roles that a resource begins to use. What a new role may do is shown with that role.
+    fn of_roles(&self) -> Vec<Widening<'v>> {
+        let names_roles = |name: &&str| {
+            let name = name.to_ascii_lowercase();
+            ["role", "rolearn", "instanceprofile"].iter().any(|end| name.ends_with(end))
+                || name == "roles" && !self.is_policy()
+        };
+        let roles =
+            properties(self.after, self.after).into_iter().filter(names_roles).flat_map(|it| self.added(it));
+        let existing = roles.filter(|role| !role.to_string().contains("(known after `"));
+        existing.map(|role| Widening::of(Change::UseRole, role)).collect()
+    }
+
+    /// Compares the properties that give permissions without a policy document.
+    fn of_grants(&self) -> Vec<Widening<'v>> {
+        let Some(granting) = granting_properties(self.type_name) else { return Vec::new() };
+        if !granting.is_empty() {
+            let added =
+                granting.iter().flat_map(|name| self.added(name).into_iter().map(move |item| (name, item)));
+            let added = added.filter(|(_, item)| *item != "Private");
+            return added.map(|(name, item)| Widening::of(Change::Grant, &json!({ *name: item }))).collect();
+        }
+        let mut names = properties(self.before, self.after);
+        names.retain(|name| !LABELS.contains(name));
+        // A property that is removed may have been a restriction.
+        let widens = |name: &&str| !self.added(name).is_empty() || self.after[*name].is_null();
+        if !names.iter().any(widens) {
+            return Vec::new();
+        }
+        let what: Map<String, Value> = names
+            .iter()
+            .filter_map(|name| Some(((*name).to_owned(), self.after.get(name)?.clone())))
+            .collect();
+        vec![Widening::of(Change::Grant, &what.into())]
+    }
+
+    /// Compares the rules of security groups, and the resources that stand for a statement.
+    fn of_type(&self) -> Vec<Widening<'v>> {
+        let rules = |change: Change, before: &Value, after: &Value| {
+            let old: Vec<Value> = list(before).into_iter().map(without_description).collect();
+            let new = list(after)
+                .into_iter()
+                .filter(|it| !old.iter().any(|old| same(old, &without_description(it))));
+            new.map(|rule| Widening::of(change, rule)).collect::<Vec<_>>()
+        };
+        let Self { before, after, .. } = *self;
+        match facts(self.type_name).grant {
+            Some(Grant::Rules) => {
+                [("SecurityGroupIngress", Change::LetIn), ("SecurityGroupEgress", Change::LetOut)]
+                    .into_iter()
+                    .flat_map(|(field, change)| rules(change, &before[field], &after[field]))
+                    .collect()
+            }
+            Some(Grant::Ingress) => rules(Change::LetIn, before, after),
+            Some(Grant::Egress) => rules(Change::LetOut, before, after),
+            Some(Grant::Statement(statement)) if !same(before, after) => {
+                vec![Widening::of(Change::Allow, &statement(after))]
+            }
+            _ => Vec::new(),
+        }
+    }
+}
+
+/// Returns the items of one list that another one lacks.
+fn only_in<'v>(one: &'v Value, other: &Value) -> Vec<&'v Value> {
+    let others = list(other);
+    list(one).into_iter().filter(|item| !others.iter().any(|other| same(other, item))).collect()
+}
+
+fn without_description(rule: &Value) -> Value {
+    let mut rule = rule.clone();
+    rule.as_object_mut().map(|fields| fields.shift_remove("Description"));
+    rule
+}
+
+/// Whether a value is a policy whose statements are not known: it is no JSON, a secret, or known only during the deploy.
+fn is_unreadable_policy(property: &str, value: &Value) -> bool {
+    let is_policy = ["Policy", "PolicyDocument", "PolicyText"].iter().any(|end| property.ends_with(end));
+    let is_hidden = |text: &str| {
+        text.starts_with(['(', '*'])
+            || text.starts_with("{{")
+            || text.contains("Statement") && serde_json::from_str::<Value>(text).is_err()
+    };
+    is_policy && value.as_str().is_some_and(is_hidden)
+}

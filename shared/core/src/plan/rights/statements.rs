@@ -1,0 +1,125 @@
+//! Finds the statements of policies in properties, and compares them.
+//!
+//! This compares texts. A principal, an action or a resource counts as covered only if it stood there literally, or under `*`.
+
+use indexmap::IndexSet;
+use serde_json::{Value, json};
+
+use crate::value::same;
+
+/// Returns the names of the properties that either of two models has.
+pub(super) fn properties<'v>(before: &'v Value, after: &'v Value) -> IndexSet<&'v str> {
+    let models = [after, before].into_iter().filter_map(Value::as_object);
+    models.flat_map(|model| model.keys().map(String::as_str)).collect()
+}
+
+/// Returns the statements in one property of a model.
+pub(super) fn in_property(model: &Value, property: &str) -> Vec<Value> {
+    let mut found = Vec::new();
+    collect(property, &model[property], &mut found);
+    found
+}
+
+/// Finds the statements in the member of an object. A policy may be an object or its JSON as text.
+fn collect(name: &str, value: &Value, found: &mut Vec<Value>) {
+    // The rules of a firewall have statements too, but no effect.
+    let is_statement = |item: &&Value| item.get("Effect").is_some() || item.is_string();
+    match value {
+        _ if name == "Statement" => found.extend(list(value).into_iter().filter(is_statement).cloned()),
+        Value::Object(fields) => fields.iter().for_each(|(name, field)| collect(name, field, found)),
+        Value::Array(items) => items.iter().for_each(|item| collect("", item, found)),
+        Value::String(text) if text.contains("\"Statement\"") => {
+            if let Ok(policy) = serde_json::from_str::<Value>(text) {
+                collect("", &policy, found);
+            }
+        }
+        _ => {}
+    }
+}
+
+pub(super) fn denies(statement: &Value) -> bool {
+    statement["Effect"] == "Deny"
+}
+
+/// Whether a model has a statement that denies something.
+pub fn has_denials(model: &Value) -> bool {
+    properties(model, model).into_iter().any(|property| in_property(model, property).iter().any(denies))
+}
+
+/// Returns an entry `{property, before}` for each statement that an update removes, and `{property, after}`
+/// for each that it adds.
+pub fn changed_statements(before: &Value, after: &Value) -> Vec<Value> {
+    let mut entries = Vec::new();
+    for property in properties(before, after) {
+        let (old, new) = (in_property(before, property), in_property(after, property));
+        for (field, own, others) in [("before", &old, &new), ("after", &new, &old)] {
+            let only = own.iter().filter(|statement| !others.iter().any(|other| same(other, statement)));
+            entries.extend(only.map(|statement| json!({ "property": property, field: statement })));
+        }
+    }
+    entries
+}
+
+/// Returns a statement with only the actions and resources for which other statements with the same effect do not say all that it
+/// says. Returns `None` if they cover it.
+pub(super) fn uncovered(statement: &Value, others: &[Value]) -> Option<Value> {
+    if others.iter().any(|other| same(other, statement)) {
+        return None;
+    }
+    // What such a statement leaves out cannot be compared item by item.
+    let is_simple = |it: &&Value| {
+        ["NotAction", "NotResource", "NotPrincipal"].iter().all(|field| it[*field].is_null())
+            && !it["Action"].is_null()
+    };
+    if !is_simple(&statement) {
+        return Some(statement.clone());
+    }
+    let is_alike = |other: &&Value| {
+        other["Effect"] == statement["Effect"] && same(&other["Condition"], &statement["Condition"])
+    };
+    let has = |other: &Value, field: &str, wanted: &Value| {
+        items(other, field).iter().any(|item| same(item, wanted) || item == "*" && field != "Principal")
+    };
+    let (mut actions, mut resources) = (IndexSet::new(), IndexSet::new());
+    for who in items(statement, "Principal") {
+        for action in items(statement, "Action") {
+            let others = others.iter().filter(is_simple).filter(is_alike);
+            let others: Vec<_> =
+                others.filter(|it| has(it, "Principal", &who) && has(it, "Action", &action)).collect();
+            for resource in items(statement, "Resource") {
+                if !others.iter().any(|it| has(it, "Resource", &resource)) {
+                    actions.insert(action.clone());
+                    resources.insert(resource);
+                }
+            }
+        }
+    }
+    let mut rest = statement.clone();
+    for (field, new) in [("Action", &actions), ("Resource", &resources)] {
+        if let Some(all) = rest.get_mut(field).and_then(Value::as_array_mut) {
+            all.retain(|item| new.contains(item));
+        }
+    }
+    (!actions.is_empty()).then_some(rest)
+}
+
+/// Returns the items of a field of a statement, or null if it has none. A principal comes with its kind.
+fn items(statement: &Value, field: &str) -> Vec<Value> {
+    match &statement[field] {
+        Value::Object(kinds) => {
+            let of_kind = |(kind, names)| list(names).into_iter().map(move |name| json!([kind, name]));
+            kinds.iter().flat_map(of_kind).collect()
+        }
+        Value::Array(items) => items.clone(),
+        one => vec![one.clone()],
+    }
+}
+
+/// Returns the items of a list. Policies may have a single item in place of a list.
+pub(super) fn list(value: &Value) -> Vec<&Value> {
+    match value {
+        Value::Null => Vec::new(),
+        Value::Array(items) => items.iter().collect(),
+        one => vec![one],
+    }
+}

@@ -1,0 +1,54 @@
+//! The types that give somebody a permission without a policy document.
+
+/// By type, the properties in which each new item is a permission. Without any, the resource as a whole is one.
+const GRANTING: &[(&str, &[&str])] = &[
+    ("AWS::ACMPCA::Permission", &[]),
+    ("AWS::Cognito::IdentityPoolRoleAttachment", &[]),
+    ("AWS::Cognito::UserPoolUserToGroupAttachment", &[]),
+    ("AWS::EC2::ClientVpnAuthorizationRule", &[]),
+    ("AWS::EC2::NetworkInterfacePermission", &[]),
+    ("AWS::EC2::VPCEndpointServicePermissions", &[]),
+    ("AWS::EKS::AccessEntry", &[]),
+    ("AWS::EKS::PodIdentityAssociation", &[]),
+    ("AWS::ElastiCache::SecurityGroupIngress", &[]),
+    ("AWS::Events::EventBusPolicy", &["Action", "Principal"]),
+    ("AWS::IAM::AccessKey", &["UserName"]),
+    ("AWS::IAM::User", &["Groups"]),
+    ("AWS::IAM::UserToGroupAddition", &[]),
+    ("AWS::IdentityStore::GroupMembership", &[]),
+    ("AWS::IoT::PolicyPrincipalAttachment", &[]),
+    ("AWS::LakeFormation::DataLakeSettings", &["Admins"]),
+    ("AWS::LakeFormation::Permissions", &[]),
+    ("AWS::LakeFormation::PrincipalPermissions", &[]),
+    ("AWS::Lambda::LayerVersionPermission", &[]),
+    ("AWS::OpenSearchServerless::AccessPolicy", &[]),
+    ("AWS::RAM::ResourceShare", &[]),
+    ("AWS::RDS::DBSecurityGroupIngress", &[]),
+    ("AWS::Redshift::ClusterSecurityGroupIngress", &[]),
+    ("AWS::S3::AccessGrant", &[]),
+    ("AWS::S3::Bucket", &["AccessControl"]),
+    ("AWS::SSO::ApplicationAssignment", &[]),
+    ("AWS::SSO::Assignment", &[]),
+    ("AWS::SSO::InstanceAccessControlAttributeConfiguration", &[]),
+    ("AWS::ServiceCatalog::PortfolioPrincipalAssociation", &[]),
+    ("AWS::ServiceCatalog::PortfolioShare", &[]),
+    ("AWS::Signer::ProfilePermission", &[]),
+    ("AWS::VerifiedPermissions::Policy", &[]),
+];
+
+/// Returns the properties in which each new item is a permission. The list is empty if the resource as a whole is one.
+pub fn granting_properties(type_name: &str) -> Option<&'static [&'static str]> {
+    GRANTING.iter().find(|(name, _)| *name == type_name).map(|(_, properties)| *properties)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::schema::lookup;
+
+    #[test]
+    fn each_type_exists() {
+        let unknown: Vec<_> = GRANTING.iter().filter(|(name, _)| lookup(name).is_none()).collect();
+        assert!(unknown.is_empty(), "{unknown:?}");
+    }
+}
