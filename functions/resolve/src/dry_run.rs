@@ -95,7 +95,7 @@ async fn save(invocation: &Invocation, plan: &SavedPlan) -> Result<String> {
 
 fn refusal_in_words(Cause { message, hint, .. }: &Cause) -> String {
     let hint = hint.as_ref().map(|hint| format!("; {hint}")).unwrap_or_default();
-    format!("a deploy would be refused: {message}{hint}")
+    format!("{}{message}{hint}", show::REFUSED)
 }
 
 /// Plans the deletes of all stacks, also of resources that are only in the journal of a run that died.
@@ -109,18 +109,19 @@ pub(crate) async fn destroy(
     let found = each(stacks, |stack| async move {
         let key = stack.key();
         let journal = read_journal(invocation, &key).await?;
-        let found = read::records_with(invocation, &key, journal.changes).await?;
+        let (found, paths) = read::records_and_paths(invocation, &key, journal.changes).await?;
         let open: Vec<String> = journal.open.iter().map(|open| open.intent.logical_id.clone()).collect();
-        Ok((found.root.unwrap_or_else(|| Record::new(&key)), key, open))
+        Ok::<_, Error>((found.root.unwrap_or_else(|| Record::new(&key)), key, open, paths))
     });
     let (mut outlook, mut findings) = (DestroyOutlook::new(task), Findings::default());
-    for (record, key, open) in Error::collect(found.await)? {
+    for (record, key, open, paths) in Error::collect(found.await)? {
         let plan = outlook.plan(task, &key, &record, &open)?;
         if !task.retain_all {
             let refusals = moves::refusals_of_destroy(invocation, &key, &record, &config.stacks()).await?;
             outlook.refusals.extend(refusals.iter().map(Cause::from));
         }
-        let mut shown = show::document(&plan, &show::Around::default());
+        let account = Some(invocation.settings.account.to_string());
+        let mut shown = show::document(&plan, &show::Around { account, paths, ..show::Around::default() });
         // Even a stack without resources loses its record.
         shown["changes"] = true.into();
         findings.add(&plan, PlanDocument::new(&run.execution, plan.clone(), None), shown);
@@ -185,7 +186,13 @@ impl Findings {
             let (notices, plan_id) = (&config.notices, response.plan_id.as_deref());
             show::report(
                 &shown,
-                show::Remarks { notices, warnings: &warnings, refusals: refusals.len(), plan_id },
+                show::Remarks {
+                    notices,
+                    warnings: &warnings,
+                    refusals: refusals.len(),
+                    plan_id,
+                    verbose: false,
+                },
             )
         };
         invocation.runs.write_text(&run.document(TEXT), text).await?;

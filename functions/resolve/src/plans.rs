@@ -1,11 +1,12 @@
 //! Plans all stacks of a deploy together, and finds out what speaks against these plans.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
 use cdkd_core::digest::Digest;
-use cdkd_core::name::RecordKey;
+use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::plan::show;
 use cdkd_core::references::export_state::{ReleasedExports, lock_of};
 use cdkd_core::references::planned_stacks::PlannedStacks;
@@ -163,27 +164,58 @@ impl<'a> RunPlans<'a> {
 
     /// Returns the documents that show the plans to people.
     pub async fn shown(&self) -> Vec<Value> {
-        let mut shown = Vec::new();
+        let mut known = show::KnownResources::default();
+        for (stack, _) in &self.stacks {
+            known.add(&stack.record, self.paths_of(stack.key()));
+        }
+        let (mut shown, known) = (Vec::new(), Rc::new(known));
         for (stack, planned) in &self.stacks {
             let (key, difference) = (stack.key(), planned.difference());
             let names: Vec<_> =
                 difference.changed.iter().cloned().chain(difference.withdrawn_names()).collect();
             let Moves { decided, offered, ambiguities, .. } = &self.moves;
+            let with_paths = |it: &Move| self.with_paths(it, &key.region);
             let around = show::Around {
                 paths: self.paths_of(key).clone(),
-                moves: decided
-                    .iter()
-                    .filter(|it| it.leaves(key) || it.enters(key))
-                    .map(Move::shown)
-                    .collect(),
-                offered: offered.iter().filter(|it| it.leaves(key)).map(Move::shown).collect(),
+                known: Rc::clone(&known),
+                moves: decided.iter().filter(|it| it.leaves(key) || it.enters(key)).map(with_paths).collect(),
+                offered: offered.iter().filter(|it| it.leaves(key)).map(with_paths).collect(),
+                importers: if difference.claims.is_empty() && names.is_empty() {
+                    BTreeMap::new()
+                } else {
+                    self.importers_in(&key.region)
+                },
                 ambiguous: ambiguities.iter().filter(|it| it.key == *key).map(|it| json!(it)).collect(),
                 unnamed_stage: self.review.unnamed_stages.get(&id(key)).cloned(),
                 ..stack.around(planned, &self.consumers(planned, &names).await)
             };
             shown.push(show::document(&planned.plan, &around));
         }
+        show::name_imports(&mut shown);
         shown
+    }
+
+    /// Returns a move as the document of a plan has it, with the construct paths of its two ends.
+    fn with_paths(&self, moved: &Move, region: &Region) -> Value {
+        let mut shown = moved.shown();
+        for (field, end) in [("from", &moved.from), ("to", &moved.to)] {
+            let key = RecordKey::new(end.stack.clone(), region.clone());
+            if let Some(path) = self.paths_of(&key).get(&end.logical_id) {
+                shown[field]["path"] = json!(path);
+            }
+        }
+        shown
+    }
+
+    /// Returns the stacks of the run that will import each export of a region.
+    fn importers_in(&self, region: &Region) -> BTreeMap<String, Vec<String>> {
+        let mut importers = BTreeMap::<String, Vec<String>>::new();
+        for (stack, _) in self.stacks.iter().filter(|(stack, _)| stack.key().region == *region) {
+            for export in stack.own_reads.values().flat_map(|reads| reads.exports.keys()) {
+                importers.entry(export.clone()).or_default().push(stack.key().to_string());
+            }
+        }
+        importers
     }
 
     /// Returns what the steps of a stack have to know, and every reason for which other stacks forbid its plan.

@@ -1,5 +1,6 @@
 //! This module reads what a plan is made from: templates, records, and facts about the account.
 
+use crate::BTreeMap;
 use cdkd_aws::Invocation;
 use cdkd_aws::store::journal::{read_journal, read_journal_with_hint};
 use cdkd_aws::store::records::RecordTree;
@@ -151,4 +152,16 @@ async fn not_retained(invocation: &Invocation, key: &RecordKey, new: &[&str]) ->
         .detail("stack", key.stack.as_str())
     });
     Error::all(errors.collect())
+}
+
+/// Does the same as [`records_with`], and also returns the construct paths of the last deploy.
+pub(crate) async fn records_and_paths(
+    invocation: &Invocation,
+    key: &RecordKey,
+    changes: Vec<Change>,
+) -> Result<(FoundRecords, BTreeMap<String, String>)> {
+    let stored = invocation.state.records().tree(key, &changes).await?;
+    let revisions = invocation.state.revisions(key);
+    let paths = revisions.construct_paths(&revisions.source(stored.all())).await;
+    Ok((with_changes(key, &stored, changes), paths))
 }

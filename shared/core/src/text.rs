@@ -1,30 +1,53 @@
 //! Writes reports for people, in lines that fit a terminal.
 
-use std::fmt::Write as _;
+use std::borrow::Cow;
 
-const WIDTH: usize = 80;
+/// The width of a terminal in columns.
+pub(crate) const WIDTH: usize = 80;
 
 /// Returns a number with what it counts, in the plural if it has to be.
 pub fn several(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
+/// Whether a character could make a terminal do something, or show a text in another order.
+pub fn is_unprintable(letter: char) -> bool {
+    letter.is_control() && !matches!(letter, '\n' | '\t')
+        || matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{fdd0}'..='\u{fdef}')
+}
+
+/// Writes a character as JSON escapes it, so that JSON keeps its meaning.
+pub fn escape(letter: char) -> String {
+    format!("\\u{:04x}", u32::from(letter))
+}
+
+/// Returns a text of users as one line that shows all of its characters.
+pub fn one_line(text: &str) -> Cow<'_, str> {
+    let is_hidden = |letter: char| is_unprintable(letter) || letter.is_control();
+    if !text.contains(is_hidden) {
+        return Cow::Borrowed(text);
+    }
+    let shown = |letter: char| match letter {
+        '\n' => "\\n".to_owned(),
+        _ if is_hidden(letter) => escape(letter),
+        _ => letter.to_string(),
+    };
+    Cow::Owned(text.chars().map(shown).collect())
+}
+
+/// Returns how a text is broken into lines: only at spaces.
+pub fn between_words(width: usize) -> textwrap::Options<'static> {
+    textwrap::Options::new(width)
+        .break_words(false)
+        .word_separator(textwrap::WordSeparator::AsciiSpace)
+        .word_splitter(textwrap::WordSplitter::NoHyphenation)
+}
+
 /// Adds a text in lines of 80 characters. A word that is longer has a line of its own.
 pub(crate) fn wrap(out: &mut String, indent: usize, text: &str) {
-    let mut line = String::new();
-    for word in text.split(' ') {
-        let length = indent + line.chars().count() + 1 + word.chars().count();
-        if !line.is_empty() && length > WIDTH {
-            // Writing to a string cannot fail.
-            let _ = writeln!(out, "{:indent$}{line}", "");
-            line.clear();
-        }
-        if !line.is_empty() {
-            line.push(' ');
-        }
-        line.push_str(word);
-    }
-    let _ = writeln!(out, "{}", format!("{:indent$}{line}", "").trim_end());
+    let indent = " ".repeat(indent);
+    let options = between_words(WIDTH).initial_indent(&indent).subsequent_indent(&indent);
+    out.extend([textwrap::fill(&one_line(text), options).trim_end(), "\n"]);
 }
 
 /// Formats milliseconds since 1970 for people, such as `2026-11-30 20:25:52 UTC`.

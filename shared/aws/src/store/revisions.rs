@@ -65,6 +65,12 @@ impl<'a> Revisions<'a> {
         }
     }
 
+    /// Returns the construct paths of the resources by their ids. Reports are of use without them, so there are none if the
+    /// revision cannot be read.
+    pub async fn construct_paths(self, source: &'a RevisionSource) -> BTreeMap<String, String> {
+        self.read(source, Fetched::new()).await.map(|revision| revision.construct_paths()).unwrap_or_default()
+    }
+
     async fn fetch(self, places: impl IntoIterator<Item = String>) -> Result<Fetched> {
         let reads = places.into_iter().map(|place| async move {
             let object = self.store.get(self.bucket, &place).await?;

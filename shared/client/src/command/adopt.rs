@@ -76,7 +76,7 @@ pub async fn plan_and_run(
     if is_dry_run || !is_agreed {
         let execution = client.start(Machine::Deploy, &input(true)).await?;
         let planned = follow(client, &execution, terminal).await?.succeeded()?;
-        terminal.print(&show::colored_plan(&planned.plan_text(), terminal));
+        terminal.print(&show::colored_plan(&planned.plan_text(terminal), terminal));
         if let Some(refusal) = planned.refusals().into_iter().next().filter(|_| is_dry_run) {
             return Err(refusal.into());
         }

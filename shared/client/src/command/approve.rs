@@ -40,7 +40,7 @@ impl Approver {
 
     /// Returns if the plan may be deployed. Shows it if it needs an approval.
     fn approve(self, planned: &Ended, terminal: &Terminal) -> Result<()> {
-        let show = || terminal.announce_plan(&planned.plan_text());
+        let show = || terminal.announce_plan(&planned.plan_text(terminal));
         // What AWS will say is only predicted, so AWS has the last word.
         let predicted = [Code::InvalidTemplate, Code::ProvisioningFailed].map(Code::name);
         let (predictions, refusals): (Vec<_>, Vec<_>) =
@@ -117,7 +117,7 @@ async fn plan(request: &mut Request, approver: Approver, terminal: &Terminal) ->
     if planned.plans().all(|plan| plan.offered_moves.is_empty()) || !approver.asks(terminal) {
         return Ok(planned);
     }
-    terminal.announce_plan(&planned.plan_text());
+    terminal.announce_plan(&planned.plan_text(terminal));
     let response = terminal.ask("Move the equal resources, so that they stay as they are? [Y/n] ")?;
     if ["n", "no"].contains(&response.to_lowercase().as_str()) {
         return Ok(planned);

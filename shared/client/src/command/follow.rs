@@ -70,10 +70,16 @@ impl Ended {
         self.view.output.refusals.clone()
     }
 
-    pub fn plan_text(&self) -> String {
+    pub fn remarks(&self, terminal: &Terminal) -> Remarks<'_> {
         let ResultView { notices, warnings, output, .. } = &self.view;
-        let remarks = Remarks { notices, warnings, refusals: output.refusals.len(), plan_id: self.plan_id() };
-        self.plan.clone().unwrap_or_else(|| report(self.shown(), remarks))
+        let (refusals, verbose) = (output.refusals.len(), terminal.is_verbose());
+        Remarks { notices, warnings, refusals, plan_id: self.plan_id(), verbose }
+    }
+
+    /// Returns the plans of a deploy as text. That of the run serves if their documents could not be read.
+    pub fn plan_text(&self, terminal: &Terminal) -> String {
+        let of_run = self.plan.clone().filter(|_| self.shown().is_empty());
+        of_run.unwrap_or_else(|| report(self.shown(), self.remarks(terminal)))
     }
 
     /// Returns the run if it has succeeded.

@@ -78,7 +78,7 @@ struct Output {
     /// A role to assume before anything else
     #[arg(long, global = true, value_name = "ARN")]
     role_arn: Option<String>,
-    /// Also prints the S3 locations of the uploaded assembly and of the run's documents
+    /// Also prints logical ids, CDK's automatic exports, all properties of new resources, and the S3 locations of a run
     #[arg(long, short, global = true, overrides_with = "verbose")]
     verbose: bool,
     /// Never prompts, and prints plain progress to standard output

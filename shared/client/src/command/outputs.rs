@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use crate::account::connect;
 use crate::app::AppOptions;
 use crate::select::Deployed;
-use crate::show::plain;
+use crate::show::{output_lines, plain};
 use crate::terminal::Terminal;
 use crate::{Output, print};
 
@@ -62,9 +62,7 @@ impl Outputs {
         let lines = match (output.json && !output.print, self.env) {
             (true, _) => vec![format!("{:#}", Value::Object(outputs))],
             (false, true) => exports(&outputs, &self.prefix)?,
-            (false, false) => {
-                outputs.iter().map(|(name, value)| format!("{name} = {}", plain(value))).collect()
-            }
+            (false, false) => output_lines(outputs.iter(), terminal).collect(),
         };
         for line in lines {
             terminal.print(&line);

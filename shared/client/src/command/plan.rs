@@ -4,17 +4,19 @@ use std::path::PathBuf;
 
 use cdkd_client::{Error, Result};
 use cdkd_core::input::options::Approval;
-use cdkd_core::plan::show::{approval, page, security};
+use cdkd_core::plan::show::{approval, failure_as_markdown, markdown, page, security};
 use cdkd_core::{Code, Kind};
 use clap::Args;
 
 use crate::approve::level;
+use crate::follow::Ended;
 use crate::request::PlanArguments;
 use crate::settings::write;
 use crate::terminal::Terminal;
 use crate::{Output, show};
 
 #[derive(Args, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub struct Plan {
     #[command(flatten)]
     pub planning: PlanArguments,
@@ -27,6 +29,9 @@ pub struct Plan {
     /// Shows only the permissions that a deploy widens
     #[arg(long)]
     pub security_only: bool,
+    /// Prints the plan, or why it has failed, as a comment for a pull request
+    #[arg(long, conflicts_with = "security_only")]
+    pub markdown: bool,
     /// Also writes the plan as an HTML page
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
@@ -39,25 +44,46 @@ pub struct Plan {
 }
 
 impl Plan {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
+    /// Makes the plan. Returns `None` if only commands are printed.
+    async fn make(&self, output: &Output, terminal: &Terminal) -> Result<Option<Ended>> {
         let mut request = Box::pin(self.planning.request(output, terminal)).await?;
         request.input.options.dry_run = true;
         request.input.options.fail = self.fail && !self.security_only;
         if output.print {
             request.print(output, terminal);
-            return Ok(());
+            return Ok(None);
         }
         Box::pin(self.planning.reach_accounts(&mut request, terminal)).await?;
-        let ended = Box::pin(request.plan(terminal)).await?;
-        let shown = ended.shown();
-        // The plan of a run that fails because of changes is in its documents all the same.
-        if ended.error.is_none() || !shown.is_empty() {
-            if let Some(file) = &self.html {
-                write(file, &page(shown))?;
+        Box::pin(request.plan(terminal)).await.map(Some)
+    }
+
+    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
+        if self.markdown && output.json {
+            return Err(Error::of(Code::InvalidInput, "`--markdown` cannot be used with `--json`")
+                .hint("leave one of them out"));
+        }
+        // With `--ci`, the progress would end up in the comment.
+        let terminal = &if self.markdown { terminal.keeping_results_apart() } else { terminal.clone() };
+        let explain = |error: &Error| {
+            if self.markdown {
+                terminal.print(&failure_as_markdown(&error.to_string()));
             }
-            if !output.json {
-                let text = if self.security_only { security(shown) } else { ended.plan_text() };
-                terminal.print(&show::colored_plan(&text, terminal));
+        };
+        let Some(ended) = self.make(output, terminal).await.inspect_err(explain)? else { return Ok(()) };
+        let (shown, remarks) = (ended.shown(), ended.remarks(terminal));
+        match &ended.error {
+            Some(error) if shown.is_empty() => explain(error),
+            // The plan of a run that fails because of changes is in its documents all the same.
+            _ => {
+                if self.markdown {
+                    terminal.print(&markdown(shown, remarks));
+                } else if !output.json {
+                    let text = if self.security_only { security(shown) } else { ended.plan_text(terminal) };
+                    terminal.print(&show::colored_plan(&text, terminal));
+                }
+                if let Some(file) = &self.html {
+                    write(file, &page(shown, remarks))?;
+                }
             }
         }
         if output.json {

@@ -1,10 +1,11 @@
 //! The commands of the AWS command line tool that do the same as `cdkdctl`, for the option `--print`.
 
 use cdkd_client::{Client, Machine};
+use cdkd_core::text::is_unprintable;
 use serde_json::Value;
 
 use crate::Output;
-use crate::terminal::{Terminal, is_unprintable};
+use crate::terminal::{COMMANDS_OF_RUNNERS, Terminal};
 
 /// Prints a command. One of AWS gets the profile as an option, because credentials in the environment would win over
 /// `AWS_PROFILE`.
@@ -40,14 +41,18 @@ pub fn quoted(text: &str) -> String {
     if text.contains(is_unprintable) {
         let escaped = |letter: char| match letter {
             '\\' | '\'' => format!("\\{letter}"),
-            _ if is_unprintable(letter) => {
+            _ if is_unprintable(letter) || "\n#".contains(letter) => {
                 letter.to_string().bytes().map(|byte| format!("\\x{byte:02x}")).collect::<Vec<_>>().concat()
             }
             _ => letter.to_string(),
         };
         return format!("$'{}'", text.chars().map(escaped).collect::<String>());
     }
-    format!("'{}'", text.replace('\'', "'\\''"))
+    // Empty quotes keep the runner of a pipeline from reading a command, and leave the value as it is.
+    let text = text.replace('\'', "'\\''");
+    let text = COMMANDS_OF_RUNNERS.iter().fold(text, |text, it| text.replace(it, &it.replace('[', "''[")));
+    let line = |line: &str| [if line.trim_start().starts_with("::") { "''" } else { "" }, line].concat();
+    format!("'{}'", text.split_inclusive('\n').map(line).collect::<String>())
 }
 
 #[cfg(test)]
@@ -58,7 +63,7 @@ mod tests {
     fn texts_are_quoted_for_a_shell() {
         let table =
             [("a-b/c", "a-b/c"), ("", "''"), ("a b", "'a b'"), ("it's", "'it'\\''s'"), ("$(x)", "'$(x)'")];
-        for (text, expected) in table {
+        for (text, expected) in table.into_iter().chain([("a\n::b ##[c", "'a\n''::b ##''[c'")]) {
             assert_eq!(quoted(text), expected);
         }
     }

@@ -1,10 +1,11 @@
 //! Describes runs and plans for people.
 
+use cdkd_core::assembly::automatic_output::is_automatic;
 use cdkd_core::input::execution::{StartDeploy, StartDestroy};
 use cdkd_core::plan::Counts;
 use cdkd_core::run::reports::result::{ResultView, view};
 use cdkd_core::run::steps::finish::{Outcome, StackResult};
-use cdkd_core::text::format_time;
+use cdkd_core::text::{format_time, one_line};
 use serde_json::{Value, json};
 
 use crate::follow::Ended;
@@ -28,9 +29,7 @@ pub fn summary(result: &ResultView, terminal: &Terminal) -> String {
         let counts = counts_in_words(&summary.counts.unwrap_or_default());
         let account = account.as_ref().map(|account| format!("{account} ")).unwrap_or_default();
         lines.push(format!("{} {account}{}: {outcome}{counts}\n", summary.stack, summary.region));
-        lines.extend(
-            outputs.iter().flatten().map(|(output, value)| format!("  {output} = {}\n", plain(value))),
-        );
+        lines.extend(output_lines(outputs.iter().flatten(), terminal).map(|line| format!("  {line}\n")));
     }
     for (sentences, word) in [(&result.notices, "notice"), (&result.warnings, "warning")] {
         let word = terminal.paint_result(Color::Yellow, word);
@@ -39,6 +38,15 @@ pub fn summary(result: &ResultView, terminal: &Terminal) -> String {
         );
     }
     lines.concat()
+}
+
+/// Returns a line for each output. Those that CDK has made for other stacks are left out, unless all are asked for.
+pub fn output_lines<'o>(
+    outputs: impl Iterator<Item = (&'o String, &'o Value)>,
+    terminal: &Terminal,
+) -> impl Iterator<Item = String> {
+    let shown = outputs.filter(|(name, _)| terminal.is_verbose() || !is_automatic(name));
+    shown.map(|(name, value)| one_line(&format!("{name} = {}", plain(value))).into_owned())
 }
 
 const fn color_of(outcome: Outcome) -> Color {
@@ -187,7 +195,7 @@ mod tests {
         let result = json!({
             "stacks": [
                 { "stack": "Web", "region": "eu-west-1", "outcome": "deployed", "counts": { "create": 2, "note": 1, "delete": 0 },
-                  "outputs": { "Url": "https://web" } },
+                  "outputs": { "Url": "https://web", "ExportsOutputRefQueue": "q" } },
                 { "stack": "Db", "region": "eu-west-1", "outcome": "unchanged" },
             ],
             "notices": [], "warnings": ["one thing"],
@@ -197,7 +205,10 @@ mod tests {
             summary(&result, &terminal),
             "Web eu-west-1: deployed (2 created)\n  Url = https://web\nDb eu-west-1: unchanged\nwarning: one thing\n"
         );
-        assert_eq!(outputs_of_stacks(&result), json!({ "Web": { "Url": "https://web" } }));
+        assert_eq!(
+            outputs_of_stacks(&result),
+            json!({ "Web": { "Url": "https://web", "ExportsOutputRefQueue": "q" } })
+        );
     }
 
     #[test]

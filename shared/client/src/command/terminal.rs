@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
+use cdkd_core::text::{between_words, escape, is_unprintable};
 use console::{Term, truncate_str};
 use indicatif::{ProgressBar, ProgressStyle};
-use textwrap::{WordSeparator, WordSplitter};
 
 use crate::{Output, show};
 
@@ -30,19 +30,16 @@ const MARKS: [(char, u8); 6] = [
     ('\u{fdd5}', 90),
 ];
 
-/// Whether a character could make a terminal do something, or show a text in another order.
-pub fn is_unprintable(letter: char) -> bool {
-    letter.is_control() && !matches!(letter, '\n' | '\t')
-        || matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{fdd0}'..='\u{fdd5}')
-}
-
-#[derive(Default)]
+#[derive(Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each stands for a switch of the command line")]
 pub struct Terminal {
     /// Whether only results are printed.
     quiet: bool,
     verbose: bool,
-    /// Whether nothing is asked, and the progress goes to the standard output.
+    /// Whether nothing is asked.
     ci: bool,
+    /// Whether the progress goes to the standard output.
+    logs_to_output: bool,
     /// The lines at the bottom that change. Without a terminal, or if only results are printed, there are none.
     live: Option<ProgressBar>,
     /// What stands before each line of the progress.
@@ -102,20 +99,17 @@ impl OutputStyle {
         let rendered = |letter: char| match MARKS.iter().find(|(mark, _)| *mark == letter && self.has_colors)
         {
             Some((_, code)) => format!("\x1b[{code}m"),
-            None if is_unprintable(letter) => format!("\\u{:04x}", u32::from(letter)),
+            None if is_unprintable(letter) => escape(letter),
             None => letter.to_string(),
         };
-        if text.contains(is_unprintable) { text.chars().map(rendered).collect() } else { text.to_owned() }
+        let text = without_commands(text);
+        if text.contains(is_unprintable) { text.chars().map(rendered).collect() } else { text }
     }
 
     /// Breaks the lines of prose between words.
     fn fit(self, prose: &str) -> String {
         let Some(width) = self.width else { return prose.to_owned() };
-        let options = textwrap::Options::new(width)
-            .subsequent_indent("  ")
-            .break_words(false)
-            .word_separator(WordSeparator::AsciiSpace)
-            .word_splitter(WordSplitter::NoHyphenation);
+        let options = between_words(width).subsequent_indent("  ");
         prose.lines().map(|line| textwrap::fill(line, &options)).collect::<Vec<_>>().join("\n")
     }
 }
@@ -135,6 +129,7 @@ impl Terminal {
             prefix: String::new(),
             verbose: output.verbose,
             ci: output.ci,
+            logs_to_output: output.ci && !quiet,
             progress: OutputStyle::of(&Term::stderr(), output.no_color),
             results: OutputStyle::of(&Term::stdout(), output.no_color),
         }
@@ -146,10 +141,19 @@ impl Terminal {
         Self { live: None, prefix: format!("{account}  "), ..*self }
     }
 
+    /// Returns a terminal whose standard output has only results.
+    pub fn keeping_results_apart(&self) -> Self {
+        Self { logs_to_output: false, ..self.clone() }
+    }
+
     /// Creates a terminal without colors, for tests.
     #[cfg(test)]
     pub fn plain() -> Self {
         Self::default()
+    }
+
+    pub const fn is_verbose(&self) -> bool {
+        self.verbose
     }
 
     /// Whether [`Terminal::status`] shows anything.
@@ -197,7 +201,7 @@ impl Terminal {
     }
 
     fn log(&self, rendered: &str) {
-        if self.ci && !self.quiet {
+        if self.logs_to_output {
             writeln!(io::stdout(), "{rendered}").unwrap_or_default();
         } else {
             self.above(|| eprintln!("{rendered}"));
@@ -235,7 +239,7 @@ impl Terminal {
     /// Prints a row of a table that grows with the progress. What does not fit on the line is cut off.
     pub fn row(&self, row: &str) {
         if !self.quiet {
-            self.log(&self.progress.cut(&format!("{}{row}", self.prefix)));
+            self.log(&self.progress.cut(&format!("{}{}", self.prefix, row.replace('\n', "\\n"))));
         }
     }
 
@@ -315,6 +319,19 @@ impl Terminal {
     }
 }
 
+/// What the runners of GitHub and Azure Pipelines take for a command wherever it stands in a line of a log.
+pub const COMMANDS_OF_RUNNERS: [&str; 2] = ["##[", "##vso["];
+
+/// Escapes what the runner of a pipeline would take for a command, such as `::error::` at the start of a line.
+fn without_commands(text: &str) -> String {
+    let line = |line: &str| {
+        let is_command = line.trim_start().starts_with("::");
+        if is_command { line.replacen(':', &escape(':'), 1) } else { line.to_owned() }
+    };
+    let text: String = text.split_inclusive('\n').map(line).collect();
+    COMMANDS_OF_RUNNERS.iter().fold(text, |text, it| text.replace(it, &it.replace('[', &escape('['))))
+}
+
 /// Aligns the cells of a table. The last one of a row may have any length.
 pub fn table(rows: &[Vec<String>]) -> String {
     let width =
@@ -322,6 +339,7 @@ pub fn table(rows: &[Vec<String>]) -> String {
     let line = |row: &Vec<String>| {
         let last = row.len().saturating_sub(1);
         let cells = row.iter().enumerate().map(|(column, cell)| {
+            let cell = cell.replace('\n', "\\n");
             let width = if column == last { 0 } else { width(column).unwrap_or(0) };
             format!("{cell:width$}")
         });
@@ -362,6 +380,15 @@ mod tests {
         let terminal = OutputStyle { has_colors: true, width: Some(13) };
         assert_eq!(terminal.fit(sentence), "hint: read\n  \u{1b}[31mthe-page-of\u{1b}[0m\n  it");
         assert_eq!(OutputStyle::default().fit(sentence), sentence);
+    }
+
+    #[test]
+    fn no_text_is_a_command_for_the_runner_of_a_pipeline() {
+        let text = "AWS::S3::Bucket\n  ::error::no\na ##[error]b";
+        assert_eq!(
+            OutputStyle::default().render(text),
+            "AWS::S3::Bucket\n  \\u003a:error::no\na ##\\u005berror]b"
+        );
     }
 
     #[test]

@@ -9,6 +9,7 @@
 
 pub mod accounts;
 pub mod asset_manifest;
+pub mod automatic_output;
 pub mod choice;
 pub mod constructs;
 pub mod description;

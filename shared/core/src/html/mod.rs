@@ -1,6 +1,8 @@
 //! Makes pages for browsers. A page is one file that fetches nothing, and follows the light or dark mode of
 //! its reader.
 
+use crate::text::{escape, is_unprintable};
+
 /// What all pages look like.
 const STYLE: &str = include_str!("style.css");
 
@@ -21,7 +23,7 @@ pub(crate) fn fill(page: &str, parts: &[(&str, String)]) -> String {
     out
 }
 
-/// Escapes text for HTML, also in attributes.
+/// Escapes text for HTML, also in attributes. Characters that would reverse the text are shown by their numbers.
 pub(crate) fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for letter in text.chars() {
@@ -31,6 +33,7 @@ pub(crate) fn escaped(text: &str) -> String {
             '>' => out.push_str("&gt;"),
             '"' => out.push_str("&quot;"),
             '\'' => out.push_str("&#39;"),
+            other if is_unprintable(other) => out.push_str(&escape(other)),
             other => out.push(other),
         }
     }
@@ -50,6 +53,7 @@ mod tests {
             page,
             format!("<style>{STYLE}</style>{{b}} &amp; &lt;script&gt;&#39;&quot; 1 stack {{c}}")
         );
+        assert_eq!(escaped("a\u{202e}b"), "a\\u202eb");
         assert_eq!((several(0, "stack"), several(2, "stack")), ("0 stacks".into(), "2 stacks".into()));
     }
 }

@@ -172,7 +172,7 @@ fn stored_policy<'de, D: serde::Deserializer<'de>>(
 pub struct Counts {
     pub create: usize,
     pub adopt: usize,
-    /// The number of resources that get another logical id or stack. They are also counted by what happens to them there.
+    /// The number of resources that get another logical id or stack. Those that change there are counted by that, too.
     pub r#move: usize,
     pub update: usize,
     pub replace: usize,
@@ -266,13 +266,22 @@ impl Plan {
 
     /// Counts what the steps are to do.
     pub fn counts(&self) -> Counts {
-        self.count(self.steps().map(|step| Some(step.operation)))
+        self.count(self.steps().map(|step| (step, Some(step.operation))))
     }
 
-    pub(crate) fn count(&self, operations: impl Iterator<Item = Option<Operation>>) -> Counts {
-        let mut counts = Counts { unchanged: self.unchanged, r#move: self.moved.len(), ..Counts::default() };
-        for operation in operations {
+    /// Returns the number of resources that neither have a step nor move.
+    pub fn unchanged_in_place(&self) -> usize {
+        let only_move = self.moved.iter().filter(|id| self.applies.iter().all(|step| step.id != **id));
+        self.unchanged.saturating_sub(only_move.count())
+    }
+
+    /// Counts steps by their operations. A step without one has changed nothing.
+    pub(crate) fn count<'s>(&self, steps: impl Iterator<Item = (&'s Step, Option<Operation>)>) -> Counts {
+        let mut counts =
+            Counts { unchanged: self.unchanged_in_place(), r#move: self.moved.len(), ..Counts::default() };
+        for (step, operation) in steps {
             *match operation {
+                None if self.moved.contains(&step.id) => continue,
                 None => &mut counts.unchanged,
                 Some(Operation::Create) => &mut counts.create,
                 Some(Operation::Adopt) => &mut counts.adopt,

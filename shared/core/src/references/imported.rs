@@ -53,7 +53,7 @@ impl Imports for Imported {
         match self.exports.get(export) {
             Some(found) => found.node(export),
             None => match self.later_exports.get(export) {
-                Some(producer) => Ok(after(producer)),
+                Some(producer) => Ok(after(producer, export)),
                 None => Err(Error::new(Code::InternalError, format!("export `{export}` was not looked up"))),
             },
         }
@@ -66,7 +66,7 @@ impl Imports for Imported {
         match self.outputs.get(read) {
             Some(found) => found.node(&read.output),
             None => match self.later_outputs.get(read) {
-                Some(producer) => Ok(after(producer)),
+                Some(producer) => Ok(after(producer, &read.output)),
                 None => Err(Error::new(Code::InternalError, format!("the {read} was not looked up"))),
             },
         }
@@ -83,10 +83,15 @@ impl Imports for Imported {
 
 /// Returns a value that is known only after the deploy of `producer`. It is certain to be text, because
 /// outputs are strings (rules T10, E17).
-fn after(producer: &RecordKey) -> Node {
+fn after(producer: &RecordKey, name: &str) -> Node {
     let mut text = Text::default();
-    text.push(Piece::Unknown(Reason::Other(format!("known after the deploy of {producer}"))));
+    text.push(Piece::Unknown(Reason::Other(later_value(producer, name))));
     Node::Text(text)
+}
+
+/// Returns the reason why an export or output of another stack is not known yet.
+pub(crate) fn later_value(producer: &RecordKey, name: &str) -> String {
+    format!("known after the deploy of {producer} as `{name}`")
 }
 
 impl Imported {

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 pub use self::source::{RevisionSource, is_lacking, is_obsolete};
+use crate::assembly::constructs::{path_in, shortened};
 use crate::assembly::description::{StackDescription, TEMPLATE_FILE};
 use crate::assets::table::AssetRedirections;
 use crate::digest::Digest;
@@ -79,6 +80,19 @@ impl Revision {
             remove_file_names(&mut template);
             self.templates.get(path) == Some(&template)
         })
+    }
+
+    /// Returns the construct paths of the resources by their ids.
+    pub fn construct_paths(&self) -> BTreeMap<String, String> {
+        let mut paths = BTreeMap::new();
+        for (nested, template) in &self.templates {
+            for (own, resource) in template["Resources"].as_object().into_iter().flatten() {
+                paths.extend(
+                    path_in(&resource["Metadata"]).map(|path| (id(nested, own), shortened(path).to_owned())),
+                );
+            }
+        }
+        paths
     }
 
     /// Returns the stack in the form from which a cloud assembly is made. Its parameters get the values on record, as in every deploy

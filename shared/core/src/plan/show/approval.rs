@@ -31,9 +31,14 @@ pub fn concerns(plans: &[Value], approval: Option<Approval>) -> Vec<String> {
     let stages =
         plans.iter().filter(|plan| plan["changes"] == true).filter_map(|plan| plan["unnamedStage"].as_str());
     let followers = plans.iter().filter(|plan| plan["follows"] == true);
+    let unprotected = plans.iter().filter(|plan| super::summary::ends_protection(plan));
     let concerns = [
         reason(plans, approval.unwrap_or(Approval::Broadening)),
         about("it may delete the data in", resources(plans, |it| it["losesData"] == true)),
+        about(
+            "it ends the termination protection of",
+            unprotected.map(|plan| word(&plan["stack"])).collect(),
+        ),
         about("it changes stages that you did not name:", stages.collect()),
         about("it deploys consumers again:", followers.map(|plan| word(&plan["stack"])).collect()),
     ];

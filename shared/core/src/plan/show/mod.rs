@@ -4,22 +4,31 @@
 //! execution, so equal plans give equal bytes.
 
 pub mod approval;
+mod markdown;
+mod names;
 mod page;
 mod right;
+mod summary;
 mod text;
+mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
+use indexmap::IndexSet;
+pub use markdown::{failure_as_markdown, markdown};
+pub use names::{KnownResources, name_imports};
 pub use page::page;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
-pub use text::{Remarks, report, security, text};
+pub use text::{REFUSED, Remarks, report, security, text};
 
 use super::losses::loses_data;
-use super::{Operation, Plan, Step, rights};
-use crate::schema::same;
+use super::{Operation, Phase, Plan, Step, rights};
+use crate::schema::{is_custom, same};
 use crate::state::ResourceState;
 use crate::state::tree::parts;
+use crate::template::account_readers::READ_BY_OTHERS;
 use crate::value::MASK;
 
 /// How many names are listed before the rest is only counted.
@@ -50,12 +59,21 @@ pub struct Exported {
 /// What is shown beside the steps of a plan.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Around {
+    pub account: Option<String>,
+    /// The settings of the stack that change.
+    pub settings: Vec<Difference>,
+    /// The deletion and replacement policies that change, by the ids of their resources.
+    pub policies: BTreeMap<String, Vec<Difference>>,
     pub outputs: Vec<Published>,
     pub exports: Vec<Exported>,
+    /// The stacks of the run that will import an export, by its name.
+    pub importers: BTreeMap<String, Vec<String>>,
     /// The number of assets that a deploy publishes, or finds published.
     pub assets: usize,
     /// The construct paths by the ids of the resources.
     pub paths: BTreeMap<String, String>,
+    /// The names of the resources that the stacks of the run have on record.
+    pub known: Rc<KnownResources>,
     /// The physical ids of the resources on record that deny something.
     pub denying: BTreeSet<String>,
     /// The moves into and out of the stack, each as `{from, to, type, physicalId}`.
@@ -73,7 +91,7 @@ pub struct Around {
 /// A difference between two sets of properties.
 #[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize)]
-struct Difference {
+pub struct Difference {
     path: String,
     before: Option<Value>,
     after: Option<Value>,
@@ -83,11 +101,12 @@ struct Difference {
 /// deploy would change anything, as far as is known.
 pub fn document(plan: &Plan, around: &Around) -> Value {
     // That a record changes goes without saying for a resource that moves.
-    let is_implied =
-        |step: &Step| step.lets_go() || step.operation == Operation::Note && plan.moved.contains(&step.id);
+    let is_implied = |step: &Step| {
+        let keeps_policies = around.policies.get(&step.logical_id).is_none_or(Vec::is_empty);
+        step.lets_go() || step.operation == Operation::Note && plan.moved.contains(&step.id) && keeps_policies
+    };
     let steps = plan.steps().filter(|step| around.moves.is_empty() || !is_implied(step));
-    let resources: Vec<Value> =
-        steps.map(|step| resource(step, around.paths.get(&step.logical_id))).collect();
+    let resources: Vec<Value> = steps.map(|step| resource(step, around)).collect();
     let changed = |it: &Published| !is_same(it.before.as_ref(), it.after.as_ref());
     let outputs: Vec<Value> = around.outputs.iter().filter(|it| changed(it)).map(|it| json!(it)).collect();
     let exports: Vec<Value> = around
@@ -106,6 +125,9 @@ pub fn document(plan: &Plan, around: &Around) -> Value {
                 entry["because"] = json!(names);
             }
             entry["consumers"] = json!(it.consumers);
+            if let Some(importers) = around.importers.get(&it.published.name) {
+                entry["importers"] = json!(importers);
+            }
             entry
         })
         .collect();
@@ -114,9 +136,9 @@ pub fn document(plan: &Plan, around: &Around) -> Value {
     let mut document = json!({
         "stack": plan.key.stack.as_str(),
         "region": plan.key.region.as_str(),
-        "changes": steps || !around.moves.is_empty() || !outputs.is_empty() || !exports.is_empty(),
+        "changes": steps || !around.settings.is_empty() || !around.moves.is_empty() || !outputs.is_empty() || !exports.is_empty(),
         "resources": resources,
-        "unchanged": plan.unchanged,
+        "unchanged": plan.unchanged_in_place(),
         "outputs": outputs,
         "exports": exports,
         "assets": around.assets,
@@ -130,19 +152,26 @@ pub fn document(plan: &Plan, around: &Around) -> Value {
             document[field] = json!(entries);
         }
     }
+    if !around.settings.is_empty() {
+        document["settings"] = json!(around.settings);
+    }
+    if let Some(account) = &around.account {
+        document["account"] = json!(account);
+    }
     if let Some(stage) = &around.unnamed_stage {
         document["unnamedStage"] = json!(stage);
     }
     if around.follows {
         document["follows"] = json!(true);
     }
+    names::add(&mut document, around);
     document
 }
 
-fn resource(step: &Step, construct: Option<&String>) -> Value {
+fn resource(step: &Step, around: &Around) -> Value {
     let mut entry = Map::new();
     entry.insert("id".into(), json!(step.logical_id));
-    entry.extend(construct.map(|it| ("path".to_owned(), json!(it))));
+
     let (path, _) = parts(&step.logical_id);
     if !path.is_empty() {
         entry.insert("nested".into(), json!(path));
@@ -189,6 +218,9 @@ fn resource(step: &Step, construct: Option<&String>) -> Value {
     if !differences.is_empty() {
         entry.insert("properties".into(), json!(differences));
     }
+    let policies =
+        around.policies.get(&step.logical_id).filter(|it| !it.is_empty() && step.phase == Phase::Apply);
+    entry.extend(policies.map(|it| ("policies".to_owned(), json!(it))));
     Value::Object(entry)
 }
 
@@ -201,6 +233,7 @@ fn risk(resource: &Value) -> Option<&'static str> {
         (true, _) => "may be replaced, data would be lost",
         (false, _) if resource["losesData"] != true => return None,
         (false, Some("Snapshot")) => "its data is left only in a snapshot",
+        (false, _) if is_custom(word(&resource["type"])) => "it deletes the data of another resource",
         (false, _) => "its data is lost",
     })
 }
@@ -219,7 +252,6 @@ fn other_properties(resource: &Value) -> Vec<&Value> {
 
 /// Describes the moves in the document of a plan: those that a deploy makes, and those that it does not.
 fn moves_in_words(plan: &Value) -> Vec<String> {
-    let place = |it: &Value| format!("{}.{}", word(&it["stack"]), word(&it["logicalId"]));
     let places = |all: &Value| items(all).iter().map(place).collect::<Vec<_>>().join(", ");
     let made = items(&plan["moves"])
         .iter()
@@ -239,6 +271,48 @@ fn moves_in_words(plan: &Value) -> Vec<String> {
         )
     });
     made.chain(offered).chain(ambiguous).collect()
+}
+
+/// Names one end of a move by its construct path, or else by its stack and its logical id.
+fn place(end: &Value) -> String {
+    end["path"]
+        .as_str()
+        .map_or_else(|| format!("{}.{}", word(&end["stack"]), word(&end["logicalId"])), str::to_owned)
+}
+
+/// Names the stack of a plan with its region, and with its account if the plans of the run are of several.
+fn title(plan: &Value, all: &[Value]) -> String {
+    let is_mixed = all.iter().any(|other| other["account"] != plan["account"]);
+    let account =
+        plan["account"].as_str().filter(|_| is_mixed).map(|it| format!("{it}, ")).unwrap_or_default();
+    format!("{} ({account}{})", word(&plan["stack"]), word(&plan["region"]))
+}
+
+/// Says who uses an export that CDK has made, and what becomes of it. Returns `None` for other exports.
+fn automatic_export_in_words(entry: &Value) -> Option<String> {
+    let holds = entry["holds"].as_str()?;
+    let users = items(&entry["importers"]).iter().chain(items(&entry["consumers"]));
+    let users: IndexSet<&str> = users.filter_map(|user| word(user).split(' ').next()).collect();
+    let users = Vec::from_iter(users);
+    let used = match users.len() {
+        0 => format!("other stacks can use {holds}"),
+        1 => format!("{} uses {holds}", listed(&users)),
+        _ => format!("{} use {holds}", listed(&users)),
+    };
+    Some(match (entry.get("before"), entry.get("after")) {
+        (None, _) => format!("+ {used}"),
+        (_, Some(_)) if entry.get("because").is_some() => format!("~ {used}, which is replaced"),
+        (_, Some(after)) if word(after).contains("(known after `") => format!("~ {used}, which changes"),
+        (_, Some(after)) if word(after).contains('(') => format!("~ {used}, which may change"),
+        (_, Some(after)) => format!("~ {used}, which becomes {after}"),
+        (_, None) if users.is_empty() => format!("- {holds} is no longer exported"),
+        (_, None) => format!("- {holds} is no longer exported, and is imported by {} so far", listed(&users)),
+    })
+}
+
+/// Whether an output only repeats an export that CDK has made.
+fn repeats_export(output: &Value) -> bool {
+    output.get("holds").is_some() && !word(&output["name"]).contains(READ_BY_OTHERS)
 }
 
 /// Returns the construct path of a resource of the document, or else its id.
@@ -270,7 +344,7 @@ fn is_same(before: Option<&Value>, after: Option<&Value>) -> bool {
 
 /// Returns the differences leaf by leaf, in the order of `after`. What is removed comes last. Lists of equal
 /// length are compared element by element, and others as a whole.
-fn differences(before: &Value, after: &Value) -> Vec<Difference> {
+pub fn differences(before: &Value, after: &Value) -> Vec<Difference> {
     let mut found = Vec::new();
     compare(Some(before), Some(after), "", &mut found);
     found

@@ -4,104 +4,150 @@ use std::fmt::Write as _;
 
 use serde_json::Value;
 
-use super::{items, moves_in_words, other_properties, right};
+use super::summary::{summary, totals};
+use super::text::{Remarks, headline, warnings};
+use super::values::{shortened, written};
+use super::{
+    automatic_export_in_words, items, moves_in_words, name_of, other_properties, repeats_export, right, title,
+};
 use crate::html::{escaped, fill};
-use crate::text::several;
 
-/// The number of properties of a resource that are shown at once. The others unfold.
-const SHOWN: usize = 6;
+/// The number of properties of a new resource that are shown at once. The others unfold.
+const SHOWN: usize = 3;
+/// The length above which two values are shown without what they have in common.
+const LONG: usize = 160;
 
 /// Returns the page for the plans of a run, in their order.
-pub fn page(plans: &[Value]) -> String {
-    let rights: String = plans.iter().map(rights).collect();
-    let stacks: String = plans.iter().map(stack).collect();
-    fill(include_str!("page.html"), &[("{rights}", rights), ("{stacks}", stacks)])
+pub fn page(plans: &[Value], remarks: Remarks<'_>) -> String {
+    let (changing, same): (Vec<&Value>, Vec<&Value>) =
+        plans.iter().partition(|plan| plan["changes"] == true || warnings(plan).next().is_some());
+    let mut stacks: String = changing.into_iter().map(|plan| stack(plan, plans)).collect();
+    if !same.is_empty() {
+        let titles: Vec<String> = same.into_iter().map(|plan| title(plan, plans)).collect();
+        let _ = writeln!(stacks, "<h2>Nothing to change</h2>\n<p>{}</p>", escaped(&titles.join(", ")));
+    }
+    let notes = remarks.notices.iter().chain(remarks.of_run(plans));
+    stacks.extend(notes.map(|note| ["<p>", &escaped(note), "</p>\n"].concat()));
+    let parts = [
+        ("{headline}", escaped(headline(plans).trim_end_matches('.'))),
+        ("{summary}", rows(plans, remarks)),
+        ("{rights}", rights(plans)),
+        ("{stacks}", stacks),
+    ];
+    fill(include_str!("page.html"), &parts)
 }
 
 fn word(value: &Value) -> String {
     escaped(value.as_str().unwrap_or_default())
 }
 
-fn rights(plan: &Value) -> String {
-    let rights = items(&plan["rights"]);
-    if rights.is_empty() {
-        return String::new();
-    }
-    let mut out =
-        format!("<div class=\"rights\"><h2>{} widens permissions</h2>\n<ul>\n", word(&plan["stack"]));
-    for right in rights {
-        let (text, id) = (escaped(&right::in_words(right)), word(&right["id"]));
-        let _ = writeln!(out, "<li>{text} <small>{id}</small></li>");
-    }
-    out + "</ul></div>\n"
+fn rows(plans: &[Value], remarks: Remarks<'_>) -> String {
+    let row = |label: &str, lines: &[String], is_warning: bool| {
+        let class = if is_warning { "warning" } else { "fact" };
+        // Permissions are long, and hard to read in bold print.
+        let class = if label == "permissions" { "warning long" } else { class };
+        let lines: String = lines.iter().map(|line| ["<div>", &escaped(line), "</div>"].concat()).collect();
+        if lines.is_empty() {
+            lines
+        } else {
+            format!("<div class=\"{class}\"><dt>{label}</dt><dd>{lines}</dd></div>\n")
+        }
+    };
+    let reasons: Vec<String> = remarks.reasons(plans).map(str::to_owned).collect();
+    let id = Vec::from_iter(remarks.plan_id.filter(|_| remarks.refusals == 0).map(str::to_owned));
+    let rows = summary(plans);
+    let of_kind = |is_warning: bool| {
+        rows.iter()
+            .filter(|it| it.is_warning == is_warning)
+            .map(|it| row(it.label, &it.lines, is_warning))
+            .collect::<String>()
+    };
+    [row("refused", &reasons, true), of_kind(false), row("plan", &id, false), of_kind(true)].concat()
 }
 
-fn stack(plan: &Value) -> String {
-    let mut out = format!("<h2>{}</h2>\n", escaped(&super::text::title(plan)));
-    if plan["changes"] != true {
-        return out + "<p>Nothing to change.</p>\n";
+fn rights(plans: &[Value]) -> String {
+    let mut out = String::new();
+    for plan in plans.iter().filter(|plan| !items(&plan["rights"]).is_empty()) {
+        let _ = writeln!(out, "<h3>{}</h3>\n<ul>", escaped(&title(plan, plans)));
+        for right in items(&plan["rights"]) {
+            let _ = writeln!(out, "<li>{}</li>", escaped(&right::in_words(right)));
+        }
+        out.push_str("</ul>\n");
+    }
+    if out.is_empty() {
+        out
+    } else {
+        format!("<details class=\"rights\"><summary>All wider permissions</summary>\n{out}</details>\n")
+    }
+}
+
+fn stack(plan: &Value, all: &[Value]) -> String {
+    let totals = totals(std::slice::from_ref(plan));
+    let mut out = format!("<h2>{}</h2>\n<p>{totals}</p>\n", escaped(&title(plan, all)));
+    for warning in warnings(plan) {
+        let _ = writeln!(out, "<p class=\"bad\">{}</p>", escaped(&warning));
     }
     out.push_str("<table>\n");
+    let mut row = |kind: &str, name: &str, details: &str| {
+        let _ = writeln!(out, "<tr><td class=\"{kind}\">{kind}</td><td>{name}</td><td>{details}</td></tr>");
+    };
     for resource in items(&plan["resources"]) {
         let operation = word(&resource["operation"]);
+        let name = format!("{}<small>{}</small>", escaped(name_of(resource)), word(&resource["type"]));
+        let mut details: String = super::risk(resource)
+            .map(|risk| ["<strong class=\"bad\">", risk, "</strong>"].concat())
+            .unwrap_or_default();
         let because: Vec<String> = items(&resource["because"]).iter().map(word).collect();
-        let mut because = if because.is_empty() {
-            String::new()
-        } else {
-            format!("<small>because of {}</small>", because.join(", "))
-        };
-        because.extend(super::risk(resource).map(|risk| format!("<small class=\"bad\">{risk}</small>")));
-        let (mut id, type_name) = (word(&resource["id"]), word(&resource["type"]));
-        id.extend(resource.get("path").map(|path| format!("<small>{}</small>", word(path))));
-        let statements = items(&resource["statements"])
-            .iter()
-            .map(|entry| format!("<div>{}</div>", escaped(&right::statement_in_words(entry))));
-        let properties: String = statements.chain([properties(&other_properties(resource))]).collect();
-        let _ = writeln!(
-            out,
-            "<tr><td class=\"{operation}\">{operation}</td><td>{id}<small>{type_name}</small>{because}</td><td>{properties}</td></tr>"
-        );
+        if !because.is_empty() {
+            let _ = write!(details, "<div>new, because of {}</div>", because.join(", "));
+        }
+        for statement in items(&resource["statements"]) {
+            let _ = write!(details, "<div>{}</div>", escaped(&right::statement_in_words(statement)));
+        }
+        let changed: Vec<&Value> =
+            items(&resource["policies"]).iter().chain(other_properties(resource)).collect();
+        details.push_str(&properties(&changed, if operation == "create" { SHOWN } else { usize::MAX }));
+        row(&operation, &name, &details);
+    }
+    for entry in items(&plan["settings"]) {
+        row("setting", &word(&entry["path"]), &change(entry));
     }
     for (field, kind) in [("outputs", "output"), ("exports", "export")] {
-        for entry in items(&plan[field]) {
-            let name = word(&entry["name"]);
-            let _ = writeln!(out, "<tr><td>{kind}</td><td>{name}</td><td>{}</td></tr>", change(entry));
+        for entry in items(&plan[field]).iter().filter(|it| kind == "export" || !repeats_export(it)) {
+            match automatic_export_in_words(entry) {
+                Some(words) => row(kind, &word(&entry["holds"]), &escaped(&words)),
+                None => row(kind, &word(&entry["name"]), &change(entry)),
+            }
         }
     }
     out.push_str("</table>\n");
-    let unchanged =
-        plan["unchanged"].as_u64().and_then(|count| usize::try_from(count).ok()).unwrap_or_default();
-    if unchanged > 0 {
-        let _ = writeln!(out, "<p>{} unchanged</p>", several(unchanged, "resource"));
-    }
     for moved in moves_in_words(plan) {
         let _ = writeln!(out, "<p>{}</p>", escaped(&moved));
-    }
-    for warning in items(&plan["warnings"]) {
-        let _ = writeln!(out, "<p class=\"bad\">{}</p>", word(warning));
     }
     out
 }
 
-fn properties(all: &[&Value]) -> String {
+fn properties(all: &[&Value], most: usize) -> String {
     let line = |entry: &&Value| format!("<div>{}: {}</div>", word(&entry["path"]), change(entry));
-    let (first, more) = all.split_at(all.len().min(SHOWN));
+    let (first, more) = all.split_at(all.len().min(most));
     let mut out: String = first.iter().map(line).collect();
     if !more.is_empty() {
         let more: String = more.iter().map(line).collect::<String>();
-        let _ = write!(out, "<details><summary>and {} more</summary>{more}</details>", all.len() - SHOWN);
+        let _ = write!(out, "<details><summary>and {} more</summary>{more}</details>", all.len() - most);
     }
     out
 }
 
 /// Writes a value before and after the deploy.
 fn change(entry: &Value) -> String {
-    let value =
-        |field: &str| entry.get(field).map(|value| format!("<code>{}</code>", escaped(&value.to_string())));
-    match (value("before"), value("after")) {
-        (Some(before), Some(after)) => format!("{before} → {after}"),
-        (Some(before), None) => format!("<s>{before}</s>"),
-        (None, after) => after.unwrap_or_default(),
+    let code = |text: &str| format!("<code>{}</code>", escaped(text));
+    match (entry.get("before").map(written), entry.get("after").map(written)) {
+        (Some(before), Some(after)) if before.len().max(after.len()) > LONG => {
+            shortened(&before, &after).map(|text| code(&text)).join(" → ")
+        }
+        (Some(before), Some(after)) => format!("{} → {}", code(&before), code(&after)),
+        (Some(before), None) => format!("<s>{}</s>", code(&before)),
+        (None, after) => after.as_deref().map(code).unwrap_or_default(),
     }
 }
 
@@ -112,25 +158,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_has_the_rights_first_and_no_markup_of_the_app() {
+    fn a_page_has_the_summary_first_and_no_markup_of_the_app() {
         let properties: Vec<Value> =
             (0..8).map(|n| json!({ "path": format!("P{n}"), "before": n, "after": n + 1 })).collect();
         let plan = json!({
-            "stack": "Web", "region": "eu-west-1", "changes": true, "unchanged": 3, "warnings": ["<b>"],
+            "stack": "Web", "region": "eu-west-1", "account": "123456789012", "changes": true, "unchanged": 3, "warnings": ["<b>"],
             "rights": [{ "id": "Role", "change": "attach", "what": "arn:p" }],
-            "resources": [{ "id": "<script>", "type": "T", "operation": "replace", "because": ["P0"], "properties": properties }],
+            "resources": [{ "id": "<script>", "type": "T", "operation": "replace", "losesData": true, "because": ["P0"], "properties": properties }],
             "outputs": [{ "name": "Url", "before": "x" }], "exports": [],
         });
-        let shown = page(&[plan, json!({ "stack": "Same", "region": "eu-west-1", "changes": false })]);
-        assert!(shown.find("gets the policy arn:p").unwrap() < shown.find("<table>").unwrap());
+        let same =
+            json!({ "stack": "Same", "region": "eu-west-1", "account": "123456789012", "changes": false });
+        let shown = page(&[plan, same], Remarks { plan_id: Some("4f1c"), ..Remarks::default() });
+        let (summary, _) = shown.split_once("</dl>").unwrap();
+        for part in
+            ["123456789012", "4f1c", "1 to replace, 3 unchanged", "its data is lost", "gets the policy arn:p"]
+        {
+            assert!(summary.contains(part), "{part}: {summary}");
+        }
         assert!(!shown.contains("<script>") && shown.contains("&lt;script&gt;"));
-        for part in [
-            "and 2 more",
-            "because of P0",
-            "<s><code>&quot;x&quot;</code></s>",
-            "3 resources unchanged",
-            "Nothing to change.",
-        ] {
+        for part in ["P7", "because of P0", "<s><code>&quot;x&quot;</code></s>", "Nothing to change"] {
             assert!(shown.contains(part), "{part}: {shown}");
         }
     }

@@ -1,15 +1,17 @@
-//! Writes a plan as text that is readable at a glance, without colour and in 80 columns.
-
-use std::fmt::Write as _;
+//! Writes a plan as text that is readable at a glance, without colour and in 80 columns. The summary comes last, so that it
+//! stands beside the question whether to deploy.
 
 use serde_json::Value;
 
-use super::{items, listed, moves_in_words, name_of, other_properties, right, word};
-use crate::text::several;
+use super::summary::{PERMISSIONS, summary, totals};
+use super::values::{shortened, written};
+use super::{
+    automatic_export_in_words, items, listed, moves_in_words, name_of, other_properties, repeats_export,
+    right, title, word,
+};
+use crate::text::{WIDTH, between_words, one_line, several};
 
-/// The width of a terminal in columns.
-const WIDTH: usize = 80;
-/// How many properties of a new resource are shown. The document has all of them.
+/// How many properties of a new resource are shown, unless all are asked for.
 const SHOWN: usize = 8;
 
 /// Returns the character at the beginning of a resource's line.
@@ -35,18 +37,6 @@ fn sign_of_change(entry: &Value) -> char {
     }
 }
 
-/// The words with which a summary counts each operation.
-const COUNTED: [(&str, &str); 8] = [
-    ("create", "to create"),
-    ("adopt", "to adopt"),
-    ("update", "to update"),
-    ("replace", "to replace"),
-    ("delete", "to delete"),
-    ("retain", "to leave in AWS"),
-    ("note", "to update in the state only"),
-    ("check", "that may change with others"),
-];
-
 /// What is said about a run as a whole.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Remarks<'a> {
@@ -56,234 +46,250 @@ pub struct Remarks<'a> {
     /// The number of reasons for which a deploy would be refused. The warnings name them.
     pub refusals: usize,
     pub plan_id: Option<&'a str>,
+    /// Whether to show all properties of new resources, and the names that CDK gives to its exports.
+    pub verbose: bool,
 }
+
+impl Remarks<'_> {
+    /// Returns the warnings that are not in the plan of a stack.
+    pub(super) fn of_run<'p>(&'p self, plans: &'p [Value]) -> impl Iterator<Item = &'p String> {
+        let of_stacks = || plans.iter().flat_map(|plan| items(&plan["warnings"]));
+        self.warnings.iter().filter(move |warning| of_stacks().all(|shown| shown != *warning))
+    }
+
+    /// Returns the warnings that say why a deploy would be refused.
+    pub(super) fn reasons<'p>(&'p self, plans: &'p [Value]) -> impl Iterator<Item = &'p str> {
+        let of_stacks = plans.iter().flat_map(|plan| items(&plan["warnings"])).map(word);
+        of_stacks.chain(self.of_run(plans).map(String::as_str)).filter_map(|it| it.strip_prefix(REFUSED))
+    }
+}
+
+/// How a warning begins that says why a deploy would be refused.
+pub const REFUSED: &str = "a deploy would be refused: ";
 
 /// Writes the plans of a run, in their order. `plans` are their documents.
 pub fn text(plans: &[Value]) -> String {
     report(plans, Remarks::default())
 }
 
-/// Writes only the rights that the plans widen.
+/// Writes only the permissions that the plans widen.
 pub fn security(plans: &[Value]) -> String {
     let mut out = String::new();
-    for plan in plans {
-        rights(&mut out, plan);
+    for plan in plans.iter().filter(|plan| !items(&plan["rights"]).is_empty()) {
+        wrapped(&mut out, 0, &format!("{} widens permissions:", title(plan, plans)));
+        let mut resource = "";
+        for right in items(&plan["rights"]) {
+            if name_of(right) != resource {
+                resource = name_of(right);
+                wrapped(&mut out, 2, resource);
+            }
+            wrapped(&mut out, 4, &right::in_words(right));
+        }
+        out.push('\n');
     }
     if out.is_empty() { "No permissions are widened.\n".to_owned() } else { out }
 }
 
-/// Writes the plans of a run, and the remarks below them.
+/// Writes the plans of a run, and the remarks and the summary below them.
 pub fn report(plans: &[Value], remarks: Remarks<'_>) -> String {
     let mut out = String::new();
     for plan in plans {
-        rights(&mut out, plan);
+        wrapped(&mut out, 0, &format!("{}: {}", title(plan, plans), totals(std::slice::from_ref(plan))));
+        out.extend([details(plan, remarks.verbose).as_str(), "\n"]);
     }
-    for plan in plans {
-        stack(&mut out, plan);
+    if plans.iter().map(|plan| items(&plan["rights"]).len()).sum::<usize>() > PERMISSIONS {
+        out.push_str(&security(plans));
+    }
+    for notice in remarks.notices {
+        wrapped(&mut out, 0, &format!("Note: {notice}"));
+    }
+    for warning in remarks.of_run(plans) {
+        wrapped(&mut out, 0, &format!("! {warning}"));
+    }
+    let rows = summary(plans);
+    if !rows.is_empty() {
+        out.push_str(if out.ends_with("\n\n") { "Summary\n" } else { "\nSummary\n" });
+        for row in &rows {
+            let mut label = row.label;
+            for line in &row.lines {
+                let start = format!(
+                    "{} {:13}",
+                    if row.is_warning { "  !" } else { "   " },
+                    std::mem::take(&mut label)
+                );
+                hanging(&mut out, &start, start.len() + 2, line);
+            }
+        }
         out.push('\n');
     }
-    let changed = plans.iter().filter(|plan| plan["changes"] == true).count();
-    for notice in remarks.notices {
-        whole(&mut out, 0, &format!("Note: {notice}"));
-    }
-    let is_shown = |warning: &String| {
-        plans.iter().flat_map(|plan| items(&plan["warnings"])).any(|shown| shown == warning)
-    };
-    for warning in remarks.warnings.iter().filter(|warning| !is_shown(warning)) {
-        whole(&mut out, 0, &format!("! {warning}"));
-    }
     if remarks.refusals > 0 {
-        line(&mut out, 0, &format!("A deploy would be refused for {}.", several(remarks.refusals, "reason")));
-    } else if let Some(id) = remarks.plan_id.filter(|_| changed > 0) {
+        wrapped(
+            &mut out,
+            0,
+            &format!("A deploy would be refused for {}.", several(remarks.refusals, "reason")),
+        );
+    } else if let Some(id) = remarks.plan_id.filter(|_| !rows.is_empty()) {
         out.extend(["Deploy it: cdkdctl deploy --plan ", id, "\n"]);
     }
-    let summary = match (changed, plans.len()) {
+    wrapped(&mut out, 0, &headline(plans));
+    out
+}
+
+/// Says how many stacks change.
+pub(super) fn headline(plans: &[Value]) -> String {
+    match (plans.iter().filter(|plan| plan["changes"] == true).count(), plans.len()) {
         (0, 0) => "No stack is planned.".to_owned(),
         (0, 1) => "Nothing to change.".to_owned(),
         (0, all) => format!("Nothing to change in {all} stacks."),
         (1, 1) => "1 stack changes.".to_owned(),
         (changed, all) => format!("{changed} of {all} stacks change."),
-    };
-    line(&mut out, 0, &summary);
-    out
-}
-
-/// Writes the rights that a plan widens. They stand first and are never cut, because people have to approve them.
-fn rights(out: &mut String, plan: &Value) {
-    let rights = items(&plan["rights"]);
-    if rights.is_empty() {
-        return;
     }
-    wrapped(out, 0, &format!("{} widens permissions:", title(plan)));
-    let mut resource = "";
-    for right in rights {
-        let id = word(&right["id"]);
-        if id != resource {
-            resource = id;
-            let described = items(&plan["resources"]).iter().find(|it| it["id"] == id);
-            wrapped(out, 2, described.map_or(id, name_of));
-        }
-        whole(out, 4, &right::in_words(right));
-    }
-    out.push('\n');
 }
 
-/// Names the stack of a plan with its region, and with its account if the plans are of several.
-pub(super) fn title(plan: &Value) -> String {
-    let account = plan["account"].as_str().map(|account| format!("{account}, ")).unwrap_or_default();
-    format!("{} ({account}{})", word(&plan["stack"]), word(&plan["region"]))
-}
-
-fn stack(out: &mut String, plan: &Value) {
-    wrapped(out, 0, &format!("{}: {}", title(plan), counts(plan)));
-    let resources = items(&plan["resources"]);
-    let mut nested = "";
+/// Writes all that the plan of a stack changes.
+pub(super) fn details(plan: &Value, verbose: bool) -> String {
+    let out = &mut String::new();
+    let (resources, mut nested) = (items(&plan["resources"]), "");
     for resource in resources {
         let path = word(&resource["nested"]);
         if path != nested {
             nested = path;
-            let heading =
-                if path.is_empty() { "in the stack itself" } else { &format!("in nested stack {path}") };
-            line(out, 2, heading);
+            let stack = resources.iter().find(|it| it["id"] == path).map_or(path, name_of);
+            wrapped(
+                out,
+                2,
+                &if path.is_empty() {
+                    "in the stack itself".to_owned()
+                } else {
+                    format!("in nested stack {stack}")
+                },
+            );
         }
-        one(out, resource, if path.is_empty() { 2 } else { 4 });
+        one(out, resource, if path.is_empty() { 2 } else { 4 }, verbose);
     }
     for moved in moves_in_words(plan) {
         wrapped(out, 2, &moved);
     }
-    section(out, "outputs", items(&plan["outputs"]), |out, entry| {
-        value(out, 4, sign_of_change(entry), word(&entry["name"]), entry);
+    section(out, "settings", items(&plan["settings"]).iter(), |out, entry| {
+        value(out, 4, sign_of_change(entry), word(&entry["path"]), entry);
     });
-    section(out, "exports", items(&plan["exports"]), |out, entry| {
-        let change = match word(&entry["change"]) {
-            "add" => '+',
-            "change" => '~',
-            _ => '-',
-        };
-        value(out, 4, change, word(&entry["name"]), entry);
-        if let Some(because) = entry["because"].as_str() {
-            wrapped(out, 8, &format!("its value refers to {because}, which is deleted or replaced"));
-        }
-        let consumers: Vec<&str> = items(&entry["consumers"]).iter().map(word).collect();
-        if !consumers.is_empty() {
-            wrapped(out, 8, &format!("imported by {}", listed(&consumers)));
+    let outputs = items(&plan["outputs"]).iter().filter(|it| verbose || !repeats_export(it));
+    section(out, "outputs", outputs, |out, entry| match automatic_export_in_words(entry) {
+        Some(words) if !verbose => wrapped(out, 4, &words),
+        _ => value(out, 4, sign_of_change(entry), word(&entry["name"]), entry),
+    });
+    section(out, "exports", items(&plan["exports"]).iter(), |out, entry| {
+        match automatic_export_in_words(entry) {
+            Some(words) if !verbose => wrapped(out, 4, &words),
+            _ => export(out, entry, resources),
         }
     });
-    if let Some(assets) = plan["assets"].as_u64().filter(|assets| *assets > 0) {
+    if let Some(assets) = plan["assets"].as_u64().filter(|assets| *assets > 0 && plan["changes"] == true) {
         let noun = if assets == 1 { "asset" } else { "assets" };
-        line(out, 2, &format!("{assets} {noun} to publish, unless already published"));
+        wrapped(out, 2, &format!("{assets} {noun} to publish, unless already published"));
     }
-    if let Some(stage) = plan["unnamedStage"].as_str().filter(|_| plan["changes"] == true) {
-        wrapped(out, 2, &format!("! it is in the stage {stage}, which was not named"));
+    for warning in warnings(plan) {
+        wrapped(out, 2, &format!("! {warning}"));
     }
-    if plan["follows"] == true {
-        wrapped(out, 2, "! it is redeployed with its last template to update its imports");
+    std::mem::take(out)
+}
+
+/// Returns the warnings about a stack.
+pub(super) fn warnings(plan: &Value) -> impl Iterator<Item = String> {
+    let stage = plan["unnamedStage"].as_str().filter(|_| plan["changes"] == true);
+    let stage = stage.map(|stage| format!("it is in the stage {stage}, which was not named"));
+    let follows = (plan["follows"] == true)
+        .then(|| "it is redeployed with its last template to update its imports".to_owned());
+    stage.into_iter().chain(follows).chain(items(&plan["warnings"]).iter().map(|it| word(it).to_owned()))
+}
+
+fn export(out: &mut String, entry: &Value, resources: &[Value]) {
+    let change = match word(&entry["change"]) {
+        "add" => '+',
+        "change" => '~',
+        _ => '-',
+    };
+    value(out, 4, change, word(&entry["name"]), entry);
+    if let Some(id) = entry["because"].as_str() {
+        let name = resources.iter().find(|it| it["id"] == id).map_or(id, name_of);
+        wrapped(out, 8, &format!("its value refers to {name}, which is deleted or replaced"));
     }
-    for warning in items(&plan["warnings"]) {
-        wrapped(out, 2, &format!("! {}", word(warning)));
+    let consumers: Vec<&str> = items(&entry["consumers"]).iter().map(word).collect();
+    if !consumers.is_empty() {
+        wrapped(out, 8, &format!("imported by {}", listed(&consumers)));
     }
 }
 
-fn counts(plan: &Value) -> String {
-    let resources = items(&plan["resources"]);
-    let mut phrases: Vec<String> = COUNTED
-        .iter()
-        .filter_map(|(operation, words)| {
-            let count = resources.iter().filter(|it| it["operation"] == *operation).count();
-            (count > 0).then(|| format!("{count} {words}"))
-        })
-        .collect();
-    let moves = items(&plan["moves"]).len();
-    phrases.extend((moves > 0).then(|| format!("{moves} to move")));
-    let unchanged = plan["unchanged"].as_u64().unwrap_or(0);
-    if phrases.is_empty() && plan["changes"] != true {
-        return "nothing to change".to_owned();
-    }
-    if unchanged > 0 {
-        phrases.push(format!("{unchanged} unchanged"));
-    }
-    if phrases.is_empty() { "only its outputs or exports change".to_owned() } else { phrases.join(", ") }
-}
-
-fn one(out: &mut String, resource: &Value, indent: usize) {
-    let operation = word(&resource["operation"]);
-    let id = word(&resource["id"]);
-    let id = id.rsplit('~').next().unwrap_or(id);
-    let mut head = format!("{} {id}  {}", sign(operation), word(&resource["type"]));
-    if let Some(path) = resource["path"].as_str() {
-        let _ = write!(head, "  {path}");
-    }
+fn one(out: &mut String, resource: &Value, indent: usize, verbose: bool) {
+    let (operation, id) = (word(&resource["operation"]), word(&resource["id"]));
+    let name = resource["path"].as_str().or_else(|| id.rsplit('~').next()).unwrap_or(id);
+    let mut head = vec![format!("{} {name}", sign(operation)), word(&resource["type"]).to_owned()];
+    head.extend((verbose && resource.get("path").is_some()).then(|| id.to_owned()));
+    let because: Vec<&str> = items(&resource["because"]).iter().map(word).collect();
     match operation {
-        "replace" => {
-            let because: Vec<&str> = items(&resource["because"]).iter().map(word).collect();
-            let _ = write!(head, "  new, because of {}", listed(&because));
-        }
-        "retain" => head.push_str("  removed from the state, kept in AWS"),
-        "note" => head.push_str("  only the record changes"),
-        "check" => head.push_str("  may change if its dependencies do"),
+        "replace" => head.push(format!("new, because of {}", listed(&because))),
+        "retain" => head.push("removed from the state, kept in AWS".to_owned()),
+        "note" => head.push("only the record changes".to_owned()),
+        "check" => head.push("may change if its dependencies do".to_owned()),
         _ => {}
     }
-    if resource["repoints"] == true {
-        head.push_str("  only its assets moved");
-    }
-    wrapped(out, indent, &head);
+    head.extend((resource["repoints"] == true).then(|| "only its assets moved".to_owned()));
+    wrapped(out, indent, &head.join("  "));
+    let indent = indent + 4;
     if let Some(risk) = super::risk(resource) {
-        wrapped(out, indent + 4, &format!("! {risk}"));
+        wrapped(out, indent, &format!("! {risk}"));
     }
     for statement in items(&resource["statements"]) {
-        whole(out, indent + 4, &right::statement_in_words(statement));
+        wrapped(out, indent, &right::statement_in_words(statement));
     }
     let properties = other_properties(resource);
-    let most = if operation == "create" { SHOWN } else { usize::MAX };
-    for property in properties.iter().take(most) {
-        value(out, indent + 4, sign_of_change(property), word(&property["path"]), property);
+    if operation != "create" || verbose {
+        for property in items(&resource["policies"]).iter().chain(properties) {
+            value(out, indent, sign_of_change(property), word(&property["path"]), property);
+        }
+        return;
     }
-    if properties.len() > most {
-        line(out, indent + 4, &format!("and {} more", properties.len() - most));
+    for property in properties.iter().take(SHOWN) {
+        let line = format!("{:indent$}+ {}: {}", "", word(&property["path"]), written(&property["after"]));
+        let line = one_line(&line);
+        let is_cut = width(&line) > WIDTH;
+        out.extend(line.chars().take(WIDTH - usize::from(is_cut)).chain(is_cut.then_some('…')).chain(['\n']));
+    }
+    if properties.len() > SHOWN {
+        wrapped(out, indent, &format!("and {} more", properties.len() - SHOWN));
     }
 }
 
 /// Writes `sign name: before → after`, on one line if it fits.
 fn value(out: &mut String, indent: usize, sign: char, name: &str, entry: &Value) {
-    let shown = |field: &str| entry.get(field).map(written);
-    let values: Vec<String> = match (shown("before"), shown("after")) {
+    let values: Vec<String> = match (entry.get("before").map(written), entry.get("after").map(written)) {
         (Some(before), Some(after)) if before == after => vec![format!("{after} (another secret)")],
+        (Some(before), Some(after)) if indent + 4 + width(&before).max(width(&after)) > WIDTH => {
+            shortened(&before, &after).into()
+        }
         (before, after) => before.into_iter().chain(after).collect(),
     };
     let joined = format!("{sign} {name}: {}", values.join(" → "));
     if indent + width(&joined) <= WIDTH {
-        return line(out, indent, &joined);
+        return wrapped(out, indent, &joined);
     }
-    line(out, indent, &format!("{sign} {name}:"));
-    let marks: &[&str] = if values.len() == 2 { &["  ", "→ "] } else { &["  "] };
-    // Long values would look the same if they were cut before their first difference.
-    let room = WIDTH.saturating_sub(indent + 4);
-    let equal = match values.as_slice() {
-        [before, after] if width(before).max(width(after)) > room => {
-            before.chars().zip(after.chars()).take_while(|(a, b)| a == b).count()
-        }
-        _ => 0,
-    };
-    let (skipped, dots) = if equal > room / 2 { (equal - room / 4, "…") } else { (0, "") };
-    for (mark, value) in marks.iter().zip(values) {
-        line(out, indent + 2, &format!("{mark}{dots}{}", value.chars().skip(skipped).collect::<String>()));
+    wrapped(out, indent, &format!("{sign} {name}:"));
+    for (mark, value) in ["  ", "→ "].iter().zip(values) {
+        hanging(out, &format!("{:indent$}  {mark}", ""), indent + 4, &value);
     }
 }
 
-/// Writes a value as people read it. The reason of an unknown value has no quotes.
-fn written(value: &Value) -> String {
-    match value {
-        Value::String(text) if text.starts_with('(') && text.ends_with(')') => text.clone(),
-        other => other.to_string(),
-    }
-}
-
-fn section(out: &mut String, title: &str, entries: &[Value], show: impl Fn(&mut String, &Value)) {
-    if !entries.is_empty() {
-        line(out, 2, title);
-        for entry in entries {
-            show(out, entry);
+fn section<'p>(
+    out: &mut String,
+    title: &str,
+    entries: impl Iterator<Item = &'p Value>,
+    show: impl Fn(&mut String, &Value),
+) {
+    for (number, entry) in entries.enumerate() {
+        if number == 0 {
+            wrapped(out, 2, title);
         }
+        show(out, entry);
     }
 }
 
@@ -291,236 +297,17 @@ fn width(text: &str) -> usize {
     text.chars().count()
 }
 
-/// Writes one line, and cuts off what does not fit.
-fn line(out: &mut String, indent: usize, text: &str) {
-    let indent = indent.min(WIDTH / 2);
-    let room = WIDTH - indent;
-    out.extend(std::iter::repeat_n(' ', indent));
-    // A value may contain line breaks, but this has to stay one line.
-    let clean = text.chars().map(|c| if c.is_control() { ' ' } else { c });
-    if width(text) <= room {
-        out.extend(clean);
-    } else {
-        out.extend(clean.take(room - 1));
-        out.push('…');
-    }
-    out.push('\n');
-}
-
-/// Writes a text of which nothing may be left out. A long word, such as an ARN, is broken over lines.
-fn whole(out: &mut String, indent: usize, text: &str) {
-    let words = text.split(' ').flat_map(|word| {
-        let letters: Vec<char> = word.chars().collect();
-        letters.chunks(WIDTH - indent - 2).map(|part| part.iter().collect::<String>()).collect::<Vec<_>>()
-    });
-    wrapped(out, indent, &words.collect::<Vec<_>>().join(" "));
-}
-
 /// Writes a text and breaks it between words. All lines but the first are indented by two more columns.
 fn wrapped(out: &mut String, indent: usize, text: &str) {
-    let mut current = String::new();
-    let mut at = indent;
-    for word in text.split(' ') {
-        if !current.is_empty() && at + width(&current) + 1 + width(word) > WIDTH {
-            line(out, at, current.trim_end());
-            current.clear();
-            at = indent + 2;
-        }
-        if !current.is_empty() {
-            current.push(' ');
-        }
-        current.push_str(word);
-    }
-    line(out, at, current.trim_end());
+    hanging(out, &" ".repeat(indent), indent + 2, text);
+}
+
+/// Writes all of a text after `start`, with further lines at `indent`. A long word, such as an ARN, is broken over lines.
+fn hanging(out: &mut String, start: &str, indent: usize, text: &str) {
+    let indent = " ".repeat(indent);
+    let options = between_words(WIDTH).break_words(true).initial_indent(start).subsequent_indent(&indent);
+    out.extend([textwrap::fill(&one_line(text), options).as_str(), "\n"]);
 }
 
 #[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-    use serde_json::json;
-
-    use super::*;
-
-    fn plan(more: &Value) -> Value {
-        let mut plan = json!({
-            "stack": "Web", "region": "eu-west-1", "changes": true, "resources": [], "unchanged": 0, "outputs": [],
-            "exports": [], "assets": 0, "warnings": [],
-        });
-        for (key, value) in more.as_object().unwrap() {
-            plan[key] = value.clone();
-        }
-        plan
-    }
-
-    #[test]
-    fn only_a_resource_with_data_is_said_to_lose_it() {
-        let seed = json!({"id": "Seed", "type": "Custom::Seed", "operation": "update", "mayReplace": true});
-        let shown = text(&[plan(&json!({ "resources": [seed] }))]);
-        assert!(shown.contains("! may be replaced\n"), "{shown}");
-    }
-
-    #[test]
-    fn a_plan_is_read_at_a_glance() {
-        let arn = "arn:aws:iam::123456789012:role/service-role/a-very-long-name-of-a-role-that-does-not-fit";
-        let document = plan(&json!({
-            "unchanged": 5,
-            "assets": 3,
-            "resources": [
-                {"id": "Queue", "type": "AWS::SQS::Queue", "operation": "create", "properties": [
-                    {"path": "VisibilityTimeout", "after": 30},
-                    {"path": "RedrivePolicy", "after": {"deadLetterTargetArn": "(known after `Dead.Arn`)"}},
-                ]},
-                {"id": "Function", "type": "AWS::Lambda::Function", "operation": "update", "identifier": "f", "properties": [
-                    {"path": "Environment.Variables.STAGE", "before": "dev", "after": "prod"},
-                    {"path": "Environment.Variables.URL", "before": "u", "after": "(known after `Queue`)"},
-                    {"path": "Environment.Variables.PW", "before": "***", "after": "***"},
-                    {"path": "Role", "before": arn, "after": format!("{arn}-2")},
-                    {"path": "Layers", "before": []},
-                ]},
-                {"id": "Table", "type": "AWS::DynamoDB::Table", "operation": "replace", "because": ["KeySchema", "TableName"],
-                    "policy": "Retain", "properties": [{"path": "TableName", "before": "a", "after": "b"}]},
-                {"id": "Layer", "type": "AWS::Lambda::LayerVersion", "operation": "replace", "because": ["Content"], "repoints": true},
-                {"id": "Child~Topic", "nested": "Child", "type": "AWS::SNS::Topic", "operation": "delete"},
-                {"id": "Child", "type": "AWS::CloudFormation::Stack", "operation": "check"},
-                {"id": "Bucket", "type": "AWS::S3::Bucket", "operation": "retain"},
-                {"id": "Role", "type": "AWS::IAM::Role", "operation": "note"},
-            ],
-            "outputs": [
-                {"name": "Url", "before": "x", "after": "(known after `Queue`)"}, {"name": "Old", "before": "o"},
-                {"name": "Pw", "after": "{{resolve:secretsmanager:db}}"},
-            ],
-            "exports": [
-                {"name": "Net-VpcId", "change": "withdraw", "before": "vpc-1", "consumers": ["Api (eu-west-1)", "Web2 (eu-west-1)"]},
-                {"name": "Net-Table", "change": "withdraw", "before": "a", "after": "b", "because": "Table", "consumers": []},
-            ],
-            "warnings": ["a deploy would be refused: Web (eu-west-1) exports what others import, and the rest of the sentence is long"],
-        }));
-        assert_eq!(
-            text(&[document]),
-            "\
-Web (eu-west-1): 1 to create, 1 to update, 2 to replace, 1 to delete, 1 to leave
-  in AWS, 1 to update in the state only, 1 that may change with others, 5
-  unchanged
-  + Queue  AWS::SQS::Queue
-      + VisibilityTimeout: 30
-      + RedrivePolicy: {\"deadLetterTargetArn\":\"(known after `Dead.Arn`)\"}
-  ~ Function  AWS::Lambda::Function
-      ~ Environment.Variables.STAGE: \"dev\" → \"prod\"
-      ~ Environment.Variables.URL: \"u\" → (known after `Queue`)
-      ~ Environment.Variables.PW: \"***\" (another secret)
-      ~ Role:
-          …that-does-not-fit\"
-        → …that-does-not-fit-2\"
-      - Layers: []
-  ± Table  AWS::DynamoDB::Table  new, because of KeySchema, TableName
-      ~ TableName: \"a\" → \"b\"
-  ± Layer  AWS::Lambda::LayerVersion  new, because of Content  only its assets
-    moved
-  in nested stack Child
-    - Topic  AWS::SNS::Topic
-  in the stack itself
-  ? Child  AWS::CloudFormation::Stack  may change if its dependencies do
-  = Bucket  AWS::S3::Bucket  removed from the state, kept in AWS
-  · Role  AWS::IAM::Role  only the record changes
-  outputs
-    ~ Url: \"x\" → (known after `Queue`)
-    - Old: \"o\"
-    + Pw: \"{{resolve:secretsmanager:db}}\"
-  exports
-    - Net-VpcId: \"vpc-1\"
-        imported by Api (eu-west-1), Web2 (eu-west-1)
-    - Net-Table: \"a\" → \"b\"
-        its value refers to Table, which is deleted or replaced
-  3 assets to publish, unless already published
-  ! a deploy would be refused: Web (eu-west-1) exports what others import, and
-    the rest of the sentence is long
-
-1 stack changes.
-"
-        );
-    }
-
-    #[test]
-    fn widened_rights_stand_first_and_in_full() {
-        let arn = format!("arn:aws:s3:::{}/*", "long-name/".repeat(12));
-        let what = json!({ "Principal": "*", "Action": "s3:GetObject", "Resource": arn });
-        let document = plan(&json!({ "rights": [{ "id": "Policy", "change": "allow", "what": what }] }));
-        let shown = text(&[plan(&json!({})), document]);
-        assert!(
-            shown.starts_with(
-                "Web (eu-west-1) widens permissions:\n  Policy\n    + everybody may s3:GetObject on\n"
-            ),
-            "{shown}"
-        );
-        let first = shown.split("\n\n").next().unwrap();
-        assert!(first.split_whitespace().collect::<String>().contains(&arn), "{first}");
-    }
-
-    #[test]
-    fn what_does_not_change_is_one_line() {
-        let same = plan(&json!({"changes": false, "unchanged": 7}));
-        assert_eq!(
-            text(std::slice::from_ref(&same)),
-            "Web (eu-west-1): nothing to change\n\nNothing to change.\n"
-        );
-        let output = plan(&json!({"outputs": [{"name": "A", "after": "x"}], "unchanged": 2}));
-        let both = text(&[same.clone(), output]);
-        assert!(both.ends_with("    + A: \"x\"\n\n1 of 2 stacks change.\n"), "{both}");
-        assert!(text(&[same.clone(), same]).ends_with("Nothing to change in 2 stacks.\n"));
-    }
-
-    #[test]
-    fn of_a_new_resource_the_first_properties_are_shown() {
-        let properties: Vec<Value> = (0..20).map(|n| json!({"path": format!("P{n}"), "after": n})).collect();
-        let resource =
-            json!({"id": "Q", "type": "AWS::SQS::Queue", "operation": "create", "properties": properties});
-        let shown = text(&[plan(&json!({ "resources": [resource] }))]);
-        assert!(shown.contains("+ P7: 7\n      and 12 more\n") && !shown.contains("P8"), "{shown}");
-    }
-
-    proptest! {
-        /// No line is wider than a terminal, whatever a template contains.
-        #[test]
-        fn no_line_is_too_wide(id in ".{0,120}", path in ".{0,200}", before in ".{0,200}", warning in ".{0,300}") {
-            let document = plan(&json!({
-                "resources": [
-                    {"id": id, "type": id, "operation": "update", "properties": [{"path": path, "before": before, "after": [path]}]},
-                    {"id": id, "nested": path, "type": id, "operation": "replace", "because": [path, id]},
-                ],
-                "outputs": [{"name": id, "before": before}],
-                "exports": [{"name": id, "change": "withdraw", "before": before, "because": path, "consumers": [warning]}],
-                "warnings": [warning],
-            }));
-            let shown = text(std::slice::from_ref(&document));
-            for line in shown.lines() {
-                prop_assert!(line.chars().count() <= WIDTH, "{}", line);
-            }
-            prop_assert_eq!(text(&[document]), shown);
-        }
-    }
-
-    #[test]
-    fn policies_are_compared_statement_by_statement_and_long_values_from_their_first_difference() {
-        let statement =
-            |action: &str| serde_json::json!({"Effect": "Allow", "Action": action, "Resource": "*"});
-        let policy = |statements: &[Value]| serde_json::json!({"PolicyDocument": {"Statement": statements}});
-        let (before, after) = (
-            policy(&[statement("s3:GetObject"), statement("sqs:*")]),
-            policy(&[statement("sqs:*"), statement("s3:*")]),
-        );
-        let long = |end: &str| format!("{}{end}", "x".repeat(100));
-        let resource = serde_json::json!({"id": "Policy", "path": "Api/Role/Policy", "type": "AWS::IAM::Policy", "operation": "update",
-            "statements": crate::plan::rights::changed_statements(&before, &after),
-            "properties": [{"path": "PolicyDocument.Statement.0.Action"}, {"path": "Note", "before": long("old"), "after": long("new")}]});
-        let mut out = String::new();
-        one(&mut out, &resource, 0);
-        insta::assert_snapshot!(out, @r#"
-        ~ Policy  AWS::IAM::Policy  Api/Role/Policy
-            - Allow s3:GetObject on *
-            + Allow s3:* on *
-            ~ Note:
-                …xxxxxxxxxxxxxxxxxxold"
-              → …xxxxxxxxxxxxxxxxxxnew"
-        "#);
-    }
-}
+mod tests;

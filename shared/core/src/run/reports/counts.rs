@@ -24,13 +24,14 @@ impl Plan {
         let waiting = record.pending_deletes();
         let deleted = self.deletes.iter().filter(|step| !step.is_on_record(record, &waiting)).map(|step| {
             // A physical resource stays if another resource state names it, or if it is somebody else's.
-            Some(match ended.iter().rfind(|it| it.logical_id == step.id).map(|it| it.operation) {
+            let operation = match ended.iter().rfind(|it| it.logical_id == step.id).map(|it| it.operation) {
                 Some(Work::Retain) => Operation::Retain,
                 Some(Work::Note) => Operation::Note,
                 _ => step.operation,
-            })
+            };
+            (step, Some(operation))
         });
-        self.count(applied.chain(deleted))
+        self.count(self.applies.iter().zip(applied).chain(deleted))
     }
 
     /// Returns a warning for each resource that has left the record and stays in AWS, unless a step that has `ended` names it. An

@@ -1,5 +1,6 @@
 //! What people and their tools are shown of a run.
 
+mod around;
 pub mod constructs;
 mod counts;
 pub mod destroy;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use indexmap::{IndexMap, IndexSet};
+use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -12,7 +12,7 @@ use crate::assembly::description::AdoptedStack;
 use crate::error::Result;
 use crate::input::options::OnExportChange;
 use crate::name::{Account, RecordKey, Region, StackName};
-use crate::plan::{self, Counts, Exposure, Plan, Step, show};
+use crate::plan::{self, Counts, Exposure, Plan, Step};
 use crate::provider::Routing;
 use crate::references::dependents::UntracedValue;
 use crate::references::export_state::{self, ReleasedExports};
@@ -201,6 +201,8 @@ pub struct DeployedTemplates {
     /// The templates by their paths, without those that this release cannot parse.
     pub templates: BTreeMap<String, Template>,
     pub proxy: Option<ProxySettings>,
+    /// The topics that are notified. They are not known of what an earlier release has kept.
+    pub notification_arns: Option<Vec<String>>,
     /// The paths of the templates that are the same in this run. There are none unless the revision is stored.
     pub same: Vec<String>,
 }
@@ -217,7 +219,8 @@ impl DeployedTemplates {
             Some((path.clone(), parsed.ok()?))
         };
         let templates = revision.templates.iter().filter_map(parse).collect();
-        Self { templates, proxy: Some(revision.proxy), same }
+        let notification_arns = is_stored.then(|| revision.notification_arns.clone());
+        Self { templates, proxy: Some(revision.proxy), notification_arns, same }
     }
 }
 
@@ -356,7 +359,7 @@ impl UnplannedStack {
         if path.is_empty() { self.on_record.then_some(&self.record) } else { self.nested.get(path) }
     }
 
-    fn before(&self, path: &str) -> Option<Record> {
+    pub(crate) fn before(&self, path: &str) -> Option<Record> {
         self.own(path).map(|own| without(before(own), self.retire.keys()))
     }
 
@@ -479,55 +482,6 @@ impl UnplannedStack {
         planned.parts.iter().all(|(path, part)| known(path, part) && quiet(part))
             && (!planned.plan.has_steps() || planned.plan.imports.is_empty())
             && planned.removed.is_empty()
-    }
-
-    /// Returns the assets, outputs and exports that are shown with a plan. `consumers` are those of its
-    /// exports, by the name of the export.
-    pub fn around(&self, planned: &Planned, consumers: &BTreeMap<String, Vec<String>>) -> show::Around {
-        let denying = self.record.resources().filter(|(_, state)| plan::has_denials(state.properties()));
-        let mut around = show::Around {
-            assets: self.stack.inputs.config.templates.asset_count,
-            follows: self.follows(),
-            denying: denying.map(|(_, state)| state.physical_id().to_owned()).collect(),
-            ..show::Around::default()
-        };
-        for (path, part) in &planned.parts {
-            let before = self.before(path).unwrap_or_else(|| Record::new(&key_of(self.key(), path)));
-            let (outputs, exports) = (before.outputs(), before.importable());
-            let now = |name: &str| part.listing.preview(name);
-            // An output is shown under its own name. The name under which it is exported is shown among the
-            // exports.
-            let own = |name: &str| part.listing.entries.get(name).is_none_or(|entry| entry.output == name);
-            let names: IndexSet<&String> = part.listing.entries.keys().chain(outputs.keys()).collect();
-            around.outputs.extend(
-                names.into_iter().filter(|name| own(name) && !exports.contains_key(*name)).map(|name| {
-                    show::Published {
-                        name: id(path, name),
-                        before: outputs.get(name).cloned(),
-                        after: now(name),
-                    }
-                }),
-            );
-            let exported = part.listing.export_names().map(str::to_owned);
-            let names: IndexSet<String> = exported.chain(exports.keys().cloned()).collect();
-            around.exports.extend(names.into_iter().map(|name| {
-                let is_export = part.listing.entries.get(&name).is_some_and(|entry| entry.export);
-                let gone = part.difference.withdrawn.iter().find(|gone| gone.name == name);
-                show::Exported {
-                    names: gone.and_then(|gone| match &gone.why {
-                        Why::Names(id) => Some(id.clone()),
-                        _ => None,
-                    }),
-                    consumers: consumers.get(&name).cloned().unwrap_or_default(),
-                    published: show::Published {
-                        before: exports.get(&name).cloned(),
-                        after: if is_export { now(&name) } else { None },
-                        name,
-                    },
-                }
-            }));
-        }
-        around
     }
 }
 

@@ -1,0 +1,126 @@
+//! Finds what is shown beside the steps of a plan: outputs, exports, and the settings of the stack and its resources.
+
+use std::collections::BTreeMap;
+
+use indexmap::IndexSet;
+use serde_json::{Map, Value, json};
+
+use crate::plan::show::{Difference, differences};
+use crate::plan::{self, Plan, show};
+use crate::references::exports::Why;
+use crate::run::steps::resolve::{Planned, UnplannedStack};
+use crate::state::Record;
+use crate::state::tree::{id, key_of};
+
+impl UnplannedStack {
+    /// Returns the assets, outputs and exports that are shown with a plan. `consumers` are those of its
+    /// exports, by the name of the export.
+    pub fn around(&self, planned: &Planned, consumers: &BTreeMap<String, Vec<String>>) -> show::Around {
+        let denying = self.record.resources().filter(|(_, state)| plan::has_denials(state.properties()));
+        let mut around = show::Around {
+            assets: self.stack.inputs.config.templates.asset_count,
+            follows: self.follows(),
+            denying: denying.map(|(_, state)| state.physical_id().to_owned()).collect(),
+            account: Some(self.routing.account.to_string()),
+            settings: self.settings(&planned.plan),
+            policies: self.policies(&planned.plan),
+            ..show::Around::default()
+        };
+        for (path, part) in &planned.parts {
+            let before = self.before(path).unwrap_or_else(|| Record::new(&key_of(self.key(), path)));
+            let (outputs, exports) = (before.outputs(), before.importable());
+            let now = |name: &str| part.listing.preview(name);
+            // An output is shown under its own name. The name under which it is exported is shown among the
+            // exports.
+            let own = |name: &str| part.listing.entries.get(name).is_none_or(|entry| entry.output == name);
+            let names: IndexSet<&String> = part.listing.entries.keys().chain(outputs.keys()).collect();
+            around.outputs.extend(
+                names.into_iter().filter(|name| own(name) && !exports.contains_key(*name)).map(|name| {
+                    show::Published {
+                        name: id(path, name),
+                        before: outputs.get(name).cloned(),
+                        after: now(name),
+                    }
+                }),
+            );
+            let exported = part.listing.export_names().map(str::to_owned);
+            let names: IndexSet<String> = exported.chain(exports.keys().cloned()).collect();
+            around.exports.extend(names.into_iter().map(|name| {
+                let is_export = part.listing.entries.get(&name).is_some_and(|entry| entry.export);
+                let gone = part.difference.withdrawn.iter().find(|gone| gone.name == name);
+                show::Exported {
+                    names: gone.and_then(|gone| match &gone.why {
+                        Why::Names(id) => Some(id.clone()),
+                        _ => None,
+                    }),
+                    consumers: consumers.get(&name).cloned().unwrap_or_default(),
+                    published: show::Published {
+                        before: exports.get(&name).cloned(),
+                        after: if is_export { now(&name) } else { None },
+                        name,
+                    },
+                }
+            }));
+        }
+        around
+    }
+
+    /// Returns the settings of the stack that a plan changes.
+    fn settings(&self, plan: &Plan) -> Vec<Difference> {
+        let (config, old) = (&self.stack.inputs.config, self.record.deploy().unwrap_or_default());
+        // Other tools do not record the tags of a stack.
+        let knows_tags = self.record.is_empty() || !old.is_taken_over && self.record.deploy().is_some();
+        let topics = match &self.deployed.notification_arns {
+            Some(topics) => topics.as_slice(),
+            None if self.record.is_empty() => &[],
+            None => &config.notification_arns,
+        };
+        // A parameter that comes or goes shows in the resources that use it.
+        let parameters = plan.parameters.stored();
+        let kept = |own: &Map<String, Value>, other: &Map<String, Value>| -> Map<String, Value> {
+            own.clone().into_iter().filter(|(name, _)| other.contains_key(name)).collect()
+        };
+        let mut before = json!({
+            "TerminationProtection": old.termination_protection,
+            "Tags": if knows_tags { &old.tags } else { &config.tags },
+            "Parameters": kept(&old.parameters, &parameters),
+            "NotificationArns": topics,
+        });
+        let mut after = json!({
+            "TerminationProtection": config.termination_protection,
+            "Tags": config.tags,
+            "Parameters": kept(&parameters, &old.parameters),
+            "NotificationArns": config.notification_arns,
+        });
+        let proxy = plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default();
+        let old_proxy = self.deployed.proxy.unwrap_or_else(|| self.record.proxy());
+        for (settings, role, proxy) in
+            [(&mut before, &old.role, old_proxy), (&mut after, &config.role, proxy)]
+        {
+            settings["ProxyStack"] =
+                json!({ "exports": proxy.exports, "imports": proxy.imports, "outputs": proxy.outputs });
+            if let Some(role) = role {
+                settings["Role"] = json!(role);
+            }
+        }
+        differences(&before, &after)
+    }
+
+    /// Returns the deletion and replacement policies that a plan changes, by the ids of their resources.
+    fn policies(&self, plan: &Plan) -> BTreeMap<String, Vec<Difference>> {
+        let Ok(tree) = self.tree() else { return BTreeMap::new() };
+        let of_step = |step: &plan::Step| {
+            let (state, (_, resource)) = (step.before.as_ref()?, tree.resource(&step.logical_id)?);
+            let [before, after] = [
+                [state.deletion_policy(), state.update_replace_policy()],
+                [resource.deletion_policy, resource.update_replace_policy],
+            ]
+            .map(|policies| {
+                let named = ["DeletionPolicy", "UpdateReplacePolicy"].into_iter().zip(policies);
+                named.filter_map(|(name, policy)| Some((name, json!(policy?)))).collect::<Value>()
+            });
+            Some((step.logical_id.clone(), differences(&before, &after)))
+        };
+        plan.applies.iter().filter_map(of_step).collect()
+    }
+}
