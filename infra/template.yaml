@@ -2208,6 +2208,13 @@ Resources:
                   - !Sub
                     - arn:${AWS::Partition}:s3:::${Bucket}/cdkd-drift/${StatePrefix}/*
                     - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
+              # Reports name resources by the construct paths in their templates.
+              - Sid: Revisions
+                Effect: Allow
+                Action: s3:GetObject
+                Resource: !Sub
+                  - arn:${AWS::Partition}:s3:::${Bucket}/cdkd-templates/${StatePrefix}/*
+                  - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
               - Sid: Run
                 Effect: Allow
                 Action: [s3:GetObject, s3:PutObject]

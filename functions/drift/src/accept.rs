@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use cdkd_aws::store::stack::Session;
 use cdkd_core::drift::observations;
 use cdkd_core::plan::live::compare::changed_properties;
+use cdkd_core::plan::live::owners::accept_items;
 use cdkd_core::provider::single_resource_stack::deleted_by_hand;
 use cdkd_core::run::Run;
 use cdkd_core::state::{Change, Deploy, ResourceState};
 use cdkd_core::{Result, schema};
 
 use crate::check::{Checker, Seen, observed_of, resources};
+use crate::other_stacks::OtherStacks;
 
 /// Accepts what AWS has for all resources of a stack. The resources are read again under the lock, because a deploy may have
 /// changed them since.
@@ -23,7 +25,8 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     let mut records = session.record().await?;
     let (resources, _) = resources(&records.record, checker.place());
     let (mut observations, _) = checker.read_observations().await?;
-    let seen = checker.see_all(&records.record, &resources, &observations).await;
+    let others = OtherStacks::new(checker.invocation);
+    let seen = checker.see_all((&records.record, &others), &resources, &observations).await;
     let mut found = Vec::new();
     // The resource states that change, or `None` for a resource that does not exist any more.
     let mut states: BTreeMap<&str, Option<ResourceState>> = BTreeMap::new();
@@ -53,15 +56,16 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
                 states.insert(id, state.filter(has_parts));
             }
             Seen::Model(model, differences) => {
-                found.push((resource, model));
                 if !differences.deployed.is_empty()
                     && let Some(mut state) = resource_state()
                 {
                     state.add_changed_by_hand(changed_properties(&differences.deployed));
+                    accept_items(&mut state, &observed_of(resource, &model), &differences.deployed);
                     states.insert(id, Some(state));
                 }
+                found.push((resource, model));
             }
-            Seen::NotCompared(_) => {}
+            Seen::NotCompared { .. } => {}
         }
     }
     // Later checks compare with what was accepted now.

@@ -14,13 +14,14 @@ use cdkd_core::drift::report::{ChangedResource, CheckedStack, NotCompared};
 use cdkd_core::drift::steps::{Batch, BatchResult};
 use cdkd_core::name::{Account, RecordKey, Region};
 use cdkd_core::plan::live::compare::{Differences, compare, observed};
-use cdkd_core::plan::live::owners::without_other_resources;
+use cdkd_core::plan::live::owners::{concern_lists, listed_in, without_other_resources};
 use cdkd_core::plan::live::resource::{Resource, of_state};
 use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::{Code, Error, Result, provider, schedule, schema, services};
 use serde_json::Value;
 
 use crate::accept::accept;
+use crate::other_stacks::OtherStacks;
 
 /// How many resources of a stack are read at the same time.
 const AT_ONCE: usize = 32;
@@ -47,7 +48,7 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
     let earlier = documents.own_part::<BatchResult>(&part).await?;
     let mut checked = earlier.map(|earlier| earlier.checked).unwrap_or_default();
     let rates = CallRates::with_most(reads_per_second);
-    let first = checked.len();
+    let (first, others) = (checked.len(), OtherStacks::new(invocation));
     // The time that is kept to write what was found.
     let reserve = (invocation.left(Duration::ZERO) / 5).min(Duration::from_secs(5));
     for (number, key) in stacks.iter().enumerate().skip(first) {
@@ -59,7 +60,7 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
         let begun = system::now();
         let until = settings::now() + if accepts { LOCK_TIMEOUT } else { 0 };
         let mut stack = loop {
-            let result = system::timeout(invocation.left(reserve), stack_check.stack()).await;
+            let result = system::timeout(invocation.left(reserve), stack_check.stack(&others)).await;
             let result = result.unwrap_or_else(|_| Err(too_large(key)));
             let stack = result.unwrap_or_else(|error| CheckedStack::failed(key.clone(), &error));
             if !stack.busy || settings::now() >= until {
@@ -106,7 +107,11 @@ pub(crate) enum Seen {
     Deleted,
     /// The resource exists, with differences if there are any.
     Model(Value, Differences),
-    NotCompared(String),
+    /// See [`NotCompared`].
+    NotCompared {
+        reason: String,
+        unreadable: bool,
+    },
 }
 
 impl Checker<'_> {
@@ -114,17 +119,17 @@ impl Checker<'_> {
         (&self.invocation.settings.account, &self.key.region)
     }
 
-    async fn stack(&self) -> Result<CheckedStack> {
+    async fn stack(&self, others: &OtherStacks<'_>) -> Result<CheckedStack> {
         let mut checked = CheckedStack::new(self.key.clone());
         let records = self.invocation.state.records();
-        let record = records.tree(self.key, &[]).await?.merged();
+        let tree = records.tree(self.key, &[]).await?;
         // The stack may have been destroyed since it was listed.
-        let Some(record) = record else { return Ok(checked) };
+        let Some(record) = tree.merged() else { return Ok(checked) };
         let (resources, not_compared) = resources(&record, self.place());
         checked.not_compared = not_compared;
         checked.accepted_earlier = record.deploy().is_some_and(|deploy| deploy.has_accepted_changes);
         let (observations, etag) = self.read_observations().await?;
-        let seen = self.see_all(&record, &resources, &observations).await;
+        let seen = self.see_all((&record, others), &resources, &observations).await;
         let mut now = observations.clone();
         now.retain(&resources);
         for (resource, seen) in resources.iter().zip(seen) {
@@ -136,9 +141,9 @@ impl Checker<'_> {
                     }
                     (false, differences)
                 }
-                Seen::NotCompared(reason) => {
+                Seen::NotCompared { reason, unreadable } => {
                     let (resource, r#type) = (resource.name(), resource.type_name.clone());
-                    checked.not_compared.push(NotCompared { resource, r#type, reason });
+                    checked.not_compared.push(NotCompared { resource, r#type, reason, unreadable });
                     continue;
                 }
             };
@@ -146,12 +151,17 @@ impl Checker<'_> {
             if deleted || differences != Differences::default() {
                 checked.changed.push(ChangedResource {
                     resource: resource.name(),
+                    path: None,
                     r#type: resource.type_name.clone(),
                     identifier: resource.identifier.clone(),
                     deleted,
                     differences,
                 });
             }
+        }
+        if !checked.changed.is_empty() {
+            let revisions = self.invocation.state.revisions(self.key);
+            checked.name_constructs(&revisions.construct_paths(&revisions.source(tree.all())).await);
         }
         if checked.changed.is_empty() && now == observations {
             return Ok(checked);
@@ -173,44 +183,54 @@ impl Checker<'_> {
     /// Returns what AWS has for each of the resources, in their order.
     pub async fn see_all(
         &self,
-        record: &Record,
+        (record, others): (&Record, &OtherStacks<'_>),
         resources: &[Resource],
         observations: &Observations,
     ) -> Vec<Seen> {
+        let listed = &listed_in(record);
         let reads = resources.iter().map(|resource| async move {
             let state = record.resource(&resource.logical_id);
-            self.see(resource, state.as_ref(), (observations.of(resource), resources)).await
+            let seen = self.see(resource, state.as_ref(), observations.of(resource), (listed, others)).await;
+            seen.unwrap_or_else(|error| Seen::NotCompared {
+                reason: error.message().to_owned(),
+                unreadable: true,
+            })
         });
         concurrently(AT_ONCE, reads).await
     }
 
-    /// `earlier` is what AWS had at an earlier check, and `all` are all resources of the stack.
+    /// `earlier` is what AWS had at an earlier check, and `listed` are the resources of the stack that AWS may list with it.
     async fn see(
         &self,
         resource: &Resource,
         state: Option<&ResourceState>,
-        (earlier, all): (Option<&Value>, &[Resource]),
-    ) -> Seen {
+        earlier: Option<&Value>,
+        (listed, others): (&[Resource], &OtherStacks<'_>),
+    ) -> Result<Seen> {
         let schedule = state.and_then(Schedule::of_state);
-        let mut found = self.read(resource, schedule.as_ref()).await;
-        if let Ok(None) = found {
+        let mut found = self.read(resource, schedule.as_ref()).await?;
+        if found.is_none() {
             // Cloud Control may not find a new resource at once.
             system::sleep(RECHECK_DELAY).await;
-            found = self.read(resource, schedule.as_ref()).await;
+            found = self.read(resource, schedule.as_ref()).await?;
         }
-        match found {
-            Ok(None) => Seen::Deleted,
-            Ok(Some(_)) if services::is_only_way(&resource.type_name) => {
-                Seen::NotCompared("AWS only reports that it exists".to_owned())
-            }
-            Ok(Some(mut model)) => {
-                without_other_resources(resource, &mut model, all);
-                let schema = schema::lookup(&resource.type_name).unwrap_or_default();
-                let differences = compare(&schema, &resource.expected(earlier), earlier, &model);
-                Seen::Model(model, differences)
-            }
-            Err(error) => Seen::NotCompared(error.message().to_owned()),
+        let Some(mut model) = found else { return Ok(Seen::Deleted) };
+        if services::is_only_way(&resource.type_name) {
+            return Ok(Seen::NotCompared {
+                reason: "AWS only reports that it exists".to_owned(),
+                unreadable: false,
+            });
         }
+        let schema = schema::lookup(&resource.type_name).unwrap_or_default();
+        let mut compare_without = |listed: &[Resource]| {
+            without_other_resources(resource, &mut model, listed);
+            compare(&schema, &resource.expected(earlier), earlier, &model)
+        };
+        let mut differences = compare_without(listed);
+        if concern_lists(&resource.type_name, &differences.deployed) {
+            differences = compare_without(others.listed().await?);
+        }
+        Ok(Seen::Model(model, differences))
     }
 
     async fn read(&self, resource: &Resource, schedule: Option<&Schedule>) -> Result<Option<Value>> {
@@ -258,6 +278,7 @@ pub(crate) fn resources(record: &Record, place: (&Account, &Region)) -> (Vec<Res
                 resource: logical_id.to_owned(),
                 r#type: state.resource_type().to_owned(),
                 reason: reason.to_owned(),
+                unreadable: false,
             }),
         }
     }

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 use crate::error::{Cause, Code, Error, Result};
 use crate::input::with_warnings;
@@ -21,6 +22,9 @@ const LISTED: usize = 20;
 pub struct ChangedResource {
     /// The logical id. In a nested stack, the ids of the nested stacks come first, as in `Child~Queue`.
     pub resource: String,
+    /// The construct path, if the template has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
     pub r#type: String,
     pub identifier: String,
     /// Whether the resource does not exist any more.
@@ -43,6 +47,9 @@ pub struct NotCompared {
     pub resource: String,
     pub r#type: String,
     pub reason: String,
+    /// Whether a resource of its type can be compared, but a read has failed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unreadable: bool,
 }
 
 /// What was found in a stack and its nested stacks.
@@ -86,6 +93,15 @@ impl CheckedStack {
             consumers,
             busy,
             error: None,
+        }
+    }
+
+    /// Adds the construct paths, which are by logical id, to the changed resources.
+    pub fn name_constructs(&mut self, paths: &BTreeMap<String, String>) {
+        for changed in &mut self.changed {
+            let (id, part) =
+                changed.resource.split_at(changed.resource.find(' ').unwrap_or(changed.resource.len()));
+            changed.path = paths.get(id).map(|path| format!("{path}{part}"));
         }
     }
 
@@ -149,7 +165,7 @@ impl Report {
     ///
     /// # Errors
     /// Returns `DriftCheckIncomplete` if a stack could not be checked, and `DriftFound` if anything has changed and `fail` is
-    /// true.
+    /// true. With `fail`, a resource that could not be read makes the check incomplete, too.
     pub fn respond(&self, fail: bool, report: &str, text: &str) -> Result<Value> {
         let drifted: Vec<&CheckedStack> = self.stacks.iter().filter(|stack| stack.has_drifted()).collect();
         let stacks = drifted.iter().take(LISTED).map(|stack| {
@@ -180,6 +196,22 @@ impl Report {
                 abridged(&stacks, 5, " ")
             );
             return Err(Error::new(Code::DriftFound, message).hint(hint).detail("answer", response));
+        }
+        let unreadable =
+            self.stacks.iter().flat_map(|stack| stack.not_compared.iter().map(move |it| (&stack.key, it)));
+        let unreadable: Vec<String> = unreadable
+            .filter(|(_, it)| it.unreadable)
+            .map(|(key, it)| format!("`{}` of {key}: {}", it.resource, it.reason))
+            .collect();
+        if fail && !unreadable.is_empty() {
+            let resources = several(unreadable.len(), "resource");
+            let message = format!(
+                "{resources} could not be read, and may have drifted: {}",
+                abridged(&unreadable, 3, "; ")
+            );
+            return Err(Error::new(Code::DriftCheckIncomplete, message)
+                .hint("let the role `cdkd-exec` read them, and run `cdkdctl drift` again")
+                .detail("answer", response));
         }
         Ok(response)
     }
@@ -230,7 +262,15 @@ impl CheckedStack {
         }
         for resource in &self.changed {
             let deleted = if resource.deleted { " does not exist any more" } else { "" };
-            wrap(out, 2, &format!("{} ({}){deleted}", resource.resource, resource.r#type));
+            wrap(
+                out,
+                2,
+                &format!(
+                    "{} ({}){deleted}",
+                    resource.path.as_ref().unwrap_or(&resource.resource),
+                    resource.r#type
+                ),
+            );
             for difference in &resource.differences.deployed {
                 wrap(out, 4, &describe(difference));
             }
@@ -278,6 +318,7 @@ mod tests {
             now: Some(now).filter(|it| !it.is_null()),
         };
         let resource = |name: &str, deployed, others| ChangedResource {
+            path: None,
             resource: name.into(),
             r#type: "AWS::SQS::Queue".into(),
             identifier: "q".into(),

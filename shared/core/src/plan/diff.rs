@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use serde_json::{Map, Value, json};
 
 use super::live::compare::is_nothing;
-use super::live::owners::without_recorded;
+
 use crate::error::{Code, Error, Result};
 use crate::resource_types::facts;
 use crate::schema::{PropertyPath, Reset, TypeSchema, changed, does_harm_again, patched, reset};
@@ -214,17 +214,12 @@ pub fn changes_shared_list(type_name: &str, patch: &[Value]) -> bool {
 }
 
 /// Keeps in a patch what other resources have added to lists: the items of the `live` model that were not
-/// deployed with this resource. A failed update may have deployed some, too. Of the rules of a security group
-/// that were changed by hand, only those stay that are other resources on record, because the rest is what
-/// has to be undone.
+/// deployed with this resource. A failed update may have deployed some, too. Items that were added by hand go once
+/// a drift check has put them on record.
 ///
 /// # Errors
 /// Fails if they contain a secret, whose text the model does not have.
-pub fn keep_items_of_others(
-    (record, state): (&Record, &ResourceState),
-    live: &Value,
-    patch: &mut [Value],
-) -> Result<()> {
+pub fn keep_items_of_others(state: &ResourceState, live: &Value, patch: &mut [Value]) -> Result<()> {
     let before = state.properties();
     let items = |model: &Value, name: &str| model[name].as_array().cloned().unwrap_or_default();
     let is_group = facts(state.resource_type()).has_traffic_rules();
@@ -240,9 +235,7 @@ pub fn keep_items_of_others(
         let (mut deployed, mut wanted) = (items(before, &name), items(operation, "value"));
         let attempted = state.attempted().filter(|(property, _)| *property == name);
         deployed.extend(attempted.filter_map(|(_, value)| value.as_array()).flatten().cloned());
-        if is_group && is_reverted(record, state, &name) {
-            deployed.extend(items(&without_recorded(record, state, live), &name));
-        }
+
         if is_group && name == "SecurityGroupEgress" && deployed.is_empty() {
             // Without rules in its template, a group lets everything out.
             deployed.extend(services::rules_of_new_group());

@@ -2,7 +2,10 @@
 
 use serde_json::Value;
 
-use super::{Grant, ListedResources, Naming, ORDINARY, Properties, ServiceDelete, ToolId, TypeFacts, echoes};
+use super::{
+    Grant, ListedItem, ListedResources, Naming, ORDINARY, Properties, ServiceDelete, ToolId, TypeFacts,
+    echoes,
+};
 
 pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {
@@ -52,12 +55,14 @@ pub(super) const TYPES: &[TypeFacts] = &[
             ListedResources {
                 list: "SecurityGroupEgress",
                 item_type: "AWS::EC2::SecurityGroupEgress",
-                owner: Some("GroupId"),
+                owner: "GroupId",
+                item: ListedItem::Rule,
             },
             ListedResources {
                 list: "SecurityGroupIngress",
                 item_type: "AWS::EC2::SecurityGroupIngress",
-                owner: Some("GroupId"),
+                owner: "GroupId",
+                item: ListedItem::Rule,
             },
         ],
         ..ORDINARY

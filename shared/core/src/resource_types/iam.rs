@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use super::{
-    DeleteAction, Embedded, Expansion, ListedResources, Naming, ORDINARY, Properties, ServiceDelete,
-    TypeFacts,
+    DeleteAction, Embedded, Expansion, ListedItem, ListedResources, Naming, ORDINARY, Properties,
+    ServiceDelete, TypeFacts,
 };
 use crate::resource_types::Service;
 
@@ -36,12 +36,8 @@ pub(super) const TYPES: &[TypeFacts] = &[
         naming: Naming::AnyCase("GroupName", 128),
         shared_lists: &["ManagedPolicyArns", "Policies"],
         listed_resources: &[
-            ListedResources { list: "ManagedPolicyArns", item_type: "AWS::IAM::ManagedPolicy", owner: None },
-            ListedResources {
-                list: "Policies",
-                item_type: "AWS::IAM::GroupPolicy",
-                owner: Some("GroupName"),
-            },
+            managed_policies("Groups"),
+            inline_policies("AWS::IAM::GroupPolicy", "GroupName"),
         ],
         physical_id_is_identifier: true,
         ..ORDINARY
@@ -63,6 +59,11 @@ pub(super) const TYPES: &[TypeFacts] = &[
         naming: Naming::AnyCase("ManagedPolicyName", 128),
         only_stores_names: true,
         shared_lists: &["Groups", "Roles", "Users"],
+        listed_resources: &[
+            holders("Groups", "AWS::IAM::Group"),
+            holders("Roles", "AWS::IAM::Role"),
+            holders("Users", "AWS::IAM::User"),
+        ],
         ..ORDINARY
     },
     TypeFacts {
@@ -90,10 +91,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         naming: Naming::AnyCase("RoleName", 64),
         shared_lists: &["ManagedPolicyArns", "Policies"],
         always_returned: Properties::All,
-        listed_resources: &[
-            ListedResources { list: "ManagedPolicyArns", item_type: "AWS::IAM::ManagedPolicy", owner: None },
-            ListedResources { list: "Policies", item_type: "AWS::IAM::RolePolicy", owner: Some("RoleName") },
-        ],
+        listed_resources: &[managed_policies("Roles"), inline_policies("AWS::IAM::RolePolicy", "RoleName")],
         physical_id_is_identifier: true,
         ..ORDINARY
     },
@@ -115,8 +113,14 @@ pub(super) const TYPES: &[TypeFacts] = &[
         naming: Naming::AnyCase("UserName", 64),
         shared_lists: &["Groups", "ManagedPolicyArns", "Policies"],
         listed_resources: &[
-            ListedResources { list: "ManagedPolicyArns", item_type: "AWS::IAM::ManagedPolicy", owner: None },
-            ListedResources { list: "Policies", item_type: "AWS::IAM::UserPolicy", owner: Some("UserName") },
+            managed_policies("Users"),
+            inline_policies("AWS::IAM::UserPolicy", "UserName"),
+            ListedResources {
+                list: "Groups",
+                item_type: "AWS::IAM::UserToGroupAddition",
+                owner: "Users",
+                item: ListedItem::Property("GroupName"),
+            },
         ],
         physical_id_is_identifier: true,
         ..ORDINARY
@@ -151,4 +155,23 @@ fn memberships(_: &str, properties: &Value) -> Option<Vec<String>> {
     let group = properties["GroupName"].as_str()?;
     let users = properties["Users"].as_array()?.iter().filter_map(Value::as_str);
     Some(users.map(|user| format!("{group}|{user}")).collect())
+}
+
+/// The managed policies of an identity, each of which may name the identity in its list `owner`.
+const fn managed_policies(owner: &'static str) -> ListedResources {
+    ListedResources {
+        list: "ManagedPolicyArns",
+        item_type: "AWS::IAM::ManagedPolicy",
+        owner,
+        item: ListedItem::Identifier,
+    }
+}
+
+const fn inline_policies(item_type: &'static str, owner: &'static str) -> ListedResources {
+    ListedResources { list: "Policies", item_type, owner, item: ListedItem::Property("PolicyName") }
+}
+
+/// The identities to which a managed policy is attached.
+const fn holders(list: &'static str, item_type: &'static str) -> ListedResources {
+    ListedResources { list, item_type, owner: "ManagedPolicyArns", item: ListedItem::Identifier }
 }

@@ -51,8 +51,8 @@ pub use load_balancing::is_list_of_settings;
 pub use snapshots::{Snapshot, snapshot};
 pub use values::{
     Conditional, DeleteAction, DeleteOptions, Embedded, Expansion, Grant, IdentifierPart, Identifiers,
-    ListedResources, Naming, Properties, Service, ServiceDelete, Suffix, ToleratedRefusal, ToolId,
-    UnrecordedArn, Warning,
+    ListedItem, ListedResources, Naming, Properties, Service, ServiceDelete, Suffix, ToleratedRefusal,
+    ToolId, UnrecordedArn, Warning,
 };
 
 static SERVICES: &[&[TypeFacts]] = &[
@@ -365,4 +365,18 @@ impl TypeFacts {
         let (property, visible) = self.scope_outside_identifier?;
         properties[property].as_str().filter(|scope| *scope != visible).map(str::to_owned)
     }
+}
+
+/// Whether AWS lists the resources of a type with those of another one.
+pub fn is_listed(type_name: &str) -> bool {
+    static LISTED: LazyLock<Vec<&str>> = LazyLock::new(|| {
+        SERVICES
+            .iter()
+            .copied()
+            .flatten()
+            .flat_map(|facts| facts.listed_resources)
+            .map(|it| it.item_type)
+            .collect()
+    });
+    LISTED.contains(&type_name)
 }

@@ -80,7 +80,7 @@ fn named(facts: &TypeFacts) -> Vec<(&'static str, Vec<&'static str>)> {
     }
     for listed in facts.listed_resources {
         own.push(listed.list);
-        named.push((listed.item_type, listed.owner.into_iter().collect()));
+        named.push((listed.item_type, vec![listed.owner]));
     }
     named.push((facts.name, own));
     named

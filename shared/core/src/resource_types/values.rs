@@ -114,8 +114,19 @@ impl Properties {
 pub struct ListedResources {
     pub list: &'static str,
     pub item_type: &'static str,
-    /// The property in which an item names what has the list. Without one, the list has the identifiers of the items.
-    pub owner: Option<&'static str>,
+    /// The property in which an item names what has the list, alone or among others.
+    pub owner: &'static str,
+    pub item: ListedItem,
+}
+
+/// How a resource stands in the list of another one.
+#[derive(Clone, Copy, Debug)]
+pub enum ListedItem {
+    Identifier,
+    /// The list has the value of this property, or an object with it.
+    Property(&'static str),
+    /// The list has the whole rule of a security group.
+    Rule,
 }
 
 /// A form of the physical ids of the command line tool, with the way to the identifier for Cloud Control.

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::owners::is_list_of_resources;
 use super::same::{is_same_scalar, parse_embedded_json};
 use super::shown::{HIDDEN, is_user_defined, shown};
 use crate::json::scalar;
@@ -78,9 +79,10 @@ pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, f
         if is_added && facts.filled_by_aws.contains(&place.top()) {
             continue;
         }
-        // Others may add items, but a change inside an item of the template is drift.
+        // A change inside an item of the template is drift, and so is an added item if cdkd knows all resources that add some.
         let is_extended = facts.extended_by_aws.contains(&place.top())
-            || shared_lists(&schema.type_name).contains(&place.top());
+            || shared_lists(&schema.type_name).contains(&place.top())
+                && !is_list_of_resources(&schema.type_name, place.top());
         let is_item_of_others = is_added && place.path.len() == 2 && is_extended;
         let list = if is_item_of_others || facts.changed_by_aws.contains(&place.top()) {
             &mut differences.others
@@ -565,10 +567,10 @@ mod tests {
                 "EngineVersion: \"16.6\" → \"16.13\"",
             ),
             (
-                "AWS::IAM::Role",
-                json!({"ManagedPolicyArns": ["arn:aws:iam::aws:policy/A"]}),
-                json!({"ManagedPolicyArns": ["arn:aws:iam::aws:policy/B", "arn:aws:iam::aws:policy/A"]}),
-                "ManagedPolicyArns: - → \"arn:aws:iam::aws:policy/B\"",
+                "AWS::SNS::Topic",
+                json!({"Subscription": [{"Protocol": "sqs"}]}),
+                json!({"Subscription": [{"Protocol": "lambda"}, {"Protocol": "sqs"}]}),
+                r#"Subscription: - → {"Protocol":"lambda"}"#,
             ),
         ] {
             assert_eq!(

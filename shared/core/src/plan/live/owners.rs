@@ -1,42 +1,98 @@
-//! Tells to which resource of a stack the item of a list belongs. A policy of a role is a resource of its own, and AWS also
-//! lists it with the role.
+//! Tells to which resource the item of a list belongs. A policy of a role is a resource of its own, and AWS also lists it with
+//! the role. An item that belongs to no resource of cdkd was added by hand.
 
 use serde_json::Value;
 
+use super::compare::{Difference, changed_properties, deployed};
 use super::resource::{Resource, of_state};
-use super::same::is_same_scalar;
-use crate::resource_types::{ListedResources, facts};
+use crate::resource_types::{ListedItem, ListedResources, facts, is_listed};
+use crate::services::is_same_rule;
 use crate::state::{Record, ResourceState};
 
-/// Removes the items that are other resources of the stack from what AWS has for a resource. They are compared on their own.
-pub fn without_other_resources(resource: &Resource, found: &mut Value, all: &[Resource]) {
-    for &ListedResources { list, item_type, owner } in facts(&resource.type_name).listed_resources {
-        let Some(items) = found.get_mut(list).and_then(Value::as_array_mut) else { continue };
-        let others: Vec<&Resource> = all.iter().filter(|other| other.type_name == item_type).collect();
-        items.retain(|item| !others.iter().any(|other| is_item(other, owner, &resource.identifier, item)));
-    }
-}
-
-/// Returns what AWS has for a resource on record, without the items that are other resources on record.
-pub fn without_recorded(record: &Record, state: &ResourceState, live: &Value) -> Value {
-    let mut own = live.clone();
-    let resources = |state: &ResourceState| of_state("", state).unwrap_or_default();
-    let all: Vec<Resource> = record.resources().flat_map(|(_, state)| resources(state)).collect();
-    if let Some(resource) = resources(state).first() {
-        without_other_resources(resource, &mut own, &all);
-    }
-    own
-}
-
-fn is_item(other: &Resource, owner: Option<&str>, identifier: &str, item: &Value) -> bool {
-    let Some(owner) = owner else { return *item == other.identifier };
-    let mut properties = other.deployed.as_object().into_iter().flatten();
-    other.deployed[owner] == identifier
-        && properties.all(|(name, value)| {
-            name == owner
-                || value.is_object()
-                || item.get(name).is_some_and(|item| is_same_scalar(name, value, item, false))
+/// Returns the resources of a record that AWS may list with others.
+pub fn listed_in(record: &Record) -> Vec<Resource> {
+    let resources = record.resources().flat_map(|(id, state)| {
+        // AWS lists some that cannot be read themselves.
+        of_state(id, state).unwrap_or_else(|_| {
+            vec![Resource {
+                logical_id: id.to_owned(),
+                part: String::new(),
+                type_name: state.resource_type().to_owned(),
+                identifier: state.physical_id().to_owned(),
+                deployed: deployed(state),
+                accepted: Vec::new(),
+            }]
         })
+    });
+    resources.filter(|resource| is_listed(&resource.type_name)).collect()
+}
+
+/// Removes the items that other resources have added from what AWS has for a resource. Those are compared on their own.
+pub fn without_other_resources(resource: &Resource, found: &mut Value, all: &[Resource]) {
+    for listed in facts(&resource.type_name).listed_resources {
+        let Some(items) = found.get_mut(listed.list).and_then(Value::as_array_mut) else { continue };
+        let names_it = |owner: &Value| {
+            *owner == resource.identifier
+                || owner.as_array().is_some_and(|all| all.iter().any(|it| *it == resource.identifier))
+        };
+        let others =
+            all.iter().filter(|it| it.type_name == listed.item_type && names_it(&it.deployed[listed.owner]));
+        let others: Vec<Value> = others.map(|other| item_of(listed, other)).collect();
+        let own = resource.deployed[listed.list].as_array().map(Vec::as_slice).unwrap_or_default();
+        let has = |list: &[Value], item: &Value| list.iter().any(|known| is_same_item(listed, known, item));
+        items.retain(|item| has(own, item) || !has(&others, item));
+    }
+}
+
+/// Whether differences are in a list to which the resources of other stacks may have added.
+pub fn concern_lists(type_name: &str, differences: &[Difference]) -> bool {
+    changed_properties(differences).any(|name| is_list_of_resources(type_name, name))
+}
+
+/// Whether every item of a list that its resource does not declare is another resource, unless it was added by hand.
+pub fn is_list_of_resources(type_name: &str, property: &str) -> bool {
+    facts(type_name).listed_resources.iter().any(|listed| listed.list == property)
+}
+
+/// Puts the items on record that were added by hand to lists which have drifted, so that the next deploy removes exactly these.
+/// `observed` is what AWS has without the items of other resources.
+pub fn accept_items(state: &mut ResourceState, observed: &Value, differences: &[Difference]) {
+    let mut properties = state.properties().clone();
+    for listed in facts(state.resource_type()).listed_resources {
+        let has_drifted = changed_properties(differences).any(|name| name == listed.list);
+        let Some(own) = properties.get_mut(listed.list).and_then(Value::as_array_mut).filter(|_| has_drifted)
+        else {
+            continue;
+        };
+        for item in observed[listed.list].as_array().into_iter().flatten() {
+            if !own.iter().any(|known| is_same_item(listed, known, item)) {
+                own.push(item.clone());
+            }
+        }
+    }
+    if properties != *state.properties() {
+        state.set_properties(properties);
+    }
+}
+
+fn item_of(listed: &ListedResources, resource: &Resource) -> Value {
+    match listed.item {
+        ListedItem::Identifier => resource.identifier.as_str().into(),
+        ListedItem::Property(name) => resource.deployed[name].clone(),
+        ListedItem::Rule => {
+            let mut rule = resource.deployed.clone();
+            rule.as_object_mut().map(|rule| rule.shift_remove(listed.owner));
+            rule
+        }
+    }
+}
+
+fn is_same_item(listed: &ListedResources, one: &Value, other: &Value) -> bool {
+    match listed.item {
+        ListedItem::Identifier => one == other,
+        ListedItem::Property(name) => one.get(name).unwrap_or(one) == other.get(name).unwrap_or(other),
+        ListedItem::Rule => is_same_rule(one, other),
+    }
 }
 
 #[cfg(test)]
