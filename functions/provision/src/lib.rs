@@ -12,6 +12,7 @@
 //! [`cdkd_core::lifecycle`] makes all decisions, and this function connects it to AWS.
 
 mod context;
+mod diagnosis;
 mod exports;
 mod host;
 mod owners;

@@ -8,9 +8,9 @@ use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use cdkd_core::Code;
-use cdkd_core::error::Cause;
+use cdkd_core::error::{Cause, DIAGNOSIS};
 use cdkd_http::{Failure, chain};
-use serde_json::Map;
+use serde_json::{Map, Value};
 
 pub type Result<T> = std::result::Result<T, Error>;
 
@@ -38,6 +38,13 @@ impl Error {
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.0.hint = Some(hint.into());
         self
+    }
+
+    /// Returns the lines that explain why a resource has failed, such as the end of its handler's log.
+    pub fn diagnosis(&self) -> impl Iterator<Item = &str> {
+        let first = self.details.get("errors").and_then(|errors| errors[0]["details"].get(DIAGNOSIS));
+        let lines = self.details.get(DIAGNOSIS).or(first).and_then(Value::as_array);
+        lines.into_iter().flatten().filter_map(Value::as_str)
     }
 
     /// Describes a failed call of AWS. `doing` completes the sentence "could not …".
@@ -116,6 +123,7 @@ impl Deref for Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.code, self.message)?;
+        self.diagnosis().try_for_each(|line| write!(f, "\n  | {line}"))?;
         self.0.hint.as_ref().map_or(Ok(()), |hint| write!(f, "\nhint: {hint}"))
     }
 }

@@ -309,6 +309,9 @@ pub struct Cause {
     pub details: Map<String, Value>,
 }
 
+/// The detail of an error that has the last lines of a handler's log, or the reasons for which tasks have stopped.
+pub const DIAGNOSIS: &str = "diagnosis";
+
 impl Cause {
     /// Leaves out the details, which may be too long for a response (rule F8).
     #[must_use]

@@ -34,6 +34,10 @@ impl Provider for CloudControlProvider<'_> {
         })
     }
 
+    fn diagnose<'a>(&'a self, intent: &'a Intent, failure: &'a Progress) -> Pending<'a, Vec<String>> {
+        self.0.diagnose(intent, failure)
+    }
+
     fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, ProviderResult<Option<Value>>> {
         Box::pin(self.0.read(address))
     }

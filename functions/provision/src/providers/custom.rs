@@ -67,6 +67,10 @@ impl Provider for CustomProvider<'_> {
         })
     }
 
+    fn diagnose<'a>(&'a self, intent: &'a Intent, failure: &'a Progress) -> Pending<'a, Vec<String>> {
+        self.context.diagnose(intent, failure)
+    }
+
     fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, ProviderResult<Option<Value>>> {
         Box::pin(ready(Err(refusal("UnsupportedAction", &format!("a {} cannot be read", address.type_name)))))
     }

@@ -144,7 +144,7 @@ impl ServiceApis {
         call_service(task, next, ask).await
     }
 
-    pub(crate) fn ask<'f>(
+    pub fn ask<'f>(
         &'f self,
         request: &'f ServiceRequest,
         region: &'f Region,
@@ -169,6 +169,9 @@ impl ServiceApis {
                 }
                 Service::Ecr => {
                     json(config, region, ("ecr", "AmazonEC2ContainerRegistry_V20150921"), request).await
+                }
+                Service::Ecs => {
+                    json(config, region, ("ecs", "AmazonEC2ContainerServiceV20141113"), request).await
                 }
                 Service::Emr => json(config, region, ("elasticmapreduce", "ElasticMapReduce"), request).await,
                 Service::Fsx => json(config, region, ("fsx", "AWSSimbaAPIService_v20180301"), request).await,
@@ -341,9 +344,13 @@ async fn lambda(config: &SdkConfig, region: &Region, request: &ServiceRequest) -
         body,
     };
     let response = http::send(&config, Some("lambda"), wire, http::json_error).await?.json()?;
-    let status = ["LastUpdateStatus", "LastUpdateStatusReason"]
-        .map(|field| (field, response["Configuration"][field].clone()));
-    Ok(json!({ "Configuration": Value::from_iter(status) }))
+    let found = &response["Configuration"];
+    Ok(json!({ "Configuration": {
+        "LastUpdateStatus": found["LastUpdateStatus"],
+        "LastUpdateStatusReason": found["LastUpdateStatusReason"],
+        "LogGroup": found["LoggingConfig"]["LogGroup"],
+        "OnEventFunction": found["Environment"]["Variables"]["USER_ON_EVENT_FUNCTION_ARN"],
+    } }))
 }
 
 fn unknown_action(action: &str, service: &str) -> Failure {

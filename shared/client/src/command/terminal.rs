@@ -282,6 +282,7 @@ impl Terminal {
 
     pub fn error(&self, error: &Error) -> String {
         let mut lines = vec![format!("{}: {}", self.paint(Color::Red, &error.code), error.message)];
+        lines.extend(error.diagnosis().map(|line| format!("  | {line}")));
         lines
             .extend(error.hint.as_ref().map(|hint| format!("{}: {hint}", self.paint(Color::Yellow, "hint"))));
         if Code::ALL.iter().any(|code| code.name() == error.code) {

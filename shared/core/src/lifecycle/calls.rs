@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::engine::{Engine, Locked, RecordedResource, concerned, finish};
 use super::host::Pending;
-use crate::error::Result;
+use crate::error::{DIAGNOSIS, Result};
 use crate::plan;
 use crate::plan::identity::ResourceIdentity;
 use crate::protocol::call::{Call, End, Recover, Request, TimeBudget};
@@ -37,6 +37,8 @@ struct Running {
     journal: Journal,
     /// The id of the intent that was sent last.
     sent: Option<String>,
+    /// What explains the last failure of the call.
+    diagnosis: Vec<String>,
 }
 
 impl Engine<'_> {
@@ -79,8 +81,13 @@ impl Engine<'_> {
             request.provider = provider;
             request.versions = self.host.read_secrets(&request).await?;
             let gives_permissions = plan::gives_permissions(&request.type_name);
-            let running =
-                Running { provider, state: state.cloned(), journal: Journal::default(), sent: None };
+            let running = Running {
+                provider,
+                state: state.cloned(),
+                journal: Journal::default(),
+                sent: None,
+                diagnosis: Vec::new(),
+            };
             let end = self.drive(Call::new(self.budget(), request), running).await;
             if gives_permissions {
                 self.permissions_changed.set(self.host.now());
@@ -156,7 +163,13 @@ impl Engine<'_> {
             }
             self.host.provider(provider).resume(&open).await;
             let journal = Journal { open: vec![open.clone()], ..Journal::default() };
-            let running = Running { provider, state, journal, sent: Some(open.intent.id.clone()) };
+            let running = Running {
+                provider,
+                state,
+                journal,
+                sent: Some(open.intent.id.clone()),
+                diagnosis: Vec::new(),
+            };
             let recover = if may_fail { Recover::of_same_run } else { Recover::new };
             finish!(Box::pin(self.drive(recover(self.budget(), open), running)).await?);
         }
@@ -181,12 +194,24 @@ impl Engine<'_> {
                 Next::End(end) => {
                     // A call without an outcome may still take effect, so nothing may build on its absence.
                     self.open.borrow_mut().append(&mut running.journal.open);
-                    return end;
+                    if running.diagnosis.is_empty() {
+                        return end;
+                    }
+                    return end.map_err(|error| error.detail(DIAGNOSIS, running.diagnosis));
                 }
             };
             let mut replies = Vec::new();
             for effect in effects {
-                replies.push(self.carry_out(effect, &mut running).await.unwrap_or_else(Reply::Failed));
+                let reply = self.carry_out(effect, &mut running).await.unwrap_or_else(Reply::Failed);
+                // The tasks of a service are gone once what the call has left is deleted.
+                if let (Reply::ProviderResult(Ok(progress)), Some(open)) =
+                    (&reply, running.journal.open.first())
+                    && matches!(progress.status, Status::Failed { .. })
+                {
+                    running.diagnosis =
+                        self.host.provider(running.provider).diagnose(&open.intent, progress).await;
+                }
+                replies.push(reply);
             }
             next = machine.step(self.host.now(), replies);
         }

@@ -36,6 +36,11 @@ pub trait Provider {
     /// Says how far a call is that this provider has accepted.
     fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>>;
 
+    /// Returns lines that explain a failed call better than its message, without secrets.
+    fn diagnose<'a>(&'a self, _intent: &'a Intent, _failure: &'a Progress) -> Pending<'a, Vec<String>> {
+        Box::pin(ready(Vec::new()))
+    }
+
     /// Returns the model of a resource, or `None` if it does not exist.
     fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, ProviderResult<Option<Value>>>;
 

@@ -166,6 +166,7 @@ pub enum Service {
     CodeBuild,
     Ec2,
     Ecr,
+    Ecs,
     ElastiCache,
     Emr,
     Events,

@@ -25,6 +25,7 @@ pub use request::{Action, ServiceRequest};
 
 mod codebuild_project;
 pub mod deletes;
+
 mod ec2;
 mod ec2_eip;
 mod ec2_internet_gateway;

@@ -1,0 +1,41 @@
+//! Reads what explains a failed call, with the role of the stack.
+
+use std::time::Duration;
+
+use cdkd_aws::system;
+use cdkd_core::lifecycle::Pending;
+use cdkd_core::name::Region;
+use cdkd_core::provider::{Intent, Progress};
+use cdkd_core::services::ServiceRequest;
+use cdkd_core::services::diagnosis::{Sources, diagnose};
+use serde_json::Value;
+
+use crate::context::Context;
+
+/// How long a rollback waits for a diagnosis at most.
+const TIMEOUT: Duration = Duration::from_secs(8);
+
+impl Context<'_> {
+    pub fn diagnose<'a>(&'a self, intent: &'a Intent, failure: &'a Progress) -> Pending<'a, Vec<String>> {
+        Box::pin(async move {
+            let time = self.session.invocation.left(self.margin).min(TIMEOUT);
+            system::timeout(time, diagnose(self, &self.session.key.region, intent, failure))
+                .await
+                .unwrap_or_default()
+        })
+    }
+}
+
+impl Sources for Context<'_> {
+    async fn ask(&self, request: ServiceRequest, region: &Region) -> Result<Value, String> {
+        self.services.ask(&request, region).await.map_err(|failure| failure.code)
+    }
+
+    async fn pause(&self) {
+        system::sleep(Duration::from_secs(1)).await;
+    }
+
+    fn redacted(&self, text: &str) -> String {
+        self.secrets.redacted(text)
+    }
+}
