@@ -154,7 +154,13 @@ async fn assume_role(
         config.deploy()?.stack(key)?.role.clone()
     };
     let acting = invocation.acting_as(role.as_ref()).await?;
-    if role::note(records, role.as_ref(), &session.stack_id) {
+    // The mark is stored before the first delete, so that it is there however the run ends.
+    let begins_destroy = run.operation == RunOperation::Destroy
+        && records.stored("").is_some_and(|record| !record.is_being_destroyed());
+    if begins_destroy {
+        records.record.set_being_destroyed(true);
+    }
+    if role::note(records, role.as_ref(), &session.stack_id) || begins_destroy {
         records.save().await?;
     }
     Ok(acting)

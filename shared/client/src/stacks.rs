@@ -156,20 +156,44 @@ impl Client {
     /// # Errors
     /// Fails if the installation or the state bucket cannot be read.
     pub async fn own_asset_storage(&self, log: &dyn Fn(&str)) -> Result<BTreeSet<String>> {
+        let mut names = BTreeSet::new();
+        self.each_record(|place, _, body| match serde_json::from_slice(body) {
+            Ok(record) => names.extend(own_storage::in_record(&record, &self.account)),
+            Err(_) => log(&format!("`{place}` is not JSON, so it was not searched for asset storage.")),
+        })
+        .await?;
+        Ok(names)
+    }
+
+    /// Returns the stacks whose destroy has begun to delete, and has not ended.
+    ///
+    /// # Errors
+    /// Fails if the installation or the state bucket cannot be read.
+    pub async fn partly_destroyed(&self) -> Result<BTreeSet<RecordKey>> {
+        let mut found = BTreeSet::new();
+        self.each_record(|_, key, body| {
+            found.extend(key.filter(|key| Record::parse(body, key).is_ok_and(|it| it.is_being_destroyed())));
+        })
+        .await?;
+        Ok(found)
+    }
+
+    /// Reads all records. `visit` gets the place of each, its stack if the place names one, and its body.
+    pub(crate) async fn each_record(
+        &self,
+        mut visit: impl FnMut(&str, Option<RecordKey>, &[u8]),
+    ) -> Result<()> {
         let storage = &self.state_storage().await?;
         let objects = self.times(storage, &format!("{}/", storage.prefix)).await?;
-        let read = |key| async move { (key, self.listed_object(storage, key).await) };
-        let keys = objects.keys().map(String::as_str).filter(|key| key.ends_with("/state.json"));
-        let mut records = stream::iter(keys).map(read).buffer_unordered(READS);
-        let mut names = BTreeSet::new();
-        while let Some((key, body)) = records.next().await {
-            let Some(body) = body? else { continue };
-            match serde_json::from_slice(&body) {
-                Ok(record) => names.extend(own_storage::in_record(&record, &self.account)),
-                Err(_) => log(&format!("`{key}` is not JSON, so it was not searched for asset storage.")),
+        let read = |place| async move { (place, self.listed_object(storage, place).await) };
+        let places = objects.keys().map(String::as_str).filter(|place| place.ends_with("/state.json"));
+        let mut records = stream::iter(places).map(read).buffered(READS);
+        while let Some((place, body)) = records.next().await {
+            if let Some(body) = body? {
+                visit(place, stack_of(&storage.prefix, place), &body);
             }
         }
-        Ok(names)
+        Ok(())
     }
 
     /// Reads an object. S3 may not find a new one at first, although it lists it (rule L17).
@@ -233,20 +257,22 @@ fn not_found(message: String) -> Error {
     Error::of(Code::StackNotFound, message).hint("`cdkdctl status` lists all stacks")
 }
 
+/// Returns the stack whose record or lock is at a place. A stack that is deployed for the first time may have only a lock.
+fn stack_of(prefix: &str, place: &str) -> Option<RecordKey> {
+    match place.strip_prefix(prefix)?.strip_prefix('/')?.split('/').collect::<Vec<_>>().as_slice() {
+        [stack, region, "state.json" | "lock.json"] => RecordKey::parse(stack, region).ok(),
+        _ => None,
+    }
+}
+
 /// Reads the stacks from the keys of records, locks and templates with the times at which they were written.
 fn of_listing(
     prefix: &str,
     records: &BTreeMap<String, i64>,
     templates: &BTreeMap<String, i64>,
 ) -> Vec<DeployedStack> {
-    let key_of = |object: &str| {
-        let mut parts = object.strip_prefix(prefix)?.strip_prefix('/')?.split('/');
-        let (stack, region) = (parts.next()?, parts.next()?);
-        // A stack that is deployed for the first time may have only a lock.
-        let is_of_stack = matches!(parts.next(), Some("state.json" | "lock.json"));
-        RecordKey::parse(stack, region).ok().filter(|key| is_of_stack && key.stack.parent().is_none())
-    };
-    let keys: BTreeSet<RecordKey> = records.keys().filter_map(|object| key_of(object)).collect();
+    let keys = records.keys().filter_map(|place| stack_of(prefix, place));
+    let keys: BTreeSet<RecordKey> = keys.filter(|key| key.stack.parent().is_none()).collect();
     let stacks = keys.into_iter().map(|key| {
         let (record, lock) = (records.get(&key.state(prefix)), records.get(&key.lock(prefix)));
         let changed = record.or(lock).copied().unwrap_or_default();

@@ -214,6 +214,32 @@ struct Levels {
     levels: Vec<Vec<StackOfLevel>>,
 }
 
+/// Returns the stacks of a run, once it has selected them.
+pub async fn stacks_of_run(client: &Client, folder: &str) -> Result<Option<Vec<StackOfLevel>>> {
+    let run = client.document(&format!("{folder}/run.json")).await?;
+    Ok(run.and_then(|text| serde_json::from_slice::<Levels>(&text).ok()).map(|run| run.levels.concat()))
+}
+
+/// Returns a line for each step of a run that has ended. Of a stopped run, only its progress may have them.
+pub async fn steps_of_ended(
+    client: &Client,
+    folder: &str,
+    ended: &Ended,
+    terminal: &Terminal,
+) -> Vec<String> {
+    let mut view = RunView::default();
+    let progress = progress(client, folder, &mut view).await.unwrap_or_default();
+    // These lines are results, which have other colors than the progress.
+    let terminal = &terminal.for_results();
+    let mut lines = view.last_news(&ended.view.stacks, terminal);
+    for (stack, progress) in progress.iter().filter(|_| ended.error.is_some()) {
+        lines.extend(
+            view.ended(stack, &progress.ended, &progress.failed, terminal).into_iter().map(|(_, line)| line),
+        );
+    }
+    lines
+}
+
 /// Reads what the run does in each of its stacks.
 async fn progress(
     client: &Client,
@@ -221,13 +247,11 @@ async fn progress(
     RunView { stacks, constructs: names, .. }: &mut RunView,
 ) -> Result<Vec<(String, Progress)>> {
     if stacks.is_none() {
-        let run = client.document(&format!("{folder}/run.json")).await?;
-        let run: Option<Levels> = run.and_then(|text| serde_json::from_slice(&text).ok());
+        let run = stacks_of_run(client, folder).await?;
         if run.is_some() {
             *names = constructs(client, folder).await;
         }
-        *stacks = run
-            .map(|run| run.levels.iter().flatten().map(|it| format!("{}/{}", it.stack, it.region)).collect());
+        *stacks = run.map(|run| run.iter().map(|it| format!("{}/{}", it.stack, it.region)).collect());
     }
     let mut found = Vec::new();
     for stack in stacks.iter().flatten() {

@@ -24,6 +24,8 @@ mod plan;
 mod print;
 mod release;
 mod request;
+mod resources;
+mod runs;
 mod select;
 mod settings;
 mod show;
@@ -122,14 +124,18 @@ enum Command {
     Status,
     /// Shows the outputs of a stack
     Outputs(outputs::Outputs),
+    /// Lists the resources of a stack, or finds the stack of a resource
+    Resources(resources::Resources),
     /// Lists the stacks that import from a stack
     Uses(stacks::OfStack),
     /// Draws the references between all stacks
     Graph(stacks::Graph),
     /// Lists runs: who did what, and when
-    Runs(stacks::Runs),
+    Runs(runs::Runs),
     /// Shows what a run did, and why it failed
-    Logs(stacks::Logs),
+    Logs(runs::OfRun),
+    /// Saves the page that shows where the time of a run went
+    Timeline(runs::Timeline),
     /// Explains an error
     Explain(stacks::Explain),
     /// Removes a stale lock left by a tool that crashed
@@ -220,7 +226,9 @@ async fn run(command: Command, given: Output, terminal: &Terminal) -> Result<()>
         Command::Uses(arguments) => arguments.uses(output, terminal).await,
         Command::Graph(arguments) => arguments.run(output, terminal).await,
         Command::Runs(arguments) => arguments.run(output, terminal).await,
-        Command::Logs(arguments) => Box::pin(arguments.run(output, terminal)).await,
+        Command::Logs(arguments) => Box::pin(arguments.logs(output, terminal)).await,
+        Command::Timeline(arguments) => Box::pin(arguments.run(output, terminal)).await,
+        Command::Resources(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::Explain(arguments) => arguments.run(terminal),
         Command::Unlock(arguments) => arguments.unlock(output, terminal).await,
         Command::Drift(arguments) => Box::pin(arguments.run(output, terminal)).await,

@@ -147,7 +147,8 @@ pub fn runs(rows: &[RunRow], as_json: bool) -> String {
     let cells = |row: &RunRow| {
         let StartDeploy { stacks, plan_id, options, started_by, .. } = view(&row.input);
         let stacks = match plan_id {
-            Some(id) => format!("plan {id:.8}"),
+            Some(id) if stacks.is_empty() => format!("plan {id:.8}"),
+            Some(id) => format!("{} (plan {id:.8})", stacks.join(" ")),
             None if stacks.is_empty() => "all stacks".to_owned(),
             None => stacks.join(" "),
         };

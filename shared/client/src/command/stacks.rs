@@ -1,14 +1,16 @@
-//! Commands that show what is deployed and what runs have done. They change nothing.
+//! Commands that show what is deployed.
 
-use cdkd_client::{Client, Consumer, Error, Execution, Machine, Result, StackState};
+use cdkd_client::{Client, Consumer, DeployedStack, Error, Result, StackState};
 use cdkd_core::Code;
+use cdkd_core::assembly::automatic_output;
 use cdkd_core::references::picture::PictureView;
+use cdkd_core::text::one_line;
 use clap::Args;
 use serde_json::{Value, json};
 
 use crate::account::connect;
-use crate::follow::{folder_of, follow, now, read_result};
-use crate::show::{self, RunRow, plain};
+use crate::follow::now;
+use crate::show::{self, plain};
 use crate::terminal::{Color, Terminal, span, table};
 use crate::{Output, print};
 
@@ -21,10 +23,19 @@ pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
         return Ok(());
     }
     let stacks = client.stacks().await?;
-    let graph = graph_of(&client, terminal).await;
+    let (graph, partly_destroyed) = futures::join!(graph_of(&client, terminal), client.partly_destroyed());
+    let partly_destroyed = partly_destroyed
+        .inspect_err(|error| terminal.note(&format!("incomplete destroys are not shown: {}", error.message)))
+        .unwrap_or_default();
+    let state_of = |stack: &DeployedStack| match stack.state {
+        StackState::Locked => (Color::Yellow, stack.state.name()),
+        _ if partly_destroyed.contains(&stack.key) => (Color::Red, "destroy incomplete"),
+        StackState::DeployFailed => (Color::Red, stack.state.name()),
+        StackState::Deployed => (Color::Green, stack.state.name()),
+    };
     if output.json {
         let rows = stacks.iter().map(|stack| {
-            let mut row = json!({ "stack": stack.key.stack, "region": stack.key.region, "state": stack.state.name(), "changed": stack.changed });
+            let mut row = json!({ "stack": stack.key.stack, "region": stack.key.region, "state": state_of(stack).1, "changed": stack.changed });
             let retired = graph.retired(&stack.key);
             if !retired.is_empty() {
                 row["retired"] = json!(retired);
@@ -40,16 +51,12 @@ pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
     }
     let now = now() / 1000;
     let rows = stacks.iter().map(|stack| {
-        let color = match stack.state {
-            StackState::Deployed => Color::Green,
-            StackState::DeployFailed => Color::Red,
-            StackState::Locked => Color::Yellow,
-        };
+        let (color, state) = state_of(stack);
         vec![
             stack.key.stack.to_string(),
             stack.key.region.to_string(),
             format!("changed {} ago", span(now - stack.changed)),
-            terminal.paint_result(color, show::status(stack.state.name())),
+            terminal.paint_result(color, show::status(state)),
         ]
     });
     terminal.print(&table(&rows.collect::<Vec<_>>()));
@@ -111,8 +118,16 @@ impl OfStack {
         if consumers.is_empty() {
             terminal.print(&format!("no stack imports from {key}"));
         }
+        let resources =
+            if consumers.is_empty() { Vec::new() } else { client.resources(&key).await.unwrap_or_default() };
+        let paths = resources.into_iter().filter_map(|it| Some((it.logical_id, it.path?))).collect();
         for Consumer { stack, region, export } in consumers {
-            terminal.print(&format!("{stack} ({region}) imports `{export}`"));
+            terminal.print(&match automatic_output::in_words(&export, &paths)
+                .filter(|_| !terminal.is_verbose())
+            {
+                Some(words) => format!("{stack} ({region}) uses {}", one_line(&words)),
+                None => format!("{stack} ({region}) imports `{export}`"),
+            });
         }
         Ok(())
     }
@@ -155,115 +170,6 @@ impl Graph {
         terminal.print(&connect(output, terminal).await?.graph(format).await?);
         Ok(())
     }
-}
-
-/// The most runs that Step Functions lists at once.
-const MOST_RUNS: i32 = 1000;
-
-#[derive(Args)]
-pub struct Runs {
-    /// How many runs to list
-    #[arg(long, short = 'n', default_value_t = 10, value_parser = clap::value_parser!(i32).range(1..=i64::from(MOST_RUNS)))]
-    number: i32,
-}
-
-impl Runs {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = connect(output, terminal).await?;
-        if output.print {
-            for machine in [Machine::Deploy, Machine::Destroy] {
-                let (arn, most) = (client.machine(machine), self.number);
-                let line =
-                    format!("aws stepfunctions list-executions --max-items {most} --state-machine-arn {arn}");
-                print::command(output, terminal, &line);
-            }
-            return Ok(());
-        }
-        let mut rows = Vec::new();
-        for execution in newest(&client, self.number).await? {
-            let seen = client.describe(&execution.arn).await?;
-            let is_plan = execution.arn.contains(":cdkd-plan:");
-            let outcome = seen.output["outcome"].as_str().unwrap_or("at work");
-            rows.push(RunRow {
-                name: execution.name().to_owned(),
-                machine: if is_plan { "cdkd-plan" } else { execution.machine.name() },
-                started: execution.started,
-                ended: execution.ended,
-                result: seen.error.map_or_else(|| outcome.to_owned(), |error| error.code.clone()),
-                input: seen.input,
-            });
-        }
-        terminal.print(&show::runs(&rows, output.json));
-        Ok(())
-    }
-}
-
-/// Returns the newest deploys, plans and destroys, the last one first.
-async fn newest(client: &Client, number: i32) -> Result<Vec<Execution>> {
-    let mut all = client.executions(Machine::Deploy, number).await?;
-    all.extend(client.executions(Machine::Destroy, number).await?);
-    // An earlier installation has no `cdkd-plan`, and the role of a pipeline may not know it.
-    all.extend(client.plans(number).await.unwrap_or_default());
-    all.sort_by_key(|execution| std::cmp::Reverse(execution.started));
-    all.truncate(usize::try_from(number).unwrap_or_default());
-    Ok(all)
-}
-
-#[derive(Args)]
-pub struct Logs {
-    /// The name of the run, a prefix of it, or its ARN; defaults to the latest run
-    run: Option<String>,
-}
-
-impl Logs {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = connect(output, terminal).await?;
-        let execution = self.find(&client).await?;
-        if output.print {
-            let line = format!("aws stepfunctions describe-execution --execution-arn {execution}");
-            print::command(output, terminal, &line);
-            return Ok(());
-        }
-        let ended = match client.poll(&execution).await? {
-            Some(outcome) => read_result(&client, &folder_of(&execution), &outcome).await,
-            None => follow(&client, &execution, terminal).await?,
-        };
-        terminal.print(&show::result(&ended, output.json, terminal));
-        let Some(error) = ended.error.filter(|_| !output.json) else { return Ok(()) };
-        terminal.print(&format!("\n{error}"));
-        if let Some(code) = Code::ALL.iter().find(|code| code.name() == error.code) {
-            terminal.print(&format!("\n{}", code.page()));
-        }
-        Ok(())
-    }
-
-    /// Returns the ARN of the run.
-    async fn find(&self, client: &Client) -> Result<String> {
-        let Some(run) = &self.run else {
-            let newest = newest(client, 1).await?.into_iter().next();
-            return newest.map(|newest| newest.arn).ok_or_else(|| no_run("there are no runs yet"));
-        };
-        if run.starts_with("arn:") {
-            return Ok(run.clone());
-        }
-        for machine in Machine::ALL {
-            let execution = client.execution(machine, run);
-            if client.describe(&execution).await.is_ok() {
-                return Ok(execution);
-            }
-        }
-        let mut alike = newest(client, MOST_RUNS).await?;
-        alike.retain(|execution| execution.name().starts_with(run.as_str()));
-        match alike.as_slice() {
-            [] => Err(no_run(&format!("there is no run `{run}`"))),
-            [execution] => Ok(execution.arn.clone()),
-            _ => Err(no_run(&format!("the names of {} runs begin with `{run}`", alike.len()))),
-        }
-    }
-}
-
-fn no_run(message: &str) -> Error {
-    Error::of(Code::InvalidInput, message).hint("`cdkdctl runs` lists the newest ones")
 }
 
 #[derive(Args)]

@@ -146,6 +146,11 @@ impl Terminal {
         Self { logs_to_output: false, ..self.clone() }
     }
 
+    /// Returns a terminal that paints the progress as it paints results.
+    pub fn for_results(&self) -> Self {
+        Self { progress: self.results, ..self.clone() }
+    }
+
     /// Creates a terminal without colors, for tests.
     #[cfg(test)]
     pub fn plain() -> Self {

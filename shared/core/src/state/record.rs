@@ -76,6 +76,8 @@ pub struct Record {
     #[serde(deserialize_with = "Field::strict")]
     pending_deletes: List<StoredDelete>,
     deploy: Field<Verbatim<Deploy>>,
+    /// In a root, whether a destroy has begun to delete, and no deploy has published since.
+    destroying: Field<bool>,
     /// The digest of the resources, outputs and settings as cdkd has written them.
     pub(super) checksum: Field<Digest>,
     #[serde(flatten)]
@@ -193,6 +195,7 @@ impl Record {
             proxy_stack: Field::Absent,
             pending_deletes: Field::Absent,
             deploy: Field::Absent,
+            destroying: Field::Absent,
             checksum: Field::Absent,
             unknown: Object::default(),
             last_modified: Field::Absent,
@@ -430,6 +433,15 @@ impl Record {
     /// Returns the time of the last write, in milliseconds since 1970.
     pub fn last_modified(&self) -> Option<i64> {
         self.last_modified.get().copied()
+    }
+
+    /// Whether a destroy has begun to delete, and no deploy has published since.
+    pub fn is_being_destroyed(&self) -> bool {
+        self.destroying.get() == Some(&true)
+    }
+
+    pub fn set_being_destroyed(&mut self, is_being_destroyed: bool) {
+        self.destroying.set(is_being_destroyed.then_some(true));
     }
 
     /// Whether both records have the same content, apart from the order of keys and the last write (rule E6).

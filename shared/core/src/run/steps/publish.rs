@@ -225,6 +225,7 @@ pub(crate) fn record_deploy(
     deployed: bool,
 ) {
     let earlier = records.revision();
+    records.record.set_being_destroyed(false);
     for (path, record) in records.own_mut() {
         let Some(stack) = evaluation.stacks.get(path) else { continue };
         let before = record.deploy().unwrap_or_default();

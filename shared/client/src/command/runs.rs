@@ -1,0 +1,196 @@
+//! Commands that show what runs have done. They change nothing in AWS.
+
+use std::path::PathBuf;
+
+use cdkd_client::{Client, Error, Execution, Machine, Result};
+use cdkd_core::Code;
+use clap::Args;
+use serde_json::json;
+
+use crate::account::connect;
+use crate::follow::{folder_of, follow, read_result, stacks_of_run, steps_of_ended};
+use crate::settings::write;
+use crate::show::{self, RunRow};
+use crate::terminal::Terminal;
+use crate::{Output, print};
+
+/// The most runs that Step Functions lists at once.
+const MOST_RUNS: i32 = 1000;
+
+#[derive(Args)]
+pub struct Runs {
+    /// How many runs to list
+    #[arg(long, short = 'n', default_value_t = 10, value_parser = clap::value_parser!(i32).range(1..=i64::from(MOST_RUNS)))]
+    number: i32,
+}
+
+impl Runs {
+    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
+        let client = connect(output, terminal).await?;
+        if output.print {
+            for machine in [Machine::Deploy, Machine::Destroy] {
+                let (arn, most) = (client.machine(machine), self.number);
+                let line =
+                    format!("aws stepfunctions list-executions --max-items {most} --state-machine-arn {arn}");
+                print::command(output, terminal, &line);
+            }
+            return Ok(());
+        }
+        let mut rows = Vec::new();
+        for execution in newest(&client, self.number).await? {
+            let mut seen = client.describe(&execution.arn).await?;
+            // The input of an approved deploy names only its plan.
+            if seen.input["planId"].is_string()
+                && let Ok(Some(stacks)) = stacks_of_run(&client, &folder_of(&execution.arn)).await
+            {
+                seen.input["stacks"] = stacks.iter().map(|it| it.stack.as_str()).collect();
+            }
+
+            let outcome = seen.output["outcome"].as_str().unwrap_or("at work");
+            rows.push(RunRow {
+                name: execution.name().to_owned(),
+                machine: if is_plan(&execution) { "cdkd-plan" } else { execution.machine.name() },
+                started: execution.started,
+                ended: execution.ended,
+                result: seen.error.map_or_else(|| outcome.to_owned(), |error| error.code.clone()),
+                input: seen.input,
+            });
+        }
+        terminal.print(&show::runs(&rows, output.json));
+        Ok(())
+    }
+}
+
+/// Returns the newest deploys, plans and destroys, the last one first.
+async fn newest(client: &Client, number: i32) -> Result<Vec<Execution>> {
+    let mut all = client.executions(Machine::Deploy, number).await?;
+    match client.executions(Machine::Destroy, number).await {
+        // The role of a pipeline may only deploy.
+        Err(error) if error.is(Code::AccessDenied) => {}
+        destroys => all.extend(destroys?),
+    }
+    // An earlier installation has no `cdkd-plan`, and the role of a pipeline may not know it.
+    all.extend(client.plans(number).await.unwrap_or_default());
+    all.sort_by_key(|execution| std::cmp::Reverse(execution.started));
+    all.truncate(usize::try_from(number).unwrap_or_default());
+    Ok(all)
+}
+
+#[derive(Args)]
+pub struct OfRun {
+    /// The name of the run, a prefix of it, or its ARN; defaults to the latest run
+    run: Option<String>,
+}
+
+impl OfRun {
+    pub async fn logs(self, output: &Output, terminal: &Terminal) -> Result<()> {
+        let client = connect(output, terminal).await?;
+        let execution = self.find(&client, true).await?;
+        if output.print {
+            let line = format!("aws stepfunctions describe-execution --execution-arn {execution}");
+            print::command(output, terminal, &line);
+            return Ok(());
+        }
+        let ended = match client.poll(&execution).await? {
+            Some(outcome) => {
+                let folder = folder_of(&execution);
+                let ended = read_result(&client, &folder, &outcome).await;
+                if !output.json {
+                    steps_of_ended(&client, &folder, &ended, terminal)
+                        .await
+                        .iter()
+                        .for_each(|line| terminal.print(line));
+                }
+                ended
+            }
+            None => follow(&client, &execution, terminal).await?,
+        };
+        if let Some(plan) = ended.plan.as_ref().filter(|_| !output.json) {
+            terminal.print(&show::colored_plan(plan, terminal));
+        } else {
+            terminal.print(&show::result(&ended, output.json, terminal));
+        }
+        let Some(error) = ended.error.filter(|_| !output.json) else { return Ok(()) };
+        terminal.print(&format!("\n{error}"));
+        if let Some(code) = Code::ALL.iter().find(|code| code.name() == error.code) {
+            terminal.print(&format!("\n{}", code.page()));
+        }
+        Ok(())
+    }
+
+    /// Returns the ARN of the run. `with_plans` says whether the latest one may be a plan.
+    async fn find(&self, client: &Client, with_plans: bool) -> Result<String> {
+        let Some(run) = &self.run else {
+            let mut newest = newest(client, if with_plans { 1 } else { MOST_RUNS }).await?.into_iter();
+            let newest = newest.find(|execution| with_plans || !is_plan(execution));
+            return newest.map(|newest| newest.arn).ok_or_else(|| no_run("there are no runs yet"));
+        };
+        if run.starts_with("arn:") {
+            return Ok(run.clone());
+        }
+        for machine in Machine::ALL {
+            let execution = client.execution(machine, run);
+            if client.describe(&execution).await.is_ok() {
+                return Ok(execution);
+            }
+        }
+        let mut alike = newest(client, MOST_RUNS).await?;
+        alike.retain(|execution| execution.name().starts_with(run.as_str()));
+        match alike.as_slice() {
+            [] => Err(no_run(&format!("there is no run `{run}`"))),
+            [execution] => Ok(execution.arn.clone()),
+            _ => Err(no_run(&format!("the names of {} runs begin with `{run}`", alike.len()))),
+        }
+    }
+}
+
+fn is_plan(execution: &Execution) -> bool {
+    execution.arn.contains(":cdkd-plan:")
+}
+
+fn no_run(message: &str) -> Error {
+    Error::of(Code::InvalidInput, message).hint("`cdkdctl runs` lists the newest ones")
+}
+
+#[derive(Args)]
+pub struct Timeline {
+    #[command(flatten)]
+    of: OfRun,
+    /// The file for the page; defaults to `timeline-RUN.html`
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
+}
+
+impl Timeline {
+    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
+        let client = connect(output, terminal).await?;
+        let execution = self.of.find(&client, false).await?;
+        let name = show::short(execution.rsplit(':').next().unwrap_or_default());
+        let key = format!("{}/timeline.html", folder_of(&execution));
+        if output.print {
+            let bucket = format!("cdkd-runs-{}-{}", client.account, client.region);
+            print::command(
+                output,
+                terminal,
+                &format!("aws s3 cp {} .", print::quoted(&format!("s3://{bucket}/{key}"))),
+            );
+            return Ok(());
+        }
+        let Some(page) = client.document(&key).await? else {
+            let why = if client.poll(&execution).await?.is_none() {
+                "it is still running"
+            } else {
+                "it has changed no resource, or its documents have expired"
+            };
+            return Err(no_run(&format!("the run `{name}` has no timeline: {why}")));
+        };
+        let file = self.html.unwrap_or_else(|| format!("timeline-{name}.html").into());
+        write(&file, &String::from_utf8_lossy(&page))?;
+        terminal.print(&if output.json {
+            format!("{:#}", json!({ "file": file }))
+        } else {
+            file.display().to_string()
+        });
+        Ok(())
+    }
+}

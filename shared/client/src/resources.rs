@@ -1,0 +1,111 @@
+//! The resources of deployed stacks.
+
+use std::collections::BTreeMap;
+
+use cdkd_core::Code;
+use cdkd_core::name::RecordKey;
+use cdkd_core::references::export_state::lock_of;
+use cdkd_core::resource_types::{console_link, recorded_arn};
+use cdkd_core::state::tree::{id, path_of};
+use cdkd_core::state::{Record, ResourceState};
+
+use crate::Client;
+use crate::error::{Error, Result};
+
+/// A resource of a deployed stack, or of a stack that is nested in it.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct DeployedResource {
+    /// The stack that is not nested.
+    pub stack: RecordKey,
+    /// In a nested stack, the logical ids of the stacks come first, as in `Child~Queue`.
+    pub logical_id: String,
+    /// The construct path, if the template has one.
+    pub path: Option<String>,
+    pub state: ResourceState,
+    /// Whether it was replaced or removed, and waits for the next run to delete it.
+    pub is_pending_delete: bool,
+}
+
+impl DeployedResource {
+    /// Returns the construct path, or else the logical id.
+    pub fn name(&self) -> &str {
+        self.path.as_deref().unwrap_or(&self.logical_id)
+    }
+
+    pub fn arn(&self) -> Option<String> {
+        recorded_arn(&self.state)
+    }
+
+    /// Returns its address in the AWS console.
+    pub fn link(&self) -> Option<String> {
+        console_link(&self.state, &self.stack.region)
+    }
+
+    fn is_called(&self, wanted: &str) -> bool {
+        let physical_id = self.state.physical_id();
+        // The ARN of a log group is written with and without its last part.
+        let is_arn = |arn: String| arn.trim_end_matches(":*") == wanted.trim_end_matches(":*");
+        physical_id == wanted
+            || physical_id.starts_with("https://") && physical_id.rsplit('/').next() == Some(wanted)
+            || self.arn().is_some_and(is_arn)
+    }
+}
+
+impl Client {
+    /// Returns the resources of a stack and of its nested stacks.
+    ///
+    /// # Errors
+    /// Fails with `StackNotFound` if the stack is not deployed.
+    pub async fn resources(&self, root: &RecordKey) -> Result<Vec<DeployedResource>> {
+        let records = self.records(root).await?;
+        if records.is_empty() {
+            return Err(Error::of(Code::StackNotFound, format!("{root} is not deployed"))
+                .hint("`cdkdctl status` lists all stacks"));
+        }
+        // The resources can be listed without their paths.
+        let revision = self.revision_of(root, &records).await.ok().and_then(std::result::Result::ok);
+        let paths = revision.map(|it| it.construct_paths()).unwrap_or_default();
+        Ok(records.iter().flat_map(|(nested, record)| of_record(root, nested, record, &paths)).collect())
+    }
+
+    /// Finds the resources of all stacks that have a physical id or an ARN.
+    ///
+    /// # Errors
+    /// Fails if the installation or the state bucket cannot be read.
+    pub async fn find_resources(&self, wanted: &str) -> Result<Vec<DeployedResource>> {
+        let mut found = Vec::new();
+        self.each_record(|_, key, body| {
+            let Some((record, key)) = key.and_then(|key| Some((Record::parse_other(body, &key).ok()?, key)))
+            else {
+                return;
+            };
+            let root = lock_of(&key);
+            let all = of_record(&root, path_of(&root, &key).unwrap_or_default(), &record, &BTreeMap::new());
+            found.extend(all.into_iter().filter(|resource| resource.is_called(wanted)));
+        })
+        .await?;
+        for resource in &mut found {
+            let named = self.resources(&resource.stack).await.unwrap_or_default();
+            resource.path =
+                named.into_iter().find(|it| it.logical_id == resource.logical_id).and_then(|it| it.path);
+        }
+        Ok(found)
+    }
+}
+
+fn of_record(
+    root: &RecordKey,
+    nested: &str,
+    record: &Record,
+    paths: &BTreeMap<String, String>,
+) -> Vec<DeployedResource> {
+    let states = record.resources().map(|it| (it, false)).chain(record.pending_states().map(|it| (it, true)));
+    let resource = |((own, state), is_pending_delete): ((&str, &ResourceState), bool)| {
+        let logical_id = id(nested, own);
+        let path = paths.get(&logical_id).cloned();
+        DeployedResource { stack: root.clone(), logical_id, path, state: state.clone(), is_pending_delete }
+    };
+    // A pending delete with a destination only stands for a resource that has moved.
+    states.filter(|((_, state), _)| state.destination().is_none()).map(resource).collect()
+}
