@@ -2,13 +2,16 @@
 
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
+use cdkd_core::error::Cause;
 use cdkd_core::input::execution::StartDeploy;
 use cdkd_core::input::options::{Approval, OnDataLoss};
 use cdkd_core::plan::show::approval;
+use cdkd_core::run::steps::finish::{Outcome, StackResult};
 use serde_json::json;
 
 use crate::follow::Ended;
 use crate::request::Request;
+use crate::show;
 use crate::terminal::Terminal;
 
 pub const LEVELS: &str = "`never`, `any-change`, `broadening` or `destructive`";
@@ -69,7 +72,7 @@ impl Approver {
         if terminal.confirm("Deploy it?")? {
             Ok(())
         } else {
-            Err(Error::of(Code::NotConfirmed, "the deploy was not approved, and nothing was changed"))
+            Err(Error::of(Code::NotConfirmed, "the deploy was not approved"))
         }
     }
 }
@@ -89,15 +92,16 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
     if request.input.plan_id.is_some() || !plans_first {
         return request.deploy(terminal).await;
     }
-    let mut tries = 1;
+    let (mut tries, mut changed) = (1, Vec::new());
     loop {
-        let planned = Box::pin(plan(request, approver, terminal)).await?;
+        let planned =
+            Box::pin(plan(request, approver, terminal)).await.map_err(|error| after(&changed, &error))?;
         if planned.plan_id().is_none() && !planned.shown().is_empty() && needs_review(&request.input) {
             let message =
                 "the installed cdkd can neither move or recreate resources nor refuse the loss of data";
             return Err(Error::of(Code::InvalidInput, message).hint("run `cdkdctl upgrade`"));
         }
-        approver.approve(&planned, terminal)?;
+        approver.approve(&planned, terminal).map_err(|error| after(&changed, &error))?;
         let Some(id) = planned.plan_id() else { return request.deploy(terminal).await };
         let of_plan = of_plan(&request.input, id);
         let input = std::mem::replace(&mut request.input, of_plan);
@@ -106,9 +110,29 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
         if tries == TRIES || ended.error.as_ref().is_none_or(|error| !error.is(Code::PlanOutdated)) {
             return Ok(ended);
         }
+        let has_changed = |it: &&StackResult| {
+            it.steps.iter().flatten().next().is_some()
+                || matches!(it.summary.outcome, Outcome::Deployed | Outcome::DeletesPending)
+        };
+        let stacks: Vec<String> =
+            ended.view.stacks.iter().filter(has_changed).map(|it| it.summary.key().to_string()).collect();
+        if !stacks.is_empty() {
+            terminal.announce(show::summary(&ended.view, terminal).trim_end());
+        }
+        changed.extend(stacks);
         terminal.note("something has changed since the plan was made, so it is made again");
         tries += 1;
     }
+}
+
+/// Adds to the error that ends a deploy which stacks its earlier, approved plans have changed.
+fn after(changed: &[String], error: &Error) -> Error {
+    let done = match changed {
+        [] if error.is(Code::NotConfirmed) => ", and nothing was changed".to_owned(),
+        [] => String::new(),
+        _ => format!("; the plan that was approved before has already changed {}", changed.join(", ")),
+    };
+    Cause { message: format!("{}{done}", error.message), ..Cause::clone(error) }.into()
 }
 
 /// Makes the plan, with the moves that it offers if a person wants them.

@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZero;
 
-use cdkd_client::{Client, Consumer, Error, Machine, Result};
+use cdkd_client::{Client, Consumer, DeployedResource, Error, Machine, Result};
 use cdkd_core::Code;
 use cdkd_core::input::execution::StartDestroy;
 use cdkd_core::name::{RecordKey, StackName};
+use cdkd_core::plan::losses::deletes_data;
 use cdkd_core::resource_types::holds_data;
+use cdkd_core::state::tree::{ancestors, parts};
 use cdkd_core::template::DeletionPolicy;
-use cdkd_core::text::several;
+use cdkd_core::text::{one_line, several};
 use clap::Args;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -21,7 +23,7 @@ use crate::select::Deployed;
 use crate::terminal::{Color, Terminal};
 use crate::{Output, print, show};
 
-/// How many resources of a stack are listed before it is destroyed.
+/// How many resources without data of a stack are listed before it is destroyed.
 const LISTED: usize = 20;
 
 #[derive(Args)]
@@ -217,6 +219,36 @@ impl Destroy {
         format!("destroy them together: `cdkdctl destroy {}`", words.join(" "))
     }
 
+    /// Returns a line for each resource that holds data, and for the first of the others.
+    fn list(&self, resources: &[DeployedResource], terminal: &Terminal) -> Vec<String> {
+        let is_retained = |id: &str| {
+            let has_policy = |it: &DeployedResource| {
+                it.logical_id == id && it.state.deletion_policy().is_some_and(DeletionPolicy::retains)
+            };
+            self.retain.iter().any(|retained| retained == id || retained == parts(id).1)
+                || resources.iter().any(has_policy)
+        };
+        let line = |resource: &DeployedResource| {
+            let (id, type_name) = (resource.logical_id.as_str(), resource.state.resource_type());
+            let name = one_line(resource.name());
+            let stays =
+                self.retain_all || !resource.is_pending_delete && ancestors(id).chain([id]).any(is_retained);
+            if stays {
+                return format!("  = {name}  {type_name}  stays in AWS");
+            }
+            let warning = if has_data(resource) { "  ! holds data" } else { "" };
+            terminal.paint_result(Color::Red, &format!("  - {name}  {type_name}{warning}"))
+        };
+        let (with_data, others): (Vec<_>, Vec<_>) = resources.iter().partition(|it| has_data(it));
+        let more = others.len().saturating_sub(LISTED);
+        let lines = others
+            .into_iter()
+            .take(LISTED)
+            .map(line)
+            .chain((more > 0).then(|| format!("  and {more} more without data")));
+        lines.chain(with_data.into_iter().map(line)).collect()
+    }
+
     /// Lists what a destroy deletes and who uses the stack. `all` are the stacks that go together. Returns the
     /// others that import from it, too.
     async fn describe(
@@ -226,27 +258,10 @@ impl Destroy {
         all: &[RecordKey],
         terminal: &Terminal,
     ) -> Result<(String, BTreeSet<RecordKey>)> {
-        let record = client.record(key).await?;
+        let resources = client.resources(key).await?;
         let (consumers, warnings) = client.consumers(key).await?;
-        let resources: Vec<_> = record.resources().collect();
-        let stays = |id: &str, policy: Option<DeletionPolicy>| {
-            self.retain_all
-                || self.retain.iter().any(|retained| retained == id)
-                || policy.is_some_and(DeletionPolicy::retains)
-        };
         let mut lines = vec![format!("{key}: {}", several(resources.len(), "resource"))];
-        for (id, state) in resources.iter().take(LISTED) {
-            let line = if stays(id, state.deletion_policy()) {
-                format!("  = {id}  {}  stays in AWS", state.resource_type())
-            } else {
-                let warning = if holds_data(state.resource_type()) { "  ! holds data" } else { "" };
-                terminal.paint_result(Color::Red, &format!("  - {id}  {}{warning}", state.resource_type()))
-            };
-            lines.push(line);
-        }
-        if resources.len() > LISTED {
-            lines.push(format!("  and {} more", resources.len() - LISTED));
-        }
+        lines.extend(self.list(&resources, terminal));
         let mut imports: BTreeMap<RecordKey, BTreeSet<&str>> = BTreeMap::new();
         for consumer in &consumers {
             imports.entry(root_of(consumer)?).or_default().insert(&consumer.export);
@@ -260,6 +275,11 @@ impl Destroy {
         lines.extend(warnings.iter().map(|warning| terminal.fit_result(&format!("  {warning}"))));
         Ok((lines.join("\n"), imports.into_keys().collect()))
     }
+}
+
+/// Whether a resource holds data, or is a custom resource that may delete the data of another one.
+fn has_data(resource: &DeployedResource) -> bool {
+    holds_data(resource.state.resource_type()) || deletes_data(&resource.state)
 }
 
 /// The consumers of some stacks, their consumers, and so on.

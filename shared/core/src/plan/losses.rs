@@ -25,6 +25,11 @@ pub fn loses_data(step: &Step) -> bool {
     has_data && step.removes() && !step.retains()
 }
 
+/// Whether a resource is a custom resource whose delete may empty another one.
+pub fn deletes_data(state: &ResourceState) -> bool {
+    companion(state.resource_type()).is_some() && on_delete(state) != OnDelete::KeepsData
+}
+
 /// Whether a step may destroy the data that a move has just kept. `record` is the one from which the step was planned.
 ///
 /// Either the template is from before the move, or a custom resource has stayed behind whose handler may empty the resource.
