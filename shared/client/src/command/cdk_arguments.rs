@@ -21,7 +21,15 @@ pub struct Translated {
 /// flag. What neither tool knows stays as it is.
 pub fn translate(root: &Command, line: impl IntoIterator<Item = OsString>) -> Result<Translated, String> {
     let mut words: Vec<OsString> = line.into_iter().collect();
-    let Some((position, command)) = find_command(root, &words) else {
+    let found = find_command(root, &words);
+    if let Some((name, instead)) =
+        found.and_then(|(_, name)| Some((name, cdk_flags::instead_of_command(name)?)))
+    {
+        return Err(format!("`{name}` is a command of CDK that cdkdctl does not have: {instead}"));
+    }
+    let Some((position, command)) =
+        found.and_then(|(position, name)| Some((position, root.find_subcommand(name)?)))
+    else {
         // `--no-notices --version` has no command.
         return Translator { root, command: root, translated: Translated::default() }.run(words);
     };
@@ -30,8 +38,8 @@ pub fn translate(root: &Command, line: impl IntoIterator<Item = OsString>) -> Re
     Translator { root, command, translated: Translated::default() }.run(words)
 }
 
-/// Returns the command with its position. It is the first word that is neither a flag nor the value of one.
-fn find_command<'c>(root: &'c Command, words: &[OsString]) -> Option<(usize, &'c Command)> {
+/// Returns the name of the command with its position. It is the first word that is neither a flag nor the value of one.
+fn find_command<'w>(root: &Command, words: &'w [OsString]) -> Option<(usize, &'w str)> {
     let takes_value = |word: &str| {
         let flag = Flag::parse(word).filter(|flag| flag.value.is_none());
         flag.is_some_and(|Flag { name, .. }| {
@@ -47,7 +55,7 @@ fn find_command<'c>(root: &'c Command, words: &[OsString]) -> Option<(usize, &'c
         if takes_value(word) {
             words.next();
         } else if !word.starts_with('-') && as_switch(word).is_none() {
-            return Some((position, root.find_subcommand(word)?));
+            return Some((position, word));
         }
     }
     None

@@ -100,15 +100,39 @@ const REFUSED: &[(&str, &str, &str, &str)] = &[
         "ignoreNoStacks",
         "check whether `cdkdctl list` prints anything before you deploy",
     ),
-    (
-        "--show-dependencies -d",
-        "false",
-        "",
-        "`cdkdctl list STACK` adds the stacks on which it depends, and `cdkdctl graph` draws the deployed ones",
-    ),
     ("--template", "", "", "a plan compares with what is deployed; use `cdk diff --template` for two files"),
     ("", "", "deploy diff destroy", "give the flags on the command line"),
 ];
+
+/// The commands of CDK that `cdkdctl` does not have, and what to do instead.
+const COMMANDS: &[(&str, &str)] = &[
+    (
+        "refactor",
+        "`cdkdctl deploy --moves auto` keeps resources that get another name or stack, and `--moves FILE` takes a mapping file",
+    ),
+    (
+        "orphan",
+        "`cdkdctl release STACK --resource LOGICAL_ID` stops managing a resource, and leaves it in AWS",
+    ),
+    (
+        "rollback",
+        "a failed deploy is rolled back by itself; after `--no-rollback` or a stop, deploy the earlier app",
+    ),
+    (
+        "context",
+        "run `cdk context`: it only changes `cdk.context.json`, which `cdkdctl` uses when it runs the app",
+    ),
+    (
+        "init acknowledge ack notices flags metadata docs doc",
+        "run it with `cdk`: it does not concern what is deployed",
+    ),
+    ("migrate", "run it with `cdk` to write the app, and take over its stacks with `cdkdctl adopt`"),
+];
+
+/// Returns what to do instead of a command that only CDK has.
+pub fn instead_of_command(name: &str) -> Option<&'static str> {
+    COMMANDS.iter().find(|(names, _)| has(names, name)).map(|(_, instead)| *instead)
+}
 
 fn has(list: &str, word: &str) -> bool {
     list.split_whitespace().any(|it| it == word)
@@ -165,7 +189,10 @@ mod tests {
         };
         let rows: Vec<String> = REFUSED.iter().map(row).collect();
         let (prose, _) = page.split_once(head).unwrap();
-        let page = [prose, head, &accepted, refused, &rows.concat()].concat();
+        let commands: Vec<String> =
+            COMMANDS.iter().map(|(names, instead)| format!("| {} | {instead} |\n", code(names))).collect();
+        let of_cdk = "\n| commands that only CDK has | instead |\n|---|---|\n";
+        let page = [prose, head, &accepted, refused, &rows.concat(), of_cdk, &commands.concat()].concat();
         workspace::check_generated("docs/coming-from-cdk.md", &page).unwrap();
     }
 }

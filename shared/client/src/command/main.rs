@@ -315,6 +315,23 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_command_that_only_cdk_has_says_what_to_use() {
+        let table = [
+            ("refactor", "--moves auto"),
+            ("orphan", "cdkdctl release"),
+            ("rollback", "earlier app"),
+            ("context", "cdk context"),
+        ];
+        for (command, instead) in table {
+            let error = parse(["cdkdctl", "--profile", "dev", command, "--dry-run"].map(OsString::from))
+                .err()
+                .unwrap()
+                .to_string();
+            assert!(error.contains(instead) && !error.contains("doctor"), "{error}");
+        }
+    }
+
     /// The documents show only commands that exist.
     #[test]
     fn the_commands_in_the_documents_are_valid() {

@@ -40,6 +40,9 @@ pub struct List {
     /// Shows the account and the region of each stack, too
     #[arg(long, short)]
     long: bool,
+    /// Shows the stacks on which each stack depends, too
+    #[arg(long, short = 'd')]
+    show_dependencies: bool,
 }
 
 impl List {
@@ -53,17 +56,25 @@ impl List {
             with_dependencies(&assembly, named(&assembly, &app.stacks, find_stacks)?)
         };
         let mut rows = Vec::new();
-        for AssemblyStack { artifact, .. } in listed.into_iter().filter_map(|n| assembly.stacks.get(n)) {
+        for AssemblyStack { artifact, dependencies, .. } in
+            listed.into_iter().filter_map(|n| assembly.stacks.get(n))
+        {
             let (path, name, place) = (&artifact.display_name, &artifact.name, &artifact.environment);
-            rows.push(
-                json!({ "path": path, "stack": name, "account": place.account, "region": place.region }),
-            );
+            let mut row =
+                json!({ "path": path, "stack": name, "account": place.account, "region": place.region });
             let mut line = if *name == artifact.id { path.clone() } else { format!("{path} ({name})") };
             if self.long {
                 let [account, region] =
                     [&place.account, &place.region].map(|part| part.as_deref().unwrap_or("any"));
                 line = format!("{line}  {account}  {region}");
             }
+            if self.show_dependencies {
+                let needed = dependencies.iter().filter_map(|index| assembly.stacks.get(*index));
+                let needed: Vec<&str> = needed.map(|stack| stack.artifact.display_name.as_str()).collect();
+                line.extend(needed.iter().flat_map(|path| ["\n  depends on ", path]));
+                row["dependencies"] = json!(needed);
+            }
+            rows.push(row);
             if !output.json {
                 terminal.print(&line);
             }
