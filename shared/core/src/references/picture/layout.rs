@@ -42,8 +42,8 @@ pub(super) fn spots(drawing: &Drawing<'_>) -> (BTreeMap<usize, Spot>, (f64, f64)
     let tallest = rows.iter().map(Vec::len).max().unwrap_or(0);
     for row in &rows {
         let width = row.iter().map(|at| width(drawing, *at)).fold(0.0, f64::max);
-        // Short columns are centered beside tall ones.
-        let mut y = MARGIN + step(tallest - row.len()) / 2.0;
+        // Short columns are centered beside tall ones, but begin on the first screen.
+        let mut y = MARGIN + step((tallest - row.len()).min(8)) / 2.0;
         for at in row {
             spots.insert(*at, Spot { x, y, width });
             y += HEIGHT + GAP;
@@ -64,7 +64,7 @@ fn width(drawing: &Drawing<'_>, at: usize) -> f64 {
     const NOTE: usize = 18;
     let wide = |letters: usize, each: f64| f64::from(u32::try_from(letters.min(60)).unwrap_or(60)) * each;
     let Some((place, _)) = drawing.places.get(at) else { return 0.0 };
-    let name = wide(place.name.chars().count(), 7.6);
+    let name = wide(place.short_name().chars().count(), 7.6);
     name.max(wide(place.region.chars().count() + NOTE, 6.2)) + 24.0
 }
 

@@ -320,6 +320,17 @@ impl Vertex {
         Self { name: key.stack.to_string(), region: key.region.to_string() }
     }
 
+    /// Returns the name without what CDK adds to that of a nested stack.
+    fn short_name(&self) -> String {
+        let short = |part: &'_ str| {
+            let own = part
+                .split_once("NestedStack")
+                .filter(|(own, rest)| !own.is_empty() && rest.contains("NestedStackResource"));
+            own.map_or(part, |(own, _)| own).to_owned()
+        };
+        self.name.split('~').map(short).collect::<Vec<_>>().join("~")
+    }
+
     fn source(source: &VertexId) -> Self {
         match source {
             VertexId::Stack(key) => Self::of(key),

@@ -1,15 +1,19 @@
 //! Writes the picture as a page for browsers. The page fetches nothing, and shows everything without its script.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use super::layout::{HEIGHT, ends, spots};
-use super::text::label;
+use crate::assembly::automatic_output;
+
 use super::{Drawing, Kind, Line, Picture, StackNode};
 use crate::html::{escaped, fill};
 use crate::text::several;
 
 const PAGE: &str = include_str!("page.html");
+/// The most characters of a label, and its height in pixels.
+const LONGEST_LABEL: usize = 24;
+const LINE_HEIGHT: f64 = 14.0;
 
 /// Returns the whole page.
 pub(super) fn html(picture: &Picture) -> String {
@@ -62,25 +66,31 @@ fn svg(drawing: &Drawing<'_>) -> String {
         "<div class=\"canvas\"><svg width=\"{width:.0}\" height=\"{height:.0}\" viewBox=\"0 0 {width:.0} {height:.0}\" role=\"img\" aria-label=\"The stacks and their references\">\n\
          <defs><marker id=\"tip\" viewBox=\"0 0 8 8\" refX=\"7\" refY=\"4\" markerWidth=\"7\" markerHeight=\"7\" orient=\"auto\"><path d=\"M0 0L8 4L0 8z\" fill=\"context-stroke\"/></marker></defs>\n"
     );
-    let mut labels = String::new();
+    let (mut labels, mut taken) = (String::new(), Vec::new());
     for (((from, to, ..), line), between) in drawing.lines.iter().zip(ends(drawing, &spots)) {
         let class = class(line);
         let ends = format!("data-from=\"{from}\" data-to=\"{to}\"");
         let ((x1, y1), (x2, y2)) = (between.from, between.to);
         let bend = ((x1 - x2).abs() / 2.0).max(40.0);
-        let title = escaped(&line.names.join(", "));
+        let title = escaped(&names(line).join(", "));
         let _ = writeln!(
             out,
             "<path class=\"line {class}\" {ends} marker-end=\"url(#tip)\" d=\"M{x1:.1} {y1:.1}C{:.1} {y1:.1} {:.1} {y2:.1} {x2:.1} {y2:.1}\"><title>{title}</title></path>",
             x1 - bend,
             x2 + bend,
         );
-        // The label lies on the curve near the stack that reads, where lines to one source are still apart.
-        let x = bezier([x1, x1 - bend, x2 + bend, x2]);
-        let y = bezier([y1, y1, y2, y2]) + 3.5;
-        let text = escaped(&label(line));
-        let _ =
-            writeln!(labels, "<text class=\"label {class}\" {ends} x=\"{x:.1}\" y=\"{y:.1}\">{text}</text>");
+        // The label stands in the gap before the stack that reads. It is hidden if it would cover another one.
+        let (x, y) = (x1 - 8.0, y1 - 3.0);
+        let is_crowded = taken
+            .iter()
+            .any(|(left, top): &(f64, f64)| (left - x).abs() < 1.0 && (top - y).abs() < LINE_HEIGHT);
+        taken.extend((!is_crowded).then_some((x, y)));
+        let crowded = if is_crowded { " crowded" } else { "" };
+        let text = escaped(&short_label(line));
+        let _ = writeln!(
+            labels,
+            "<text class=\"label {class}{crowded}\" {ends} x=\"{x:.1}\" y=\"{y:.1}\">{text}</text>"
+        );
     }
     for (at, spot) in &spots {
         let Some((place, stack)) = drawing.places.get(*at) else { continue };
@@ -102,7 +112,7 @@ fn svg(drawing: &Drawing<'_>) -> String {
             spot.y,
             escaped(&exports),
             spot.width,
-            escaped(&shortened(&place.name)),
+            escaped(&shortened(&place.short_name())),
             escaped(&if note.is_empty() {
                 place.region.clone()
             } else {
@@ -115,11 +125,23 @@ fn svg(drawing: &Drawing<'_>) -> String {
     out
 }
 
-/// Returns one coordinate of the point that is about a quarter of the way along a cubic curve.
-fn bezier([a, b, c, d]: [f64; 4]) -> f64 {
-    const T: f64 = 0.27;
-    let rest = 1.0 - T;
-    rest * rest * rest * a + 3.0 * rest * rest * T * b + 3.0 * rest * T * T * c + T * T * T * d
+/// Returns the names for which a line stands. Those that CDK has made are said in words.
+fn names(line: &Line<'_>) -> Vec<String> {
+    let in_words = |name: &&str| {
+        automatic_output::in_words(name, &BTreeMap::new()).unwrap_or_else(|| (*name).to_owned())
+    };
+    line.names.iter().map(in_words).collect()
+}
+
+/// Returns a label that fits between two columns. The table has all names.
+fn short_label(line: &Line<'_>) -> String {
+    let text = match (line.trouble, names(line).as_slice()) {
+        (Some(trouble), _) => trouble.to_owned(),
+        (None, [name]) => name.trim_start_matches("the ").to_owned(),
+        (None, names) => several(names.len(), "value"),
+    };
+    let is_cut = text.chars().nth(LONGEST_LABEL).is_some();
+    text.chars().take(LONGEST_LABEL).chain(is_cut.then_some('…')).collect()
 }
 
 /// Shortens a name so that it fits into the widest box.
@@ -144,7 +166,7 @@ fn rows(drawing: &Drawing<'_>) -> String {
     let mut out = String::new();
     let name = |at: usize| {
         let place = drawing.places.get(at).map(|(place, _)| place);
-        place.map(|place| escaped(&format!("{} ({})", place.name, place.region))).unwrap_or_default()
+        place.map(|place| escaped(&format!("{} ({})", place.short_name(), place.region))).unwrap_or_default()
     };
     for ((from, to, ..), line) in &drawing.lines {
         let how = match line.kind {
@@ -157,7 +179,12 @@ fn rows(drawing: &Drawing<'_>) -> String {
             out,
             "<tr data-from=\"{from}\" data-to=\"{to}\"><td>{}</td><td>{}</td><td>{}</td><td>{how}</td><td>{}</td></tr>",
             name(*from),
-            escaped(&line.names.join(", ")),
+            names(line)
+                .iter()
+                .zip(&line.names)
+                .map(|(words, name)| format!("<div title=\"{}\">{}</div>", escaped(name), escaped(words)))
+                .collect::<Vec<_>>()
+                .concat(),
             name(*to),
             trouble.unwrap_or_default(),
         );
@@ -203,7 +230,7 @@ mod tests {
             "6 stacks, 5 imports, 2 weak reads. 1 held in an old value. 1 missing.",
             "class=\"box going\"",
             "class=\"box absent\"",
-            "<td>Jobs (us-east-1)</td><td>Net:VpcId</td><td>Net (us-east-1)</td><td>import</td><td><span class=\"old\">old value</span></td>",
+            "<td>Jobs (us-east-1)</td><td><div title=\"Net:VpcId\">Net:VpcId</div></td><td>Net (us-east-1)</td><td>import</td><td><span class=\"old\">old value</span></td>",
             "<li>Going (us-east-1): Going:X</li>",
             "<li>Alone (us-east-1)</li>",
             "Old&lt;b&gt;&quot;",

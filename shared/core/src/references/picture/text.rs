@@ -73,7 +73,7 @@ pub(super) fn mermaid(picture: &Picture) -> String {
 }
 
 /// Returns the text on a line: the first names for which it stands, and what is wrong with them.
-pub(super) fn label(line: &Line<'_>) -> String {
+fn label(line: &Line<'_>) -> String {
     const MOST: usize = 3;
     let mut names = line.names.iter().take(MOST).copied().collect::<Vec<_>>().join(", ");
     if line.names.len() > MOST {
