@@ -5,7 +5,7 @@
 const cdk = require("aws-cdk-lib");
 
 const { aws_apigateway: apigateway, aws_dynamodb: dynamodb, aws_lambda: lambda, aws_s3: s3, aws_sqs: sqs, aws_ssm: ssm } = cdk;
-const { aws_lambda_event_sources: sources } = cdk;
+const { aws_iam: iam, aws_lambda_event_sources: sources, aws_sso: sso } = cdk;
 
 process.env.CDK_VALIDATION = "false";
 
@@ -79,6 +79,39 @@ const cases = {
     api(scope, ["a"]).root.addMethod("GET", new apigateway.LambdaIntegration(live));
     new cdk.CfnOutput(scope, "Fixed", { exportName: "renamed-orders", value: data.tableName });
     parameter(stack(app, "RenamedReader"), data.tableArn);
+  }],
+    // Each step after the first gives somebody a permission without a new statement.
+  holders: [5, (app, step) => {
+    const scope = stack(app, "Holders");
+    const assumedBy = new iam.ServicePrincipal("lambda.amazonaws.com");
+    const roles = ["Admin", "Guest"].map((id) => new iam.Role(scope, id, { assumedBy }));
+    const all = new iam.PolicyStatement({ actions: ["*"], resources: ["*"] });
+    new iam.Policy(scope, "All", { roles: roles.slice(0, step > 1 ? 2 : 1), statements: [all] });
+    const queues = ["Open", "Closed"].map((id) => new sqs.Queue(scope, id));
+    const open = new iam.PolicyStatement({ actions: ["sqs:SendMessage"], resources: ["*"], principals: [new iam.AnyPrincipal()] });
+    new sqs.QueuePolicy(scope, "Public", { queues: queues.slice(0, step > 2 ? 2 : 1) }).document.addStatements(open);
+    if (step < 4) return;
+    const instanceArn = "arn:aws:sso:::instance/ssoins-1234567890abcdef";
+    const managedPolicies = step > 4 ? ["arn:aws:iam::aws:policy/AdministratorAccess"] : undefined;
+    const set = new sso.CfnPermissionSet(scope, "Set", { instanceArn, name: "people", managedPolicies });
+    const principal = { principalId: "11111111-2222-3333-4444-555555555555", principalType: "USER" };
+    const target = { targetId: "123456789012", targetType: "AWS_ACCOUNT" };
+    new sso.CfnAssignment(scope, "Assigned", { instanceArn, permissionSetArn: set.attrPermissionSetArn, ...principal, ...target });
+  }],
+  settings: [3, (app, step) => {
+    const scope = stack(app, "Settings");
+    scope.terminationProtection = step === 1;
+    new sqs.Queue(scope, "Jobs", { removalPolicy: step < 3 ? cdk.RemovalPolicy.RETAIN : removalPolicy });
+  }],
+  granted: [2, (app, step) => {
+    const stage = new cdk.Stage(app, "Dev");
+    const [data, user] = ["GrantData", "GrantApi"].map((id) => stack(stage, id));
+    const role = new iam.Role(user, "Role", { assumedBy: new iam.ServicePrincipal("lambda.amazonaws.com") });
+    if (step === 1) return;
+    new s3.Bucket(data, "Files", { removalPolicy }).grantRead(role);
+    for (let number = 0; number < 22; number++) new ssm.StringParameter(data, `Value${number}`, { stringValue: "v" });
+    table(new cdk.NestedStack(data, "Inner"), "Orders");
+    output(data, "Note", "one\n::error::two");
   }],
   emptied: [4, (app, step) => {
     const scope = stack(app, "Emptied");

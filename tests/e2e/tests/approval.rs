@@ -9,7 +9,7 @@ use cdkd_e2e::{
     App, PARAMETER, QUEUE, Stack, World, consumer, producer, producer_of, setting, world,
     world_of_cloud_control,
 };
-use cdkd_test_support::{Json, Query};
+use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
 use crate::command::{folder, run, text};
@@ -68,29 +68,7 @@ fn u8_a_plan_is_deployed_as_it_was_made_or_not_at_all() {
 fn u8_the_role_for_pull_requests_plans_and_cannot_deploy() {
     let world = world();
     let (api, account) = (world.aws.api(), world.aws.account());
-    let page =
-        std::fs::read_to_string(cdkd_test_support::workspace::root().join("docs/pipelines.md")).unwrap();
-    let policy = page
-        .split("```json\n")
-        .filter_map(|part| part.split_once("```"))
-        .find(|(json, _)| json.contains("/plans/*"))
-        .unwrap()
-        .0;
-    let policy = policy.replace("eu-west-1", api.region()).replace("123456789012", account);
-    let trust = json!({ "Version": "2012-10-17", "Statement": [{ "Effect": "Allow", "Action": "sts:AssumeRole", "Principal": { "AWS": "*" } }] });
-    api.query(
-        Query::Iam,
-        "CreateRole",
-        &[("RoleName", "planner"), ("AssumeRolePolicyDocument", &trust.to_string())],
-    )
-    .unwrap();
-    api.query(
-        Query::Iam,
-        "PutRolePolicy",
-        &[("RoleName", "planner"), ("PolicyName", "plan"), ("PolicyDocument", &policy)],
-    )
-    .unwrap();
-    std::thread::sleep(std::time::Duration::from_secs(1));
+    crate::pipelines::create_roles(&world);
     let (app, role) = (
         folder(&world, "proposed", &producer("Proposed", &[]).into()),
         format!("arn:aws:iam::{account}:role/planner"),

@@ -27,7 +27,7 @@ static CASES: LazyLock<PathBuf> = LazyLock::new(|| {
 });
 
 /// Runs a command of `cdkdctl` on a step of a case, such as `deploy alias/1 --moves auto`.
-fn cdkdctl(world: &World, line: &str) -> Said {
+pub(crate) fn cdkdctl(world: &World, line: &str) -> Said {
     let mut words: Vec<&str> = line.split(' ').collect();
     let app = CASES.join(words[1]);
     words[1] = text(&app);

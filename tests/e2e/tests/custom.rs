@@ -13,6 +13,8 @@ use serde_json::{Value, json};
 const TIME_LIMIT: u32 = 15;
 
 /// Returns an SSM parameter as a resource. Its value shows what cdkd has sent to AWS.
+use crate::command::{folder, run, text};
+
 fn shown(name: &str, value: &Value) -> Value {
     json!({"Type": "AWS::SSM::Parameter", "Properties": {"Type": "String", "Name": name, "Value": value}})
 }
@@ -391,4 +393,51 @@ def handler(event, context):
     world.destroy("OfFunction");
     world.check_not_on_record("OfFunction");
     forgotten(&world);
+}
+
+#[test]
+fn a_failed_handler_shows_the_end_of_its_log_without_secrets() {
+    let world = world_with_time_limit(TIME_LIMIT);
+    let api = world.aws.api();
+    api.json(
+        Json::SecretsManager,
+        "CreateSecret",
+        &json!({ "Name": "logged/word", "SecretString": "plain-in-a-log" }),
+    )
+    .unwrap();
+    let code = r#"
+import json, urllib.request
+def handler(event, context):
+    is_create = event["RequestType"] == "Create"
+    if is_create:
+        print("PUT", event["ResponseURL"])
+        print("the table plain-in-a-log has no index")
+    answer = {"Status": "FAILED" if is_create else "SUCCESS", "Reason": "see the log", "PhysicalResourceId": "logged"}
+    request = urllib.request.Request(event["ResponseURL"], json.dumps(answer).encode(), {"Content-Type": ""}, method="PUT")
+    urllib.request.urlopen(request).read()
+"#.replace("plain-in-a-log", r#"" + "-".join(["plain", "in", "a", "log"]) + ""#);
+    let trust = json!({"Statement": [{"Effect": "Allow", "Principal": {"Service": "lambda.amazonaws.com"}, "Action": "sts:AssumeRole"}]});
+    let logs = ["arn:aws:iam::aws:policy/service-role/AWSLambdaBasicExecutionRole"];
+    let resources = json!({
+        "Role": {"Type": "AWS::IAM::Role", "Properties": {"AssumeRolePolicyDocument": trust, "ManagedPolicyArns": logs}},
+        "Function": {"Type": "AWS::Lambda::Function", "Properties": {
+            "Runtime": "python3.12", "Handler": "index.handler", "Role": att("Role", "Arn"), "Code": {"ZipFile": code},
+        }},
+        "Seed": {"Type": "Custom::Seed", "Properties": {"ServiceToken": att("Function", "Arn"), "Word": "{{resolve:secretsmanager:logged/word}}"}},
+    });
+    let app = folder(&world, "logged", &Stack::with("Logged", &resources).into());
+    let said = run(api, &["deploy", text(&app)]).refuses("see the log");
+    assert!(
+        said.contains("  | the table {{resolve:secretsmanager:logged/word}} has no index")
+            && said.contains("?***")
+            && !said.contains("X-Amz"),
+        "{said}"
+    );
+    run(api, &["logs"]).shows("  | the table {{resolve:secretsmanager:logged/word}} has no index");
+    let stored = world.find("plain-in-a-log");
+    assert!(stored.iter().all(|place| place.contains("/aws/lambda/Logged")), "{stored:?}");
+
+    let _denied = world.rule(Rule::on("logs", "FilterLogEvents").answer(400, "AccessDeniedException", "no"));
+    let said = run(api, &["deploy", text(&app)]).refuses("see the log");
+    assert!(said.contains("rolled back") && !said.contains("  | "), "{said}");
 }

@@ -3,10 +3,12 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{App, Run, Stack, World, consumer, explores, producer, webapp, world};
+use cdkd_fault_proxy::Rule;
 use cdkd_test_support::{Json, Query};
 use http::Method;
 use serde_json::{Value, json};
 
+use crate::command::run;
 use crate::single_resource_stacks::{alias, single_resource_stacks};
 
 fn check(world: &World, input: &Value) -> Run {
@@ -306,4 +308,57 @@ fn a_role_keeps_the_policies_of_other_resources_when_a_change_is_undone() {
         assert!(found.contains(action) || found.contains(&action.replace("%3A", ":")), "{found}");
     }
     assert_eq!(check(&world, &json!({ "stacks": [name] })).word(), "same");
+}
+
+#[test]
+fn a_policy_that_was_attached_by_hand_is_drift_and_one_of_another_stack_is_not() {
+    let world = world();
+    let (api, role) = (world.aws.api(), "drift-guest");
+    let [reader, admin] =
+        ["ReadOnlyAccess", "AdministratorAccess"].map(|it| format!("arn:aws:iam::aws:policy/{it}"));
+    let trust = json!({ "Statement": [{ "Effect": "Allow", "Principal": { "Service": "lambda.amazonaws.com" }, "Action": "sts:AssumeRole" }] });
+    let document = json!({ "Version": "2012-10-17", "Statement": [{ "Effect": "Allow", "Action": "sqs:SendMessage", "Resource": "*" }] });
+    let managed = |more: Value| json!({ "Type": "AWS::IAM::ManagedPolicy", "Properties": { "PolicyDocument": document, "Roles": more } });
+    let properties = json!({
+        "RoleName": role, "AssumeRolePolicyDocument": trust, "ManagedPolicyArns": [reader, { "Ref": "Own" }],
+        "Policies": [{ "PolicyName": "own", "PolicyDocument": document }],
+    });
+    let guest = json!({ "Type": "AWS::IAM::Role", "Metadata": { "aws:cdk:path": "DriftGuest/Guest/Resource" }, "Properties": properties });
+    world.deploy(Stack::with("DriftGuest", &json!({ "Role": guest, "Own": managed(json!([])) })));
+    let inline = json!({ "Type": "AWS::IAM::Policy", "Properties": { "PolicyName": "grants", "PolicyDocument": document, "Roles": [role] } });
+    world.deploy(Stack::with("DriftGrants", &json!({ "Managed": managed(json!([role])), "Inline": inline })));
+    let drift = |flags: &[&str]| run(api, &[&["drift", "DriftGuest", "DriftGrants"], flags].concat());
+    drift(&["--fail"]).shows("No drift was found");
+
+    api.query(Query::Iam, "AttachRolePolicy", &[("RoleName", role), ("PolicyArn", &admin)]).unwrap();
+    let by_hand = [("RoleName", role), ("PolicyName", "by-hand"), ("PolicyDocument", &document.to_string())];
+    api.query(Query::Iam, "PutRolePolicy", &by_hand).unwrap();
+    let said = drift(&["--fail"]);
+    assert!(
+        said.result.contains("DriftGuest/Guest (AWS::IAM::Role)") && said.result.contains(&admin),
+        "{}",
+        said.result
+    );
+    said.refuses("DriftFound");
+    drift(&["--revert", "--yes"]).shows("DriftGuest us-east-1: deployed");
+    let listed =
+        |action: &str| format!("{:?}", api.query(Query::Iam, action, &[("RoleName", role)]).unwrap());
+    let (attached, inline) = (listed("ListAttachedRolePolicies"), listed("ListRolePolicies"));
+    assert!(
+        attached.contains(&reader) && attached.contains(&world.physical_id("DriftGrants", "Managed")),
+        "{attached}"
+    );
+    assert!(
+        !attached.contains(&admin) && inline.contains("grants") && !inline.contains("by-hand"),
+        "{attached} {inline}"
+    );
+    drift(&["--fail"]).shows("No drift was found");
+
+    let _denied = world.rule(Rule::on("cloudcontrol", "GetResource").function("cdkd-drift").answer(
+        400,
+        "AccessDeniedException",
+        "no",
+    ));
+    drift(&[]).shows("could not be compared");
+    drift(&["--fail"]).refuses("DriftCheckIncomplete");
 }

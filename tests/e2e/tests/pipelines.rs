@@ -1,132 +1,209 @@
-//! The examples in `docs/pipelines.md` do what the page says. The programs of others that they call are small scripts here,
-//! which note what they are asked to do.
+//! The examples in `docs/pipelines.md` do what the page says, with the roles of that page. The programs of others that they call
+//! are small scripts here, which note what they are asked to do.
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use cdkd_e2e::{App, Stack, World, world};
-use cdkd_test_support::workspace;
+use cdkd_e2e::{App, QUEUE, Stack, World, world};
+use cdkd_test_support::{Query, workspace};
 use serde_json::{Value, json};
 
-/// Notes its arguments. If it posts a file as a comment, that is kept, too.
+use crate::command::{Said, folder};
+
+/// Notes its arguments. If it posts a file as a comment, that is kept, too. As the command line tool of CDK, it hands out an app.
 const PROGRAM: &str = r#"#!/bin/bash
-echo "$(basename "$0") $*" >> "$CALLS"
-if [ -f plan.md ]; then cp plan.md "$CALLS.comment"; fi
+echo "$(basename "$0") $*" >> calls
+case "$(basename "$0")" in
+    gh | curl) cp plan.md comment ;;
+    cdk | npx) rm -rf cdk.out && cp -r "$APP" cdk.out ;;
+esac
 "#;
 
-/// Stands for the command line tool of CDK, which needs Node.js.
-const CDK: &str = "#!/bin/bash\ncp -r synthesized cdk.out\n";
-
-#[test]
-fn the_example_for_github_plans_pull_requests_and_deploys_what_is_merged() {
-    let pipeline = example("name: cdkd");
-    let job = |name: &str, event: &str| {
-        let steps = pipeline["jobs"][name]["steps"].as_array().unwrap();
-        let runs = steps.iter().filter(|step| {
-            step["if"].as_str().is_none_or(|condition| condition == format!("github.event_name == '{event}'"))
-        });
-        runs.filter_map(|step| step["run"].as_str()).collect::<String>()
-    };
-    // The output of one job is a variable of the next.
-    let merged = format!(
-        "{}ID=$(sed -n s/^id=//p \"$GITHUB_OUTPUT\" | tail -1)\n{}",
-        job("plan", "push"),
-        job("deploy", "push")
-    );
-    check("PipelineG", &job("plan", "pull_request"), &merged, "gh pr comment 7 ");
+/// A job of a pipeline.
+struct Job {
+    role: String,
+    /// The scripts, each with whether it also runs after a failure.
+    steps: Vec<(String, bool)>,
 }
 
 #[test]
-fn the_example_for_gitlab_plans_merge_requests_and_deploys_what_is_merged() {
+fn the_example_for_github_comments_and_deploys_dev_before_prod() {
+    let pipeline = example("name: cdkd");
+    check("PipelineG", |name| {
+        let steps = pipeline["jobs"][name]["steps"].as_array().unwrap();
+        let script = |step: &Value| {
+            // The output of one job is a variable of the next.
+            let id = if step["env"]["ID"].is_string() {
+                "ID=$(sed -n s/^id=//p \"$GITHUB_OUTPUT\")\n"
+            } else {
+                ""
+            };
+            let always = step["if"].as_str().is_some_and(|condition| condition.contains("!cancelled()"));
+            Some((format!("{id}{}", step["run"].as_str()?), always))
+        };
+        let role = steps.iter().find_map(|step| step["with"]["role-to-assume"].as_str()).unwrap();
+        Job { role: role.to_owned(), steps: steps.iter().filter_map(script).collect() }
+    });
+}
+
+#[test]
+fn the_example_for_gitlab_comments_and_deploys_dev_before_prod() {
     let pipeline = example(".cdkd:");
-    let job = |name: &str| {
-        let [before, script] = [&pipeline[".cdkd"]["before_script"], &pipeline[name]["script"]];
-        let lines = [before, script].into_iter().flat_map(|list| list.as_array().unwrap());
-        lines.map(|line| line.as_str().unwrap()).collect::<Vec<_>>().join("\n")
-    };
-    check("PipelineL", &job("comment"), &[job("plan"), job("deploy")].join("\n"), "curl --fail");
+    check("PipelineL", |name| {
+        let (shared, job) = (&pipeline[".cdkd"], &pipeline[name]);
+        let script = |lists: &[&Value]| {
+            let lines = lists.iter().filter_map(|list| list.as_array()).flatten();
+            lines.map(|line| line.as_str().unwrap()).collect::<Vec<_>>().join("\n")
+        };
+        let role =
+            [job, shared].iter().find_map(|it| it["variables"]["AWS_ROLE_ARN"].as_str()).unwrap().to_owned();
+        let steps = vec![
+            (script(&[&shared["before_script"], &job["script"]]), false),
+            (script(&[&job["after_script"]]), true),
+        ];
+        Job { role, steps }
+    });
+}
+
+fn page() -> String {
+    fs::read_to_string(workspace::root().join("docs/pipelines.md")).unwrap()
 }
 
 /// Returns the example that begins with a line.
 fn example(first: &str) -> Value {
-    let page = fs::read_to_string(workspace::root().join("docs/pipelines.md")).unwrap();
+    let page = page();
     let (_, rest) = page.split_once(&format!("```yaml\n{first}")).unwrap();
     let (yaml, _) = rest.split_once("\n```\n").unwrap();
     serde_saphyr::from_str(&format!("{first}{yaml}")).unwrap()
 }
 
-/// Runs the script for a proposed change, which must comment the plan, and that for a merged one, which must deploy it.
-fn check(stack: &str, plan: &str, deploy: &str, comments: &str) {
-    let world = world();
-    let topic = json!({ "T": { "Type": "AWS::SNS::Topic" } });
-    let folder = world.aws.folder().join(stack);
-    prepare(&folder, &App::from(Stack::with(stack, &topic)));
-
-    run(&world, &folder, plan);
-    let calls = fs::read_to_string(folder.join("calls")).unwrap();
-    assert!(calls.contains("npm ci") && calls.contains(comments), "{calls}");
-    let comment = fs::read_to_string(folder.join("calls.comment")).unwrap();
-    assert!(comment.starts_with("```\n") && comment.ends_with("\n```\n"), "{comment}");
-    assert!(comment.contains("+ T  AWS::SNS::Topic"), "{comment}");
-    assert_eq!(world.aws.record(stack).unwrap(), None, "a plan deploys nothing");
-
-    run(&world, &folder, deploy);
-    assert!(world.aws.record(stack).unwrap().unwrap()["resources"]["T"].is_object());
-}
-
-/// Writes an app, and the programs that its pipeline calls.
-fn prepare(folder: &Path, app: &App) {
-    let _earlier = fs::remove_dir_all(folder);
-    let write = |name: &str, content: &[u8]| {
-        let path = folder.join(name);
-        fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(path, content).unwrap();
-    };
-    for (name, content) in app.files() {
-        write(&format!("synthesized/{name}"), content.as_ref());
-    }
-    write("cdk.json", b"{}");
-    for (name, program) in [
-        ("cdk", CDK),
-        ("npm", PROGRAM),
-        ("aws", PROGRAM),
-        ("gh", PROGRAM),
-        ("curl", PROGRAM),
-        ("chmod", PROGRAM),
-    ] {
-        write(&format!("programs/{name}"), program.as_bytes());
-        let made = Command::new("chmod").arg("+x").arg(folder.join("programs").join(name)).status().unwrap();
-        assert!(made.success());
-    }
-}
-
-/// Runs a script as the pipelines do, with what they fill in.
-fn run(world: &World, folder: &Path, script: &str) {
-    let script = script.replace("${{ github.event.number }}", "7");
-    assert!(!script.contains("${{"), "{script}");
-    let cdkdctl = world.aws.api().cdkdctl().unwrap();
-    let program = Path::new(cdkdctl.get_program()).parent().unwrap().to_owned();
-    let path = format!(
-        "{}:{}:{}",
-        folder.join("programs").display(),
-        program.display(),
-        std::env::var("PATH").unwrap_or_default()
-    );
-    let environment: BTreeMap<_, _> =
-        cdkdctl.get_envs().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned()))).collect();
-    let output = Command::new("bash")
-        .args(["-eo", "pipefail", "-c", &script])
-        .current_dir(folder)
-        .envs(environment)
-        .env("PATH", path)
-        .env("CALLS", folder.join("calls"))
-        .envs(["GITHUB_OUTPUT", "GITHUB_STEP_SUMMARY"].map(|name| (name, folder.join(name))))
-        .env("AWS_WEB_IDENTITY_TOKEN_FILE", folder.join("token"))
-        .output()
+/// Creates the roles `pipeline` and `planner` with the policies of the page, unless they exist.
+pub(crate) fn create_roles(world: &World) {
+    let (api, page) = (world.aws.api(), page());
+    let policies = page.split("```json\n").skip(1).filter_map(|part| Some(part.split_once("```")?.0));
+    let trust = json!({ "Statement": [{ "Effect": "Allow", "Action": "sts:AssumeRole", "Principal": { "AWS": "*" } }] });
+    for (role, policy) in ["pipeline", "planner"].into_iter().zip(policies) {
+        let policy = policy.replace("eu-west-1", api.region());
+        let _exists = api.query(
+            Query::Iam,
+            "CreateRole",
+            &[("RoleName", role), ("AssumeRolePolicyDocument", &trust.to_string())],
+        );
+        api.query(
+            Query::Iam,
+            "PutRolePolicy",
+            &[("RoleName", role), ("PolicyName", role), ("PolicyDocument", &policy)],
+        )
         .unwrap();
-    assert!(output.status.success(), "{script}\n{}", String::from_utf8_lossy(&output.stderr));
+    }
+    // The emulator knows new permissions only after a while, as IAM does.
+    std::thread::sleep(std::time::Duration::from_secs(1));
+}
+
+fn check(name: &str, job: impl Fn(&str) -> Job) {
+    let world = world();
+    create_roles(&world);
+    let stacks = ["Dev", "Prod"].map(|stage| format!("{stage}-{name}"));
+    let app = |resources: &Value| {
+        let app = App::from(stacks.each_ref().map(|stack| Stack::with(stack, resources)));
+        app.manifest(|manifest| {
+            for stack in &stacks {
+                manifest["artifacts"][stack]["displayName"] = json!(stack.replace('-', "/"));
+            }
+        })
+    };
+    let runner = Runner::new(&world, name, &app(&json!({ "Q": { "Type": QUEUE } })));
+    let queues = || stacks.each_ref().map(|stack| world.queues(stack));
+
+    runner.run(&job("comment")).shows("");
+    assert!(runner.take("comment").starts_with("### 2 of 2 stacks change"));
+    assert_eq!(queues(), [0, 0]);
+    runner.take("calls");
+    runner.run(&job("dev")).shows("");
+    assert_eq!(queues(), [1, 0]);
+    runner.run(&job("prod")).shows("");
+    assert_eq!((queues(), runner.take("calls").matches("synth").count()), ([1, 1], 1));
+    let afterwards = "cdkdctl logs\ncdkdctl runs\ncdkdctl timeline".to_owned();
+    runner.run(&Job { steps: vec![(afterwards, false)], ..job("prod") }).shows("Q  AWS::SQS::Queue");
+
+    for (resources, code, comment) in [
+        (json!({ "T": { "Type": "AWS::SNS::Topic" } }), "DataLossRefused", "A deploy would be refused"),
+        (json!({ "T": { "Type": "AWS::SNS::Topik" } }), "UnsupportedResourceType", "The plan has failed"),
+    ] {
+        let runner = Runner::new(&world, name, &app(&resources));
+        runner.run(&job("comment")).refuses(code);
+        assert!(runner.take("comment").contains(comment));
+    }
+}
+
+/// A checkout of an app, with the programs that its pipeline calls.
+struct Runner<'w> {
+    world: &'w World,
+    folder: PathBuf,
+    app: PathBuf,
+}
+
+impl<'w> Runner<'w> {
+    fn new(world: &'w World, name: &str, app: &App) -> Self {
+        let (app, folder) = (folder(world, &format!("{name}-app"), app), world.aws.folder().join(name));
+        let _earlier = fs::remove_dir_all(&folder);
+        fs::create_dir_all(folder.join("programs")).unwrap();
+        fs::write(folder.join("cdk.json"), "{}").unwrap();
+        for program in
+            ["cdk", "npx", "npm", "aws", "gh", "curl", "chmod"].map(|it| folder.join("programs").join(it))
+        {
+            fs::write(&program, PROGRAM).unwrap();
+            fs::set_permissions(program, fs::Permissions::from_mode(0o755)).unwrap();
+        }
+        Self { world, folder, app }
+    }
+
+    /// Reads a file that the programs have written, and removes it.
+    fn take(&self, file: &str) -> String {
+        let text = fs::read_to_string(self.folder.join(file)).unwrap();
+        fs::remove_file(self.folder.join(file)).unwrap();
+        text
+    }
+
+    /// Runs the steps of a job as the pipelines do. Returns what the first one has said.
+    fn run(&self, Job { role, steps }: &Job) -> Said {
+        let api = self.world.aws.api();
+        let session =
+            api.query(Query::Sts, "AssumeRole", &[("RoleArn", role), ("RoleSessionName", "job")]).unwrap();
+        let cdkdctl = api.cdkdctl().unwrap();
+        let programs = [&self.folder.join("programs"), Path::new(cdkdctl.get_program()).parent().unwrap()];
+        let path =
+            format!("{}:{}:{}", programs[0].display(), programs[1].display(), std::env::var("PATH").unwrap());
+        let run = |script: &str| {
+            assert!(!script.contains("${{"), "{script}");
+            let credentials = [
+                ("AWS_ACCESS_KEY_ID", "AccessKeyId"),
+                ("AWS_SECRET_ACCESS_KEY", "SecretAccessKey"),
+                ("AWS_SESSION_TOKEN", "SessionToken"),
+            ];
+            let files = ["GITHUB_OUTPUT", "GITHUB_STEP_SUMMARY", "AWS_WEB_IDENTITY_TOKEN_FILE"];
+            Said::of(
+                Command::new("bash")
+                    .args(["-eo", "pipefail", "-c", script])
+                    .current_dir(&self.folder)
+                    .envs(cdkdctl.get_envs().filter_map(|(name, value)| Some((name, value?))))
+                    .envs(credentials.map(|(variable, field)| {
+                        (variable, session.get(&format!("Credentials/{field}")).unwrap())
+                    }))
+                    .envs(files.map(|name| (name, self.folder.join(name))))
+                    .env("PATH", &path)
+                    .env("APP", &self.app),
+            )
+        };
+        let first = run(&steps[0].0);
+        for (script, always) in &steps[1..] {
+            assert!(always, "a later step would be skipped after a failure: {script}");
+            run(script).shows("");
+        }
+        first
+    }
 }

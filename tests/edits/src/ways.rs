@@ -85,7 +85,7 @@ fn asks_about_loss(shown: &str) -> bool {
     shown.rsplit_once("needs your approval").is_some_and(|(_, reasons)| reasons.contains("data"))
 }
 
-/// Runs the two commands of the example for GitHub. A mapping file takes the place of `--moves auto`.
+/// Runs the two commands with which the example for GitHub deploys `Prod`, for both stages. A mapping file takes the place of `--moves auto`.
 fn run_pipeline(account: &Account, arguments: &[String]) -> Result<Attempt> {
     let page = std::fs::read_to_string(workspace::root().join("docs/pipelines.md"))
         .map_err(|error| error.to_string())?;
@@ -94,7 +94,8 @@ fn run_pipeline(account: &Account, arguments: &[String]) -> Result<Attempt> {
         let found = example.find(start).and_then(|at| example[at..].split([';', '\n']).next());
         found.ok_or_else(|| format!("the first example in docs/pipelines.md has no `{start}`"))
     };
-    let (mut plan, deploy) = (command("cdkdctl plan ")?.to_owned(), command("cdkdctl deploy ")?);
+    let (plan, deploy) = (command("cdkdctl plan cdk.out ")?, command("cdkdctl deploy --plan ")?);
+    let mut plan = plan.split(" --markdown").next().unwrap_or_default().replace(" cdk.out 'Prod/**'", "");
     if arguments.iter().any(|argument| argument == "--moves") {
         plan = plan.replace(" --moves auto", "");
     }

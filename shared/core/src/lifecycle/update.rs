@@ -143,7 +143,7 @@ impl Engine<'_> {
         if Safeguard::KeepForeignTags.is_on() {
             plan::keep_tags_of_others(&target.schema, (&self.record(), state), live, patch)?;
         }
-        plan::keep_items_of_others((&self.record(), state), live, patch)
+        plan::keep_items_of_others(state, live, patch)
     }
 
     async fn update_custom(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {

@@ -284,7 +284,7 @@ mod tests {
     use crate::provider::ProviderKind;
 
     use super::*;
-    use crate::name::RecordKey;
+
     use crate::schema::lookup;
     use crate::state::ResourceState;
 
@@ -378,8 +378,7 @@ mod tests {
         );
         let mut role = ResourceState::new("AWS::IAM::Role", "r");
         role.set_properties(before);
-        let record = Record::new(&RecordKey::parse("S", "us-east-1").unwrap());
-        keep_items_of_others((&record, &role), &live, &mut patch).unwrap();
+        keep_items_of_others(&role, &live, &mut patch).unwrap();
         let kept = [
             json!({"op": "add", "path": "/Policies", "value": [policy("own", "a"), policy("DefaultPolicy", "c")]}),
             json!({"op": "add", "path": "/ManagedPolicyArns", "value": ["arn:other"]}),
@@ -387,7 +386,7 @@ mod tests {
         ];
         assert_eq!(patch, kept);
         let masked = json!({"Policies": [policy("Other", "***")]});
-        assert!(keep_items_of_others((&record, &role), &masked, &mut patch).is_err());
+        assert!(keep_items_of_others(&role, &masked, &mut patch).is_err());
     }
 
     #[test]
@@ -483,22 +482,24 @@ mod tests {
 
     #[test]
     fn an_update_of_a_security_group_keeps_the_rules_of_other_resources() {
+        use crate::plan::live::{compare::Difference, owners::accept_items};
+
         let rule = |port: u16| json!({"IpProtocol": "tcp", "FromPort": port, "ToPort": port, "CidrIp": "10.0.0.0/8"});
-        let mut record = Record::new(&RecordKey::parse("S", "us-east-1").unwrap());
-        let mut other = ResourceState::new("AWS::EC2::SecurityGroupEgress", "sgr");
-        other.set_properties(json!({"GroupId": "sg", "IpProtocol": "tcp", "FromPort": 443, "ToPort": 443, "CidrIp": "10.0.0.0/8"}));
-        record.put_resource("Rule", other);
-        record.set_deploy(&crate::state::Deploy { has_accepted_changes: true, ..Default::default() });
         let ports = |before: &[u16], live: &[Value], wanted: &[u16], is_by_hand: bool| -> Vec<Value> {
             let rules = |ports: &[u16]| ports.iter().map(|port| rule(*port)).collect::<Vec<_>>();
             let mut state = ResourceState::new("AWS::EC2::SecurityGroup", "sg");
             state.set_properties(json!({"SecurityGroupEgress": rules(before)}));
             if is_by_hand {
-                state.add_changed_by_hand(["SecurityGroupEgress"]);
+                let added = Difference {
+                    property: "SecurityGroupEgress".to_owned(),
+                    before: None,
+                    now: Some(rule(25)),
+                };
+                accept_items(&mut state, &json!({"SecurityGroupEgress": rules(&[80, 25])}), &[added]);
             }
             let mut patch = [json!({"op": "add", "path": "/SecurityGroupEgress", "value": rules(wanted)})];
             let live = json!({"SecurityGroupEgress": live});
-            keep_items_of_others((&record, &state), &live, &mut patch).unwrap();
+            keep_items_of_others(&state, &live, &mut patch).unwrap();
             patch[0]["value"].as_array().unwrap().iter().map(|rule| rule["FromPort"].clone()).collect()
         };
         let mut described = rule(80);

@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use super::compare::{Difference, changed_properties, deployed};
 use super::resource::{Resource, of_state};
+use super::same::is_same_scalar;
 use crate::resource_types::{ListedItem, ListedResources, facts, is_listed};
 use crate::services::is_same_rule;
 use crate::state::{Record, ResourceState};
@@ -87,11 +88,16 @@ fn item_of(listed: &ListedResources, resource: &Resource) -> Value {
     }
 }
 
+/// `one` is the item as it was deployed, and `other` as AWS has it.
 fn is_same_item(listed: &ListedResources, one: &Value, other: &Value) -> bool {
     match listed.item {
         ListedItem::Identifier => one == other,
         ListedItem::Property(name) => one.get(name).unwrap_or(one) == other.get(name).unwrap_or(other),
-        ListedItem::Rule => is_same_rule(one, other),
+        ListedItem::Rule => {
+            let mut fields = one.as_object().into_iter().flatten();
+            is_same_rule(one, other)
+                || fields.all(|(name, value)| is_same_scalar(name, value, &other[name], false))
+        }
     }
 }
 
@@ -120,7 +126,8 @@ mod tests {
                 "p|web",
                 json!({"PolicyName": "p", "RoleName": "web", "PolicyDocument": {}}),
             ),
-            resource("AWS::IAM::ManagedPolicy", "arn:m", json!({})),
+            resource("AWS::IAM::ManagedPolicy", "arn:m", json!({"Roles": ["web"]})),
+            resource("AWS::IAM::ManagedPolicy", "arn:n", json!({"Roles": ["other"]})),
             resource(
                 "AWS::EC2::SecurityGroupIngress",
                 "sgr-1",
@@ -151,5 +158,9 @@ mod tests {
             without_other_resources(&resource(type_name, identifier, json!({})), &mut rest, &all);
             assert_eq!(rest, left, "{found}");
         }
+        let own = json!({"ManagedPolicyArns": ["arn:m"]});
+        let mut found = own.clone();
+        without_other_resources(&resource("AWS::IAM::Role", "web", own.clone()), &mut found, &all);
+        assert_eq!(found, own, "what its own template attaches stays");
     }
 }

@@ -1,0 +1,177 @@
+//! People see all that they approve, and afterwards what has happened. The apps are those of the real CDK in `tests/apps/cases`.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use cdkd_e2e::{App, Gate, QUEUE, Stack, world, world_of_cloud_control};
+use cdkd_fault_proxy::{Rule, When};
+use serde_json::{Value, json};
+
+use crate::approval::on_terminal;
+use crate::cdk_edits::cdkdctl;
+use crate::command::{folder, run, text};
+
+fn words(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[track_caller]
+fn has(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(words(text).contains(part), "`{part}` is missing:\n{text}");
+    }
+}
+
+#[test]
+fn a_second_holder_of_a_policy_needs_an_approval() {
+    let world = world();
+    cdkdctl(&world, "deploy holders/1").shows("deployed");
+    for (step, gain) in [
+        (2, "+ Holders/Guest may * on *"),
+        (3, "+ everybody may sqs:SendMessage on *, in the policy of Holders/Closed"),
+    ] {
+        let said = cdkdctl(&world, &format!("deploy holders/{step} --require-approval broadening"))
+            .refuses("ApprovalRequired");
+        has(&said, &[&format!("! permissions {gain} total")]);
+        cdkdctl(&world, &format!("deploy holders/{step}")).shows("1 updated");
+    }
+    let said = cdkdctl(&world, "plan holders/5 --security-only").shows("widens permissions");
+    has(
+        &said,
+        &[
+            "Holders/Set gets the policy arn:aws:iam::aws:policy/AdministratorAccess",
+            "Holders/Assigned grants access",
+        ],
+    );
+}
+
+#[test]
+fn every_setting_of_a_stack_is_part_of_the_plan() {
+    let world = world();
+    cdkdctl(&world, "deploy settings/1").shows("deployed");
+    cdkdctl(&world, "plan settings/1 --fail").shows("Nothing to change");
+    let said = cdkdctl(&world, "deploy settings/2 --require-approval any-change").refuses("ApprovalRequired");
+    has(&said, &["~ TerminationProtection: true → false", "Settings loses its termination protection"]);
+    run(world.aws.api(), &["destroy", "Settings", "--yes"]).refuses("TerminationProtected");
+    let topic = "arn:aws:sns:us-east-1:123456789012:deploys";
+    let said = cdkdctl(&world, &format!("plan settings/3 --tags team=web --notification-arns {topic}"))
+        .shows("Summary");
+    has(
+        &said,
+        &[
+            "+ Tags.team: \"web\"",
+            topic,
+            "~ DeletionPolicy: \"Retain\" → \"Delete\"",
+            "Settings/Jobs is no longer retained",
+        ],
+    );
+    cdkdctl(&world, "deploy settings/3").shows("deployed");
+    cdkdctl(&world, "plan settings/3 --fail").shows("Nothing to change");
+}
+
+#[test]
+fn constructs_are_named_from_the_plan_to_the_destroy() {
+    let world = world_of_cloud_control();
+    let run = |line: &str| run(world.aws.api(), &line.split(' ').collect::<Vec<_>>());
+    let list = cdkdctl(&world, "ls granted/2 --show-dependencies").shows("Dev/GrantApi");
+    has(&list, &["Dev/GrantApi (Dev-GrantApi) depends on Dev/GrantData"]);
+    cdkdctl(&world, "deploy granted/1").shows("deployed");
+    let plan = cdkdctl(&world, "plan granted/2").shows("Summary");
+    has(
+        &plan,
+        &[
+            "on Dev/GrantData/Files.Arn,",
+            "+ Dev-GrantApi uses the ARN of Dev/GrantData/Files",
+            "account 123456789012",
+        ],
+    );
+    assert!(!plan.contains("ExportsOutput") && !plan.contains("after the deploy of"), "{plan}");
+    cdkdctl(&world, "plan granted/2 -v").shows("ExportsOutput");
+
+    let id = plan.split("--plan ").nth(1).unwrap().lines().next().unwrap();
+    let result = run(&format!("deploy --plan {id}")).shows("Note = one\\n::error::two");
+    assert!(!result.contains("ExportsOutput"), "{result}");
+    run("outputs Dev-GrantData --json").shows("ExportsOutput");
+    has(&run("runs -n 1").shows("deployed"), &["deploy Dev-GrantData Dev-GrantApi (plan"]);
+    has(&run("logs").shows("created"), &["Dev/GrantData/Files AWS::S3::Bucket"]);
+    let page = world.aws.folder().join("granted.html");
+    run(&format!("timeline --html {}", text(&page))).shows("granted.html");
+    assert!(std::fs::read_to_string(page).unwrap().contains("Dev/GrantData/Files"));
+    run("uses Dev-GrantData").shows("Dev-GrantApi (us-east-1) uses the ARN of Dev/GrantData/Files");
+
+    let all: Vec<Value> =
+        serde_json::from_str(&run("resources Dev-GrantData --json").shows("console")).unwrap();
+    let table = all.iter().find(|it| it["path"] == "Dev/GrantData/Inner/Orders").unwrap();
+    let described = json!({ "TableName": table["physicalId"] });
+    let arn = &world.aws.api().json(cdkd_test_support::Json::DynamoDb, "DescribeTable", &described).unwrap()
+        ["Table"]["TableArn"];
+    for name in [arn, &table["physicalId"]] {
+        let found = run(&format!("resources {}", name.as_str().unwrap()))
+            .shows("https://console.aws.amazon.com/dynamodbv2/");
+        has(&found, &["Dev/GrantData/Inner/Orders AWS::DynamoDB::Table in Dev-GrantData (us-east-1)"]);
+    }
+    run("resources no-such-thing").refuses("neither a deployed stack");
+
+    let (_, screen) = on_terminal(&world, &["destroy", "Dev-GrantData", "Dev-GrantApi"], "n\n");
+    has(&screen, &["more without data", "- Dev/GrantData/Inner/Orders AWS::DynamoDB::Table ! holds data"]);
+    has(
+        &run("destroy Dev-GrantData Dev-GrantApi --dry-run").shows("data loss"),
+        &["Dev/GrantData/Inner/Orders (AWS::DynamoDB::Table)"],
+    );
+
+    let state = || {
+        let all: Vec<Value> = serde_json::from_str(&run("status --json").shows("state")).unwrap();
+        all.iter().find(|it| it["stack"] == "Dev-GrantData").unwrap()["state"].clone()
+    };
+    world.fail("AWS::S3::Bucket", "DELETE", "");
+    run("destroy Dev-GrantData Dev-GrantApi --yes").refuses("not today");
+    assert_eq!(state(), "destroy incomplete");
+    cdkdctl(&world, "deploy granted/2").shows("deployed");
+    assert_eq!(state(), "deployed");
+}
+
+#[test]
+fn a_declined_second_plan_says_what_the_first_has_done() {
+    let world = world();
+    // The second stack reads a parameter that the first one changes, which no plan can foresee.
+    let app = |name: &str| {
+        let setting = json!({ "Type": "AWS::SSM::Parameter", "Properties": { "Name": "/declined/name", "Type": "String", "Value": name } });
+        let queue = json!({ "Type": QUEUE, "Properties": { "QueueName": { "Ref": "Name" } } });
+        let parameters =
+            json!({ "Name": { "Type": "AWS::SSM::Parameter::Value<String>", "Default": "/declined/name" } });
+        let reader =
+            Stack::new("DeclinedReader", &json!({ "Parameters": parameters, "Resources": { "Q": queue } }));
+        App::from([
+            Stack::with("DeclinedWriter", &json!({ "P": setting })),
+            reader.after(&["DeclinedWriter"]),
+        ])
+    };
+    world.deploy(app("declined-one"));
+    let url = world.physical_id("DeclinedReader", "Q");
+    let second = folder(&world, "declined", &app("declined-two"));
+    let (succeeded, screen) =
+        on_terminal(&world, &["deploy", text(&second), "--require-approval", "any-change"], "y\nn\n");
+    assert!(!succeeded && world.queue_lives(&url) && !screen.contains("nothing was changed"), "{screen}");
+    has(
+        &screen,
+        &["DeclinedWriter us-east-1: deployed (1 updated)", "has already changed DeclinedWriter (us-east-1)"],
+    );
+}
+
+#[test]
+fn a_stopped_destroy_is_not_called_deployed() {
+    let world = world();
+    let queues = json!({ "A": { "Type": QUEUE }, "B": { "Type": QUEUE, "DependsOn": "A" } });
+    world.deploy(Stack::with("HalfGone", &queues));
+    let gate = Gate::at(&world, Rule::on("sqs", "DeleteQueue"), 2, When::Before);
+    let execution = world.aws.api().start("cdkd-destroy", &json!({ "stacks": ["HalfGone"] })).unwrap();
+    gate.wait();
+    assert_eq!((world.record("HalfGone")["destroying"].clone(), world.queues("HalfGone")), (json!(true), 1));
+    world.aws.api().stop(&execution).unwrap();
+    drop(gate);
+    let status = run(world.aws.api(), &["status"]).shows("HalfGone");
+    assert!(
+        !status.lines().any(|line| line.starts_with("HalfGone") && line.ends_with("deployed")),
+        "{status}"
+    );
+    world.destroy("HalfGone");
+}

@@ -1,0 +1,36 @@
+// Runs at the end of a page, and puts what is wrong with its layout into the title.
+(() => {
+  const faults = [];
+  const all = (selector) => [...document.querySelectorAll(selector)].filter((it) => it.getClientRects().length);
+  const box = (element) => element.getBoundingClientRect();
+  const overlap = (a, b) => a.left < b.right - 1 && b.left < a.right - 1 && a.top < b.bottom - 1 && b.top < a.bottom - 1;
+  const size = (element) => parseFloat(getComputedStyle(element).fontSize);
+
+  if (document.documentElement.scrollWidth > innerWidth) faults.push("it is wider than the window");
+  if (/[\u202a-\u202e\u2066-\u2069]/.test(document.body.textContent)) faults.push("a character reverses its text");
+  const labels = all("svg .label");
+  const others = [...all(".box rect"), ...labels].map((element) => [element, box(element)]);
+  for (const label of labels) {
+    const own = box(label);
+    if (others.some(([other, place]) => other !== label && overlap(own, place))) faults.push(`"${label.textContent}" covers something`);
+  }
+  for (const text of all(".box text")) {
+    if (box(text).right > box(text.parentNode.querySelector("rect")).right) faults.push(`"${text.textContent}" leaves its box`);
+  }
+  for (const cell of all("td")) {
+    const range = document.createRange();
+    range.selectNodeContents(cell);
+    const isBroken = box(range).height > 2 * size(cell) && getComputedStyle(cell).whiteSpace !== "nowrap";
+    if (isBroken && box(cell).width < 8 * size(cell)) faults.push(`"${cell.textContent}" is squeezed`);
+  }
+  for (const label of all("dt")) {
+    const range = document.createRange();
+    range.selectNodeContents(label);
+    if (range.getClientRects().length > 1) faults.push(`"${label.textContent}" is broken`);
+  }
+  for (const warning of all(".warning dd")) {
+    if (size(warning) < size(document.body)) faults.push("a warning is in small print");
+    if (box(warning).top > innerHeight) faults.push("a warning is below the first screen");
+  }
+  document.title = JSON.stringify(faults);
+})();
