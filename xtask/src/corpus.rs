@@ -7,10 +7,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use cdkd_core::assembly::Request;
 use cdkd_core::assembly::asset_manifest::AssetManifest;
 use cdkd_core::assembly::input::StackValues;
 use cdkd_core::assembly::source::{Source, open};
+use cdkd_core::assembly::{Request, SelectedStack};
 use cdkd_core::assets::rewrite::Constants;
 use cdkd_core::assets::table::{AssetRedirections, DeployTarget, Storage, keys};
 use cdkd_core::state::Record;
@@ -146,8 +146,8 @@ const REFUSALS: &[Code] = &[
     Code::WrongAccount,
 ];
 
-/// Plans every stack of an assembly, new and after a simulated deploy. Returns how many stacks and resources it has.
-fn plan(folder: &Path) -> cdkd_core::Result<(usize, usize)> {
+/// Reads all stacks of an assembly.
+pub fn stacks_in(folder: &Path) -> cdkd_core::Result<Vec<SelectedStack>> {
     let request = |account: &str| {
         Ok::<_, Error>(Request {
             publish_only: false,
@@ -168,8 +168,13 @@ fn plan(folder: &Path) -> cdkd_core::Result<(usize, usize)> {
         }
         other => other?,
     };
+    Ok(selection.stacks)
+}
+
+/// Plans every stack of an assembly, new and after a simulated deploy. Returns how many stacks and resources it has.
+fn plan(folder: &Path) -> cdkd_core::Result<(usize, usize)> {
     let (mut stacks, mut resources) = (0, 0);
-    for stack in &selection.stacks {
+    for stack in &stacks_in(folder)? {
         let paper = Paper::of(stack)?;
         let first = paper.plan(&Record::new(&stack.key()))?;
         if first.text.lines().any(|line| line.chars().count() > 80) {

@@ -16,6 +16,7 @@ mod fuzz;
 #[cfg(test)]
 mod layers;
 mod local;
+mod permissions;
 mod picture;
 mod recordings;
 #[cfg(test)]
@@ -41,6 +42,8 @@ enum Command {
     Demo,
     /// Plans every cloud assembly in a folder without AWS, and redirects its assets
     Corpus(corpus::Arguments),
+    /// Checks that plans show at least the permissions that `cdk diff --security-only` shows
+    Permissions(permissions::Arguments),
     /// Checks references, drift and patches against recordings of real resources
     Recordings(recordings::Arguments),
     /// Installs cdkd on an emulator from the archive of a release and with `cargo install --git`, and deploys an app
@@ -84,6 +87,7 @@ fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
         Command::Demo => demo::run(),
         Command::Corpus(arguments) => corpus::run(&arguments),
+        Command::Permissions(arguments) => permissions::run(&arguments),
         Command::Recordings(arguments) => recordings::run(&arguments),
         Command::TryRelease => release::run(),
         Command::Verify(arguments) => verify::run(&arguments),

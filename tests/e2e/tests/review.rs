@@ -163,10 +163,11 @@ fn a_stopped_destroy_is_not_called_deployed() {
     let queues = json!({ "A": { "Type": QUEUE }, "B": { "Type": QUEUE, "DependsOn": "A" } });
     world.deploy(Stack::with("HalfGone", &queues));
     let gate = Gate::at(&world, Rule::on("sqs", "DeleteQueue"), 2, When::Before);
-    let execution = world.aws.api().start("cdkd-destroy", &json!({ "stacks": ["HalfGone"] })).unwrap();
+    let execution =
+        world.aws.api().start_execution("cdkd-destroy", &json!({ "stacks": ["HalfGone"] })).unwrap();
     gate.wait();
     assert_eq!((world.record("HalfGone")["destroying"].clone(), world.queues("HalfGone")), (json!(true), 1));
-    world.aws.api().stop(&execution).unwrap();
+    world.aws.api().stop_execution(&execution).unwrap();
     drop(gate);
     let status = run(world.aws.api(), &["status"]).shows("HalfGone");
     assert!(
