@@ -68,6 +68,8 @@ module.exports = {
   "revoke-queue": off("sendsJobs"),
   "attach-managed-policy": on("traced"),
   "detach-managed-policy": off("traced"),
+  "share-policy": on("policyShared"),
+  "unshare-policy": off("policyShared"),
   "add-bucket-policy": on("reportsPolicy"),
   "remove-bucket-policy": off("reportsPolicy"),
 

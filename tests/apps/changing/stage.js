@@ -175,6 +175,8 @@ class Shop extends cdk.Stage {
 
     const seeder = new lambda.Function(stack, "Seeder", inline(`${SEED_HANDLER}# Release ${state.seedCode}\n`));
     seeder.addToRolePolicy(new iam.PolicyStatement({ actions: ["ssm:PutParameter", "ssm:DeleteParameter"], resources: ["*"] }));
+    const roles = [seeder.role, ...(state.policyShared ? [worker.role] : [])];
+    new iam.Policy(stack, "Metrics", { roles, statements: [new iam.PolicyStatement({ actions: ["cloudwatch:PutMetricData"], resources: ["*"] })] });
     if (!state.unseeded) {
       const properties = { Value: cdk.Fn.join(" ", [`${state.seed}`, this.stores.orders.tableName]) };
       new cdk.CustomResource(stack, state.seedId, { serviceToken: seeder.functionArn, properties }).node.addDependency(seeder);

@@ -15,6 +15,7 @@ pub struct Plan {
     rows: Vec<(String, Value)>,
     /// The new addresses of resources by their old ones.
     moves: BTreeMap<String, String>,
+    widens_permissions: bool,
 }
 
 impl Plan {
@@ -26,7 +27,8 @@ impl Plan {
         let moves = stacks.iter().flat_map(|stack| items(&stack["moves"]));
         let address = |it: &Value| format!("{}.{}", text(&it["stack"]), text(&it["logicalId"]));
         let moves = moves.map(|it| (address(&it["from"]), address(&it["to"])));
-        Self { rows: rows.collect(), moves: moves.collect() }
+        let widens_permissions = stacks.iter().any(|stack| !items(&stack["rights"]).is_empty());
+        Self { rows: rows.collect(), moves: moves.collect(), widens_permissions }
     }
 
     /// Returns the addresses whose data may be lost, with their types.
@@ -70,6 +72,11 @@ impl Plan {
 pub fn check(plan: &Plan, before: &Snapshot, after: &Snapshot) -> Result<()> {
     let mut faults = unannounced(plan, before, after);
     faults.extend(not_done(plan, before, after));
+    let policies =
+        |it: &Snapshot| it.inventory.resources.keys().filter(|id| id.r#type == "AWS::IAM::Policy").count();
+    if policies(after) > policies(before) && !plan.widens_permissions {
+        faults.push("a role has another policy, but no permission was shown as wider".to_owned());
+    }
     super::none("the plan was not true", &faults)
 }
 

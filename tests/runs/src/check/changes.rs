@@ -177,7 +177,26 @@ impl Scene<'_> {
     }
 
     fn check_destroy(&self, run: &Run, stack: StackName) -> Checked {
-        if run.outcome(stack) != "destroyed" {
+        let (after, outcome) = (self.after.stack(stack), run.outcome(stack));
+        let has_deleted = |change: &Change| {
+            change.operation == Operation::Delete
+                && change.result.is_ok()
+                && !change.actor.recovers
+                && change.actor.stack.parse() == Ok(stack)
+        };
+        let is_half_gone = run.intent.command == Command::Destroy
+            && self.before.stack(stack).has_record
+            && after.has_record
+            && self.changes.iter().any(has_deleted);
+        let is_true = if after.is_being_destroyed {
+            !["deployed", "unchanged"].contains(&outcome)
+        } else {
+            !is_half_gone
+        };
+        ensure(is_true, (Invariant::SuccessMeansTheTemplate, "the status is wrong about a destroy"), || {
+            stack.to_string()
+        })?;
+        if outcome != "destroyed" {
             return Ok(());
         }
         let is_left = |(_, it): &(_, &crate::aws::cloud::Resource)| {

@@ -34,6 +34,8 @@ pub struct Seen {
     /// The other stacks in its moves that are not finished.
     partners: BTreeSet<StackName>,
     pub is_protected: bool,
+    /// Whether `cdkdctl status` says that its destroy is incomplete.
+    pub is_being_destroyed: bool,
     pub version: Option<usize>,
     pub parameter: String,
     /// The physical ids by the paths of the resources.
@@ -96,6 +98,7 @@ impl Seen {
         let text = record.to_string();
         self.is_moving |= text.contains("\"departure\":") || text.contains("\"arrival\":");
         self.is_protected |= record["deploy"]["terminationProtection"] == true;
+        self.is_being_destroyed |= record["destroying"] == true;
         self.rows.push_str(&text);
     }
 }
