@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use cdkd_e2e::{App, Gate, QUEUE, Stack, world, world_of_cloud_control};
+use cdkd_e2e::{App, Gate, Handler, QUEUE, Stack, success, world, world_of_cloud_control};
 use cdkd_fault_proxy::{Rule, When};
 use serde_json::{Value, json};
 
@@ -175,4 +175,42 @@ fn a_stopped_destroy_is_not_called_deployed() {
         "{status}"
     );
     world.destroy("HalfGone");
+}
+
+#[test]
+fn a_permission_from_a_response_or_a_deleted_denial_needs_an_approval() {
+    let world = world();
+    let handler = Handler::new(&world, "trusting", |event| {
+        Some(success(event, "echo", &json!({ "Data": { "Who": event["ResourceProperties"]["Who"] } })))
+    });
+    let app = |who: &str, has_denial: bool| {
+        let trust = json!({ "Effect": "Allow", "Action": "sts:AssumeRole", "Principal": { "AWS": { "Fn::GetAtt": ["Echo", "Who"] } } });
+        let mut resources = json!({
+            "Echo": { "Type": "Custom::Echo", "Properties": { "ServiceToken": handler.token, "Who": format!("arn:aws:iam::{who}:root") } },
+            "Role": { "Type": "AWS::IAM::Role", "Properties": { "AssumeRolePolicyDocument": { "Statement": [trust] } } },
+            "Files": { "Type": "AWS::S3::Bucket" },
+        });
+        if has_denial {
+            let objects = json!({ "Fn::Sub": "${Files.Arn}/*" });
+            let denial = json!({ "Effect": "Deny", "Action": "s3:DeleteObject", "Principal": "*", "Resource": objects });
+            let properties =
+                json!({ "Bucket": { "Ref": "Files" }, "PolicyDocument": { "Statement": [denial] } });
+            resources["Policy"] = json!({ "Type": "AWS::S3::BucketPolicy", "Properties": properties });
+        }
+        folder(&world, "trusting", &Stack::with("Trusting", &resources).into())
+    };
+    let deploy = |app: &std::path::Path| {
+        run(world.aws.api(), &["deploy", text(app), "--require-approval", "broadening"])
+    };
+    run(world.aws.api(), &["deploy", text(&app("123456789012", true))]).shows("deployed");
+    deploy(&app("123456789012", true)).shows("unchanged");
+    has(
+        &deploy(&app("999999999999", true)).refuses("ApprovalRequired"),
+        &["(may change with `Echo.Who`) may sts:AssumeRole on Role"],
+    );
+    has(
+        &deploy(&app("123456789012", false)).refuses("ApprovalRequired"),
+        &["everybody is no longer denied s3:DeleteObject"],
+    );
+    world.destroy("Trusting");
 }

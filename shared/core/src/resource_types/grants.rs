@@ -36,6 +36,23 @@ const GRANTING: &[(&str, &[&str])] = &[
     ("AWS::VerifiedPermissions::Policy", &[]),
 ];
 
+/// The settings that open a resource to everybody, each as a type, a JSON pointer and the value that does so.
+const OPENING: &[(&str, &str, &str)] = &[
+    ("AWS::ApiGateway::Method", "/AuthorizationType", "NONE"),
+    ("AWS::ApiGatewayV2::Route", "/AuthorizationType", "NONE"),
+    ("AWS::Lambda::Url", "/AuthType", "NONE"),
+    ("AWS::RDS::DBInstance", "/PubliclyAccessible", "true"),
+    ("AWS::S3::Bucket", "/PublicAccessBlockConfiguration/BlockPublicAcls", "false"),
+    ("AWS::S3::Bucket", "/PublicAccessBlockConfiguration/BlockPublicPolicy", "false"),
+    ("AWS::S3::Bucket", "/PublicAccessBlockConfiguration/IgnorePublicAcls", "false"),
+    ("AWS::S3::Bucket", "/PublicAccessBlockConfiguration/RestrictPublicBuckets", "false"),
+];
+
+/// Returns the settings that open a resource of a type to everybody, as JSON pointers with their values.
+pub fn open_settings(type_name: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
+    OPENING.iter().filter(move |(name, ..)| *name == type_name).map(|(_, pointer, value)| (*pointer, *value))
+}
+
 /// Returns the properties in which each new item is a permission. The list is empty if the resource as a whole is one.
 pub fn granting_properties(type_name: &str) -> Option<&'static [&'static str]> {
     GRANTING.iter().find(|(name, _)| *name == type_name).map(|(_, properties)| *properties)

@@ -47,7 +47,7 @@ pub use companions::{Companion, OnDelete, companion};
 pub use console::{console_link, recorded_arn};
 pub use data::holds_data;
 pub use databases::is_table_stream;
-pub use grants::granting_properties;
+pub use grants::{granting_properties, open_settings};
 pub use iam::is_of_iam;
 pub use load_balancing::is_list_of_settings;
 pub use snapshots::{Snapshot, snapshot};

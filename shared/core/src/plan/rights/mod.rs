@@ -5,14 +5,17 @@ mod statements;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 
 pub use self::statements::{changed_statements, has_denials};
 use self::statements::{denies, in_property, list, properties, uncovered};
 use super::{Operation, Plan, Step};
-use crate::resource_types::{Grant, facts, granting_properties};
+use crate::json::scalar;
+use crate::resource_types::{Grant, facts, granting_properties, open_settings};
+use crate::schema::is_custom;
+use crate::services::rules_of_new_group;
 use crate::value::same;
 
 /// The properties that name the identities to which a policy belongs.
@@ -97,21 +100,42 @@ impl Widening<'_> {
 /// the resources to which a policy is attached. `what` is the whole statement or rule, or the ARN of a policy or a role.
 /// `gained` is the statement without what was allowed before.
 ///
-/// `denying` are the physical ids of the resources on record that deny something.
-pub(super) fn widened(plan: &Plan, denying: &BTreeSet<String>) -> Vec<Value> {
-    let steps = plan.steps().filter(|step| step.operation == Operation::Delete);
+/// [`Around`](super::show::Around) explains the other arguments.
+pub(super) fn widened(
+    plan: &Plan,
+    denying: &BTreeSet<String>,
+    at_worst: &BTreeMap<String, Value>,
+) -> Vec<Value> {
+    // A policy may have the physical id of its holder.
+    let is_holder = |name: &str| !(is_policy(name) || facts(name).is_attachment || is_custom(name));
+    let steps = plan.steps().filter(|step| step.operation == Operation::Delete && is_holder(&step.type_name));
     let deleted: BTreeSet<&str> = steps.filter_map(|step| step.identifier.as_deref()).collect();
+    let is_role = |step: &&Step| {
+        ["AssumeRolePolicyDocument", "Roles"].iter().any(|name| step.desired.get(name).is_some())
+    };
+    let roles = plan.applies.iter().filter(is_role).map(|step| step.id.as_str()).collect();
+    let others = Others { deleted, denying, roles };
     let of_step = |step: &Step| {
         let before = step.before.as_ref().map_or(&Value::Null, |state| state.properties());
         let after = match step.operation {
             Operation::Adopt | Operation::Note | Operation::Retain => return Vec::new(),
             Operation::Delete => &Value::Null,
-            _ => &step.desired,
+            _ => at_worst.get(&step.id).unwrap_or(&step.desired),
         };
         let models = Models { type_name: &step.type_name, before, after };
-        models.widenings(&deleted, denying).iter().map(|it| it.entry(&step.logical_id)).collect()
+        models.widenings(&others).iter().map(|it| it.entry(&step.logical_id)).collect()
     };
     plan.steps().flat_map(of_step).collect()
+}
+
+/// What has to be known of the other resources of a stack.
+struct Others<'p> {
+    /// The physical ids of those that the plan deletes.
+    deleted: BTreeSet<&'p str>,
+    /// The physical ids of those that deny something.
+    denying: &'p BTreeSet<String>,
+    /// The ids of the roles and instance profiles that the plan shows.
+    roles: Vec<&'p str>,
 }
 
 /// The properties of a resource before and after a step. They are null while it does not exist.
@@ -122,24 +146,20 @@ struct Models<'v> {
 }
 
 impl<'v> Models<'v> {
-    fn widenings(&self, deleted: &BTreeSet<&str>, denying: &BTreeSet<String>) -> Vec<Widening<'v>> {
+    fn widenings(&self, Others { deleted, denying, roles }: &Others<'_>) -> Vec<Widening<'v>> {
         let mut found = self.of_statements(deleted);
         if !self.after.is_null() {
             found.extend(self.of_identity(denying));
-            found.extend(self.of_roles());
+            found.extend(self.of_roles(roles));
             found.extend(self.of_grants());
+            found.extend(self.of_settings());
             found.extend(self.of_type());
         }
         found
     }
 
-    /// Whether the resource is a policy that other resources hold.
-    fn is_policy(&self) -> bool {
-        self.type_name.ends_with("Policy")
-    }
-
     fn holders(&self, model: &'v Value) -> Vec<Holder<'v>> {
-        if !self.is_policy() {
+        if !is_policy(self.type_name) {
             return Vec::new();
         }
         let names_holders = |name: &&str| !LABELS.contains(name) && in_property(model, name).is_empty();
@@ -160,7 +180,7 @@ impl<'v> Models<'v> {
         let stays = |holder: &&Holder<'_>| holder.name.as_str().is_none_or(|name| !deleted.contains(name));
         let staying: Vec<Holder<'v>> = old_holders.iter().filter(stays).copied().collect();
         // A denial does not matter any more once all that it protects is deleted.
-        let is_gone = if self.is_policy() {
+        let is_gone = if is_policy(self.type_name) {
             staying.is_empty() && !old_holders.is_empty()
         } else {
             self.after.is_null()
@@ -206,15 +226,19 @@ impl<'v> Models<'v> {
     }
 
     /// Finds the roles that a resource begins to use. What a new role may do is shown with that role.
-    fn of_roles(&self) -> Vec<Widening<'v>> {
+    fn of_roles(&self, new_roles: &[&str]) -> Vec<Widening<'v>> {
         let names_roles = |name: &&str| {
             let name = name.to_ascii_lowercase();
             ["role", "rolearn", "instanceprofile"].iter().any(|end| name.ends_with(end))
-                || name == "roles" && !self.is_policy()
+                || name == "roles" && !is_policy(self.type_name)
         };
         let roles =
             properties(self.after, self.after).into_iter().filter(names_roles).flat_map(|it| self.added(it));
-        let existing = roles.filter(|role| !role.to_string().contains("(known after `"));
+        let is_new = |role: &str| {
+            let id = role.split_once("(known after `").and_then(|(_, rest)| rest.split(['.', '`']).next());
+            id.is_some_and(|id| new_roles.contains(&id))
+        };
+        let existing = roles.filter(|role| !is_new(&role.to_string()));
         existing.map(|role| Widening::of(Change::UseRole, role)).collect()
     }
 
@@ -241,6 +265,20 @@ impl<'v> Models<'v> {
         vec![Widening::of(Change::Grant, &what.into())]
     }
 
+    /// Finds the settings with which an existing resource is no longer closed to everybody.
+    fn of_settings(&self) -> Vec<Widening<'v>> {
+        let opened = open_settings(self.type_name).filter(|(pointer, open)| {
+            let is_open = |model: &Value| model.pointer(pointer).and_then(scalar).map(|value| value == *open);
+            let (was_open, will_be) = (is_open(self.before), is_open(self.after));
+            !self.before.is_null()
+                && was_open != Some(true)
+                && will_be.unwrap_or(was_open.is_some() && *open != "true")
+        });
+        let setting =
+            |(pointer, open): (&str, &str)| json!({ pointer.rsplit('/').next().unwrap_or(pointer): open });
+        opened.map(|it| Widening::of(Change::Grant, &setting(it))).collect()
+    }
+
     /// Compares the rules of security groups, and the resources that stand for a statement.
     fn of_type(&self) -> Vec<Widening<'v>> {
         let rules = |change: Change, before: &Value, after: &Value| {
@@ -253,10 +291,14 @@ impl<'v> Models<'v> {
         let Self { before, after, .. } = *self;
         match facts(self.type_name).grant {
             Some(Grant::Rules) => {
-                [("SecurityGroupIngress", Change::LetIn), ("SecurityGroupEgress", Change::LetOut)]
-                    .into_iter()
-                    .flat_map(|(field, change)| rules(change, &before[field], &after[field]))
-                    .collect()
+                let (old, new) = (&before["SecurityGroupEgress"], &after["SecurityGroupEgress"]);
+                // A group that loses its last rule lets everything out again.
+                let is_emptied = list(new).is_empty() && !list(old).is_empty();
+                let everything: Value = rules_of_new_group().into_iter().take(1).collect();
+                let mut found =
+                    rules(Change::LetIn, &before["SecurityGroupIngress"], &after["SecurityGroupIngress"]);
+                found.extend(rules(Change::LetOut, old, if is_emptied { &everything } else { new }));
+                found
             }
             Some(Grant::Ingress) => rules(Change::LetIn, before, after),
             Some(Grant::Egress) => rules(Change::LetOut, before, after),
@@ -266,6 +308,11 @@ impl<'v> Models<'v> {
             _ => Vec::new(),
         }
     }
+}
+
+/// Whether the resources of a type are policies that other resources hold.
+fn is_policy(type_name: &str) -> bool {
+    type_name.ends_with("Policy")
 }
 
 /// Returns the items of one list that another one lacks.

@@ -4,8 +4,9 @@ use super::*;
 
 /// Returns the widenings as `change holders…`, with the actions of a statement.
 fn widenings(type_name: &str, before: &Value, after: &Value) -> Vec<String> {
-    let (deleted, denying) = (BTreeSet::from(["deleted"]), BTreeSet::from(["guardrail".to_owned()]));
-    let found = Models { type_name, before, after }.widenings(&deleted, &denying);
+    let denying = &BTreeSet::from(["guardrail".to_owned()]);
+    let others = Others { deleted: BTreeSet::from(["deleted"]), denying, roles: vec!["Role"] };
+    let found = Models { type_name, before, after }.widenings(&others);
     let words = |it: &Widening<'_>| {
         let what = it.what.get("Action").unwrap_or(&it.what).to_string();
         let holders = it.holders.iter().map(|holder| holder.name.to_string());
@@ -80,6 +81,12 @@ fn every_way_to_gain_a_permission_counts() {
         ("Lambda::Function", json!({ "Role": "guest" }), json!({ "Role": "admin" }), "useRole admin"),
         ("Lambda::Function", null.clone(), json!({ "Role": "(known after `Role.Arn`)" }), ""),
         (
+            "Lambda::Function",
+            null.clone(),
+            json!({ "Role": "(known after `Lookup.Arn`)" }),
+            "useRole (known after `Lookup.Arn`)",
+        ),
+        (
             "S3::Bucket",
             json!({}),
             json!({ "AccessControl": "PublicRead" }),
@@ -103,6 +110,31 @@ fn every_way_to_gain_a_permission_counts() {
             null.clone(),
             json!({ "Rules": [{ "Statement": { "GeoMatchStatement": {} } }] }),
             "",
+        ),
+        (
+            "Lambda::Url",
+            json!({ "AuthType": "AWS_IAM" }),
+            json!({ "AuthType": "NONE" }),
+            "grant {AuthType:NONE}",
+        ),
+        (
+            "ApiGateway::Method",
+            json!({ "AuthorizationType": "CUSTOM" }),
+            json!({}),
+            "grant {AuthorizationType:NONE}",
+        ),
+        ("ApiGateway::Method", null.clone(), json!({ "AuthorizationType": "NONE" }), ""),
+        (
+            "S3::Bucket",
+            json!({}),
+            json!({ "PublicAccessBlockConfiguration": { "BlockPublicPolicy": false } }),
+            "grant {BlockPublicPolicy:false}",
+        ),
+        (
+            "EC2::SecurityGroup",
+            json!({ "SecurityGroupEgress": [rule(443, "a")] }),
+            json!({}),
+            "letOut {IpProtocol:-1,CidrIp:0.0.0.0/0}",
         ),
         ("EC2::SecurityGroupIngress", rule(22, "a"), rule(22, "b"), ""),
         (
@@ -142,7 +174,7 @@ proptest! {
     #[test]
     fn a_policy_shows_each_permission_that_somebody_gains((before, old) in any_policy(), (after, new) in any_policy()) {
         let models = Models { type_name: "AWS::IAM::Policy", before: &before, after: &after };
-        let shown: Vec<Value> = models.widenings(&BTreeSet::new(), &BTreeSet::new()).iter().map(|it| it.entry("P")).collect();
+        let shown: Vec<Value> = models.of_statements(&BTreeSet::new()).iter().map(|it| it.entry("P")).collect();
         prop_assert_eq!(shown.is_empty(), new.is_subset(&old));
         for triple in new.difference(&old) {
             let names_it = |entry: &Value| {

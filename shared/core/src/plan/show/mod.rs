@@ -74,6 +74,8 @@ pub struct Around {
     pub paths: BTreeMap<String, String>,
     /// The names of the resources that the stacks of the run have on record.
     pub known: Rc<KnownResources>,
+    /// By id, the properties of the resources that use values which may change during the deploy, with these values as unknown.
+    pub at_worst: BTreeMap<String, Value>,
     /// The physical ids of the resources on record that deny something.
     pub denying: BTreeSet<String>,
     /// The moves into and out of the stack, each as `{from, to, type, physicalId}`.
@@ -131,8 +133,9 @@ pub fn document(plan: &Plan, around: &Around) -> Value {
             entry
         })
         .collect();
-    // A resource that is only checked may well stay as it is.
-    let steps = plan.steps().any(|step| step.operation != Operation::Check);
+    // A resource that is only checked may well stay as it is. If it may widen permissions, somebody has to approve that.
+    let rights = rights::widened(plan, &around.denying, &around.at_worst);
+    let steps = plan.steps().any(|step| step.operation != Operation::Check) || !rights.is_empty();
     let mut document = json!({
         "stack": plan.key.stack.as_str(),
         "region": plan.key.region.as_str(),
@@ -143,7 +146,7 @@ pub fn document(plan: &Plan, around: &Around) -> Value {
         "exports": exports,
         "assets": around.assets,
         "warnings": plan.warnings,
-        "rights": rights::widened(plan, &around.denying),
+        "rights": rights,
     });
     for (field, entries) in
         [("moves", &around.moves), ("offeredMoves", &around.offered), ("ambiguousMoves", &around.ambiguous)]

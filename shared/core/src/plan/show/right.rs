@@ -63,6 +63,7 @@ pub(super) fn rank(right: &Value) -> u8 {
         "allow" if is_public || actions.iter().any(|it| it == "*") || content.get("NotAction").is_some() => 0,
         "attach" if ["Admin", "PowerUser", "FullAccess"].iter().any(|it| text(content).contains(it)) => 0,
         "letIn" if peer(content).ends_with("/0") => 0,
+
         "allow" if actions.iter().any(|it| it.ends_with(":*")) => 1,
         "noLongerDeny" | "detach" | "unbind" | "grant" => 1,
         // Almost every function has these.

@@ -6,11 +6,13 @@ use indexmap::IndexSet;
 use serde_json::{Map, Value, json};
 
 use crate::plan::show::{Difference, differences};
-use crate::plan::{self, Plan, show};
+use crate::plan::{self, Plan, PlannedResources, show};
 use crate::references::exports::Why;
 use crate::run::steps::resolve::{Planned, UnplannedStack};
+use crate::schema;
 use crate::state::Record;
 use crate::state::tree::{id, key_of};
+use crate::template::{Doubt, ValueSources};
 
 impl UnplannedStack {
     /// Returns the assets, outputs and exports that are shown with a plan. `consumers` are those of its
@@ -24,6 +26,7 @@ impl UnplannedStack {
             account: Some(self.routing.account.to_string()),
             settings: self.settings(&planned.plan),
             policies: self.policies(&planned.plan),
+            at_worst: self.at_worst(&planned.plan),
             ..show::Around::default()
         };
         for (path, part) in &planned.parts {
@@ -104,6 +107,21 @@ impl UnplannedStack {
             }
         }
         differences(&before, &after)
+    }
+
+    /// Returns the properties of the steps that were planned with values which may still change, with these as unknown.
+    fn at_worst(&self, plan: &Plan) -> BTreeMap<String, Value> {
+        let Ok(tree) = self.tree() else { return BTreeMap::new() };
+        let resources = PlannedResources::new(&self.record, plan);
+        let known = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
+        let evaluate = |step: &plan::Step| {
+            plan.doubts.get(&step.id).filter(|doubt| **doubt <= Doubt::Possible)?;
+            let mut worst =
+                resources.doubting(Doubt::Possible, || tree.properties(&step.id, known)).ok()?.into_preview();
+            schema::coerce(&schema::lookup(&step.type_name).unwrap_or_default(), &mut worst);
+            Some((step.id.clone(), worst))
+        };
+        plan.applies.iter().filter_map(evaluate).collect()
     }
 
     /// Returns the deletion and replacement policies that a plan changes, by the ids of their resources.
