@@ -324,7 +324,11 @@ fn a_policy_that_was_attached_by_hand_is_drift_and_one_of_another_stack_is_not()
         "Policies": [{ "PolicyName": "own", "PolicyDocument": document }],
     });
     let guest = json!({ "Type": "AWS::IAM::Role", "Metadata": { "aws:cdk:path": "DriftGuest/Guest/Resource" }, "Properties": properties });
-    world.deploy(Stack::with("DriftGuest", &json!({ "Role": guest, "Own": managed(json!([])) })));
+    let bare = json!({ "Type": "AWS::IAM::Role", "Properties": { "RoleName": "drift-bare", "AssumeRolePolicyDocument": trust } });
+    world.deploy(Stack::with(
+        "DriftGuest",
+        &json!({ "Role": guest, "Bare": bare, "Own": managed(json!([])) }),
+    ));
     let inline = json!({ "Type": "AWS::IAM::Policy", "Properties": { "PolicyName": "grants", "PolicyDocument": document, "Roles": [role] } });
     world.deploy(Stack::with("DriftGrants", &json!({ "Managed": managed(json!([role])), "Inline": inline })));
     let drift = |flags: &[&str]| run(api, &[&["drift", "DriftGuest", "DriftGrants"], flags].concat());
@@ -352,6 +356,13 @@ fn a_policy_that_was_attached_by_hand_is_drift_and_one_of_another_stack_is_not()
         !attached.contains(&admin) && inline.contains("grants") && !inline.contains("by-hand"),
         "{attached} {inline}"
     );
+    drift(&["--fail"]).shows("No drift was found");
+
+    api.query(Query::Iam, "AttachRolePolicy", &[("RoleName", "drift-bare"), ("PolicyArn", &admin)]).unwrap();
+    drift(&["--fail"]).refuses("DriftFound");
+    drift(&["--revert", "--yes"]).shows("DriftGuest us-east-1: deployed");
+    let attached = api.query(Query::Iam, "ListAttachedRolePolicies", &[("RoleName", "drift-bare")]).unwrap();
+    assert!(!format!("{attached:?}").contains(&admin));
     drift(&["--fail"]).shows("No drift was found");
 
     let _denied = world.rule(Rule::on("cloudcontrol", "GetResource").function("cdkd-drift").answer(

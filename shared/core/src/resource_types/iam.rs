@@ -35,6 +35,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         }),
         naming: Naming::AnyCase("GroupName", 128),
         shared_lists: &["ManagedPolicyArns", "Policies"],
+        empty_by_default: &["ManagedPolicyArns", "Policies"],
         listed_resources: &[
             managed_policies("Groups"),
             inline_policies("AWS::IAM::GroupPolicy", "GroupName"),
@@ -90,6 +91,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         }),
         naming: Naming::AnyCase("RoleName", 64),
         shared_lists: &["ManagedPolicyArns", "Policies"],
+        empty_by_default: &["ManagedPolicyArns", "Policies"],
         always_returned: Properties::All,
         listed_resources: &[managed_policies("Roles"), inline_policies("AWS::IAM::RolePolicy", "RoleName")],
         physical_id_is_identifier: true,
@@ -112,6 +114,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         }),
         naming: Naming::AnyCase("UserName", 64),
         shared_lists: &["Groups", "ManagedPolicyArns", "Policies"],
+        empty_by_default: &["Groups", "ManagedPolicyArns", "Policies"],
         listed_resources: &[
             managed_policies("Users"),
             inline_policies("AWS::IAM::UserPolicy", "UserName"),

@@ -44,7 +44,8 @@ mod values;
 pub use appsync::UNLOCATED_APPSYNC;
 pub use cloudformation::{APPLICATION, WAIT_CONDITION};
 pub use companions::{Companion, OnDelete, companion};
-pub use console::{console_link, recorded_arn};
+pub use console::console_link;
+pub use containers::ECS_SERVICE;
 pub use data::holds_data;
 pub use databases::is_table_stream;
 pub use grants::{granting_properties, open_settings};
@@ -191,6 +192,8 @@ pub struct TypeFacts {
     /// The lists to which other resources add items, such as the policies of a role. Cloud Control sets them
     /// as a whole.
     pub shared_lists: &'static [&'static str],
+    /// Those of them in which an item is drift even if the template does not set the list.
+    pub empty_by_default: &'static [&'static str],
 
     // These facts say how a resource is deleted.
     /// Whether a resource with these properties leaves a snapshot if its template has no deletion policy
@@ -312,6 +315,7 @@ const ORDINARY: TypeFacts = TypeFacts {
     needs_write_only_again: false,
     definition: None,
     shared_lists: &[],
+    empty_by_default: &[],
     leaves_snapshot: None,
     no_snapshot_with: &[],
     service_delete: None,

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::compare::deployed;
 use crate::provider::{self, single_resource_stack};
+use crate::resource_types::facts;
 use crate::schema::{self, Handler};
 use crate::services;
 use crate::services::deletes::is_rule;
@@ -77,7 +78,7 @@ pub fn of_state(logical_id: &str, state: &ResourceState) -> Result<Vec<Resource>
         deployed,
         accepted: state.changed_by_hand().map(str::to_owned).collect(),
     };
-    let properties = single_resource_stack::without_attributes(type_name, deployed(state));
+    let mut properties = single_resource_stack::without_attributes(type_name, deployed(state));
     if let Some(parts) = schema::expand(type_name, &properties) {
         let parts = parts
             .into_iter()
@@ -95,6 +96,12 @@ pub fn of_state(logical_id: &str, state: &ResourceState) -> Result<Vec<Resource>
     };
     let identifier = identifier.filter(|identifier| !is_rule(type_name, identifier));
     let identifier = identifier.ok_or("its identifier is not known")?;
+    // CDK gives an identity most of its permissions through other resources, so its own lists are often not set.
+    if let Some(properties) = properties.as_object_mut() {
+        for list in facts(type_name).empty_by_default {
+            properties.entry(*list).or_insert(Value::Array(Vec::new()));
+        }
+    }
     Ok(vec![resource(String::new(), type_name, identifier, properties)])
 }
 
