@@ -5,9 +5,10 @@ use std::time::Duration;
 use cdkd_aws::system;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::Region;
+use cdkd_core::provider::diagnosis::{Sources, diagnose};
 use cdkd_core::provider::{Intent, Progress};
 use cdkd_core::services::ServiceRequest;
-use cdkd_core::services::diagnosis::{Sources, diagnose};
+use cdkd_core::value::Secret;
 use serde_json::Value;
 
 use crate::context::Context;
@@ -33,6 +34,11 @@ impl Sources for Context<'_> {
 
     async fn pause(&self) {
         system::sleep(Duration::from_secs(1)).await;
+    }
+
+    async fn learn(&self, arn: &str) -> bool {
+        let secret = Secret::own(format!("{{{{resolve:secretsmanager:{arn}}}}}"));
+        self.secrets.reader.read_secrets([&secret]).await.is_ok()
     }
 
     fn redacted(&self, text: &str) -> String {

@@ -18,6 +18,7 @@ use aws_smithy_types::error::ErrorMetadata;
 use base64::Engine as _;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{Account, Region, RoleArn};
+use cdkd_core::provider::diagnosis::secret_arns;
 use cdkd_core::provider::{Progress, ProviderResult, call_service, reading};
 use cdkd_core::resource_types::Service;
 use cdkd_core::services::{
@@ -349,6 +350,7 @@ async fn lambda(config: &SdkConfig, region: &Region, request: &ServiceRequest) -
         "LastUpdateStatus": found["LastUpdateStatus"],
         "LastUpdateStatusReason": found["LastUpdateStatusReason"],
         "LogGroup": found["LoggingConfig"]["LogGroup"],
+        "Secrets": Vec::from_iter(secret_arns(&found["Environment"])),
         "OnEventFunction": found["Environment"]["Variables"]["USER_ON_EVENT_FUNCTION_ARN"],
     } }))
 }
