@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cdkd_core::Code;
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::export_state::lock_of;
-use cdkd_core::resource_types::{console_link, recorded_arn};
+use cdkd_core::resource_types::console_link;
 use cdkd_core::state::tree::{id, path_of};
 use cdkd_core::state::{Record, ResourceState};
 
@@ -33,22 +33,34 @@ impl DeployedResource {
         self.path.as_deref().unwrap_or(&self.logical_id)
     }
 
-    pub fn arn(&self) -> Option<String> {
-        recorded_arn(&self.state)
+    pub fn arn(&self) -> Option<&str> {
+        self.state.arn()
     }
 
     /// Returns its address in the AWS console.
     pub fn link(&self) -> Option<String> {
-        console_link(&self.state, &self.stack.region)
+        console_link(self.state.resource_type(), self.state.physical_id(), self.arn(), &self.stack.region)
+    }
+
+    /// Whether an ARN is one of the resource's service and region, and ends with its physical id. Some types have no ARN on record.
+    fn is_end_of(&self, arn: &str) -> bool {
+        let [_, _, service, region, _, resource] = arn.splitn(6, ':').collect::<Vec<_>>()[..] else {
+            return false;
+        };
+        let own = self.state.resource_type().split("::").nth(1).unwrap_or_default().to_ascii_lowercase();
+        let id = self.state.physical_id().trim_start_matches('/');
+        own.starts_with(service)
+            && ["", self.stack.region.as_str()].contains(&region)
+            && resource.strip_suffix(id).is_some_and(|kind| kind.ends_with(['/', ':']))
     }
 
     fn is_called(&self, wanted: &str) -> bool {
         let physical_id = self.state.physical_id();
         // The ARN of a log group is written with and without its last part.
-        let is_arn = |arn: String| arn.trim_end_matches(":*") == wanted.trim_end_matches(":*");
+        let is_arn = |arn: &str| arn.trim_end_matches(":*") == wanted.trim_end_matches(":*");
         physical_id == wanted
             || physical_id.starts_with("https://") && physical_id.rsplit('/').next() == Some(wanted)
-            || self.arn().is_some_and(is_arn)
+            || self.arn().map_or_else(|| self.is_end_of(wanted), is_arn)
     }
 }
 

@@ -123,7 +123,13 @@ fn constructs_are_named_from_the_plan_to_the_destroy() {
         all.iter().find(|it| it["stack"] == "Dev-GrantData").unwrap()["state"].clone()
     };
     world.fail("AWS::S3::Bucket", "DELETE", "");
-    run("destroy Dev-GrantData Dev-GrantApi --yes").refuses("not today");
+    let kept =
+        run("destroy Dev-GrantData Dev-GrantApi --dry-run --retain Dev/GrantData/Files").shows("Summary");
+    has(&kept, &["= Dev/GrantData/Files AWS::S3::Bucket"]);
+    has(
+        &run("destroy Dev-GrantData Dev-GrantApi --yes").refuses("not today"),
+        &["Dev/GrantApi/Role AWS::IAM::Role"],
+    );
     assert_eq!(state(), "destroy incomplete");
     cdkdctl(&world, "deploy granted/2").shows("deployed");
     assert_eq!(state(), "deployed");
@@ -206,7 +212,7 @@ fn a_permission_from_a_response_or_a_deleted_denial_needs_an_approval() {
     deploy(&app("123456789012", true)).shows("unchanged");
     has(
         &deploy(&app("999999999999", true)).refuses("ApprovalRequired"),
-        &["(may change with `Echo.Who`) may sts:AssumeRole on Role"],
+        &["+ Echo.Who may sts:AssumeRole on Role"],
     );
     has(
         &deploy(&app("123456789012", false)).refuses("ApprovalRequired"),

@@ -110,10 +110,7 @@ const COMMANDS: &[(&str, &str)] = &[
         "refactor",
         "`cdkdctl deploy --moves auto` keeps resources that get another name or stack, and `--moves FILE` takes a mapping file",
     ),
-    (
-        "orphan",
-        "`cdkdctl release STACK --resource LOGICAL_ID` stops managing a resource, and leaves it in AWS",
-    ),
+    ("orphan", "`cdkdctl release STACK --resource PATH` stops managing a resource, and leaves it in AWS"),
     (
         "rollback",
         "a failed deploy is rolled back by itself; after `--no-rollback` or a stop, deploy the earlier app",

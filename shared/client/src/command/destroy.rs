@@ -5,10 +5,16 @@ use std::num::NonZero;
 
 use cdkd_client::{Client, Consumer, DeployedResource, Error, Machine, Result};
 use cdkd_core::Code;
+use cdkd_core::assembly::constructs::Construct;
 use cdkd_core::input::execution::StartDestroy;
 use cdkd_core::name::{RecordKey, StackName};
 use cdkd_core::plan::losses::deletes_data;
+use cdkd_core::plan::show::{Around, document, security};
+use cdkd_core::plan::{self, Retained};
 use cdkd_core::resource_types::holds_data;
+use cdkd_core::run::queue::order;
+use cdkd_core::run::reports::constructs::Constructs;
+use cdkd_core::state::Record;
 use cdkd_core::state::tree::{ancestors, parts};
 use cdkd_core::template::DeletionPolicy;
 use cdkd_core::text::{one_line, several};
@@ -18,8 +24,8 @@ use serde_json::{Value, json};
 
 use crate::account::connect;
 use crate::app::AppOptions;
-use crate::follow::{Ended, follow};
-use crate::select::Deployed;
+use crate::follow::{Ended, follow, follow_with};
+use crate::select::{Deployed, logical_ids, resources_of};
 use crate::terminal::{Color, Terminal};
 use crate::{Output, print, show};
 
@@ -46,8 +52,8 @@ pub struct Destroy {
     /// The region of the stacks, if they are deployed in more than one
     #[arg(long)]
     region: Option<String>,
-    /// Retains this resource instead of deleting it
-    #[arg(long, value_name = "LOGICAL_ID")]
+    /// Retains the resources with the logical id of this one instead of deleting them
+    #[arg(long, value_name = "PATH | LOGICAL_ID")]
     retain: Vec<String>,
     /// Retains all resources, and only removes the stacks from cdkd's state
     #[arg(long, conflicts_with = "retain")]
@@ -73,6 +79,14 @@ impl Destroy {
             options: &self.app,
         };
         (self.stacks, self.region) = named.find(&client, output, terminal).await?;
+        let needs_names = !output.print && !output.quiet && !output.json
+            || self.retain.iter().any(|name| name.contains('/'));
+        let resources = if needs_names {
+            resources_of(&client, &self.stacks, self.region.as_deref()).await
+        } else {
+            Vec::new()
+        };
+        self.retain = logical_ids(&self.retain, &resources)?;
         let input = json!(StartDestroy {
             stacks: self.stacks.clone(),
             region: self.region.clone(),
@@ -116,7 +130,7 @@ impl Destroy {
             return Ok(());
         }
         let execution = client.start(Machine::Destroy, &input).await?;
-        let ended = follow(&client, &execution, terminal).await?;
+        let ended = follow_with(&client, &execution, constructs_of(&resources), terminal).await?;
         if let Some(error) = ended.error {
             return Err(self.with_indirect_consumers(&client, error).await);
         }
@@ -219,6 +233,26 @@ impl Destroy {
         format!("destroy them together: `cdkdctl destroy {}`", words.join(" "))
     }
 
+    /// Returns the lines about the denials that end with a stack, although what they restrict stays.
+    fn lifted_denials(&self, key: &RecordKey, resources: &[DeployedResource]) -> Vec<String> {
+        let mut record = Record::new(key);
+        for resource in resources.iter().filter(|it| !it.is_pending_delete) {
+            record.put_resource(&resource.logical_id, resource.state.clone());
+        }
+        let listed: Vec<_> = self.retain.iter().filter_map(|id| id.parse().ok()).collect();
+        let Ok(plan) = plan::destroy(key, &record, &Retained { listed: &listed, all: self.retain_all })
+        else {
+            return Vec::new();
+        };
+        let paths =
+            resources.iter().filter_map(|it| Some((it.logical_id.clone(), it.path.clone()?))).collect();
+        let shown = document(&plan, &Around { paths, ..Around::default() });
+        if show::items(&shown["rights"]).next().is_none() {
+            return Vec::new();
+        }
+        security(&[shown]).trim_end().lines().map(|line| format!("  {line}")).collect()
+    }
+
     /// Returns a line for each resource that holds data, and for the first of the others.
     fn list(&self, resources: &[DeployedResource], terminal: &Terminal) -> Vec<String> {
         let is_retained = |id: &str| {
@@ -262,6 +296,9 @@ impl Destroy {
         let (consumers, warnings) = client.consumers(key).await?;
         let mut lines = vec![format!("{key}: {}", several(resources.len(), "resource"))];
         lines.extend(self.list(&resources, terminal));
+        lines.extend(
+            self.lifted_denials(key, &resources).iter().map(|it| terminal.paint_result(Color::Yellow, it)),
+        );
         let mut imports: BTreeMap<RecordKey, BTreeSet<&str>> = BTreeMap::new();
         for consumer in &consumers {
             imports.entry(root_of(consumer)?).or_default().insert(&consumer.export);
@@ -275,6 +312,16 @@ impl Destroy {
         lines.extend(warnings.iter().map(|warning| terminal.fit_result(&format!("  {warning}"))));
         Ok((lines.join("\n"), imports.into_keys().collect()))
     }
+}
+
+/// Returns the names for the progress of a destroy, which has no app to take them from.
+fn constructs_of(resources: &[DeployedResource]) -> Constructs {
+    let mut constructs = Constructs::default();
+    for (resource, path) in resources.iter().filter_map(|it| Some((it, it.path.clone()?))) {
+        let of_stack = constructs.stacks.entry(order::id(&resource.stack)).or_default();
+        of_stack.insert(resource.logical_id.clone(), Construct { path, source: None });
+    }
+    constructs
 }
 
 /// Whether a resource holds data, or is a custom resource that may delete the data of another one.

@@ -99,13 +99,23 @@ impl Ended {
 /// # Errors
 /// Fails if the person has ended the waiting, or if Step Functions does not answer. The error of the run is in the result.
 pub async fn follow(client: &Client, execution: &str, terminal: &Terminal) -> Result<Ended> {
+    follow_with(client, execution, Constructs::default(), terminal).await
+}
+
+/// Does the same as [`follow`] for a run whose own documents have no construct paths.
+pub async fn follow_with(
+    client: &Client,
+    execution: &str,
+    names: Constructs,
+    terminal: &Terminal,
+) -> Result<Ended> {
     let name = execution.rsplit(':').next().unwrap_or_default();
     let folder = folder_of(execution);
     terminal.detail(&format!("the execution is {execution}, and its documents are in {folder}/"));
     terminal.note(&terminal.paint(Color::Gray, &format!("run {}", show::short(name))));
     let interrupts = Interrupts::catch();
     let mut earlier = Some(tokio::spawn(earlier_runs(client.clone())));
-    let mut work = RunView::default();
+    let mut work = RunView { constructs: names, ..RunView::default() };
     let began = Instant::now();
     let [shortest, longest] = INTERVALS;
     let pause = || (began.elapsed() / 50).clamp(shortest, longest);
@@ -146,7 +156,7 @@ pub async fn follow(client: &Client, execution: &str, terminal: &Terminal) -> Re
     terminal.clear();
     let ended = read_result(client, &folder, &outcome).await;
     if work.stacks.is_none() && ended.view.stacks.iter().any(|stack| stack.steps.is_some()) {
-        work.constructs = constructs(client, &folder).await;
+        work.constructs.stacks.extend(constructs(client, &folder).await.stacks);
     }
     // The last steps, and all of a quick run, were never in a document of the progress.
     for line in work.last_news(&ended.view.stacks, terminal) {
@@ -249,7 +259,7 @@ async fn progress(
     if stacks.is_none() {
         let run = stacks_of_run(client, folder).await?;
         if run.is_some() {
-            *names = constructs(client, folder).await;
+            names.stacks.extend(constructs(client, folder).await.stacks);
         }
         *stacks = run.map(|run| run.iter().map(|it| format!("{}/{}", it.stack, it.region)).collect());
     }

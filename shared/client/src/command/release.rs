@@ -15,6 +15,7 @@ use serde_json::json;
 use crate::account::connect;
 use crate::adopt::plan_and_run;
 use crate::follow::follow;
+use crate::select::{logical_ids, resources_of};
 use crate::terminal::Terminal;
 use crate::{Output, show};
 
@@ -27,7 +28,7 @@ pub struct Release {
     #[arg(long)]
     region: Option<String>,
     /// Stops managing only this resource, which stays in AWS, and returns nothing to CloudFormation
-    #[arg(long = "resource", value_name = "LOGICAL_ID")]
+    #[arg(long = "resource", value_name = "PATH | LOGICAL_ID")]
     resources: Vec<String>,
     /// Releases the stacks even if other cdkd stacks import from them. Those import from CloudFormation afterwards
     #[arg(long, conflicts_with = "resources")]
@@ -133,11 +134,17 @@ impl Release {
     /// Leaves single resources in AWS, and deploys the rest of their stacks as before.
     async fn forget(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let client = connect(output, terminal).await?;
+        let has_paths = self.resources.iter().any(|name| name.contains('/'));
+        let deployed = if has_paths {
+            resources_of(&client, &self.stacks, self.region.as_deref()).await
+        } else {
+            Vec::new()
+        };
         let input = StartDeploy {
             redeploy: true,
             stacks: self.stacks.clone(),
             region: self.region.clone(),
-            forget: self.resources.clone(),
+            forget: logical_ids(&self.resources, &deployed)?,
             started_by: show::person(&client.caller).to_owned(),
             ..StartDeploy::default()
         };

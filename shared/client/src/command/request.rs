@@ -70,13 +70,13 @@ pub struct PlanArguments {
     #[arg(long, value_name = "auto | FILE")]
     moves: Vec<String>,
     /// Replaces a resource even if it has not changed
-    #[arg(long, value_name = "LOGICAL_ID")]
+    #[arg(long, value_name = "PATH | LOGICAL_ID")]
     recreate: Vec<String>,
     /// Refuses to delete or replace resources that hold data
     #[arg(long)]
     refuse_data_loss: bool,
     /// Allows data loss for this resource, and refuses it for all others
-    #[arg(long, value_name = "LOGICAL_ID")]
+    #[arg(long, value_name = "PATH | LOGICAL_ID")]
     allow_data_loss: Vec<String>,
     /// Does not fall back to CloudFormation for exports and outputs that no cdkd stack has
     #[arg(long)]

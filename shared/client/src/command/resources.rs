@@ -6,14 +6,17 @@ use cdkd_core::name::StackName;
 use cdkd_core::text::one_line;
 use clap::Args;
 use serde_json::{Value, json};
+use std::path::Path;
 
 use crate::account::connect;
+use crate::app::AppOptions;
+use crate::select::{Deployed, resources_of};
 use crate::terminal::{Color, Terminal};
 use crate::{Output, print};
 
 #[derive(Args)]
 pub struct Resources {
-    /// The name of a stack, or the physical id or the ARN of a resource in any stack
+    /// The name or the construct path of a stack, or the physical id or the ARN of a resource in any stack
     #[arg(value_name = "STACK | ID | ARN")]
     name: String,
     /// The region of the stack, if it is deployed in more than one
@@ -37,10 +40,24 @@ impl Resources {
             let stack: StackName = name.parse().map_err(|_| Error::of(Code::StackNotFound, ""))?;
             client.resources(&client.find_stack(stack.root().as_str(), region.as_deref()).await?).await
         };
-        let (mut resources, is_search) = match of_stack.await {
+        let (mut resources, mut is_search) = match of_stack.await {
             Err(error) if error.is(Code::StackNotFound) => (client.find_resources(&name).await?, true),
             resources => (resources?, false),
         };
+        // A physical id may look like the construct path of a stack, and needs no synthesis.
+        if is_search
+            && resources.is_empty()
+            && name.contains('/')
+            && !name.contains(':')
+            && Path::new("cdk.json").is_file()
+        {
+            let names = std::slice::from_ref(&name);
+            let in_app =
+                Deployed { names, region: region.as_deref(), all: false, options: &AppOptions::default() };
+            let (stacks, region) = in_app.find(&client, output, terminal).await?;
+            (resources, is_search) =
+                (resources_of(&client, &stacks, region.as_deref()).await, stacks.len() > 1);
+        }
         resources.retain(|it| {
             region.as_deref().is_none_or(|region| it.stack.region.as_str().eq_ignore_ascii_case(region))
         });

@@ -177,10 +177,12 @@ impl Timeline {
             return Ok(());
         }
         let Some(page) = client.document(&key).await? else {
-            let why = if client.poll(&execution).await?.is_none() {
-                "it is still running"
-            } else {
-                "it has changed no resource, or its documents have expired"
+            let why = match client.poll(&execution).await? {
+                None => "it is still running",
+                Some(ended) if ["ABORTED", "TIMED_OUT"].contains(&ended.status.as_str()) => {
+                    "it was stopped; `cdkdctl logs` shows its steps"
+                }
+                Some(_) => "it has changed no resource, or its documents have expired",
             };
             return Err(no_run(&format!("the run `{name}` has no timeline: {why}")));
         };

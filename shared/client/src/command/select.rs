@@ -2,14 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use cdkd_client::{Client, Error, Result};
+use cdkd_client::{Client, DeployedResource, Error, Result};
 use cdkd_core::Code;
 use cdkd_core::assembly::choice::with_dependencies;
 use cdkd_core::assembly::glob::glob_matches;
 use cdkd_core::assembly::select::{find_stacks, stack_not_found};
 use cdkd_core::assembly::tree::{Assembly, AssemblyStack};
 use cdkd_core::name::RecordKey;
+use cdkd_core::state::tree::parts;
 use clap::Args;
+use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
 
 use crate::Output;
@@ -182,4 +184,27 @@ impl Deployed<'_> {
         let region = keys.iter().all(|key| key.region == first.region).then(|| first.region.to_string());
         Ok((keys.iter().map(|key| key.stack.to_string()).collect(), region))
     }
+}
+
+/// Reads the resources of those of some stacks that can be read.
+pub async fn resources_of(client: &Client, stacks: &[String], region: Option<&str>) -> Vec<DeployedResource> {
+    let read = |stack| async move { client.resources(&client.find_stack(stack, region).await?).await };
+    let all: Vec<_> = stream::iter(stacks.iter().map(String::as_str)).map(read).buffered(8).collect().await;
+    all.into_iter().flatten().flatten().collect()
+}
+
+/// Replaces the construct paths among some names by the logical ids of their resources.
+pub fn logical_ids(names: &[String], resources: &[DeployedResource]) -> Result<Vec<String>> {
+    let logical_id = |name: &String| match resources.iter().find(|it| it.path.as_ref() == Some(name)) {
+        Some(resource) => Ok(parts(&resource.logical_id).1.to_owned()),
+        None if name.contains('/') => {
+            let error = Error::of(
+                Code::InvalidInput,
+                format!("no resource of these stacks has the construct path `{name}`"),
+            );
+            Err(error.hint("`cdkdctl resources STACK -v` lists the paths and the logical ids"))
+        }
+        None => Ok(name.clone()),
+    };
+    names.iter().map(logical_id).collect()
 }

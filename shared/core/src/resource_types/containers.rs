@@ -5,6 +5,8 @@ use serde_json::json;
 use super::{DeleteAction, Naming, ORDINARY, ServiceDelete, TypeFacts, echoes};
 use crate::resource_types::Service;
 
+pub const ECS_SERVICE: &str = "AWS::ECS::Service";
+
 pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::ECR::Repository",
@@ -32,7 +34,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
     },
     TypeFacts { name: "AWS::ECS::Cluster", naming: Naming::AnyCase("ClusterName", 255), ..ORDINARY },
     TypeFacts {
-        name: "AWS::ECS::Service",
+        name: ECS_SERVICE,
         drop_refused_echoes: Some(echoes::of_service),
         naming: Naming::AnyCase("ServiceName", 255),
         typical_seconds: 62,

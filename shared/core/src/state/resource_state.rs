@@ -80,6 +80,17 @@ impl ResourceState {
         json!(self)
     }
 
+    /// Returns the ARN of the resource, if it is on record.
+    pub fn arn(&self) -> Option<&str> {
+        let own_name = format!("{}Arn", self.resource_type().rsplit("::").next().unwrap_or_default());
+        let named = ["Arn", "ARN", &own_name].map(|name| self.stored_attributes()?.get(name)?.as_str());
+        named
+            .into_iter()
+            .flatten()
+            .chain(self.physical_id().split('|').next())
+            .find(|it| it.starts_with("arn:"))
+    }
+
     pub fn physical_id(&self) -> &str {
         &self.physical_id
     }

@@ -1,0 +1,249 @@
+//! Finds out why a call has failed, where the message of AWS does not say: from the log of a custom resource's handler, and from
+//! the stopped tasks of an ECS service. If a request is refused, there is nothing to add.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use indexmap::{IndexMap, IndexSet};
+use regex_lite::Regex;
+use serde_json::{Value, json};
+
+use super::{Intent, Progress, Status};
+use crate::name::Region;
+
+use crate::resource_types::{ECS_SERVICE, Service};
+use crate::services::{Operation, ServiceRequest};
+use crate::value::MASK;
+
+/// The most lines, and the most characters of each. Errors have to fit into the state of an execution.
+const LINES: usize = 12;
+const LONGEST: usize = 240;
+/// How often a log is read until it has the end of the invocation. CloudWatch Logs needs some seconds for it.
+const TRIES: u32 = 5;
+/// The most pages of a log that are read.
+const PAGES: usize = 4;
+/// The margin for clocks that differ, in milliseconds.
+const CLOCK_SKEW: i64 = 1000;
+
+/// Signed addresses, credentials of HTTP, values that are called secrets, and responses that a handler calls confidential.
+static SENSITIVE: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    let signed = r#"(\?)[^\s"']*(?:X-Amz-|Signature=)[^\s"']*"#;
+    // A colon without a quote before it or a space after it is part of an ARN or of an action.
+    let name =
+        r"(?:passw(?:or)?d|secret|token|credentials?|(?:private|api|access)_?key)_?(?:string|value|key)?";
+    let named = format!(r#"({name}(?:\\?["']\s*:|:\s|\s*=)\s*)(?:\\?"[^"]*"|'[^']*'|[^\s,]+)"#);
+    let confidential = r#"()^.*NoEcho\\?["']?\s*[:=]\s*\\?["']?true.*$"#;
+    let of_http = r"(://[^\s/:@]+:)[^\s/@]+(@)|(\bBearer\s+|Authorization\W+Basic\s+)[\w.~+/=-]+";
+    Regex::new(&format!("(?im){confidential}|{signed}|{named}|{of_http}")).ok()
+});
+
+/// What a diagnosis needs from its function.
+pub trait Sources {
+    /// Sends a request. The error is the code with which it is refused.
+    fn ask(&self, request: ServiceRequest, region: &Region) -> impl Future<Output = Result<Value, String>>;
+
+    /// Waits for about a second.
+    fn pause(&self) -> impl Future<Output = ()>;
+
+    /// Reads a secret of Secrets Manager, so that it is masked too. Returns whether it could be read.
+    fn learn(&self, arn: &str) -> impl Future<Output = bool>;
+
+    /// Masks the secrets that the call has sent.
+    fn redacted(&self, text: &str) -> String;
+}
+
+/// Returns the lines that explain a failed call in a region, the last one last.
+pub async fn diagnose(
+    sources: &impl Sources,
+    region: &Region,
+    intent: &Intent,
+    progress: &Progress,
+) -> Vec<String> {
+    let Status::Failed { code, .. } = &progress.status else { return Vec::new() };
+    let text = match code.as_str() {
+        "HandlerFailed" => handler_log(sources, intent, TRIES).await,
+        "HandlerSilent" => handler_log(sources, intent, 1).await,
+        _ if intent.type_name == ECS_SERVICE && intent.operation != Operation::Delete => {
+            stop_reasons(sources, region, intent, progress.identifier.as_deref()).await
+        }
+        _ => None,
+    };
+    // A secret may span lines, and must not be cut before it is recognized.
+    text.map(|text| last_lines(&sources.redacted(&text))).unwrap_or_default()
+}
+
+fn last_lines(text: &str) -> Vec<String> {
+    let Some(sensitive) = SENSITIVE.as_ref() else { return Vec::new() };
+    let text = sensitive.replace_all(text, format!("${{1}}${{2}}${{3}}${{4}}${{6}}{MASK}${{5}}"));
+    let lines: Vec<&str> =
+        text.split(['\n', '\r']).map(str::trim_end).filter(|line| !line.is_empty()).collect();
+    let cut = |line: &&str| {
+        let is_cut = line.chars().nth(LONGEST).is_some();
+        line.chars().take(LONGEST).chain(is_cut.then_some('…')).collect()
+    };
+    lines.iter().skip(lines.len().saturating_sub(LINES)).map(cut).collect()
+}
+
+async fn handler_log(sources: &impl Sources, intent: &Intent, tries: u32) -> Option<String> {
+    let mut function = intent.body["ResourceProperties"]["ServiceToken"].as_str()?.to_owned();
+    let region: Region = match function.split(':').collect::<Vec<_>>().as_slice() {
+        [_, _, "lambda", region, ..] => region.parse().ok()?,
+        _ => return None,
+    };
+    // The provider framework of CDK passes the event on to a function of the app, whose log says more.
+    let (mut groups, mut secrets) = (Vec::new(), secret_arns(&intent.body));
+    for _ in 0..2 {
+        let request = Service::Lambda.idempotent("GetFunction").with(json!({ "FunctionName": function }));
+        let found = &sources.ask(request, &region).await.unwrap_or_default()["Configuration"];
+        let default = || format!("/aws/lambda/{}", function.split(':').nth(6).unwrap_or(&function));
+        groups.push(found["LogGroup"].as_str().map_or_else(default, str::to_owned));
+        secrets.extend(secret_arns(&found["Secrets"]));
+        let Some(inner) = found["OnEventFunction"].as_str() else { break };
+        inner.clone_into(&mut function);
+    }
+    // A handler may log the secrets that it reads itself.
+    for arn in secrets {
+        sources.learn(&arn).await.then_some(())?;
+    }
+    let mut partial = None;
+    for attempt in 1..=tries {
+        for group in groups.iter().rev() {
+            match own_invocation(&events(sources, &region, group, intent.at).await?, &intent.client_token) {
+                Some(Invocation { lines, has_ended: true }) if !lines.is_empty() => {
+                    return Some(lines.join("\n"));
+                }
+                Some(Invocation { lines, .. }) if !lines.is_empty() => partial = Some(lines.join("\n")),
+                Some(Invocation { has_ended: true, .. }) if groups.first() == Some(group) => return partial,
+                _ => {}
+            }
+        }
+        if attempt < tries {
+            sources.pause().await;
+        }
+    }
+    partial
+}
+
+/// Returns the ARNs of secrets that stand in a value.
+pub fn secret_arns(value: &Value) -> IndexSet<String> {
+    let text = value.to_string();
+    let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && !":/_+=.@-".contains(letter));
+    let arn = |word: &str| {
+        let parts: Vec<&str> = word.get(word.find("arn:")?..)?.split(':').take(7).collect();
+        matches!(parts.as_slice(), [_, _, "secretsmanager", _, _, "secret", name] if !name.is_empty())
+            .then(|| parts.join(":"))
+    };
+    words.filter_map(arn).collect()
+}
+
+/// Reads the events of a log group from a time on. Returns `None` if that is refused.
+async fn events(sources: &impl Sources, region: &Region, group: &str, since: i64) -> Option<Vec<Value>> {
+    let (mut events, mut input) =
+        (Vec::new(), json!({ "logGroupName": group, "startTime": since - CLOCK_SKEW }));
+    for _ in 0..PAGES {
+        let page = match sources
+            .ask(Service::Logs.idempotent("FilterLogEvents").with(input.clone()), region)
+            .await
+        {
+            // Lambda creates the group when the function logs for the first time.
+            Err(code) if code == "ResourceNotFoundException" => break,
+            page => page.ok()?,
+        };
+        events.extend(page["events"].as_array().into_iter().flatten().cloned());
+        let Some(token) = page["nextToken"].as_str() else { break };
+        input["nextToken"] = json!(token);
+    }
+    Some(events)
+}
+
+#[derive(Debug, Default, PartialEq)]
+struct Invocation {
+    lines: Vec<String>,
+    has_ended: bool,
+}
+
+/// Picks the invocation for a call from the events of a log. Others may have logged secrets that this run does not know, so
+/// it is the one that names the call, or else the only one.
+fn own_invocation(events: &[Value], client_token: &str) -> Option<Invocation> {
+    let mut invocations = IndexMap::<String, Invocation>::new();
+    // By log stream, the id of the invocation that runs, and what was logged before the next one has started.
+    let mut streams = BTreeMap::<&str, (Option<String>, Vec<String>)>::new();
+    for event in events {
+        let (running, before) =
+            streams.entry(event["logStreamName"].as_str().unwrap_or_default()).or_default();
+        let message = event["message"].as_str().unwrap_or_default().trim_end();
+        let structured: Value = serde_json::from_str(message).unwrap_or_default();
+        let id_after = |text: &str, kind: &str| {
+            let plain = message.strip_prefix(text).and_then(|rest| rest.split_whitespace().next());
+            plain.or(structured["record"]["requestId"].as_str().filter(|_| structured["type"] == kind))
+        };
+        if let Some(id) = id_after("START RequestId: ", "platform.start") {
+            // Lambda repeats an invocation under the same id.
+            invocations.insert(id.to_owned(), Invocation { lines: std::mem::take(before), has_ended: false });
+            *running = Some(id.to_owned());
+        } else if let Some(id) = id_after("REPORT RequestId: ", "platform.report") {
+            if let Some(invocation) = invocations.get_mut(id) {
+                invocation.lines.extend(message.contains("Status: ").then(|| message.to_owned()));
+                invocation.has_ended = true;
+            }
+            (*running, *before) = (None, Vec::new());
+        } else if !["END RequestId: ", "INIT_START "].iter().any(|start| message.starts_with(start)) {
+            let lines =
+                running.as_ref().and_then(|id| invocations.get_mut(id)).map_or(before, |it| &mut it.lines);
+            lines.push(message.to_owned());
+        }
+    }
+    // The id of a request to a handler is the beginning of the client token, with dashes.
+    let id = client_token.get(..32).unwrap_or(client_token);
+    let names_call = |it: &Invocation| it.lines.iter().any(|line| line.replace('-', "").contains(id));
+    let names_other = |it: &Invocation| it.lines.iter().any(|line| line.contains("LogicalResourceId"));
+    let is_alone = invocations.len() == 1;
+    invocations.into_values().rfind(|it| names_call(it) || is_alone && !names_other(it))
+}
+
+async fn stop_reasons(
+    sources: &impl Sources,
+    region: &Region,
+    intent: &Intent,
+    identifier: Option<&str>,
+) -> Option<String> {
+    let (service, cluster) = match identifier
+        .or(intent.identifier.as_deref())
+        .and_then(|it| it.split_once('|'))
+    {
+        Some((arn, cluster)) => (arn.rsplit('/').next()?, cluster),
+        None => (intent.body["ServiceName"].as_str()?, intent.body["Cluster"].as_str().unwrap_or("default")),
+    };
+    let list = json!({ "cluster": cluster, "serviceName": service, "desiredStatus": "STOPPED" });
+    let listed = sources.ask(Service::Ecs.idempotent("ListTasks").with(list), region).await.ok()?;
+    let tasks = listed["taskArns"].as_array().filter(|tasks| !tasks.is_empty())?;
+    let describe =
+        Service::Ecs.idempotent("DescribeTasks").with(json!({ "cluster": cluster, "tasks": tasks }));
+    let described = sources.ask(describe, region).await.ok()?;
+    let mut lines = IndexSet::new();
+    for task in described["tasks"].as_array()? {
+        // Older tasks were stopped to make room for the new ones.
+        let created = task["createdAt"].as_f64().map(|seconds| seconds * 1000.0);
+        if created.zip(json!(intent.at - CLOCK_SKEW).as_f64()).is_some_and(|(created, since)| created < since)
+        {
+            continue;
+        }
+        lines.extend(task["stoppedReason"].as_str().map(|reason| format!("a task was stopped: {reason}")));
+        for container in task["containers"].as_array().into_iter().flatten() {
+            let code = container["exitCode"]
+                .as_i64()
+                .filter(|code| *code != 0)
+                .map(|code| format!("exit code {code}"));
+            let reasons: Vec<String> =
+                code.into_iter().chain(container["reason"].as_str().map(str::to_owned)).collect();
+            let name = container["name"].as_str().unwrap_or_default();
+            lines.extend(
+                (!reasons.is_empty()).then(|| format!("the container {name}: {}", reasons.join(", "))),
+            );
+        }
+    }
+    Some(Vec::from_iter(lines).join("\n"))
+}
+
+#[cfg(test)]
+mod tests;
