@@ -19,7 +19,7 @@ const PROGRAM: &str = r#"#!/bin/bash
 echo "$(basename "$0") $*" >> calls
 case "$(basename "$0")" in
     gh | curl) cp plan.md comment ;;
-    cdk | npx) rm -rf cdk.out && cp -r "$APP" cdk.out ;;
+    cdk | npx) rm -rf cdk.out && cp -r "$APP" cdk.out && echo "::error::a warning of the app" ;;
 esac
 "#;
 
@@ -119,7 +119,9 @@ fn check(name: &str, job: impl Fn(&str) -> Job) {
     let runner = Runner::new(&world, name, &app(&json!({ "Q": { "Type": QUEUE } })));
     let queues = || stacks.each_ref().map(|stack| world.queues(stack));
 
-    runner.run(&job("comment")).shows("");
+    let said = runner.run(&job("comment"));
+    assert!(said.progress.contains("\n\\u003a:error::a warning of the app\n"), "{}", said.progress);
+    said.shows("");
     assert!(runner.take("comment").starts_with("### 2 of 2 stacks change"));
     assert_eq!(queues(), [0, 0]);
     runner.take("calls");

@@ -17,6 +17,7 @@ use cdkd_core::json::to_utf8;
 use clap::Args;
 
 use crate::Output;
+use crate::relay::{self, Relayed};
 use crate::settings::{Settings, unusable, variable};
 use crate::terminal::Terminal;
 
@@ -108,20 +109,23 @@ impl App {
     pub fn list(&self, region: Option<&str>, output: &Output, terminal: &Terminal) -> Result<()> {
         let Some(source) = &self.source else { return Ok(()) };
         terminal.note(&format!("synthesizing {}", source.display()));
-        self.list_with(region, output, Stdio::inherit)
+        self.list_with(region, output, Relayed::Errors)
     }
 
-    /// Does the same as [`Self::list`], with another place for the messages of CDK.
-    pub fn list_with(&self, region: Option<&str>, output: &Output, messages: fn() -> Stdio) -> Result<()> {
+    /// Does the same as [`Self::list`], and may hide the messages of CDK.
+    pub fn list_with(&self, region: Option<&str>, output: &Output, relayed: Relayed) -> Result<()> {
         let mut list = self.cdk(&["ls"], region, output)?;
         // With `CI` set, CDK prints its messages to the standard output, where otherwise only the list is.
-        run(list.arg("--ci=false").stdout(Stdio::null()).stderr(messages()))
+        list.arg("--ci=false").stdout(Stdio::null());
+        relay::run(list, relayed)
     }
 
     /// Runs `cdk synth` with these further arguments.
     pub fn synthesize(&self, arguments: &[String], region: Option<&str>, output: &Output) -> Result<()> {
         // The standard output is for the result of this command.
-        run(self.cdk(&["synth", "--quiet"], region, output)?.args(arguments).stdout(std::io::stderr()))
+        let mut synth = self.cdk(&["synth", "--quiet"], region, output)?;
+        synth.args(arguments);
+        relay::run(synth, Relayed::Both)
     }
 
     /// Runs `cdk synth` for the stacks, which prints their templates.
@@ -130,7 +134,7 @@ impl App {
         arguments.extend(self.stacks.iter().map(String::as_str));
         arguments.extend(output.quiet.then_some("--quiet"));
         arguments.extend(output.json.then_some("--json"));
-        run(&mut self.cdk(&arguments, None, output)?)
+        relay::run(self.cdk(&arguments, None, output)?, Relayed::Errors)
     }
 
     /// Returns a command of the CDK command line tool of the app, or of that on the path.
@@ -217,15 +221,6 @@ fn conflict(argument: &str, assembly: &Path) -> Error {
     let message =
         format!("{argument} cannot be used with `{}`, which is synthesized already", assembly.display());
     Error::of(Code::InvalidInput, message).hint("name the folder of the app instead")
-}
-
-fn run(synth: &mut Command) -> Result<()> {
-    let failed = |message: String| Error::of(Code::SynthesisFailed, message);
-    match synth.status() {
-        Ok(status) if status.success() => Ok(()),
-        Ok(_) => Err(failed("`cdk synth` has failed".to_owned()).hint("see its output above")),
-        Err(error) => Err(failed(format!("{}: {error}", synth.get_program().display()))),
-    }
 }
 
 fn on_path(name: &str) -> Option<PathBuf> {

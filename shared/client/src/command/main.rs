@@ -22,6 +22,7 @@ mod merge;
 mod outputs;
 mod plan;
 mod print;
+mod relay;
 mod release;
 mod request;
 mod resources;

@@ -4,7 +4,6 @@
 //! depend on which. So the first run goes by a guess, and the app runs again if a stack that is needed was not bundled.
 
 use std::collections::BTreeSet;
-use std::process::Stdio;
 
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
@@ -15,6 +14,7 @@ use cdkd_core::assembly::{AssemblyReader, Request};
 
 use crate::Output;
 use crate::app::App;
+use crate::relay::Relayed;
 use crate::terminal::Terminal;
 
 /// After so many runs for some of its stacks, an app is bundled as a whole.
@@ -56,11 +56,11 @@ impl Synthesis<'_> {
             app.stacks.iter().filter(|_| !has_patterns).cloned().collect()
         });
         if guess.is_empty() {
-            return app.list_with(region, output, Stdio::inherit).map(|()| Bundled::Only(guess));
+            return app.list_with(region, output, Relayed::Errors).map(|()| Bundled::Only(guess));
         }
         let Err(error) = self.bundle(&guess) else { return Ok(Bundled::Only(guess)) };
         // The failure counts unless the guess had a stack that is not meant, or does not exist.
-        match app.list_with(region, output, Stdio::null).and_then(|()| self.declared()) {
+        match app.list_with(region, output, Relayed::Nothing).and_then(|()| self.declared()) {
             Ok(declared) if !guess.is_subset(&declared) => Ok(Bundled::Only(Paths::new())),
             _ => Err(error),
         }
