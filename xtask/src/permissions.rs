@@ -245,7 +245,12 @@ fn words(text: &str, template: &Value) -> Vec<String> {
     let text = ["AWS:", "Service:", "Federated:", "CanonicalUser:", "NOT "]
         .iter()
         .fold(text, |text, it| text.trim_start_matches(it));
-    let named = text.split("${").skip(1).filter_map(|rest| rest.split(['.', '}']).next());
+    // A plan knows the address range of a new VPC, and shows that in the place of its name.
+    let named = text
+        .split("${")
+        .skip(1)
+        .filter(|rest| !rest.contains(".CidrBlock}"))
+        .filter_map(|rest| rest.split(['.', '}']).next());
     let ids = named.filter(|id| template["Resources"].get(id).is_some()).map(str::to_owned);
     let policy = text.split_once(":policy/").map(|(_, name)| name).filter(|name| !name.contains(['$', '"']));
     let is_plain = !text.contains(['$', '{', ' ', '"']) && text.contains([':', '.', '*']);
