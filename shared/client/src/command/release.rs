@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cdkd_client::DeployedResource;
 use cdkd_client::{Client, Consumer, Error, Machine, Result};
 use cdkd_core::Code;
 use cdkd_core::input::execution::{StartDeploy, StartDestroy};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::plan::{Deployed, HandBack};
 use cdkd_core::schema::is_expanded;
+use cdkd_core::state::tree::parts;
 use cdkd_core::text::several;
 use clap::Args;
 use serde_json::json;
@@ -140,6 +142,21 @@ impl Release {
         } else {
             Vec::new()
         };
+        // The run forgets by logical id, in all of its stacks.
+        let is_named =
+            |it: &&DeployedResource| it.path.as_ref().is_some_and(|path| self.resources.contains(path));
+        for named in deployed.iter().filter(is_named) {
+            let has_same_id = |it: &&DeployedResource| parts(&it.logical_id).1 == parts(&named.logical_id).1;
+            if let Some(other) = deployed.iter().filter(has_same_id).find(|it| !is_named(it)) {
+                let message = format!(
+                    "`{}` cannot be released alone, because `{}` has the same logical id",
+                    named.name(),
+                    other.name()
+                );
+                return Err(Error::of(Code::InvalidInput, message)
+                    .hint("name both, or give one of them another id first"));
+            }
+        }
         let input = StartDeploy {
             redeploy: true,
             stacks: self.stacks.clone(),
