@@ -37,7 +37,8 @@ impl Sources for Context<'_> {
     }
 
     async fn learn(&self, arn: &str) -> bool {
-        let secret = Secret::own(format!("{{{{resolve:secretsmanager:{arn}}}}}"));
+        let service = if arn.split(':').nth(2) == Some("ssm") { "ssm-secure" } else { "secretsmanager" };
+        let secret = Secret::own(format!("{{{{resolve:{service}:{arn}}}}}"));
         self.secrets.reader.read_secrets([&secret]).await.is_ok()
     }
 

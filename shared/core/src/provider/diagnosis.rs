@@ -45,7 +45,7 @@ pub trait Sources {
     /// Waits for about a second.
     fn pause(&self) -> impl Future<Output = ()>;
 
-    /// Reads a secret of Secrets Manager, so that it is masked too. Returns whether it could be read.
+    /// Reads a secret or an SSM parameter, so that it is masked too. Returns whether it could be read.
     fn learn(&self, arn: &str) -> impl Future<Output = bool>;
 
     /// Masks the secrets that the call has sent.
@@ -124,14 +124,17 @@ async fn handler_log(sources: &impl Sources, intent: &Intent, tries: u32) -> Opt
     partial
 }
 
-/// Returns the ARNs of secrets that stand in a value.
+/// Returns the ARNs of secrets and SSM parameters that stand in a value.
 pub fn secret_arns(value: &Value) -> IndexSet<String> {
     let text = value.to_string();
     let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && !":/_+=.@-".contains(letter));
     let arn = |word: &str| {
         let parts: Vec<&str> = word.get(word.find("arn:")?..)?.split(':').take(7).collect();
-        matches!(parts.as_slice(), [_, _, "secretsmanager", _, _, "secret", name] if !name.is_empty())
-            .then(|| parts.join(":"))
+        match parts.as_slice() {
+            [_, _, "secretsmanager", _, _, "secret", name] if !name.is_empty() => Some(parts.join(":")),
+            [_, _, "ssm", _, _, name] if name.starts_with("parameter/") => Some(parts.join(":")),
+            _ => None,
+        }
     };
     words.filter_map(arn).collect()
 }

@@ -125,6 +125,15 @@ fn a_log_is_left_out_if_its_handler_has_a_secret_that_cannot_be_masked() {
 }
 
 #[test]
+fn a_parameter_may_be_a_secret_too() {
+    let arn = "arn:aws:ssm:eu-west-1:123456789012:parameter/db/password";
+    assert_eq!(
+        Vec::from_iter(secret_arns(&json!({ "Arn": arn, "Other": "arn:aws:sqs:eu-west-1:1:q" }))),
+        [arn]
+    );
+}
+
+#[test]
 fn a_missing_permission_only_leaves_the_lines_out() {
     for (type_name, code) in [("Custom::Seed", "HandlerFailed"), (ECS_SERVICE, "NotStabilized")] {
         assert_eq!(
