@@ -1,13 +1,13 @@
 //! Plans all stacks of a deploy together, and finds out what speaks against these plans.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
 use cdkd_core::digest::Digest;
 use cdkd_core::name::{RecordKey, Region};
-use cdkd_core::plan::show;
+use cdkd_core::plan::{denying, show};
 use cdkd_core::references::export_state::{ReleasedExports, lock_of};
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::references::scan::Consumer;
@@ -168,6 +168,7 @@ impl<'a> RunPlans<'a> {
         for (stack, _) in &self.stacks {
             known.add(&stack.record, self.paths_of(stack.key()));
         }
+        let denying: BTreeSet<_> = self.stacks.iter().flat_map(|(stack, _)| denying(&stack.record)).collect();
         let (mut shown, known) = (Vec::new(), Rc::new(known));
         for (stack, planned) in &self.stacks {
             let (key, difference) = (stack.key(), planned.difference());
@@ -178,6 +179,7 @@ impl<'a> RunPlans<'a> {
             let around = show::Around {
                 paths: self.paths_of(key).clone(),
                 known: Rc::clone(&known),
+                denying: denying.clone(),
                 moves: decided.iter().filter(|it| it.leaves(key) || it.enters(key)).map(with_paths).collect(),
                 offered: offered.iter().filter(|it| it.leaves(key)).map(with_paths).collect(),
                 importers: if difference.claims.is_empty() && names.is_empty() {

@@ -58,7 +58,7 @@ pub use removed::{Exposure, fingerprints};
 pub use replacement::{
     PropertyChange, RequiredChange, check_identity, fixed_identity, is_deleted_first, replacement_policy,
 };
-pub use rights::has_denials;
+pub use rights::denying;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 pub use tags::{changes_tags, is_marked, keep_tags_of_others, mark, tag, with_stack_tags};

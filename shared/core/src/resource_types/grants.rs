@@ -13,7 +13,7 @@ const GRANTING: &[(&str, &[&str])] = &[
     ("AWS::ElastiCache::SecurityGroupIngress", &[]),
     ("AWS::Events::EventBusPolicy", &["Action", "Principal"]),
     ("AWS::IAM::AccessKey", &["UserName"]),
-    ("AWS::IAM::User", &["Groups"]),
+    ("AWS::IAM::User", &["Groups", "LoginProfile"]),
     ("AWS::IAM::UserToGroupAddition", &[]),
     ("AWS::IdentityStore::GroupMembership", &[]),
     ("AWS::IoT::PolicyPrincipalAttachment", &[]),

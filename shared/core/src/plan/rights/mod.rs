@@ -9,13 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 
-pub use self::statements::{changed_statements, has_denials};
-use self::statements::{denies, in_property, list, properties, uncovered};
+pub use self::statements::changed_statements;
+use self::statements::{denies, has_denials, in_property, list, properties, uncovered};
 use super::{Operation, Plan, Step};
 use crate::json::scalar;
 use crate::resource_types::{Grant, facts, granting_properties, open_settings};
 use crate::schema::is_custom;
 use crate::services::rules_of_new_group;
+use crate::state::Record;
 use crate::value::same;
 
 /// The properties that name the identities to which a policy belongs.
@@ -128,6 +129,15 @@ pub(super) fn widened(
     plan.steps().flat_map(of_step).collect()
 }
 
+/// Returns the physical ids of the resources on record that deny something, and the names of the groups that have such a policy.
+pub fn denying(record: &Record) -> impl Iterator<Item = String> {
+    let states = record.resources().map(|(_, state)| state).filter(|state| has_denials(state.properties()));
+    states.flat_map(|state| {
+        let groups = list(&state.properties()["Groups"]).into_iter().filter_map(Value::as_str);
+        groups.filter(|_| is_policy(state.resource_type())).chain([state.physical_id()]).map(str::to_owned)
+    })
+}
+
 /// What has to be known of the other resources of a stack.
 struct Others<'p> {
     /// The physical ids of those that the plan deletes.
@@ -219,6 +229,10 @@ impl<'v> Models<'v> {
             found.extend(self.added(property).into_iter().map(|policy| Widening::of(Change::Attach, policy)));
             let detached = only_in(&self.before[property], &self.after[property]).into_iter();
             found.extend(detached.filter(has_denials).map(|policy| Widening::of(Change::Detach, policy)));
+        }
+        if !is_policy(self.type_name) {
+            let left = only_in(&self.before["Groups"], &self.after["Groups"]).into_iter();
+            found.extend(left.filter(has_denials).map(|group| Widening::of(Change::Detach, group)));
         }
         let boundaries = only_in(&self.before["PermissionsBoundary"], &self.after["PermissionsBoundary"]);
         found.extend(boundaries.into_iter().map(|boundary| Widening::of(Change::Unbind, boundary)));

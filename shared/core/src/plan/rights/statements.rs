@@ -42,7 +42,7 @@ pub(super) fn denies(statement: &Value) -> bool {
 }
 
 /// Whether a model has a statement that denies something.
-pub fn has_denials(model: &Value) -> bool {
+pub(super) fn has_denials(model: &Value) -> bool {
     properties(model, model).into_iter().any(|property| in_property(model, property).iter().any(denies))
 }
 

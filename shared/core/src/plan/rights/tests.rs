@@ -76,6 +76,7 @@ fn every_way_to_gain_a_permission_counts() {
         ("IAM::UserToGroupAddition", members(&["a"]), members(&["b"]), "grant {GroupName:admins,Users:[b]}"),
         ("IAM::UserToGroupAddition", members(&["a", "b"]), members(&["b"]), ""),
         ("IAM::Role", json!({ "ManagedPolicyArns": ["a", "guardrail"] }), json!({}), "detach guardrail"),
+        ("IAM::User", json!({ "Groups": ["a", "guardrail"] }), json!({}), "detach guardrail"),
         ("IAM::Role", json!({ "PermissionsBoundary": "b" }), json!({}), "unbind b"),
         ("IAM::InstanceProfile", json!({ "Roles": ["a"] }), json!({ "Roles": ["b"] }), "useRole b"),
         ("Lambda::Function", json!({ "Role": "guest" }), json!({ "Role": "admin" }), "useRole admin"),

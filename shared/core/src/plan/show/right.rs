@@ -20,7 +20,7 @@ pub(super) fn in_words(right: &Value) -> String {
         "allow" => format!("+ {} may {}", who(), what()),
         "noLongerDeny" => format!("- {} is no longer denied {}", who(), what()),
         "attach" => format!("+ {name} gets the policy {}", text(content)),
-        "detach" => format!("- {name} loses the restrictions of the policy {}", text(content)),
+        "detach" => format!("- {name} loses the restrictions of {}", text(content)),
         "unbind" => format!("- {name} loses the permissions boundary {}", text(content)),
         "useRole" => format!("+ {name} uses the role {}", text(content)),
         "letIn" => format!("+ {name} lets in {} from {}", traffic(content), peer(content)),

@@ -18,11 +18,9 @@ impl UnplannedStack {
     /// Returns the assets, outputs and exports that are shown with a plan. `consumers` are those of its
     /// exports, by the name of the export.
     pub fn around(&self, planned: &Planned, consumers: &BTreeMap<String, Vec<String>>) -> show::Around {
-        let denying = self.record.resources().filter(|(_, state)| plan::has_denials(state.properties()));
         let mut around = show::Around {
             assets: self.stack.inputs.config.templates.asset_count,
             follows: self.follows(),
-            denying: denying.map(|(_, state)| state.physical_id().to_owned()).collect(),
             account: Some(self.routing.account.to_string()),
             settings: self.settings(&planned.plan),
             policies: self.policies(&planned.plan),
