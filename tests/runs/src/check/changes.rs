@@ -188,11 +188,10 @@ impl Scene<'_> {
             && self.before.stack(stack).has_record
             && after.has_record
             && self.changes.iter().any(has_deleted);
-        let is_true = if after.is_being_destroyed {
-            !["deployed", "unchanged"].contains(&outcome)
-        } else {
-            !is_half_gone
-        };
+        // A follower that holds no old value is left alone, and counts as unchanged.
+        let is_deployed =
+            outcome == "deployed" || outcome == "unchanged" && run.intent.versions.contains_key(&stack);
+        let is_true = if after.is_being_destroyed { !is_deployed } else { !is_half_gone };
         ensure(is_true, (Invariant::SuccessMeansTheTemplate, "the status is wrong about a destroy"), || {
             stack.to_string()
         })?;
