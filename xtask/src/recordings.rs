@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use cdkd_core::name::{Account, Region};
 use cdkd_core::plan::live::compare::{changed_properties, compare};
+use cdkd_core::plan::live::owners::is_list_of_resources;
 use cdkd_core::resource_types::facts;
 use cdkd_core::schema::{self, PropertyPath, TypeSchema};
 use cdkd_core::value::MASK;
@@ -148,6 +149,10 @@ impl Recording {
             } else if alarm.before.is_none() && self.schema.shapes.has_free_names(parent) == Some(true) {
                 Verdict::Explained(
                     "a map of the template has got another entry, which is drift that `drifted` does not list",
+                )
+            } else if alarm.before.is_none() && is_list_of_resources(&self.schema.type_name, &name) {
+                Verdict::Explained(
+                    "a policy has got another holder, which is drift unless a resource of cdkd has attached it",
                 )
             } else {
                 return Verdict::Wrong(format!("false alarm: {alarm:?}"));
