@@ -57,3 +57,11 @@ pub fn format_time(millis: i64) -> String {
         Err(_) => format!("{millis} ms after 1970"),
     }
 }
+
+/// Returns a text with at most this many letters. If something is missing, it ends with `…`.
+pub fn clipped(text: &str, most: usize) -> String {
+    if text.chars().nth(most).is_none() {
+        return text.to_owned();
+    }
+    text.chars().take(most.saturating_sub(1)).chain(['…']).collect()
+}

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::{Intent, Progress, Status};
 use crate::name::Region;
+use crate::text::clipped;
 
 use crate::resource_types::{ECS_SERVICE, Service};
 use crate::services::{Operation, ServiceRequest};
@@ -77,11 +78,7 @@ fn last_lines(text: &str) -> Vec<String> {
     let text = sensitive.replace_all(text, format!("${{1}}${{2}}${{3}}${{4}}${{6}}{MASK}${{5}}"));
     let lines: Vec<&str> =
         text.split(['\n', '\r']).map(str::trim_end).filter(|line| !line.is_empty()).collect();
-    let cut = |line: &&str| {
-        let is_cut = line.chars().nth(LONGEST).is_some();
-        line.chars().take(LONGEST).chain(is_cut.then_some('…')).collect()
-    };
-    lines.iter().skip(lines.len().saturating_sub(LINES)).map(cut).collect()
+    lines.iter().skip(lines.len().saturating_sub(LINES)).map(|line| clipped(line, LONGEST)).collect()
 }
 
 async fn handler_log(sources: &impl Sources, intent: &Intent, tries: u32) -> Option<String> {

@@ -9,7 +9,7 @@ use super::summary::{summary, totals};
 use super::text::{Remarks, details, headline, security};
 use super::{items, title};
 use crate::html::escaped;
-use crate::text::{one_line, several};
+use crate::text::{clipped, one_line, several};
 
 /// The most bytes of a comment. GitHub accepts 65,536 characters, and the rest is for the last sentence and for what a
 /// pipeline adds.
@@ -93,9 +93,7 @@ fn fenced(text: &str) -> String {
 }
 
 fn code(text: &str) -> String {
-    let line = one_line(text);
-    let is_cut = line.chars().nth(LONGEST_LINE).is_some();
-    let line: String = line.chars().take(LONGEST_LINE).chain(is_cut.then_some('…')).collect();
+    let line = clipped(&one_line(text), LONGEST_LINE);
     let quote = backticks(&line, 1);
     let space = if line.contains('`') { " " } else { "" };
     format!("{quote}{space}{line}{space}{quote}")

@@ -9,7 +9,7 @@ use super::{
     automatic_export_in_words, items, listed, moves_in_words, name_of, other_properties, repeats_export,
     right, title, word,
 };
-use crate::text::{WIDTH, between_words, one_line, several};
+use crate::text::{WIDTH, between_words, clipped, one_line, several};
 
 /// How many properties of a new resource are shown, unless all are asked for.
 const SHOWN: usize = 8;
@@ -251,9 +251,7 @@ fn one(out: &mut String, resource: &Value, indent: usize, verbose: bool) {
     }
     for property in properties.iter().take(SHOWN) {
         let line = format!("{:indent$}+ {}: {}", "", word(&property["path"]), written(&property["after"]));
-        let line = one_line(&line);
-        let is_cut = width(&line) > WIDTH;
-        out.extend(line.chars().take(WIDTH - usize::from(is_cut)).chain(is_cut.then_some('…')).chain(['\n']));
+        out.extend([&clipped(&one_line(&line), WIDTH), "\n"]);
     }
     if properties.len() > SHOWN {
         wrapped(out, indent, &format!("and {} more", properties.len() - SHOWN));

@@ -8,7 +8,7 @@ use crate::assembly::automatic_output;
 
 use super::{Drawing, Kind, Line, Picture, StackNode};
 use crate::html::{escaped, fill};
-use crate::text::several;
+use crate::text::{clipped, several};
 
 const PAGE: &str = include_str!("page.html");
 /// The most characters of a label, and its height in pixels.
@@ -140,8 +140,7 @@ fn short_label(line: &Line<'_>) -> String {
         (None, [name]) => name.trim_start_matches("the ").to_owned(),
         (None, names) => several(names.len(), "value"),
     };
-    let is_cut = text.chars().nth(LONGEST_LABEL).is_some();
-    text.chars().take(LONGEST_LABEL).chain(is_cut.then_some('…')).collect()
+    clipped(&text, LONGEST_LABEL)
 }
 
 /// Shortens a name so that it fits into the widest box.
