@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use cdkd_aws::store::other_stacks::OtherStacks;
 use cdkd_aws::store::stack::Session;
 use cdkd_core::drift::observations;
 use cdkd_core::plan::live::compare::changed_properties;
@@ -12,7 +13,6 @@ use cdkd_core::state::{Change, Deploy, ResourceState};
 use cdkd_core::{Result, schema};
 
 use crate::check::{Checker, Seen, observed_of, resources};
-use crate::other_stacks::OtherStacks;
 
 /// Accepts what AWS has for all resources of a stack. The resources are read again under the lock, because a deploy may have
 /// changed them since.

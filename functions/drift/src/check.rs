@@ -6,6 +6,7 @@ use cdkd_aws::edge::batches::{BatchRef, BatchResponse};
 use cdkd_aws::providers::call_rates::CallRates;
 use cdkd_aws::providers::live::LiveResources;
 use cdkd_aws::providers::schedules::Schedule;
+use cdkd_aws::store::other_stacks::OtherStacks;
 use cdkd_aws::store::stack::{LOCK_TIMEOUT, Session};
 use cdkd_aws::tasks::concurrently;
 use cdkd_aws::{Invocation, settings, system};
@@ -21,7 +22,6 @@ use cdkd_core::{Code, Error, Result, provider, schedule, schema, services};
 use serde_json::Value;
 
 use crate::accept::accept;
-use crate::other_stacks::OtherStacks;
 
 /// How many resources of a stack are read at the same time.
 const AT_ONCE: usize = 32;

@@ -13,7 +13,6 @@ mod accept;
 mod check;
 mod finish;
 mod list;
-mod other_stacks;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::edge::batches::{BatchRef, ListPayload};

@@ -3,8 +3,10 @@
 use crate::BTreeMap;
 use cdkd_aws::Invocation;
 use cdkd_aws::store::journal::{read_journal, read_journal_with_hint};
+use cdkd_aws::store::other_stacks::OtherStacks;
 use cdkd_aws::store::records::RecordTree;
 use cdkd_core::name::RecordKey;
+use cdkd_core::plan::live::owners::{leave_to_others, removes_accepted_items};
 use cdkd_core::references::imported::Imported;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::planning::repeat::check_is_deployed;
@@ -75,7 +77,15 @@ pub(crate) async fn plan(
     stack: &UnplannedStack,
     imported: &Imported,
 ) -> Result<Planned> {
-    invocation.lookups.evaluate(&stack.key().region, &stack.stack.lookups, || stack.plan(imported)).await
+    let mut planned = invocation
+        .lookups
+        .evaluate(&stack.key().region, &stack.stack.lookups, || stack.plan(imported))
+        .await?;
+    let others = OtherStacks::new(invocation);
+    for step in planned.plan.applies.iter_mut().filter(|step| removes_accepted_items(step)) {
+        leave_to_others(step, others.listed().await?);
+    }
+    Ok(planned)
 }
 
 /// Reads the records as the next steps will find them, with the changes in the journal of an earlier run.

@@ -325,10 +325,9 @@ fn a_policy_that_was_attached_by_hand_is_drift_and_one_of_another_stack_is_not()
     });
     let guest = json!({ "Type": "AWS::IAM::Role", "Metadata": { "aws:cdk:path": "DriftGuest/Guest/Resource" }, "Properties": properties });
     let bare = json!({ "Type": "AWS::IAM::Role", "Properties": { "RoleName": "drift-bare", "AssumeRolePolicyDocument": trust } });
-    world.deploy(Stack::with(
-        "DriftGuest",
-        &json!({ "Role": guest, "Bare": bare, "Own": managed(json!([])) }),
-    ));
+    let guests =
+        || Stack::with("DriftGuest", &json!({ "Role": guest, "Bare": bare, "Own": managed(json!([])) }));
+    world.deploy(guests());
     let inline = json!({ "Type": "AWS::IAM::Policy", "Properties": { "PolicyName": "grants", "PolicyDocument": document, "Roles": [role] } });
     world.deploy(Stack::with("DriftGrants", &json!({ "Managed": managed(json!([role])), "Inline": inline })));
     let drift = |flags: &[&str]| run(api, &[&["drift", "DriftGuest", "DriftGrants"], flags].concat());
@@ -364,6 +363,19 @@ fn a_policy_that_was_attached_by_hand_is_drift_and_one_of_another_stack_is_not()
     let attached = api.query(Query::Iam, "ListAttachedRolePolicies", &[("RoleName", "drift-bare")]).unwrap();
     assert!(!format!("{attached:?}").contains(&admin));
     drift(&["--fail"]).shows("No drift was found");
+
+    let late = |roles: Value| Stack::with("DriftLate", &json!({ "Managed": managed(roles) }));
+    world.deploy(late(json!([])));
+    let wanted = world.physical_id("DriftLate", "Managed");
+    for arn in [&admin, &wanted] {
+        api.query(Query::Iam, "AttachRolePolicy", &[("RoleName", role), ("PolicyArn", arn)]).unwrap();
+    }
+    drift(&["--accept"]).shows("DriftGuest/Guest");
+    world.deploy(late(json!([role])));
+    world.deploy(guests());
+    let attached = listed("ListAttachedRolePolicies");
+    assert!(attached.contains(&wanted) && !attached.contains(&admin), "{attached}");
+    drift(&["--fail", "DriftLate"]).shows("No drift was found");
 
     let _denied = world.rule(Rule::on("cloudcontrol", "GetResource").function("cdkd-drift").answer(
         400,

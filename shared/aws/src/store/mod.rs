@@ -13,6 +13,7 @@ mod entering;
 pub mod estate;
 pub mod journal;
 pub mod objects;
+pub mod other_stacks;
 pub mod protocol;
 pub mod records;
 pub mod revisions;

@@ -12,6 +12,7 @@ use super::target::{Target, not_known};
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::input::options::Wait;
 use crate::plan::live::compare::{changed_properties, compare, deployed};
+use crate::plan::live::owners::as_planned;
 use crate::plan::ownership::has_generated_id;
 use crate::plan::{self, Operation, Plan, Recorded, RequiredChange, Step, identity};
 use crate::protocol::call::{End, attributes};
@@ -128,7 +129,7 @@ impl Deploy<'_> {
                 Ok(engine.change(vec![put(target.logical_id, target.noted(&state))]).await?.did(Work::Note))
             }
             RequiredChange::Same => Ok(StepEnd::Unchanged),
-            RequiredChange::Update { .. } => self.update(step, target, &state).await,
+            RequiredChange::Update { .. } => self.update(step, target, &as_planned(state, step)).await,
             RequiredChange::Replace { because } => {
                 plan::check_identity(&target.schema, &state, &target.desired, &because)?;
                 self.replace(step, target, &state).await

@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::compare::{Difference, changed_properties, deployed};
 use super::resource::{Resource, of_state};
 use super::same::is_same_scalar;
+use crate::plan::Step;
 use crate::resource_types::{ListedItem, ListedResources, facts, is_listed};
 use crate::services::is_same_rule;
 use crate::state::{Record, ResourceState};
@@ -74,6 +75,52 @@ pub fn accept_items(state: &mut ResourceState, observed: &Value, differences: &[
     if properties != *state.properties() {
         state.set_properties(properties);
     }
+}
+
+/// Whether a step removes items that were added by hand. Another resource may have come to stand for one since.
+pub fn removes_accepted_items(step: &Step) -> bool {
+    step.before.as_ref().is_some_and(|state| accepted_lists(state).next().is_some())
+}
+
+/// Lets a step keep the items that were added by hand, and that one of `all` resources stands for by now.
+pub fn leave_to_others(step: &mut Step, all: &[Resource]) {
+    let Some(state) = &mut step.before else { return };
+    let Some(mut resource) =
+        of_state(&step.logical_id, state).ok().and_then(|parts| parts.into_iter().next())
+    else {
+        return;
+    };
+    resource.deployed = step.desired.clone();
+    let (mut rest, mut properties) = (state.properties().clone(), state.properties().clone());
+    without_other_resources(&resource, &mut rest, all);
+    for listed in accepted_lists(state) {
+        if let Some(items) = properties.get_mut(listed.list) {
+            *items = rest[listed.list].take();
+        }
+    }
+    state.set_properties(properties);
+}
+
+/// Returns a resource state without the items that its step [leaves to others](leave_to_others).
+pub fn as_planned(mut state: ResourceState, step: &Step) -> ResourceState {
+    let lists: Vec<&ListedResources> = accepted_lists(&state).collect();
+    let Some(planned) = step.before.as_ref().filter(|it| !lists.is_empty() && it.is_same_resource(&state))
+    else {
+        return state;
+    };
+    let mut properties = state.properties().clone();
+    for listed in lists {
+        if let Some(items) = properties.get_mut(listed.list) {
+            *items = planned.properties()[listed.list].clone();
+        }
+    }
+    state.set_properties(properties);
+    state
+}
+
+fn accepted_lists(state: &ResourceState) -> impl Iterator<Item = &'static ListedResources> {
+    let lists = facts(state.resource_type()).listed_resources.iter();
+    lists.filter(|listed| state.changed_by_hand().any(|name| name == listed.list))
 }
 
 fn item_of(listed: &ListedResources, resource: &Resource) -> Value {

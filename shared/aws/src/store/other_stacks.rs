@@ -1,16 +1,17 @@
 //! Finds what the resources of all stacks attach to others, such as a policy to the role of another stack.
 
-use cdkd_aws::Invocation;
 use cdkd_core::Result;
 use cdkd_core::plan::live::owners::listed_in;
 use cdkd_core::plan::live::resource::Resource;
 use tokio::sync::OnceCell;
 
+use crate::Invocation;
+
 /// How many records are held at once.
 const IN_MEMORY: usize = 128;
 
 /// The records of all stacks. They are read once, and only if a list has an item that its own stack does not explain.
-pub(crate) struct OtherStacks<'a> {
+pub struct OtherStacks<'a> {
     invocation: &'a Invocation,
     listed: OnceCell<Result<Vec<Resource>>>,
 }
