@@ -9,6 +9,8 @@ use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use cdkd_core::Code;
 use cdkd_core::error::{Cause, DIAGNOSIS};
+use cdkd_core::name::RecordKey;
+use cdkd_core::run::steps::finish::StackResult;
 use cdkd_http::{Failure, chain};
 use serde_json::{Map, Value};
 
@@ -42,9 +44,37 @@ impl Error {
 
     /// Returns the lines that explain why a resource has failed, such as the end of its handler's log.
     pub fn diagnosis(&self) -> impl Iterator<Item = &str> {
-        let first = self.details.get("errors").and_then(|errors| errors[0]["details"].get(DIAGNOSIS));
-        let lines = self.details.get(DIAGNOSIS).or(first).and_then(Value::as_array);
-        lines.into_iter().flatten().filter_map(Value::as_str)
+        diagnosis_of(self)
+    }
+
+    /// Adds the errors of the stacks of the run that this error does not report.
+    #[must_use]
+    pub fn with_errors_of(mut self, stacks: &[StackResult]) -> Self {
+        let errors = stacks.iter().filter_map(|it| Some((it.summary.key(), it.error.as_ref()?)));
+        let errors: Vec<_> = errors.collect();
+        let is_other = |(key, error): &&(RecordKey, &Cause)| {
+            let is_of_stack = self.details.get("stack").is_none_or(|stack| stack == key.stack.as_str());
+            errors.len() > 1 && !(is_of_stack && self.message.contains(&error.message))
+        };
+        let lines = errors.iter().filter(is_other).flat_map(|(key, error)| {
+            let head = format!("{key} has failed too. {}: {}", error.code, error.message);
+            std::iter::once(head).chain(diagnosis_of(error).map(|line| format!("  | {line}")))
+        });
+        let lines: Vec<String> = lines.collect();
+        if !lines.is_empty() {
+            self.0.details.insert(OTHER_FAILURES.to_owned(), lines.into());
+        }
+        self
+    }
+
+    /// Returns the lines about the other stacks that have failed in the same run.
+    pub fn other_failures(&self) -> impl Iterator<Item = &str> {
+        self.details
+            .get(OTHER_FAILURES)
+            .and_then(Value::as_array)
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str)
     }
 
     /// Describes a failed call of AWS. `doing` completes the sentence "could not …".
@@ -81,6 +111,14 @@ impl Error {
             made
         }
     }
+}
+
+const OTHER_FAILURES: &str = "otherFailures";
+
+fn diagnosis_of(cause: &Cause) -> impl Iterator<Item = &str> {
+    let first = cause.details.get("errors").and_then(|errors| errors[0]["details"].get(DIAGNOSIS));
+    let lines = cause.details.get(DIAGNOSIS).or(first).and_then(Value::as_array);
+    lines.into_iter().flatten().filter_map(Value::as_str)
 }
 
 /// The codes with which services refuse credentials that are not valid any more, or never were.

@@ -81,6 +81,7 @@ fn an_app_with_a_stage_is_used_as_with_cdk() {
     run("outputs Dev/Api --env").refuses("`--prefix APP_`");
     run("outputs Dev/Api --env --prefix APP_").shows(r"export APP_PATH=$'a\x1bb'");
     run("drift Dev/* --fail").shows("");
+    run("release Dev/Api --dry-run").shows("Dev-Api");
     run("deploy --express").refuses("cdkd has one way to deploy");
     run("help").shows("publish-assets");
     run("state info").shows("cdkd-state-");

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 
 use cdkd_e2e::{App, Handler, Stack, World, import, respond, says, success, world_with_time_limit};
 use cdkd_fault_proxy::Rule;
-use cdkd_test_support::Json;
+use cdkd_test_support::{ACCOUNT, Json, REGION};
 use serde_json::{Value, json};
 
 /// The time limit of functions in seconds.
@@ -434,8 +434,27 @@ def handler(event, context):
         "{said}"
     );
     run(api, &["logs"]).shows("  | the table {{resolve:secretsmanager:logged/word}} has no index");
+    // A second handler fails in the same run. It reads its secret from the parameter that a property names.
+    let secure = json!({ "Name": "/logged/word", "Type": "SecureString", "Value": "plain-in-a-log" });
+    api.json(Json::Ssm, "PutParameter", &secure).unwrap();
+    let arn = format!("arn:aws:ssm:{REGION}:{ACCOUNT}:parameter/logged/word");
+    let mut others = resources.clone();
+    others["Seed"]["Properties"]["Word"] = json!(arn);
+    let both = [Stack::with("Logged", &resources), Stack::with("LoggedToo", &others)];
+    let said = run(api, &["deploy", "--all", text(&folder(&world, "both-logged", &both.into()))])
+        .refuses("has failed too");
+    for masked in ["secretsmanager:logged/word", &format!("ssm-secure:{arn}")] {
+        assert_eq!(
+            said.matches(&format!("  | the table {{{{resolve:{masked}}}}} has no index")).count(),
+            1,
+            "{said}"
+        );
+    }
     let stored = world.find("plain-in-a-log");
-    assert!(stored.iter().all(|place| place.contains("/aws/lambda/Logged")), "{stored:?}");
+    assert!(
+        stored.iter().all(|place| place.contains("/aws/lambda/Logged") || place.contains("/logged/word")),
+        "{stored:?}"
+    );
 
     let _denied = world.rule(Rule::on("logs", "FilterLogEvents").answer(400, "AccessDeniedException", "no"));
     let said = run(api, &["deploy", text(&app)]).refuses("see the log");

@@ -49,7 +49,8 @@ pub struct Ended {
 
 impl Ended {
     pub fn new(result: Value, plan: Option<String>, error: Option<Error>) -> Self {
-        Self { view: view(&result), result, plan, error }
+        let view: ResultView = view(&result);
+        Self { error: error.map(|error| error.with_errors_of(&view.stacks)), view, result, plan }
     }
 
     /// Returns the documents of the plans of a dry run.

@@ -16,14 +16,15 @@ use serde_json::json;
 
 use crate::account::connect;
 use crate::adopt::plan_and_run;
+use crate::app::AppOptions;
 use crate::follow::follow;
-use crate::select::{logical_ids, resources_of};
+use crate::select::{self, logical_ids, resources_of};
 use crate::terminal::Terminal;
 use crate::{Output, show};
 
 #[derive(Args)]
 pub struct Release {
-    /// The names of the stacks. Stacks that import from each other must be released together
+    /// The names or the construct paths of the stacks. Stacks that import from each other must be released together
     #[arg(required = true)]
     stacks: Vec<String>,
     /// The region of the stacks; defaults to the region of the installation
@@ -44,16 +45,23 @@ pub struct Release {
 }
 
 impl Release {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        if !self.resources.is_empty() {
-            return Box::pin(self.forget(output, terminal)).await;
-        }
-        if output.print {
+    pub async fn run(mut self, output: &Output, terminal: &Terminal) -> Result<()> {
+        if output.print && self.resources.is_empty() {
             let message = "`--print` does not work with `release`, which needs too many commands";
             return Err(Error::of(Code::InvalidInput, message)
                 .hint("`--dry-run` shows what it would do, and docs/release.md describes its steps"));
         }
         let client = connect(output, terminal).await?;
+        let wanted = select::Deployed {
+            names: &self.stacks,
+            region: self.region.as_deref(),
+            all: false,
+            options: &AppOptions::default(),
+        };
+        (self.stacks, self.region) = wanted.find(&client, output, terminal).await?;
+        if !self.resources.is_empty() {
+            return Box::pin(self.forget(client, output, terminal)).await;
+        }
         let region: Region = self.region.as_deref().unwrap_or(client.region.as_str()).parse()?;
         let keys = self.stacks.iter().map(|stack| Ok(RecordKey::new(stack.parse()?, region.clone())));
         let keys: Vec<RecordKey> = keys.collect::<Result<_>>()?;
@@ -134,8 +142,7 @@ impl Release {
     }
 
     /// Leaves single resources in AWS, and deploys the rest of their stacks as before.
-    async fn forget(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = connect(output, terminal).await?;
+    async fn forget(self, client: Client, output: &Output, terminal: &Terminal) -> Result<()> {
         let has_paths = self.resources.iter().any(|name| name.contains('/'));
         let deployed = if has_paths {
             resources_of(&client, &self.stacks, self.region.as_deref()).await
