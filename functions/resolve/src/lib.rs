@@ -156,6 +156,9 @@ async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<
     if let Some(bound) = &of_stack.bound {
         bound.check(&planned.plan)?;
     }
+    if let Some(permissions) = &of_stack.permissions {
+        permissions.check(&planned.plan, &unplanned.record)?;
+    }
     planned.note_arriving_exports(&released);
     released.extend(planned.released());
     planned.hold(of_stack);

@@ -230,6 +230,7 @@ impl<'a> RunPlans<'a> {
             self.review.check_forgetting(&planned.plan).or_else(|| stack.check_repeat(planned).err()),
         );
         prepared.bound = self.review.bound(&planned.plan);
+        prepared.permissions = self.review.permissions(&planned.plan, &stack.record);
         prepared.warnings.extend(self.notes(stack.key()));
         prepared.retire.clone_from(&stack.retire);
         if !stack.recreate.is_empty() {

@@ -4,6 +4,7 @@
 
 use cdkd_e2e::{App, Gate, Handler, QUEUE, Stack, success, world, world_of_cloud_control};
 use cdkd_fault_proxy::{Rule, When};
+use cdkd_test_support::Query;
 use serde_json::{Value, json};
 
 use crate::approval::on_terminal;
@@ -219,4 +220,78 @@ fn a_permission_from_a_response_or_a_deleted_denial_needs_an_approval() {
         &["everybody is no longer denied s3:DeleteObject"],
     );
     world.destroy("Trusting");
+}
+
+#[test]
+fn a_permission_from_a_parameter_that_an_earlier_stack_changes_needs_an_approval() {
+    let world = world();
+    let app = |who: &str, note: &str| {
+        let parameter = |name: &str, value: &str| json!({ "Type": "AWS::SSM::Parameter", "Properties": { "Name": name, "Type": "String", "Value": value } });
+        let values = json!({ "Who": parameter("/trusted/who", &format!("arn:aws:iam::{who}:root")), "Note": parameter("/trusted/note", note) });
+        let trust = json!({ "Effect": "Allow", "Action": "sts:AssumeRole", "Principal": { "AWS": { "Ref": "Who" } } });
+        let role = json!({ "RoleName": "by-parameter", "Description": "{{resolve:ssm:/trusted/note}}", "AssumeRolePolicyDocument": { "Statement": [trust] } });
+        let template = json!({
+            "Parameters": { "Who": { "Type": "AWS::SSM::Parameter::Value<String>", "Default": "/trusted/who" } },
+            "Resources": { "Role": { "Type": "AWS::IAM::Role", "Properties": role } },
+        });
+        let stacks = [
+            Stack::with("TrustedValues", &values),
+            Stack::new("TrustedRole", &template).after(&["TrustedValues"]),
+        ];
+        folder(&world, "trusted", &stacks.into())
+    };
+    let deploy = |app: &std::path::Path, approval: &str| {
+        run(world.aws.api(), &["deploy", text(app), "--all", "--require-approval", approval])
+    };
+    let role = || {
+        format!(
+            "{:?}",
+            world.aws.api().query(Query::Iam, "GetRole", &[("RoleName", "by-parameter")]).unwrap()
+        )
+    };
+    deploy(&app("123456789012", "first"), "never").shows("deployed");
+    deploy(&app("123456789012", "second"), "broadening").shows("deployed");
+    assert!(role().contains("second"), "{}", role());
+
+    let wider = app("999999999999", "second");
+    let said = deploy(&wider, "broadening").refuses("ApprovalRequired");
+    has(&said, &["999999999999:root may sts:AssumeRole", "has already changed TrustedValues"]);
+    assert!(!role().contains("999999999999"), "{}", role());
+    deploy(&wider, "never").shows("deployed");
+    assert!(role().contains("999999999999"), "{}", role());
+}
+
+#[test]
+fn what_only_passes_to_a_successor_or_goes_with_its_holder_is_no_wider_permission() {
+    let world = world();
+    let document = |effect: &str, action: &str| json!({ "Statement": [{ "Effect": effect, "Action": action, "Resource": "*" }] });
+    let trust = json!({ "Statement": [{ "Effect": "Allow", "Action": "sts:AssumeRole", "Principal": { "Service": "lambda.amazonaws.com" } }] });
+    let app = |(name, action): (&str, &str), denied: &str, has_guest: bool| {
+        let denial = json!({ "Effect": "Deny", "Action": denied, "Principal": "*", "Resource": { "Fn::GetAtt": ["Jobs", "Arn"] } });
+        let mut resources = json!({
+            "Role": { "Type": "AWS::IAM::Role", "Properties": { "AssumeRolePolicyDocument": trust } },
+            name: { "Type": "AWS::IAM::Policy", "Properties": { "PolicyName": name, "PolicyDocument": document("Allow", action), "Roles": [{ "Ref": "Role" }] } },
+            "Jobs": { "Type": QUEUE },
+            "Closed": { "Type": "AWS::SQS::QueuePolicy", "Properties": { "Queues": [{ "Ref": "Jobs" }], "PolicyDocument": { "Statement": [denial] } } },
+        });
+        if has_guest {
+            resources["Guardrail"] = json!({ "Type": "AWS::IAM::ManagedPolicy", "Properties": { "PolicyDocument": document("Deny", "iam:*") } });
+            resources["Guest"] = json!({ "Type": "AWS::IAM::Role", "Properties": { "AssumeRolePolicyDocument": trust, "ManagedPolicyArns": [{ "Ref": "Guardrail" }] } });
+        }
+        folder(&world, "successors", &Stack::with("Successors", &resources).into())
+    };
+    let deploy = |app: &std::path::Path, flags: &[&str]| {
+        run(world.aws.api(), &[&["deploy", text(app), "--require-approval", "broadening"], flags].concat())
+    };
+    let (old, renamed) = (("Old", "s3:GetObject"), ("New", "s3:GetObject"));
+    run(world.aws.api(), &["deploy", text(&app(old, "sqs:*", true))]).shows("deployed");
+    has(&deploy(&app(("New", "s3:*"), "sqs:*", true), &[]).refuses("ApprovalRequired"), &["may s3:* on *"]);
+    deploy(&app(renamed, "sqs:*", true), &[]).shows("deployed");
+    let recreate = ["--recreate", "Jobs"];
+    has(
+        &deploy(&app(renamed, "sqs:PurgeQueue", true), &recreate).refuses("ApprovalRequired"),
+        &["no longer denied sqs:*"],
+    );
+    deploy(&app(renamed, "sqs:*", true), &recreate).shows("replaced");
+    deploy(&app(renamed, "sqs:*", false), &[]).shows("2 deleted");
 }

@@ -25,7 +25,7 @@ mod releasable;
 mod release;
 mod removed;
 mod replacement;
-mod rights;
+pub(crate) mod rights;
 pub mod show;
 pub mod snapshots;
 mod tags;

@@ -113,6 +113,16 @@ pub struct LookupResults {
     zones: BTreeMap<String, LookupResult>,
 }
 
+impl LookupResults {
+    /// Whether an SSM parameter has another value than it had `earlier`.
+    pub fn have_changed_since(&self, earlier: &Self) -> bool {
+        let differs = |now: &BTreeMap<String, LookupResult>, earlier: &BTreeMap<String, LookupResult>| {
+            earlier.iter().any(|(name, old)| now.get(name).is_some_and(|new| new != old))
+        };
+        differs(&self.tokens, &earlier.tokens) || differs(&self.parameters, &earlier.parameters)
+    }
+}
+
 impl From<&Lookups> for LookupResults {
     fn from(lookups: &Lookups) -> Self {
         let mut results = Self::default();

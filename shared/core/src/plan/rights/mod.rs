@@ -102,31 +102,56 @@ impl Widening<'_> {
 /// `gained` is the statement without what was allowed before.
 ///
 /// [`Around`](super::show::Around) explains the other arguments.
-pub(super) fn widened(
-    plan: &Plan,
-    denying: &BTreeSet<String>,
-    at_worst: &BTreeMap<String, Value>,
-) -> Vec<Value> {
+pub fn widened(plan: &Plan, denying: &BTreeSet<String>, at_worst: &BTreeMap<String, Value>) -> Vec<Value> {
     // A policy may have the physical id of its holder.
     let is_holder = |name: &str| !(is_policy(name) || facts(name).is_attachment || is_custom(name));
-    let steps = plan.steps().filter(|step| step.operation == Operation::Delete && is_holder(&step.type_name));
-    let deleted: BTreeSet<&str> = steps.filter_map(|step| step.identifier.as_deref()).collect();
+    let holders = |operation: Operation| {
+        let is_removed = |step: &&Step| step.policy.is_none_or(|policy| !policy.retains());
+        plan.steps()
+            .filter(move |step| step.operation == operation && is_holder(&step.type_name))
+            .filter(is_removed)
+    };
+    let ids = |operation| holders(operation).filter_map(|step| step.identifier.as_deref()).collect();
     let is_role = |step: &&Step| {
         ["AssumeRolePolicyDocument", "Roles"].iter().any(|name| step.desired.get(name).is_some())
     };
     let roles = plan.applies.iter().filter(is_role).map(|step| step.id.as_str()).collect();
-    let others = Others { deleted, denying, roles };
-    let of_step = |step: &Step| {
-        let before = step.before.as_ref().map_or(&Value::Null, |state| state.properties());
-        let after = match step.operation {
-            Operation::Adopt | Operation::Note | Operation::Retain => return Vec::new(),
-            Operation::Delete => &Value::Null,
-            _ => at_worst.get(&step.id).unwrap_or(&step.desired),
-        };
-        let models = Models { type_name: &step.type_name, before, after };
-        models.widenings(&others).iter().map(|it| it.entry(&step.logical_id)).collect()
+    let others =
+        Others { deleted: ids(Operation::Delete), replaced: ids(Operation::Replace), denying, roles };
+    let models = |step| Models::of(step, at_worst);
+    let of_deleted: Vec<&Value> =
+        holders(Operation::Delete).flat_map(|step| list(&models(step).before["ManagedPolicyArns"])).collect();
+    // Holders that stay are judged by themselves.
+    let goes_with_holders = |step: &Step, it: &Models<'_>| {
+        it.after.is_null()
+            && it.holders(it.before).is_empty()
+            && of_deleted.iter().any(|arn| arn.as_str() == step.identifier.as_deref())
     };
-    plan.steps().flat_map(of_step).collect()
+    let policies =
+        |operation| plan.steps().filter(move |it| it.operation == operation && is_policy(&it.type_name));
+    let mut deleted: Vec<&Step> = policies(Operation::Delete).collect();
+    // A policy that takes the place of another one is compared with it.
+    let mut predecessors = BTreeMap::new();
+    for new in policies(Operation::Create) {
+        let at = deleted.iter().position(|old| models(new).succeeds(&models(old)));
+        predecessors.extend(at.map(|at| (new.id.as_str(), deleted.remove(at))));
+    }
+    let succeeded: BTreeSet<&str> = predecessors.values().map(|old| old.id.as_str()).collect();
+    let mut found = Vec::new();
+    for step in plan.steps() {
+        let mut it = models(step);
+        if matches!(step.operation, Operation::Adopt | Operation::Note | Operation::Retain)
+            || succeeded.contains(step.id.as_str())
+            || goes_with_holders(step, &it)
+        {
+            continue;
+        }
+        if let Some(old) = predecessors.get(step.id.as_str()) {
+            it.before = models(old).before;
+        }
+        found.extend(it.widenings(&others).iter().map(|it| it.entry(&step.logical_id)));
+    }
+    found
 }
 
 /// Returns the physical ids of the resources on record that deny something, and the names of the groups that have such a policy.
@@ -142,6 +167,8 @@ pub fn denying(record: &Record) -> impl Iterator<Item = String> {
 struct Others<'p> {
     /// The physical ids of those that the plan deletes.
     deleted: BTreeSet<&'p str>,
+    /// The physical ids of those that it deletes once they are replaced.
+    replaced: BTreeSet<&'p str>,
     /// The physical ids of those that deny something.
     denying: &'p BTreeSet<String>,
     /// The ids of the roles and instance profiles that the plan shows.
@@ -156,8 +183,24 @@ struct Models<'v> {
 }
 
 impl<'v> Models<'v> {
-    fn widenings(&self, Others { deleted, denying, roles }: &Others<'_>) -> Vec<Widening<'v>> {
-        let mut found = self.of_statements(deleted);
+    fn of(step: &'v Step, at_worst: &'v BTreeMap<String, Value>) -> Self {
+        let before = step.before.as_ref().map_or(&Value::Null, |state| state.properties());
+        let after = match step.operation {
+            Operation::Delete => &Value::Null,
+            _ => at_worst.get(&step.id).unwrap_or(&step.desired),
+        };
+        Self { type_name: &step.type_name, before, after }
+    }
+
+    /// Whether this new policy has exactly the holders of a deleted one.
+    fn succeeds(&self, old: &Self) -> bool {
+        let holders = self.holders(self.after);
+        self.type_name == old.type_name && !holders.is_empty() && holders == old.holders(old.before)
+    }
+
+    fn widenings(&self, others: &Others<'_>) -> Vec<Widening<'v>> {
+        let Others { denying, roles, .. } = others;
+        let mut found = self.of_statements(others);
         if !self.after.is_null() {
             found.extend(self.of_identity(denying));
             found.extend(self.of_roles(roles));
@@ -185,7 +228,7 @@ impl<'v> Models<'v> {
         only_in(&self.after[property], &self.before[property])
     }
 
-    fn of_statements(&self, deleted: &BTreeSet<&str>) -> Vec<Widening<'v>> {
+    fn of_statements(&self, Others { deleted, replaced, .. }: &Others<'_>) -> Vec<Widening<'v>> {
         let (old_holders, new_holders) = (self.holders(self.before), self.holders(self.after));
         let stays = |holder: &&Holder<'_>| holder.name.as_str().is_none_or(|name| !deleted.contains(name));
         let staying: Vec<Holder<'v>> = old_holders.iter().filter(stays).copied().collect();
@@ -195,12 +238,17 @@ impl<'v> Models<'v> {
         } else {
             self.after.is_null()
         };
+        let is_replaced =
+            |holder: &Holder<'_>| holder.name.as_str().is_some_and(|name| replaced.contains(name));
+        let has_successors =
+            !staying.is_empty() && staying.iter().all(is_replaced) && new_holders.len() >= staying.len();
         let mut found = Vec::new();
         for property in properties(self.before, self.after) {
             let (old, new) = (in_property(self.before, property), in_property(self.after, property));
             let allows = new.iter().filter(|it| !denies(it));
             let allows = allows.map(|it| (Change::Allow, it, &old, &new_holders, &old_holders));
-            let denials = old.iter().filter(|it| denies(it) && !is_gone);
+            let is_passed_on = |denial| has_successors && new.iter().any(|it| is_for_successor(denial, it));
+            let denials = old.iter().filter(|it| denies(it) && !is_gone && !is_passed_on(*it));
             let denials = denials.map(|it| (Change::NoLongerDeny, it, &new, &staying, &new_holders));
             for (change, statement, others, holders, other_holders) in allows.chain(denials) {
                 let (kept, joined): (Vec<_>, Vec<_>) =
@@ -333,6 +381,16 @@ fn is_policy(type_name: &str) -> bool {
 fn only_in<'v>(one: &'v Value, other: &Value) -> Vec<&'v Value> {
     let others = list(other);
     list(one).into_iter().filter(|item| !others.iter().any(|other| same(other, item))).collect()
+}
+
+/// Whether a statement is another one again, for resources that do not exist yet.
+fn is_for_successor(old: &Value, new: &Value) -> bool {
+    let (before, after) = (list(&old["Resource"]), list(&new["Resource"]));
+    let is_new =
+        |it: &&Value| before.contains(it) || it.as_str().is_some_and(|it| it.contains("(known after"));
+    before.len() == after.len()
+        && after.iter().all(is_new)
+        && properties(old, new).into_iter().all(|name| name == "Resource" || same(&old[name], &new[name]))
 }
 
 fn without_description(rule: &Value) -> Value {

@@ -5,7 +5,12 @@ use super::*;
 /// Returns the widenings as `change holders…`, with the actions of a statement.
 fn widenings(type_name: &str, before: &Value, after: &Value) -> Vec<String> {
     let denying = &BTreeSet::from(["guardrail".to_owned()]);
-    let others = Others { deleted: BTreeSet::from(["deleted"]), denying, roles: vec!["Role"] };
+    let others = Others {
+        deleted: BTreeSet::from(["deleted"]),
+        replaced: BTreeSet::from(["replaced"]),
+        denying,
+        roles: vec!["Role"],
+    };
     let found = Models { type_name, before, after }.widenings(&others);
     let words = |it: &Widening<'_>| {
         let what = it.what.get("Action").unwrap_or(&it.what).to_string();
@@ -175,7 +180,7 @@ proptest! {
     #[test]
     fn a_policy_shows_each_permission_that_somebody_gains((before, old) in any_policy(), (after, new) in any_policy()) {
         let models = Models { type_name: "AWS::IAM::Policy", before: &before, after: &after };
-        let shown: Vec<Value> = models.of_statements(&BTreeSet::new()).iter().map(|it| it.entry("P")).collect();
+        let shown: Vec<Value> = models.of_statements(&Others { deleted: BTreeSet::new(), replaced: BTreeSet::new(), denying: &BTreeSet::new(), roles: Vec::new() }).iter().map(|it| it.entry("P")).collect();
         prop_assert_eq!(shown.is_empty(), new.is_subset(&old));
         for triple in new.difference(&old) {
             let names_it = |entry: &Value| {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::review::Bound;
+use super::review::{Bound, ReviewedPermissions};
 use crate::error::{Code, Error};
 use crate::name::{RecordKey, Region, StackName};
 use crate::references::export_state::ReleasedExports;
@@ -53,6 +53,8 @@ pub struct PreparedStack {
     pub retire: BTreeMap<String, Vec<String>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bound: Option<Bound>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub permissions: Option<ReviewedPermissions>,
     /// Whether the stack skips all later steps. For the others, it counts as a stack outside of the run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unchanged: bool,

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::resolve::UnplannedStack;
 use crate::assembly::input::DeployInput;
+use crate::digest::Digest;
 use crate::error::{Cause, Code, Error, Result, TemplateLocation, nearest};
 use crate::input::moves::MoveResources;
 use crate::input::options::{Approval, OnDataLoss, OnExportRemoval};
@@ -15,13 +16,14 @@ use crate::name::RecordKey;
 use crate::plan::companions::works_on;
 use crate::plan::losses::{loses_data, undoes_move};
 use crate::plan::show::approval;
-use crate::plan::{Operation, Plan, Step, is_wanted_in};
+use crate::plan::{Operation, Plan, Step, is_wanted_in, rights};
 use crate::provider::{self, Subject};
 use crate::references::export_state::lock_of;
 use crate::resource_types::{companion, facts};
 use crate::run::documents::saved_plan::{Basis, SavedPlan, outdated};
 use crate::run::planning::moves::Move;
 use crate::state::{Import, OutputRead, Record};
+use crate::template::LookupResults;
 
 /// What has to be decided about all stacks together, before the first one changes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -66,8 +68,8 @@ impl Names<'_> {
     }
 }
 
-/// The most that the plan of a stack may remove. The stack is planned again when its turn comes, with values that were not known
-/// when the run was reviewed.
+/// The most that the plan of a stack may remove. The stack is planned again when its turn comes, with values that were not
+/// known when the run was reviewed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Bound {
@@ -86,13 +88,47 @@ impl Bound {
             loses_data(step) && !self.losses.contains(&step.id)
                 || !self.only_data && step.removes() && !self.steps.contains(&step.id)
         };
-        let errors = plan.steps().filter(exceeds).map(|step| {
-            let place = TemplateLocation::stack(plan.key.stack.as_str()).at(&step.logical_id);
-            outdated(&format!("with the values that are known by now, `{}` may be replaced", step.logical_id))
-                .place(&place)
-        });
-        Error::all(errors.collect())
+        Error::all(
+            plan.steps()
+                .filter(exceeds)
+                .map(|it| exceeded(plan, &it.logical_id, "may be replaced"))
+                .collect(),
+        )
     }
+}
+
+/// The permissions that the plan of a stack may widen. A review treats what a stack imports as unknown if it may change. It cannot do
+/// so for SSM parameters, which any earlier stack or handler of the run may write.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ReviewedPermissions {
+    lookups: LookupResults,
+    widened: Vec<Digest>,
+}
+
+impl ReviewedPermissions {
+    /// Refuses a plan that widens other permissions because a parameter has changed.
+    pub fn check(&self, plan: &Plan, record: &Record) -> Result<()> {
+        if !plan.lookups.have_changed_since(&self.lookups) {
+            return Ok(());
+        }
+        let new = widened(plan, record).filter(|(_, digest)| !self.widened.contains(digest));
+        let ids: IndexSet<String> = new.map(|(id, _)| id).collect();
+        Error::all(ids.iter().map(|id| exceeded(plan, id, "widens permissions")).collect())
+    }
+}
+
+/// Returns the id of the resource and a digest for each permission that a plan widens.
+fn widened(plan: &Plan, record: &Record) -> impl Iterator<Item = (String, Digest)> {
+    let entries = rights::widened(plan, &rights::denying(record).collect(), &BTreeMap::new());
+    entries.into_iter().map(|entry| {
+        (entry["id"].as_str().unwrap_or_default().to_owned(), Digest::of(entry.to_string().as_bytes()))
+    })
+}
+
+fn exceeded(plan: &Plan, logical_id: &str, how: &str) -> Error {
+    outdated(&format!("with the values that are known by now, `{logical_id}` {how}"))
+        .place(&TemplateLocation::stack(plan.key.stack.as_str()).at(logical_id))
 }
 
 impl Review {
@@ -126,6 +162,15 @@ impl Review {
             only_data: !is_approved,
             steps: ids(Step::removes),
             losses: ids(loses_data),
+        })
+    }
+
+    /// Returns the permissions of a plan which has passed the review, if wider ones need an approval.
+    pub fn permissions(&self, plan: &Plan, record: &Record) -> Option<ReviewedPermissions> {
+        let is_guarded = self.approved.is_some() || self.require_approval == Approval::Broadening;
+        (is_guarded && plan.lookups != LookupResults::default()).then(|| ReviewedPermissions {
+            lookups: plan.lookups.clone(),
+            widened: widened(plan, record).map(|(_, digest)| digest).collect(),
         })
     }
 
