@@ -3,9 +3,15 @@
 Both apply only if the setting ``time_factor`` is not 0. With 1 the local AWS takes as long as AWS, and with 0.1 a tenth
 of that, at ten times the rate.
 
-``durations.tsv`` has the seconds that operations of Cloud Control take, by resource type. They are medians from public
-logs of stack events, because Cloud Control and CloudFormation run the same handlers, and from the source of handlers
-that wait for a fixed time. The last column has the seconds until others can use a resource on which AWS still works.
+``durations.tsv`` has the seconds that operations of Cloud Control take, in one row for each resource type and
+operation, with their source. The operation ``identifier`` has the seconds until others can use a resource on which AWS
+still works. The basis of a figure is one of these:
+
+- ``measured``: somebody timed it in AWS. Most are medians from public logs of stack events, because Cloud Control and
+  CloudFormation run the same handlers. Those from test runs are the time of a whole stack, less that of its other
+  resources and of the stack itself (12 seconds to deploy, 3.4 to delete).
+- ``handler``: the source of the handler waits for this fixed time.
+- ``guessed``: no source covers the handler. The figure may be that of a similar type, or of the service's own API.
 """
 
 from __future__ import annotations
@@ -34,27 +40,28 @@ READS = (30.0, 60.0)
 _READS = ("Get", "List", "Describe", "Head", "Lookup")
 
 _seconds: dict[tuple[str, str], float] = {}
+_guessed: dict[str, list[str]] = {}
 #: For each service, how many changes it accepts now, and since when this is so.
 _left: dict[str, tuple[float, float]] = {}
 
 
 def _load() -> None:
     lines = (Path(__file__).parent / "durations.tsv").read_text().splitlines()
-    operations = [name.upper() for name in lines[0].split("\t")[1:]]
     for line in lines[1:]:
-        type_name, *seconds = line.split("\t")
-        _seconds.update({(type_name, operation): float(text)
-                         for operation, text in zip(operations, seconds, strict=False) if text})
+        type_name, operation, seconds, basis, _source = line.split("\t")
+        _seconds[type_name, operation.upper()] = float(seconds)
+        if basis == "guessed":
+            _guessed.setdefault(type_name, []).append(operation)
 
 
 def document() -> dict[str, Any]:
-    """Returns the seconds that AWS takes, and the rate at which Cloud Control accepts changes."""
+    """Returns the seconds that AWS takes, which are guessed, and the rate at which Cloud Control accepts changes."""
     types: dict[str, dict[str, float]] = {}
     for (type_name, operation), seconds in _seconds.items():
         types.setdefault(type_name, {})[operation.lower()] = seconds
     rate, burst = RATES["cloudcontrol"]
     return {"types": types, "usualOperation": USUAL, "responses": ANSWERS, "usualResponse": ANSWER,
-            "codeUpdate": code_updates.DURATION, "rate": rate, "burst": burst}
+            "codeUpdate": code_updates.DURATION, "rate": rate, "burst": burst, "guessed": _guessed}
 
 
 def of_operation(type_name: str, operation: str, fails: bool) -> float:
