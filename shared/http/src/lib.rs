@@ -6,6 +6,7 @@
 mod failure;
 pub mod xml;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -174,6 +175,14 @@ pub async fn send(
     })
 }
 
+/// Returns a configuration that signs for a region. A host refuses a signature for any other region than its own.
+fn for_region<'c>(config: &'c SdkConfig, region: &Region) -> Cow<'c, SdkConfig> {
+    if config.region().is_some_and(|own| own.as_ref() == region.as_str()) {
+        return Cow::Borrowed(config);
+    }
+    Cow::Owned(config.to_builder().region(aws_config::Region::new(region.to_string())).build())
+}
+
 /// Calls an operation of a service with the protocol AWS JSON. `operation` has the prefix of the service, such as
 /// `Logs_20140328.GetLogEvents`.
 pub async fn json(
@@ -194,7 +203,7 @@ pub async fn json(
         ],
         body: input.to_string(),
     };
-    let response = send(config, Some(service), request, json_error).await?;
+    let response = send(&for_region(config, region), Some(service), request, json_error).await?;
     if response.body.is_empty() && !needs_result(operation) { Ok(Value::Null) } else { response.json() }
 }
 
@@ -236,7 +245,7 @@ pub async fn form(
         headers: vec![("content-type", "application/x-www-form-urlencoded".to_owned())],
         body: form,
     };
-    send(config, Some(service), request, query_error).await
+    send(&for_region(config, region), Some(service), request, query_error).await
 }
 
 /// Reads the code and the message from an error of the protocol AWS Query.
