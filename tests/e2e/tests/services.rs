@@ -246,24 +246,21 @@ fn p21_values_that_aws_has_added_do_not_stop_an_update() {
 
 #[test]
 fn p22_a_call_that_is_refused_as_not_updatable_replaces_what_the_plan_allows() {
-    const TABLE: &str = "AWS::DynamoDB::Table";
+    const VPC: &str = "AWS::EC2::VPC";
     let world = world_of_cloud_control();
-    let table = |key: &str| {
-        let properties = json!({
-            "KeySchema": [{ "AttributeName": key, "KeyType": "HASH" }], "BillingMode": "PAY_PER_REQUEST",
-            "AttributeDefinitions": [{ "AttributeName": key, "AttributeType": "S" }],
-        });
-        Stack::with("Replaced", &json!({ "T": { "Type": TABLE, "Properties": properties } }))
+    let network = |tenancy: &str| {
+        let properties = json!({ "CidrBlock": "10.22.0.0/16", "InstanceTenancy": tenancy });
+        Stack::with("Replaced", &json!({ "T": { "Type": VPC, "Properties": properties } }))
     };
-    world.deploy(table("id"));
+    world.deploy(network("default"));
     let before = world.physical_id("Replaced", "T");
     world.fault(&json!({
-        "type": TABLE, "operation": "UPDATE", "match": "Replaced", "mode": "call", "times": null,
-        "error": { "name": "NotUpdatableException", "StatusMessage": "KeySchema cannot be updated" },
+        "type": VPC, "operation": "UPDATE", "match": before, "mode": "call", "times": null,
+        "error": { "name": "NotUpdatableException", "StatusMessage": "InstanceTenancy cannot be updated" },
     }));
-    world.deploy(table("other"));
-    let tables = world.aws.api().inventory([TABLE]).unwrap();
-    let exists = |name: String| tables.iter().any(|(_, known)| *known == name);
+    world.deploy(network("dedicated"));
+    let networks = world.aws.api().inventory([VPC]).unwrap();
+    let exists = |id: String| networks.iter().any(|(_, known)| *known == id);
     assert_eq!([before, world.physical_id("Replaced", "T")].map(exists), [false, true]);
     world.destroy("Replaced");
 }

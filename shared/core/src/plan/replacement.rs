@@ -58,8 +58,10 @@ impl PropertyChange<'_> {
         if provider.has_own_stack() && schema.type_name == WAIT_CONDITION {
             return RequiredChange::Replace { because: changed };
         }
-        let because: Vec<String> =
+        let mut because: Vec<String> =
             schema.changed_create_only(before, desired).iter().map(ToString::to_string).collect();
+        let certain = facts(&schema.type_name).replaced_because.and_then(|find| find(before, desired));
+        because.extend(certain.map(str::to_owned));
         if !because.is_empty() {
             RequiredChange::Replace { because }
         } else if schema.provisionable() && !schema.mutable() {

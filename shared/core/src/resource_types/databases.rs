@@ -1,5 +1,7 @@
 //! What is special about the types of DynamoDB, of caches and of ledgers.
 
+use serde_json::Value;
+
 use super::{DeleteAction, Naming, ORDINARY, ServiceDelete, TypeFacts};
 use crate::resource_types::Service;
 
@@ -8,6 +10,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         name: "AWS::DynamoDB::GlobalTable",
         same_as: Some("AWS::DynamoDB::Table"),
         naming: Naming::AnyCase("TableName", 255),
+        replaced_because: Some(changed_key),
         ..ORDINARY
     },
     TypeFacts {
@@ -18,6 +21,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         // itself.
         usable_early_by: Some(&["AWS::Lambda::Function"]),
         changed_by_aws: &["ProvisionedThroughput"],
+        replaced_because: Some(changed_key),
         ..ORDINARY
     },
     TypeFacts {
@@ -55,6 +59,22 @@ pub(super) const TYPES: &[TypeFacts] = &[
 /// Whether an attribute is the stream of a table. A table whose stream has another view type has another stream.
 pub fn is_table_stream(type_name: &str, attribute: &str) -> bool {
     attribute == "StreamArn" && type_name.starts_with("AWS::DynamoDB::")
+}
+
+/// Returns the property by which a table gets another primary key, or another type for it. DynamoDB can change neither (AWS
+/// CloudFormation Template Reference, `AWS::DynamoDB::Table`).
+fn changed_key(before: &Value, desired: &Value) -> Option<&'static str> {
+    fn look_up<'t>(list: &'t Value, (field, value): (&str, &Value), wanted: &str) -> &'t Value {
+        let found = list.as_array().into_iter().flatten().find(|item| item[field] == *value);
+        found.map_or(&Value::Null, |item| &item[wanted])
+    }
+    ["HASH", "RANGE"].map(Value::from).iter().find_map(|kind| {
+        let names = [before, desired].map(|it| look_up(&it["KeySchema"], ("KeyType", kind), "AttributeName"));
+        let types = [before, desired]
+            .map(|it| look_up(&it["AttributeDefinitions"], ("AttributeName", names[0]), "AttributeType"));
+        let has_other_type = types[0] != types[1] && types.iter().all(|it| it.is_string());
+        (names[0] != names[1]).then_some("KeySchema").or(has_other_type.then_some("AttributeDefinitions"))
+    })
 }
 
 const CACHE: DeleteAction = DeleteAction {

@@ -178,6 +178,8 @@ pub struct TypeFacts {
     // These facts say how a resource is updated.
     /// Properties whose change needs a new resource, although the schema does not say so.
     pub also_create_only: &'static [&'static str],
+    /// Returns the property that certainly needs a new resource for this change, although the schema leaves that open.
+    pub replaced_because: Option<fn(&Value, &Value) -> Option<&'static str>>,
     /// Takes the values out of a model that the service returns with a read and refuses in an update.
     pub drop_refused_echoes: Option<fn(&mut Value, &Value)>,
     /// Write-only properties that an update contains only if they have changed.
@@ -309,6 +311,7 @@ const ORDINARY: TypeFacts = TypeFacts {
     parameter_name: None,
     changes_registry: false,
     also_create_only: &[],
+    replaced_because: None,
     drop_refused_echoes: None,
     not_sent_again: &[],
     carried_out_again: &[],

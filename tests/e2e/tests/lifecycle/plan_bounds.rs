@@ -5,8 +5,10 @@ use cdkd_test_support::Query;
 use serde_json::{Value, json};
 
 use super::outside::{check_filled, fill, get};
-use super::resources::{TABLE, resource, table, trust};
+use super::resources::{resource, table, trust};
 use super::runs::{document, plan, roll_back, steps};
+
+const VPC: &str = "AWS::EC2::VPC";
 
 /// Returns a stack that exports the physical id of its resource `It` under its own name.
 fn exporter(name: &str, resource: &Value) -> Stack {
@@ -20,9 +22,14 @@ fn check_only_updates(world: &World, mark: u64) {
     assert!(calls.iter().all(|call| call.starts_with("Update")), "{calls:#?}");
 }
 
-/// Lets AWS answer `NotUpdatable` when the key of this table changes.
-fn fix_key(world: &World, table: &str) {
-    world.fault(&json!({ "type": TABLE, "operation": "UPDATE", "match": table, "mode": "conditionalCreateOnly", "times": null }));
+/// Returns a network. Its tenancy is conditionally create-only.
+fn network(tenancy: &str) -> Value {
+    resource(VPC, &json!({ "CidrBlock": "10.7.0.0/16", "InstanceTenancy": tenancy }))
+}
+
+fn tenancy(world: &World, id: &str) -> Option<String> {
+    let found = world.aws.api().query(Query::Ec2, "DescribeVpcs", &[("VpcId.1", id)]).ok()?;
+    found.get("vpcSet/item/instanceTenancy").map(str::to_owned)
 }
 
 #[test]
@@ -74,22 +81,21 @@ fn an_update_whose_second_patch_fails_replaces_nothing() {
 }
 
 #[test]
-fn the_plan_says_that_a_table_with_another_key_may_be_replaced() {
+fn the_plan_says_that_a_table_with_another_key_is_replaced() {
     let world = world();
     world.deploy(exporter("KeyPlanned", &table("id")));
     let run = plan(&world, exporter("KeyPlanned", &table("other")));
     let text = document(&world, &run, "plan.txt");
-    assert!(text.contains("may be replaced") && text.contains("data would be lost"), "{text}");
-    assert_eq!(world.result(&run)["shown"][0]["resources"][0]["mayReplace"], true);
+    assert!(!text.contains("may be replaced") && text.contains("lost"), "{text}");
+    assert_eq!(world.result(&run)["shown"][0]["resources"][0]["operation"], "replace");
 }
 
 #[test]
-fn a_conditional_replacement_is_refused_while_a_stack_outside_of_the_run_imports() {
+fn a_new_key_is_refused_while_a_stack_outside_of_the_run_imports() {
     let (world, name) = (world(), "KeyImported");
     world.deploy([exporter(name, &table("id")), consumer("KeyOutsider", &[name])]);
     let old = world.held("KeyOutsider");
     fill(&world, &old);
-    fix_key(&world, &old);
     let run = world.try_deploy(exporter(name, &table("other")));
     check_filled(&world, &old);
     run.refused("StackHasActiveImportsError");
@@ -97,12 +103,11 @@ fn a_conditional_replacement_is_refused_while_a_stack_outside_of_the_run_imports
 }
 
 #[test]
-fn a_conditional_replacement_deletes_the_old_table_after_the_consumer_in_the_run_has_moved() {
+fn a_new_key_deletes_the_old_table_after_the_consumer_in_the_run_has_moved() {
     let (world, name) = (world(), "KeyMoved");
     let app = |key: &str| [exporter(name, &table(key)), consumer("KeyFollower", &[name])];
     world.deploy(app("id"));
     let old = world.held("KeyFollower");
-    fix_key(&world, &old);
     let mark = world.mark();
     let run = world.deploy(app("other"));
     let (api, new) = (world.aws.api(), world.held("KeyFollower"));
@@ -118,21 +123,30 @@ fn a_conditional_replacement_deletes_the_old_table_after_the_consumer_in_the_run
 }
 
 #[test]
-fn a_conditional_change_that_aws_makes_in_place_passes_while_others_import() {
+fn a_conditional_change_passes_while_others_import_only_if_aws_makes_it_in_place() {
     let (world, name) = (world(), "Tenancy");
-    let app = |tenancy: &str| {
-        exporter(
-            name,
-            &resource("AWS::EC2::VPC", &json!({ "CidrBlock": "10.7.0.0/16", "InstanceTenancy": tenancy })),
-        )
-    };
+    let app = |tenancy: &str| exporter(name, &network(tenancy));
     world.deploy([app("dedicated"), consumer("Tenant", &[name])]);
-    let mark = world.mark();
+    let (old, mark) = (world.held("Tenant"), world.mark());
     world.deploy(app("default"));
     check_only_updates(&world, mark);
-    let found =
-        world.aws.api().query(Query::Ec2, "DescribeVpcs", &[("VpcId.1", &world.held("Tenant"))]).unwrap();
-    assert_eq!(found.get("vpcSet/item/instanceTenancy"), Some("default"));
+
+    world.fault(&json!({ "type": VPC, "operation": "UPDATE", "match": old, "mode": "conditionalCreateOnly", "times": null }));
+    let run = plan(&world, app("dedicated"));
+    assert!(document(&world, &run, "plan.txt").contains("may be replaced"));
+    assert_eq!(world.result(&run)["shown"][0]["resources"][0]["mayReplace"], true);
+    world.try_deploy(app("dedicated")).refused("StackHasActiveImportsError");
+    assert_eq!(tenancy(&world, &old).as_deref(), Some("default"));
+
+    let mark = world.mark();
+    world.deploy([app("dedicated"), consumer("Tenant", &[name])]);
+    assert_eq!(
+        [&old, &world.held("Tenant")].map(|id| tenancy(&world, id)),
+        [None, Some("dedicated".to_owned())]
+    );
+    let calls = world.mutations(mark);
+    let at = |start: &str| calls.iter().position(|call| call.starts_with(start)).unwrap();
+    assert!(at("UpdateResource AWS::SSM::Parameter") < at("Delete"), "{calls:#?}");
 }
 
 #[test]

@@ -101,7 +101,7 @@ fn cloudformation_may_replace_what_has_a_stack_of_its_own() {
 }
 
 #[test]
-fn what_refers_to_a_table_looks_again_if_the_table_may_be_replaced_or_gets_another_stream() {
+fn what_refers_to_a_table_looks_again_if_the_table_gets_another_stream() {
     let template = |key: &str, view: &str, attribute: &str| {
         let table = json!({"KeySchema": [{"AttributeName": key, "KeyType": "HASH"}], "StreamSpecification": {"StreamViewType": view}});
         json!({"Resources": {
@@ -112,17 +112,41 @@ fn what_refers_to_a_table_looks_again_if_the_table_may_be_replaced_or_gets_anoth
     let old = template("a", "KEYS_ONLY", "Arn")["Resources"]["Table"]["Properties"].clone();
     let table =
         resource_state("AWS::DynamoDB::Table", "t", old, &json!({"Arn": "arn:t", "StreamArn": "arn:s"}));
-    for (key, view, attribute, told, looks) in [
-        ("b", "KEYS_ONLY", "Arn", "arn:t", true),
-        ("a", "NEW_IMAGE", "Arn", "arn:t", false),
-        ("a", "NEW_IMAGE", "StreamArn", "arn:s", true),
-    ] {
+    for (key, view, attribute, told, looks) in
+        [("a", "NEW_IMAGE", "Arn", "arn:t", false), ("a", "NEW_IMAGE", "StreamArn", "arn:s", true)]
+    {
         let topic = resource_state("AWS::SNS::Topic", "topic", json!({"DisplayName": told}), &json!({}));
         let case = Case::new(template(key, view, attribute));
         let plan = case.on_record("Table", table.clone()).on_record("Topic", topic).plan().unwrap();
         // Otherwise only its dependencies are put on record.
         let expected = if looks { Operation::Check } else { Operation::Note };
         assert_eq!(plan.applies[1].operation, expected, "{key} {view} {attribute}");
+    }
+}
+
+#[test]
+fn a_table_with_another_primary_key_is_replaced() {
+    const TABLE: &str = "AWS::DynamoDB::Table";
+    let table = |keys: &[&str], types: &[&str]| {
+        let keys = keys
+            .iter()
+            .zip(["HASH", "RANGE"])
+            .map(|(name, kind)| json!({"AttributeName": name, "KeyType": kind}));
+        let types = ["a", "b"]
+            .iter()
+            .zip(types)
+            .map(|(name, kind)| json!({"AttributeName": name, "AttributeType": kind}));
+        json!({"KeySchema": keys.collect::<Value>(), "AttributeDefinitions": types.collect::<Value>()})
+    };
+    for (desired, expected) in [
+        (table(&["b"], &["S", "S"]), Operation::Replace),
+        (table(&["a", "b"], &["S", "S"]), Operation::Replace),
+        (table(&["a"], &["N"]), Operation::Replace),
+        (table(&["a"], &["S", "N"]), Operation::Update),
+    ] {
+        let old = resource_state(TABLE, "t", table(&["a"], &["S"]), &json!({}));
+        let case = Case::new(json!({"Resources": {"Table": {"Type": TABLE, "Properties": desired}}}));
+        assert_eq!(case.on_record("Table", old).plan().unwrap().applies[0].operation, expected, "{desired}");
     }
 }
 
