@@ -8,6 +8,7 @@ use cdkd_aws::store::protocol::drive;
 use cdkd_aws::store::stack::Session;
 use cdkd_core::input::options::Approval;
 use cdkd_core::name::RecordKey;
+use cdkd_core::plan::changes_permissions;
 use cdkd_core::protocol::handshake::{ExportLoss, Handshake};
 use cdkd_core::references::export_state::ReleasedExports;
 use cdkd_core::references::scan;
@@ -59,6 +60,11 @@ pub(crate) async fn deploy(
     let mut prepared = judge(&outlook, &config).await?;
     for (summary, _) in &unchanged.stacks {
         prepared.entry(id(&summary.key())).or_default().unchanged = true;
+    }
+    let plans = outlook.stacks.iter().map(|(_, planned)| &planned.plan);
+    let granting = plans.filter(|plan| plan.applies.iter().any(changes_permissions));
+    for stack in config.dependents_of(&granting.map(|plan| id(&plan.key)).collect()) {
+        prepared.entry(stack).or_default().follows_permissions = true;
     }
     let known = outlook.view.keep_foreign_exports(run.clone()).await?;
     let prepared = Prepared {

@@ -37,7 +37,18 @@ pub struct Snapshot {
 
 impl Account {
     pub fn start() -> Result<Self> {
-        let mut account = Self { aws: LocalAws::start(&Options::default())?, ignored: Ignored::new() };
+        Self::start_with(&Options::default())
+    }
+
+    /// Starts an account in which other services see a change of a role only after six seconds.
+    pub fn start_with_slow_iam() -> Result<Self> {
+        let account = Self::start_with(&Options::default().parameter("PermissionDelay", "7"))?;
+        account.aws.change_settings(&json!({ "iam_delay": 6 }))?;
+        Ok(account)
+    }
+
+    fn start_with(options: &Options) -> Result<Self> {
+        let mut account = Self { aws: LocalAws::start(options)?, ignored: Ignored::new() };
         account.aws.change_settings(&json!({ "s3_settling": 0 }))?;
         account.write("cdk.json", r#"{"app": "node app.js", "watch": {"include": "commit"}}"#)?;
         let cdk = account.write("node_modules/.bin/cdk", CDK)?;

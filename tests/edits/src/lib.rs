@@ -62,7 +62,8 @@ pub fn play(history: &History, teams: &[Vec<Way>], tell: &(dyn Fn(&str) + Sync))
 }
 
 fn play_in_ways(history: &History, ways: &[Way], references: &References<'_>, tell: &dyn Fn(&str)) -> Report {
-    let mut team = match Team::start() {
+    // The suite has no team that only uses the pipeline, and so does not wait for this.
+    let mut team = match Team::start(ways == [Way::Pipeline]) {
         Ok(team) => team,
         Err(fault) => {
             tell(&fault);

@@ -24,10 +24,10 @@ pub struct Team {
 }
 
 impl Team {
-    pub fn start() -> Result<Self> {
+    pub fn start(has_slow_iam: bool) -> Result<Self> {
         Ok(Self {
             deployer: Deployer::default(),
-            account: Account::start()?,
+            account: if has_slow_iam { Account::start_with_slow_iam() } else { Account::start() }?,
             deployed: Snapshot::default(),
             markers: Markers::default(),
             output: String::new(),

@@ -60,6 +60,9 @@ impl Engine<'_> {
         plan: &Plan,
         options: &DeployOptions<'_>,
     ) -> Result<Worked> {
+        if plan.follows_permissions {
+            self.permissions_changed.set(self.host.now());
+        }
         let undone = options.undo.filter(|undone| undone.execution == options.execution);
         let error = if let Some(UndoneRun { cause, .. }) = undone {
             Error::from_cause(cause)

@@ -47,7 +47,7 @@ pub use echoes::{drop_refused_echoes, has_refused_echoes};
 use indexmap::IndexMap;
 pub use nested::{dependents_to_undo, new_stack_id};
 pub use order::{dependencies_first, typical_seconds, weights};
-pub use permissions::{gives_permissions, with_new_dependencies, with_new_permissions};
+pub use permissions::{changes_permissions, gives_permissions, with_new_dependencies, with_new_permissions};
 pub use planned_values::{PlannedResources, has_to_be_read};
 pub use recorded::{Recorded, unread_attributes};
 pub use releasable::check_current_imports;
@@ -228,6 +228,8 @@ pub struct Plan {
     pub proxy: Option<ProxyPlan>,
     /// The exports that stay for their importers although the template no longer has them.
     pub retired: RetiredExports,
+    /// Whether a stack before this one may just have changed permissions (rule P25).
+    pub follows_permissions: bool,
     pub warnings: Vec<String>,
 }
 
@@ -253,6 +255,7 @@ impl Plan {
             moved: Vec::new(),
             proxy: None,
             retired: RetiredExports::new(),
+            follows_permissions: false,
             warnings: Vec::new(),
         }
     }

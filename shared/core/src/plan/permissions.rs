@@ -23,8 +23,12 @@ pub fn with_new_permissions(
     needs: &IndexMap<String, Vec<String>>,
     reads_from_run: bool,
 ) -> BTreeSet<String> {
-    let changes = |step: &Step| step.operation != Operation::Note && gives_permissions(&step.type_name);
-    dependents(applies, needs, reads_from_run, changes)
+    dependents(applies, needs, reads_from_run, changes_permissions)
+}
+
+/// Whether a step may create or change a role or policy.
+pub fn changes_permissions(step: &Step) -> bool {
+    step.operation != Operation::Note && gives_permissions(&step.type_name)
 }
 
 /// Returns the ids of all resources that depend on one which the plan creates. The arguments are those of

@@ -1,6 +1,8 @@
 //! The document `run.json`: what a run has to do. It is written before anything is touched, by
 //! `rewrite-template` for a deploy and by `begin` for a destroy.
 
+use std::collections::BTreeSet;
+
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -201,6 +203,17 @@ impl RunConfig {
     pub fn reads_from_run(&self, key: &RecordKey) -> bool {
         let mut stacks = self.levels.iter().flatten();
         stacks.any(|stack| stack.stack == key.stack && stack.region == key.region && !stack.needs.is_empty())
+    }
+
+    /// Returns the ids of the stacks that depend on any of these, directly or through others.
+    pub fn dependents_of(&self, ids: &BTreeSet<String>) -> BTreeSet<String> {
+        let mut found = BTreeSet::new();
+        for stack in self.levels.iter().flatten() {
+            if stack.needs.iter().any(|need| ids.contains(need) || found.contains(need)) {
+                found.insert(format!("{}/{}", stack.stack, stack.region));
+            }
+        }
+        found
     }
 
     /// Returns the lookups with which a stack is evaluated before the run is carried out. An earlier stack of the run may

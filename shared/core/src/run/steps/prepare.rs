@@ -55,6 +55,9 @@ pub struct PreparedStack {
     pub bound: Option<Bound>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub permissions: Option<ReviewedPermissions>,
+    /// See [`crate::plan::Plan::follows_permissions`].
+    #[serde(default, rename = "followsPermissions", skip_serializing_if = "std::ops::Not::not")]
+    pub follows_permissions: bool,
     /// Whether the stack skips all later steps. For the others, it counts as a stack outside of the run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unchanged: bool,

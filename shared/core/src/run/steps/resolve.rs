@@ -66,6 +66,8 @@ pub struct PlanDocument {
     pub proxy: Option<ProxyPlan>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retired: RetiredExports,
+    #[serde(default, rename = "followsPermissions", skip_serializing_if = "std::ops::Not::not")]
+    pub follows_permissions: bool,
     pub counts: Counts,
     pub warnings: Vec<String>,
     /// The outputs and exports that a deploy will publish, by their names (rule E3). They are null for a
@@ -111,6 +113,7 @@ impl PlanDocument {
             moved: plan.moved,
             proxy: plan.proxy,
             retired: plan.retired,
+            follows_permissions: plan.follows_permissions,
             counts,
             warnings: plan.warnings,
             outputs,
@@ -137,6 +140,7 @@ impl PlanDocument {
             moved: self.moved,
             proxy: self.proxy,
             retired: self.retired,
+            follows_permissions: self.follows_permissions,
             warnings: self.warnings,
         }
     }
@@ -633,6 +637,7 @@ impl Planned {
             }
         }
         self.plan.held = prepared.held;
+        self.plan.follows_permissions = prepared.follows_permissions;
         self.plan.warnings.extend(prepared.warnings);
     }
 
