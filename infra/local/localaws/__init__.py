@@ -9,9 +9,9 @@ REQUIRED_MINISTACK = "1.5.33"
 
 def install() -> None:
     """Applies all corrections. Call it once, after the environment is set and before the server starts."""
-    from . import (admin, cloudcontrol, cloudformation, code_updates, codebuild, durations, ec2, ecr, events,
+    from . import (admin, cloudcontrol, cloudformation, code_updates, codebuild, definitions, durations, ec2, ecr, events,
                    exports, expressions, function_logs, functions, guardrails, handler_roles, iam, kms, lambda_versions,
-                   provisioners, quotas, rds, recent, rest_apis,
+                   lingering, provisioners, quotas, rds, recent, rest_apis, signatures,
                    rollback_triggers, rotation, runtimes, s3, sns, speed, sqs, ssm, stack_policy, stepfunctions,
                    sts, waits)
 
@@ -44,6 +44,9 @@ def install() -> None:
     codebuild.install()
     ssm.install()
     quotas.install()
+    lingering.install()
+    definitions.install()
+    signatures.install()
     guardrails.install()
     admin.install()
     waits.install()

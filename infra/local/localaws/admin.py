@@ -57,6 +57,10 @@ class Settings:
     s3_settling: float = 900.0
     #: For how many seconds the name of a deleted queue cannot be used.
     queue_name_delay: float = 0.0
+    #: For how many seconds services still know a deleted queue, topic or target of a rule.
+    deletion_delay: float = 0.0
+    #: The quota of concurrent executions of Lambda.
+    concurrent_executions: int = 1000
     #: How many builds of a project CodeBuild sorts.
     sorted_builds: int = 100
     #: Whether service control policies deny what ``guardrails.py`` lists.

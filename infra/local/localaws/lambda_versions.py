@@ -38,11 +38,13 @@ def _check_alias(properties: Properties) -> None:
 
 
 def install() -> None:
+    from ministack.core.responses import json_response
     from ministack.services import lambda_svc
     from ministack.services.cloudformation import provisioners
 
     versions, aliases = (provisioners._RESOURCE_HANDLERS[f"AWS::Lambda::{kind}"] for kind in ("Version", "Alias"))
     publish, delete = versions["create"], versions["delete"]
+    publish_version = lambda_svc._publish_version
     create_alias, update_alias = aliases["create"], aliases["update"]
 
     def publish_if_changed(logical_id: str, properties: Properties, stack: str) -> Any:
@@ -51,9 +53,18 @@ def install() -> None:
         if latest and function["versions"][latest].get("content") == _content(function):
             raise Refused("AlreadyExists", f"A version for this Lambda function exists ( {latest} ). "
                           "Modify the function to create a new version.")
-        arn, attributes = publish(logical_id, properties, stack)
-        function["versions"][attributes["Version"]]["content"] = _content(function)
-        return arn, attributes
+        return publish(logical_id, properties, stack)
+
+    def publish_or_return_latest(name: str, request: dict[str, Any]) -> Any:
+        function = lambda_svc._functions.get(name)
+        if function is None:
+            return publish_version(name, request)
+        latest = function["versions"].get(max(function["versions"], key=int, default=None), {})
+        if latest.get("content") == _content(function):
+            return json_response(latest["config"], 201)
+        response = publish_version(name, request)
+        function["versions"][max(function["versions"], key=int)]["content"] = _content(function)
+        return response
 
     def delete_unless_used(arn: str, properties: Properties) -> None:
         name, _, version = arn.split(":function:")[-1].partition(":")
@@ -73,5 +84,6 @@ def install() -> None:
         _check_alias(new)
         return update_alias(arn, old, new, *rest)
 
+    lambda_svc._publish_version = publish_or_return_latest
     versions.update(create=publish_if_changed, delete=delete_unless_used)
     aliases.update(create=create_checked_alias, update=update_checked_alias)

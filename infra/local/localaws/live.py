@@ -491,6 +491,23 @@ def _aliases() -> dict[str, Model]:
         for name, function in lambda_svc._functions.items() for alias in function["aliases"].values()}
 
 
+# -- Step Functions ----------------------------------------------------------
+
+def _state_machines() -> dict[str, Model]:
+    from ministack.services import stepfunctions
+
+    return {arn: _without_unset({
+        "Arn": arn, "Name": machine["name"], "StateMachineName": machine["name"], "RoleArn": machine["roleArn"],
+        "DefinitionString": machine["definition"], "StateMachineType": machine.get("type"),
+        "StateMachineRevisionId": machine.get("revisionId") or "INITIAL"})
+        for arn, machine in stepfunctions._state_machines.items()}
+
+
+def _state_machine_candidate(model: Model) -> Parts | None:
+    name = model.get("StateMachineName")
+    return {"Arn": _arn("states", f"stateMachine:{name}")} if name else None
+
+
 # -- EventBridge Scheduler ---------------------------------------------------
 
 _SCHEDULE_COPIED = ("GroupName", "State", "Description", "ScheduleExpression", "FlexibleTimeWindow", "Target")
@@ -646,6 +663,9 @@ READERS: dict[str, Reader] = {
     "AWS::IAM::UserPolicy": _inline_policy_reader("User"),
     "AWS::IAM::GroupPolicy": _inline_policy_reader("Group"),
     "AWS::Scheduler::Schedule": Reader(_schedule, _schedule_candidate, _all_schedules, frozenset(_SCHEDULE_COPIED)),
+    "AWS::StepFunctions::StateMachine": Reader(
+        lambda parts: _state_machines().get(parts["Arn"]), _state_machine_candidate,
+        lambda: [{"Arn": arn} for arn in _state_machines()], frozenset({"DefinitionString"})),
     "AWS::Lambda::Alias": Reader(
         lambda parts: _aliases().get(parts["AliasArn"]), lambda _: None,
         lambda: [{"AliasArn": identifier} for identifier in _aliases()], frozenset({"FunctionVersion", "Description"})),

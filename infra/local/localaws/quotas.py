@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import time
 from collections.abc import Callable
 from typing import Any
 
 from ministack.core.responses import error_response_json, json_response
-from ministack.services import codebuild, ec2, eventbridge, sqs
+from ministack.services import codebuild, ec2, eventbridge, lambda_svc, sqs
 
 from . import admin
 
@@ -71,7 +72,27 @@ def _limit_sorted_builds() -> None:
     codebuild._list_builds_for_project = list_page
 
 
+def _limit_concurrent_executions() -> None:
+    """Lambda tells the quota of the account (GetAccountSettings), and throttles invocations beyond it."""
+    of_machine, acquire, describe = (lambda_svc._ACCOUNT_CONCURRENCY_CAP, lambda_svc._acquire_execution_slot,
+                                     lambda_svc._get_account_settings)
+
+    def acquire_slot(*arguments: Any) -> Any:
+        lambda_svc._ACCOUNT_CONCURRENCY_CAP = min(of_machine, admin.settings.concurrent_executions)
+        return acquire(*arguments)
+
+    def account_settings() -> Any:
+        settings, quota = json.loads(describe()[2]), admin.settings.concurrent_executions
+        limits = settings["AccountLimit"]
+        reserved = limits["ConcurrentExecutions"] - limits["UnreservedConcurrentExecutions"]
+        limits.update(ConcurrentExecutions=quota, UnreservedConcurrentExecutions=quota - reserved)
+        return json_response(settings)
+
+    lambda_svc._acquire_execution_slot, lambda_svc._get_account_settings = acquire_slot, account_settings
+
+
 def install() -> None:
+    _limit_concurrent_executions()
     _hold_names_of_queues()
     _limit_targets()
     _limit_sorted_builds()

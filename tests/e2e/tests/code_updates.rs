@@ -5,9 +5,9 @@
 use cdkd_e2e::{Stack, world};
 use cdkd_fault_proxy::Rule;
 use cdkd_test_support::{Archive, Json};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::lifecycle::resources::trust;
+use crate::lifecycle::resources::{resource, trust};
 use crate::lifecycle::runs::roll_back;
 
 #[test]
@@ -45,7 +45,7 @@ fn new_code_is_live_when_the_deploy_ends_and_is_rolled_back_with_it() {
     deploy(2, 20);
     let answer =
         api.rest_ok("lambda", http::Method::GET, &format!("/2015-03-31/functions/{name}"), &[], &[]).unwrap();
-    let function: serde_json::Value = serde_json::from_slice(&answer.body).unwrap();
+    let function: Value = serde_json::from_slice(&answer.body).unwrap();
     assert_eq!(
         (lost.fired(), &function["Configuration"]["LastUpdateStatus"], live()),
         (1, &json!("Successful"), json!(2))
@@ -63,7 +63,7 @@ fn new_code_is_live_when_the_deploy_ends_and_is_rolled_back_with_it() {
     let configuration = || {
         let path = format!("/2015-03-31/functions/{name}/configuration");
         let answer = api.rest_ok("lambda", http::Method::GET, &path, &[], &[]).unwrap();
-        let function: serde_json::Value = serde_json::from_slice(&answer.body).unwrap();
+        let function: Value = serde_json::from_slice(&answer.body).unwrap();
         json!([
             function["Timeout"],
             function["Environment"]["Variables"]["MODE"],
@@ -71,7 +71,7 @@ fn new_code_is_live_when_the_deploy_ends_and_is_rolled_back_with_it() {
             live()
         ])
     };
-    let with = |version: u32, timeout: u32, property: &str, value: serde_json::Value| {
+    let with = |version: u32, timeout: u32, property: &str, value: Value| {
         let (mut resources, mark) = (resources(version, timeout), world.mark());
         resources["It"]["Properties"][property] = value;
         world.deploy(Stack::with("Everyday", &resources));
@@ -85,7 +85,7 @@ fn new_code_is_live_when_the_deploy_ends_and_is_rolled_back_with_it() {
     assert_eq!(configuration(), json!([21, "1", "python3.13", 4]));
     deploy(4, 22);
     assert_eq!(configuration(), json!([22, null, "python3.13", 4]));
-    // Cloud Control goes on from what the service has. It also gets every function with a secret.
+    // Cloud Control goes on from what the service has. It also gets every change that sends a secret.
     assert_eq!(with(4, 22, "Runtime", json!("python3.12")), ["UpdateResource"]);
     assert_eq!(configuration(), json!([22, null, "python3.12", 4]));
     deploy(4, 22);
@@ -100,4 +100,58 @@ fn new_code_is_live_when_the_deploy_ends_and_is_rolled_back_with_it() {
     assert_eq!(configuration()[1], "Correct-Horse-9");
     deploy(4, 22);
     world.check_as_deployed(&["Everyday"]);
+}
+
+#[test]
+fn a_version_with_its_alias_and_a_definition_change_directly_and_are_rolled_back() {
+    const SECRET: &str = "Battery-Staple-7";
+    let (world, stack) = (world(), "Aliased");
+    let api = world.aws.api();
+    api.json(Json::SecretsManager, "CreateSecret", &json!({ "Name": "aliased", "SecretString": SECRET }))
+        .unwrap();
+    let resources = |number: u32| {
+        let code =
+            format!("import os\ndef handler(event, context):\n    return [{number}, os.environ['TOKEN']]\n");
+        let definition = json!({ "Comment": number.to_string(), "StartAt": "End", "States": { "End": { "Type": "Succeed" } } });
+        let (version, role) = (format!("Version{number}"), json!({ "Fn::GetAtt": ["Role", "Arn"] }));
+        json!({
+            "Role": resource("AWS::IAM::Role", &json!({ "AssumeRolePolicyDocument": trust("lambda") })),
+            "It": resource("AWS::Lambda::Function", &json!({
+                "Code": { "ZipFile": code }, "Handler": "index.handler", "Runtime": "python3.13", "Role": role, "Timeout": 20,
+                "Environment": { "Variables": { "TOKEN": "{{resolve:secretsmanager:aliased}}" } },
+            })),
+            &version: resource("AWS::Lambda::Version", &json!({ "FunctionName": { "Ref": "It" } })),
+            "Live": resource("AWS::Lambda::Alias", &json!({
+                "FunctionName": { "Ref": "It" }, "Name": "live", "FunctionVersion": { "Fn::GetAtt": [version, "Version"] },
+            })),
+            "FlowRole": resource("AWS::IAM::Role", &json!({ "AssumeRolePolicyDocument": trust("states") })),
+            "Flow": resource("AWS::StepFunctions::StateMachine", &json!({
+                "DefinitionString": definition.to_string(), "RoleArn": { "Fn::GetAtt": ["FlowRole", "Arn"] },
+            })),
+        })
+    };
+    world.deploy(Stack::with(stack, &resources(1)));
+    let [function, machine] = ["It", "Flow"].map(|id| world.physical_id(stack, id));
+    let check_live = |number: u32| {
+        assert_eq!(api.invoke(&format!("{function}:live"), &json!({})).unwrap(), json!([number, SECRET]));
+        let found =
+            api.json(Json::StepFunctions, "DescribeStateMachine", &json!({ "stateMachineArn": machine }));
+        let definition: Value = found.unwrap()["definition"].as_str().unwrap().parse().unwrap();
+        assert_eq!(definition["Comment"], number.to_string());
+        let path = format!("/2015-03-31/functions/{function}/versions");
+        let listed: Value =
+            api.rest_ok("lambda", http::Method::GET, &path, &[], &[]).unwrap().text().parse().unwrap();
+        assert_eq!(listed["Versions"].as_array().unwrap().len(), 2, "one beside $LATEST: {listed}");
+    };
+
+    let (mark, lost) = (world.mark(), world.rule(Rule::on("lambda", "PublishVersion").nth(1).drop_after()));
+    world.deploy(Stack::with(stack, &resources(2)));
+    let calls = world.mutations(mark);
+    assert!(lost.fired() == 1 && !calls.iter().any(|call| call.contains("Resource")), "{calls:#?}");
+    check_live(2);
+    roll_back(&world, stack, resources(3));
+    check_live(2);
+    world.check_as_deployed(&[stack]);
+    assert_eq!(world.find(SECRET), [""; 0]);
+    world.destroy(stack);
 }

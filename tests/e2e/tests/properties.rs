@@ -34,7 +34,7 @@ fn trials(samples: &Value) -> Vec<Trial<'_>> {
     let mut trials = Vec::new();
     for (type_name, properties) in cdkd_core::services::types() {
         let of_type = &samples["types"][type_name];
-        for &property in properties {
+        for &property in properties.iter().filter(|_| of_type["untried"].is_null()) {
             let sample = &of_type["properties"][property];
             let sample = if sample.is_array() { json!({ "values": sample }) } else { sample.clone() };
             let count = if sample["fixed"].is_string() { 1 } else { 2 };

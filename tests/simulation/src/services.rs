@@ -4,7 +4,7 @@ use cdkd_core::resource_types::Service;
 use cdkd_core::services::{Refusal, ServiceRequest, ServiceResult};
 use serde_json::{Value, json};
 
-use crate::app::{ALIAS, GROUP, ROLE, ROLE_POLICY, SUBSCRIPTION};
+use crate::app::{ALIAS, GROUP, ROLE, ROLE_POLICY, SUBSCRIPTION, TOPIC_PART};
 use crate::cloud::{Cloud, key, set_tags, tags, text};
 
 pub fn refuse(code: &str) -> Refusal {
@@ -90,6 +90,20 @@ impl Cloud {
                     properties[name] = input[name].take();
                 }
                 Some(json!({ "SubscriptionArn": self.create(SUBSCRIPTION, properties) }))
+            }
+            "GetTopicAttributes" => {
+                let policy =
+                    self.model(&of(TOPIC_PART, "TopicArn")).map(|it| it["PolicyDocument"].to_string());
+                Some(json!({ "Attributes": [{ "key": "Policy", "value": policy }] }))
+            }
+            "SetTopicAttributes" => {
+                let document: Value = text(&input, "AttributeValue").parse().unwrap_or_default();
+                if document["Id"] == "__default_policy_ID" {
+                    done(self.delete(&of(TOPIC_PART, "TopicArn")))
+                } else {
+                    let policy = json!({ "TopicArn": input["TopicArn"], "PolicyDocument": document });
+                    Some(json!(self.create(TOPIC_PART, policy)))
+                }
             }
             "GetSubscriptionAttributes" => self.model(&subscription),
             "SetSubscriptionAttributes" => done(self.change(&subscription, |it| {

@@ -5,7 +5,7 @@ use cdkd_core::lifecycle::Pending;
 use cdkd_core::provider::{
     Address, Progress, Provider, ProviderKind, ProviderResult, Sent, WITH_OPTIONS, WITH_SNAPSHOT,
 };
-use cdkd_core::services::deletes;
+use cdkd_core::services::{Operation, deletes};
 use cdkd_core::state::tree::parts;
 use serde_json::Value;
 
@@ -16,10 +16,14 @@ pub(crate) struct ServiceProvider<'s>(pub &'s Context<'s>);
 impl Provider for ServiceProvider<'_> {
     fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
-            let Context { session, services, cloud, .. } = self.0;
+            let Context { session, services, cloud, secrets, .. } = self.0;
             let (states, body) = (call.states()?, &call.intent.body);
             let task = call.task(&states, self.0.place());
             let (type_name, identifier) = (task.type_name, task.identifier);
+            if let Some(state) = call.state.filter(|_| task.operation == Operation::Update) {
+                // A refusal may repeat a secret that the resource has, although the call does not send it.
+                secrets.read_secrets(&state.lifted()).await;
+            }
             let request = async {
                 services.check_may_change(type_name)?;
                 if body[WITH_OPTIONS].is_object() {

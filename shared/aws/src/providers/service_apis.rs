@@ -181,6 +181,7 @@ impl ServiceApis {
                 Service::Lambda => lambda(config, region, request).await,
                 Service::Logs => json(config, region, ("logs", "Logs_20140328"), request).await,
                 Service::Sqs => json(config, region, ("sqs", "AmazonSQS"), request).await,
+                Service::StepFunctions => json(config, region, ("states", "AWSStepFunctions"), request).await,
             }
         })
     }
@@ -323,36 +324,54 @@ fn flatten(form: &mut form_urlencoded::Serializer<'_, String>, of: Service, name
     }
 }
 
-/// Sends a request about a function, with the protocol REST-JSON. Only the status of its last update is passed on, because the
-/// response also has its environment variables, which may be secrets.
+/// Sends a request about a function, with the protocol REST-JSON. Only a few fields are passed on, because the response also has
+/// the environment variables, which may be secrets.
 async fn lambda(config: &SdkConfig, region: &Region, request: &ServiceRequest) -> Result<Value, Failure> {
     let mut input = request.input.as_object().cloned().unwrap_or_default();
-    let name = input.shift_remove("FunctionName").unwrap_or_default();
-    let (method, rest, body) = match request.action {
-        "GetFunction" => ("GET", "", String::new()),
-        "UpdateFunctionCode" => ("PUT", "/code", Value::Object(input).to_string()),
-        "UpdateFunctionConfiguration" => ("PUT", "/configuration", Value::Object(input).to_string()),
-        other => return Err(unknown_action(other, "Lambda")),
+    let mut take = |name: &str| -> String {
+        let value = input.shift_remove(name).unwrap_or_default();
+        form_urlencoded::byte_serialize(value.as_str().unwrap_or_default().as_bytes()).collect()
+    };
+    let name = take("FunctionName");
+    let (method, rest) = match (request.action, take("Marker"), take("Qualifier")) {
+        ("DeleteFunction", _, version) if !version.is_empty() => ("DELETE", format!("?Qualifier={version}")),
+        ("GetFunction", ..) => ("GET", String::new()),
+        ("ListVersionsByFunction", marker, _) if marker.is_empty() => ("GET", "/versions".to_owned()),
+        ("ListVersionsByFunction", marker, _) => ("GET", format!("/versions?Marker={marker}")),
+        ("PublishVersion", ..) => ("POST", "/versions".to_owned()),
+        ("UpdateAlias", ..) => ("PUT", format!("/aliases/{}", take("Name"))),
+        ("UpdateFunctionCode", ..) => ("PUT", "/code".to_owned()),
+        ("UpdateFunctionConfiguration", ..) => ("PUT", "/configuration".to_owned()),
+        (other, ..) => return Err(unknown_action(other, "Lambda")),
     };
     let config = config_for(request, config, region);
-    let name: String =
-        form_urlencoded::byte_serialize(name.as_str().unwrap_or_default().as_bytes()).collect();
     let wire = Request {
         method,
         endpoint: http::endpoint(&config, "lambda", region),
         path: format!("/2015-03-31/functions/{name}{rest}"),
         headers: vec![("content-type", "application/json".to_owned())],
-        body,
+        body: if matches!(method, "POST" | "PUT") { Value::Object(input).to_string() } else { String::new() },
     };
-    let response = http::send(&config, Some("lambda"), wire, http::json_error).await?.json()?;
-    let found = &response["Configuration"];
-    Ok(json!({ "Configuration": {
-        "LastUpdateStatus": found["LastUpdateStatus"],
-        "LastUpdateStatusReason": found["LastUpdateStatusReason"],
-        "LogGroup": found["LoggingConfig"]["LogGroup"],
-        "Secrets": Vec::from_iter(secret_arns(&found["Environment"])),
-        "OnEventFunction": found["Environment"]["Variables"]["USER_ON_EVENT_FUNCTION_ARN"],
-    } }))
+    let response = http::send(&config, Some("lambda"), wire, http::json_error).await?;
+    let response = if method == "DELETE" { Value::Null } else { response.json()? };
+    let (found, versions) =
+        (&response["Configuration"], response["Versions"].as_array().into_iter().flatten());
+    Ok(json!({
+        "Configuration": {
+            "LastUpdateStatus": found["LastUpdateStatus"],
+            "LastUpdateStatusReason": found["LastUpdateStatusReason"],
+            "State": found["State"],
+            "StateReason": found["StateReason"],
+            "LogGroup": found["LoggingConfig"]["LogGroup"],
+            "Secrets": Vec::from_iter(secret_arns(&found["Environment"])),
+            "OnEventFunction": found["Environment"]["Variables"]["USER_ON_EVENT_FUNCTION_ARN"],
+        },
+        "FunctionArn": response["FunctionArn"],
+        "Version": response["Version"],
+        "State": response["State"],
+        "Versions": versions.map(|it| json!({ "Version": it["Version"] })).collect::<Value>(),
+        "NextMarker": response["NextMarker"],
+    }))
 }
 
 fn unknown_action(action: &str, service: &str) -> Failure {
@@ -514,7 +533,10 @@ mod tests {
                        <entry><key>Owner</key><value>1</value></entry>\
                        <entry><key>PendingConfirmation</key><value>true</value></entry>\
                        </Attributes></GetSubscriptionAttributesResult></GetSubscriptionAttributesResponse>";
-        let (apis, script) = apis([Some((200, made)), Some((200, pending))]);
+        let listed = "<ListSubscriptionsByTopicResponse><ListSubscriptionsByTopicResult><Subscriptions><member>\
+                      <SubscriptionArn>PendingConfirmation</SubscriptionArn><Protocol>email</Protocol>\
+                      </member></Subscriptions></ListSubscriptionsByTopicResult></ListSubscriptionsByTopicResponse>";
+        let (apis, script) = apis([Some((200, made)), Some((200, listed)), Some((200, pending))]);
         let mail = json!({ "TopicArn": "arn:t", "Protocol": "email", "FilterPolicyScope": "MessageBody" });
         let progress =
             carry_out(&apis, (Operation::Create, "AWS::SNS::Subscription"), &mail, "eu-west-1").await;
@@ -567,6 +589,17 @@ mod tests {
             assert_eq!(progress.map(|it| it.status).map_err(|refused| refused.unknown), expected);
             let suffix = if region == "cn-north-1" { "amazonaws.com.cn" } else { "amazonaws.com" };
             assert_eq!(script.asked.lock().unwrap()[0][0], format!("https://sqs.{region}.{suffix}/"));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_request_is_signed_for_the_region_of_its_host() {
+        let (config, script) = scripted([Some((200, "{}")), Some((200, "<a/>"))]);
+        let far = "ap-south-1".parse().unwrap();
+        http::json(&config, &far, "logs", "Logs_20140328.FilterLogEvents", &json!({})).await.unwrap();
+        http::form(&config, &far, "sns", String::new()).await.unwrap();
+        for [url, signature, _] in script.asked.lock().unwrap().iter() {
+            assert!(url.contains(".ap-south-1.") && signature.contains("/ap-south-1/"), "{url} {signature}");
         }
     }
 

@@ -38,7 +38,7 @@ pub(crate) fn provider_of_open_call(
     } else if is_stack || is_in_single_resource_stack(type_name, &intent.then) {
         ProviderKind::SingleResourceStack
     } else if let (None, Ok(body)) = (&open.request_token, &Node::from_document(&intent.body))
-        && !services::has_everyday_updates(type_name)
+        && !services::was_left_to_cloud_control(type_name)
     {
         choose(Subject::Call(
             routing,

@@ -112,7 +112,11 @@ impl ProviderCall<'_> {
     /// Whether the call has secrets, which the code of the services never gets, or changes something that is not on record.
     fn needs_live_model(&self, body: &Value) -> bool {
         let is_unrecorded = || match self.state {
-            Some(state) => !state.lifted().secrets().is_empty() || state.may_deviate(),
+            Some(state) => {
+                // An everyday update sends only the properties of its patch, and so none of the secrets on record.
+                let may_send_secrets = !services::has_everyday_updates(self.type_name);
+                may_send_secrets && !state.lifted().secrets().is_empty() || state.may_deviate()
+            }
             None => body.as_array().is_some_and(|patch| patch.iter().any(|it| it["op"] == "remove")),
         };
         !self.body.secrets().is_empty() || self.operation == Operation::Update && is_unrecorded()

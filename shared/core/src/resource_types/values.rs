@@ -180,6 +180,7 @@ pub enum Service {
     S3,
     Sns,
     Sqs,
+    StepFunctions,
 }
 
 /// An ending such as `.fifo`, which a name needs if `FifoQueue` is true.

@@ -57,7 +57,15 @@ fn the_requests_of_existence_checks() {
         Ok(json!({"Truncated": true, "NextMarker": "2"})),
         Ok(json!({"Aliases": [{"AliasName": "alias/a"}]})),
     ];
+    let of_queue = ("AWS::SQS::QueueInlinePolicy", json!({"Queue": "u"}));
+    let of_topic = ("AWS::SNS::TopicInlinePolicy", json!({"TopicArn": TOPIC}));
+    let policy =
+        |id: &str| json!({"Attributes": [{"key": "Policy", "value": json!({"Id": id}).to_string()}]});
     let table = [
+        (&of_queue, vec![Ok(json!({"Attributes": {"Policy": "{}"}}))], "u"),
+        (&of_queue, vec![Ok(json!({}))], ""),
+        (&of_topic, vec![Ok(policy("own"))], TOPIC),
+        (&of_topic, vec![Ok(policy("__default_policy_ID"))], ""),
         (&of_role, vec![Ok(json!({}))], "p|n"),
         (&of_user, vec![Ok(json!({}))], "p|n"),
         (&of_group, vec![refused("NoSuchEntity")], ""),

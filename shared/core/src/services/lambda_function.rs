@@ -3,33 +3,40 @@
 //!
 //! Source: AWS Lambda API Reference, and AWS Lambda Developer Guide, "Lambda function states".
 
+use base64::Engine as _;
+use cdkd_archive::Archive;
 use serde_json::{Map, Value, json};
 
-use super::{Calls, Change, NOT_FOUND, NOT_STABILIZED, Step, Stop, refused, text};
+use super::{Calls, Change, NOT_FOUND, NOT_STABILIZED, Step, Stop, pick, refused, text};
 use crate::resource_types::Service::Lambda;
-use crate::schema::{self, PropertyPath};
 
 pub(super) const NAME: &str = "AWS::Lambda::Function";
 
 /// How often Lambda is asked whether an update is live. The pauses are a tenth of a second.
-const MAX_POLLS: usize = 1500;
+const MAX_POLLS: u32 = 1500;
 
 /// The properties with which the handler does more than to replace the code.
 const NEED_THE_HANDLER: [&str; 3] =
     ["CapacityProviderConfig", "CodeSigningConfigArn", "PublishToLatestPublished"];
 
 /// The settings that Lambda gets directly, each with the value that it has if the template lacks it.
-fn settings() -> [(&'static str, Value); 4] {
+fn settings() -> [(&'static str, Value); 5] {
     [
         ("Description", json!("")),
         ("Environment", json!({ "Variables": {} })),
+        ("Layers", json!([])),
         ("MemorySize", json!(128)),
         ("Timeout", json!(3)),
     ]
 }
 
-pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
-    let code = change.of("Code").then(|| new_archive(change).ok_or(Stop::ByCloudControl)).transpose()?;
+pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<Map<String, Value>> {
+    let sent: Vec<&str> = settings().iter().map(|(name, _)| *name).chain(["Code"]).collect();
+    change.must_only_be_of((NAME, "FunctionName"), &sent)?;
+    if NEED_THE_HANDLER.iter().any(|name| change.desired.get(name).is_some()) {
+        return Err(Stop::ByCloudControl);
+    }
+    let code = change.of("Code").then(|| new_code(change).ok_or(Stop::ByCloudControl)).transpose()?;
     let changed = settings().into_iter().filter(|(name, _)| change.of(name));
     let changed: Map<String, Value> = changed
         .map(|(name, default)| {
@@ -37,16 +44,15 @@ pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
             (name.to_owned(), value.cloned().unwrap_or(default))
         })
         .collect();
-    if !is_everyday(change) || code.is_none() && changed.is_empty() {
-        return Err(Stop::ByCloudControl);
-    }
     // The settings come first, because the new code may need them.
     if !changed.is_empty() {
         send(calls, change, "UpdateFunctionConfiguration", changed)?;
     }
-    let Some(mut code) = code.cloned() else { return Ok(()) };
-    code.extend(change.desired.get("Architectures").map(|it| ("Architectures".to_owned(), it.clone())));
-    send(calls, change, "UpdateFunctionCode", code)
+    if let Some(mut code) = code {
+        code.extend(pick(change.desired, &["Architectures"]));
+        send(calls, change, "UpdateFunctionCode", code)?;
+    }
+    Ok(Map::new())
 }
 
 /// Sends an update, and waits until it is live.
@@ -57,27 +63,33 @@ fn send(
     mut input: Map<String, Value>,
 ) -> Step<()> {
     input.insert("FunctionName".to_owned(), json!(change.identifier));
-    calls.attempt(Lambda.idempotent(action), input.into())?.map_err(|refusal| {
-        match refusal.code.as_str() {
-            "ResourceNotFoundException" => refused(NOT_FOUND, &refusal.message),
-            _ => Stop::Refused(refusal),
+    change_existing(calls, action, input.into())?;
+    calls.is_paused = true;
+    let live = calls.repeat(MAX_POLLS, |calls| {
+        let function = describe(calls, change.identifier)?;
+        match text(&function, "LastUpdateStatus") {
+            "Successful" => Ok(Some(())),
+            "Failed" => Err(refused(NOT_STABILIZED, text(&function, "LastUpdateStatusReason"))),
+            _ => Ok(None),
         }
     })?;
+    live.ok_or_else(|| refused(NOT_STABILIZED, "Lambda has not applied the update"))
+}
+
+/// Calls an action that changes a function or an alias.
+pub(super) fn change_existing(calls: &mut Calls<'_>, action: &'static str, input: Value) -> Step<Value> {
+    calls.attempt(Lambda.idempotent(action), input)?.map_err(|refusal| match refusal.code.as_str() {
+        "ResourceNotFoundException" => refused(NOT_FOUND, &refusal.message),
+        _ => Stop::Refused(refusal),
+    })
+}
+
+/// Returns the configuration of a function or of a version, or null if Lambda asks for fewer requests.
+pub(super) fn describe(calls: &mut Calls<'_>, name: &str) -> Step<Value> {
     // `GetFunctionConfiguration` would share a quota of 15 requests a second with all changes of functions.
-    let poll_request = || Lambda.idempotent("GetFunction").with(json!({ "FunctionName": change.identifier }));
-    for _ in 0..MAX_POLLS {
-        let function = match calls.responses.next().ok_or_else(|| Stop::AskLater(poll_request()))? {
-            Ok(function) => &function["Configuration"],
-            Err(refusal) if refusal.code == "Throttling" => continue,
-            Err(refusal) => return Err(Stop::Refused(refusal.clone())),
-        };
-        match text(function, "LastUpdateStatus") {
-            "Successful" => return Ok(()),
-            "Failed" => return Err(refused(NOT_STABILIZED, text(function, "LastUpdateStatusReason"))),
-            _ => {}
-        }
-    }
-    Err(refused(NOT_STABILIZED, "Lambda has not applied the update"))
+    let input = json!({ "FunctionName": name });
+    let found = calls.try_call(Lambda.idempotent("GetFunction"), input, &["Throttling"])?;
+    Ok(found.map(|function| function["Configuration"].clone()).unwrap_or_default())
 }
 
 /// Returns the log group of a resource, if it is a function.
@@ -88,26 +100,28 @@ pub fn log_group_of_function(type_name: &str, name: &str, properties: &Value) ->
     })
 }
 
-/// Returns the place of the new code in S3, if the old code is in S3 too.
-fn new_archive<'c>(change: &Change<'c>) -> Option<&'c Map<String, Value>> {
-    let in_s3 = |function: &'c Value| {
-        let is_place = |name: &String| ["S3Bucket", "S3Key", "S3ObjectVersion"].contains(&name.as_str());
-        function["Code"].as_object().filter(|code| code.contains_key("S3Key") && code.keys().all(is_place))
+/// Returns the parameters that give a function its new code. There are none if the old or the new code has further settings.
+fn new_code(change: &Change<'_>) -> Option<Map<String, Value>> {
+    let is_plain = |code: &&Map<String, Value>| {
+        let known = ["ImageUri", "S3Bucket", "S3Key", "S3ObjectVersion", "ZipFile"];
+        code.keys().all(|name| known.contains(&name.as_str()))
     };
-    in_s3(change.before).and(in_s3(change.desired))
+    change.before["Code"].as_object().filter(is_plain)?;
+    let mut code = change.desired["Code"].as_object().filter(is_plain)?.clone();
+    if let Some(inline) = code.get_mut("ZipFile") {
+        *inline = json!(archive(inline.as_str()?, text(change.desired, "Runtime"))?);
+    }
+    Some(code)
 }
 
-/// Whether nothing changes but the code and the [`settings`].
-fn is_everyday(change: &Change<'_>) -> bool {
-    let is_read_only = |name: &str| {
-        schema::lookup(NAME).is_some_and(|schema| schema.is_read_only(&PropertyPath::new([name])))
-    };
-    // The record has a generated name among the attributes. Another name would be a replacement.
-    let is_attribute =
-        |name: &str| (name == "FunctionName" || is_read_only(name)) && change.desired.get(name).is_none();
-    let is_sent = |name: &str| name == "Code" || settings().iter().any(|(setting, _)| *setting == name);
-    let mut names =
-        [change.before, change.desired].into_iter().filter_map(Value::as_object).flat_map(Map::keys);
-    NEED_THE_HANDLER.iter().all(|name| change.desired.get(name).is_none())
-        && names.all(|name| is_sent(name) || !change.of(name) || is_attribute(name))
+/// Returns the archive that CloudFormation makes of inline code, in Base64. There is none if the code uses the module that
+/// CloudFormation adds for custom resources (AWS CloudFormation User Guide, "cfn-response module").
+fn archive(code: &str, runtime: &str) -> Option<String> {
+    let files = [("nodejs", "index.js"), ("python", "index.py")];
+    let (_, file) = files.into_iter().find(|(language, _)| runtime.starts_with(language))?;
+    if code.contains("cfnresponse") || code.contains("cfn-response") {
+        return None;
+    }
+    let zip = Archive::default().file(file, code.into()).zip(1).ok()?;
+    Some(base64::engine::general_purpose::STANDARD.encode(zip))
 }

@@ -16,10 +16,12 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use self::errors::{ALREADY_EXISTS, NOT_FOUND, NOT_STABILIZED, UNKNOWN};
 use crate::name::{Account, Region};
 use crate::schema;
 
 pub use ec2_security_group::{is_same_rule, knows_rules, rules_of_new_group};
+pub(crate) use errors::handler_code;
 pub use lambda_function::log_group_of_function;
 pub use request::{Action, ServiceRequest};
 
@@ -33,6 +35,7 @@ mod ec2_network_acl_entry;
 mod ec2_route_table;
 mod ec2_security_group;
 mod ec2_vpc;
+mod errors;
 mod events_rule;
 #[cfg(test)]
 mod existence_tests;
@@ -41,15 +44,21 @@ mod iam_instance_profile;
 mod iam_role;
 mod kms_alias;
 mod kms_key;
+mod lambda_alias;
 mod lambda_function;
+mod lambda_version;
 mod logs_log_group;
 mod request;
+mod resource_policy;
 mod s3_bucket;
 mod sns_subscription;
 mod sns_topic;
 mod sqs_queue;
+mod state_machine;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod waiting_tests;
 
 /// What a service says when it refuses a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -142,7 +151,10 @@ const TYPES: &[ServiceType] = &[
     iam_role::TYPE,
     kms_alias::TYPE,
     kms_key::TYPE,
+    lambda_version::TYPE,
     logs_log_group::TYPE,
+    resource_policy::OF_QUEUE,
+    resource_policy::OF_TOPIC,
     s3_bucket::TYPE,
     sns_subscription::TYPE,
     sns_topic::TYPE,
@@ -151,8 +163,15 @@ const TYPES: &[ServiceType] = &[
 
 type Update = fn(&mut Calls<'_>, &Change<'_>) -> Step<()>;
 
+/// Updates a resource, and returns the attributes that have changed.
+type EverydayUpdate = fn(&mut Calls<'_>, &Change<'_>) -> Step<Map<String, Value>>;
+
 /// The types of which the service only gets the updates that people make every day.
-const EVERYDAY_UPDATES: &[(&str, Update)] = &[(lambda_function::NAME, lambda_function::update)];
+const EVERYDAY_UPDATES: &[(&str, EverydayUpdate)] = &[
+    (lambda_alias::NAME, lambda_alias::update),
+    (lambda_function::NAME, lambda_function::update),
+    (state_machine::NAME, state_machine::update),
+];
 
 /// What is needed beside the [`ServiceType`] of a type that Cloud Control does not support.
 struct ServiceOnly {
@@ -179,6 +198,8 @@ const EXISTENCE_CHECKS: &[ExistenceCheck] = &[
     iam_inline_policy::EXISTS_ON_ROLE,
     iam_inline_policy::EXISTS_ON_USER,
     kms_alias::EXISTENCE_CHECK,
+    resource_policy::EXISTS_ON_QUEUE,
+    resource_policy::EXISTS_ON_TOPIC,
     s3_bucket::EXISTENCE_CHECK,
     sns_subscription::EXISTENCE_CHECK,
 ];
@@ -205,7 +226,7 @@ pub fn next_of_existence_check(task: &Task<'_>, responses: &[ServiceResult]) -> 
     let Some(check) = EXISTENCE_CHECKS.iter().find(|check| check.name == task.type_name) else {
         return Next::ByCloudControl;
     };
-    let mut calls = Calls { task, responses: responses.iter(), made: None };
+    let mut calls = Calls::new(task, responses);
     match (check.find)(&mut calls, task.desired) {
         Ok(Some(identifier)) => Next::Done { identifier, model: json!({}) },
         Ok(None) => Next::Done { identifier: String::new(), model: Value::Null },
@@ -226,6 +247,12 @@ pub fn knows(type_name: &str) -> bool {
 /// Whether the service gets some updates of a type, and no other calls.
 pub fn has_everyday_updates(type_name: &str) -> bool {
     EVERYDAY_UPDATES.iter().any(|(name, _)| *name == type_name)
+}
+
+/// Whether the releases whose journals name no providers have sent all calls of a type to Cloud Control.
+pub fn was_left_to_cloud_control(type_name: &str) -> bool {
+    let later = [lambda_version::TYPE, resource_policy::OF_QUEUE, resource_policy::OF_TOPIC];
+    has_everyday_updates(type_name) || later.iter().any(|known| known.name == type_name)
 }
 
 /// Whether Cloud Control does not support this type, so that the API of its service is the only way.
@@ -275,7 +302,7 @@ pub fn next_to_find(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
     let Some(only) = ONLY.iter().find(|only| only.name == task.type_name) else {
         return Next::ByCloudControl;
     };
-    let mut calls = Calls { task, responses: responses.iter(), made: None };
+    let mut calls = Calls::new(task, responses);
     match (only.exists)(&mut calls, task.identifier) {
         Ok(exists) => {
             let model = if exists { json!({}) } else { Value::Null };
@@ -291,18 +318,21 @@ pub fn next(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
     let known = TYPES.iter().find(|known| known.name == task.type_name && known.knows_all(task.desired));
     let everyday =
         EVERYDAY_UPDATES.iter().find(|(name, _)| *name == task.type_name).map(|(_, update)| *update);
-    let mut calls = Calls { task, responses: responses.iter(), made: None };
+    let mut calls = Calls::new(task, responses);
     let done = match task.operation {
         Operation::Create => {
             known.and_then(|known| known.create).map(|create| create(&mut calls, task.desired))
         }
         Operation::Update => {
             let change = Change { identifier: task.identifier, before: task.before, desired: task.desired };
-            let update = known
-                .filter(|known| !known.loses_unknown(task.before))
-                .and_then(|known| known.update)
-                .or(everyday);
-            update.map(|update| update(&mut calls, &change).map(|()| task.before.clone()))
+            let update =
+                known.filter(|known| !known.loses_unknown(task.before)).and_then(|known| known.update);
+            let changed = match update {
+                Some(update) => Some(update(&mut calls, &change).map(|()| Map::new())),
+                None => everyday.map(|update| update(&mut calls, &change)),
+            };
+            let known = task.before.as_object().cloned().unwrap_or_default();
+            changed.map(|changed| changed.map(|changed| known.into_iter().chain(changed).collect()))
         }
         Operation::Delete => known
             .and_then(|known| known.delete)
@@ -350,37 +380,6 @@ pub fn creates(type_name: &str, properties: &Value) -> bool {
     TYPES.iter().any(|known| known.name == type_name && known.create.is_some() && known.knows_all(properties))
 }
 
-/// Returns the error code of Cloud Control that says the same. The protocol decides by these codes.
-fn handler_code(refusal: &Refusal) -> &'static str {
-    match refusal.code.as_str() {
-        // An invalid request about a policy is repeated until IAM knows new principals. That mends no other
-        // fault of a document.
-        MALFORMED if !refusal.message.to_lowercase().contains("principal") => MALFORMED,
-        ALREADY_EXISTS => ALREADY_EXISTS,
-        "AccessDenied" | "AccessDeniedException" | "AuthorizationError" | "UnauthorizedOperation" => {
-            "AccessDenied"
-        }
-        "Throttling" | "ThrottlingException" | "RequestLimitExceeded" | "RequestThrottled" => "Throttling",
-        "ConcurrentModification" | "ConcurrentModificationException" => "ConcurrentModificationException",
-        "DeleteConflict" | "ResourceConflictException" => "ResourceConflict",
-        NOT_FOUND => "NotFound",
-        NOT_STABILIZED => NOT_STABILIZED,
-        "LimitExceeded" | "LimitExceededException" => "ServiceLimitExceeded",
-        "ServiceFailure" | "InternalException" | "InternalError" => "ServiceInternalError",
-        _ => "InvalidRequest",
-    }
-}
-
-/// The codes for a resource that is gone, and for one that has accepted a change but does not come to use it.
-const NOT_FOUND: &str = "ResourceNotFound";
-const NOT_STABILIZED: &str = "NotStabilized";
-
-/// The code for a policy that IAM will never accept.
-const MALFORMED: &str = "MalformedPolicyDocument";
-
-/// The code for a resource that somebody else has made.
-const ALREADY_EXISTS: &str = "AlreadyExists";
-
 impl ServiceType {
     fn knows_all(&self, properties: &Value) -> bool {
         let mut names = properties.as_object().into_iter().flatten().map(|(name, _)| name.as_str());
@@ -402,17 +401,8 @@ impl ServiceType {
 
 /// How often a service is asked again, with pauses of a second, if it does not know a new resource.
 const TRIES: u32 = 12;
-
-/// The codes with which services say that they do not know a resource (Amazon EC2 Developer Guide, "Eventual consistency in the
-/// Amazon EC2 API"; terraform-provider-aws issues 2133 and 12907 for KMS and S3).
-const UNKNOWN: &[&str] = &[
-    "InvalidGroup.NotFound",
-    "InvalidVpcID.NotFound",
-    "NoSuchBucket",
-    "NoSuchEntity",
-    "NotFoundException",
-    "ResourceNotFoundException",
-];
+/// The same if it still knows something that was deleted. SQS and SNS need up to a minute for that.
+const TRIES_AFTER_DELETE: u32 = 120;
 
 /// The calls of one task, with the responses so far.
 struct Calls<'c> {
@@ -420,9 +410,30 @@ struct Calls<'c> {
     responses: std::slice::Iter<'c, ServiceResult>,
     /// The identifier of the resource, once it exists.
     made: Option<String>,
+    /// Whether a pause comes before the next request.
+    is_paused: bool,
 }
 
-impl Calls<'_> {
+impl<'c> Calls<'c> {
+    fn new(task: &'c Task<'c>, responses: &'c [ServiceResult]) -> Self {
+        Self { task, responses: responses.iter(), made: None, is_paused: false }
+    }
+
+    /// Repeats calls, with pauses, until they return something. Returns `None` if they have not done so after `tries` times.
+    fn repeat<T>(
+        &mut self,
+        tries: u32,
+        mut calls: impl FnMut(&mut Self) -> Step<Option<T>>,
+    ) -> Step<Option<T>> {
+        for earlier in 0..tries {
+            self.is_paused |= earlier > 0;
+            if let Some(found) = calls(self)? {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
+    }
+
     /// Returns what follows after the code has ended early.
     fn stopped(self, stop: Stop) -> Next {
         match stop {
@@ -446,7 +457,7 @@ impl Calls<'_> {
     /// if not all of the service knows the resource yet.
     fn attempt(&mut self, action: Action, input: Value) -> Step<ServiceResult> {
         let is_new = self.made.is_some() && self.task.operation == Operation::Create;
-        let mut tries = 0;
+        let (mut tries, is_paused) = (0, std::mem::take(&mut self.is_paused));
         loop {
             match self.responses.next() {
                 Some(Err(Refusal { code, .. }))
@@ -457,7 +468,11 @@ impl Calls<'_> {
                 Some(response) => return Ok(response.clone()),
                 None => {
                     let request = action.with(input);
-                    return Err(if tries == 0 { Stop::Ask(request) } else { Stop::AskLater(request) });
+                    return Err(if tries > 0 || is_paused {
+                        Stop::AskLater(request)
+                    } else {
+                        Stop::Ask(request)
+                    });
                 }
             }
         }
@@ -520,6 +535,20 @@ impl Change<'_> {
 
     fn of_any(&self, properties: &[&str]) -> bool {
         properties.iter().any(|property| self.of(property))
+    }
+
+    /// Leaves the change to Cloud Control unless only these properties of the type differ. `name` is the property that
+    /// names the resource. The record has a generated name among the attributes, and another name would be a replacement.
+    fn must_only_be_of(&self, (type_name, name): (&str, &str), properties: &[&str]) -> Step<()> {
+        let schema = schema::lookup(type_name).unwrap_or_default();
+        let is_attribute = |it: &str| {
+            (it == name || schema.is_read_only(&schema::PropertyPath::new([it])))
+                && self.desired.get(it).is_none()
+        };
+        let mut all =
+            [self.before, self.desired].into_iter().filter_map(Value::as_object).flat_map(Map::keys);
+        let is_known = all.all(|it| properties.contains(&it.as_str()) || !self.of(it) || is_attribute(it));
+        if is_known && self.of_any(properties) { Ok(()) } else { Err(Stop::ByCloudControl) }
     }
 
     /// Leaves the change to Cloud Control if one of these properties is gone. It then gets a default value,

@@ -5,8 +5,8 @@
 use serde_json::{Value, json};
 
 use super::{
-    Calls, Change, ExistenceCheck, ServiceType, Step, Stop, document, items, made_by_others, pick, refused,
-    text,
+    Calls, Change, ExistenceCheck, NOT_STABILIZED, ServiceType, Step, Stop, TRIES_AFTER_DELETE, document,
+    items, made_by_others, pick, refused, text,
 };
 use crate::name::Region;
 use crate::resource_types::Service::Sns;
@@ -25,25 +25,47 @@ pub(super) const TYPE: ServiceType = ServiceType {
         "SubscriptionRoleArn",
         "TopicArn",
     ],
-    create: Some(|calls, subscription| {
-        let mut input = pick(subscription, &["Endpoint", "Protocol", "TopicArn"]);
-        let attributes = pick(subscription, ATTRIBUTES).into_iter();
-        let attributes: Value = attributes.map(|(name, value)| (name, document(&value))).collect();
-        input.insert("Attributes".into(), attributes);
-        // Otherwise the response has no ARN until the receiver has confirmed the subscription.
-        input.insert("ReturnSubscriptionArn".into(), json!(true));
-        // This also succeeds if the subscription exists. Only `find` tells whether it does.
-        match calls.attempt(Sns.idempotent("Subscribe"), Value::Object(input))? {
-            Ok(made) => Ok(json!({ "Arn": made["SubscriptionArn"] })),
-            Err(refusal) if refusal.message.contains("already exists") => Err(made_by_others()),
-            Err(refusal) => Err(Stop::Refused(refusal)),
-        }
-    }),
+    create: Some(create),
     update: Some(update),
     delete: Some(delete),
 };
 
 pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck { name: TYPE.name, find };
+
+fn create(calls: &mut Calls<'_>, subscription: &Value) -> Step<Value> {
+    let mut input = pick(subscription, &["Endpoint", "Protocol", "TopicArn"]);
+    let attributes = pick(subscription, ATTRIBUTES).into_iter();
+    let attributes: Value = attributes.map(|(name, value)| (name, document(&value))).collect();
+    input.insert("Attributes".into(), attributes);
+    // Otherwise the response has no ARN until the receiver has confirmed the subscription.
+    input.insert("ReturnSubscriptionArn".into(), json!(true));
+    let arn = calls.repeat(TRIES_AFTER_DELETE, |calls| {
+        // This also succeeds if the subscription exists. Only `find` tells whether it does.
+        let arn = match calls.attempt(Sns.idempotent("Subscribe"), input.clone().into())? {
+            Ok(made) => text(&made, "SubscriptionArn").to_owned(),
+            Err(refusal) if refusal.message.contains("already exists") => return Err(made_by_others()),
+            Err(refusal) => return Err(Stop::Refused(refusal)),
+        };
+        calls.made = Some(arn.clone());
+        Ok(is_alive(calls, subscription, &arn)?.then_some(arn))
+    })?;
+    let arn = arn.ok_or_else(|| refused(NOT_STABILIZED, "the topic does not list the new subscription"))?;
+    Ok(json!({ "Arn": arn }))
+}
+
+/// Whether the topic lists a subscription. For a while, SNS returns that of a deleted topic with the same name, which delivers
+/// nothing (aws-cloudformation-resource-providers-sns, pull request 70).
+fn is_alive(calls: &mut Calls<'_>, subscription: &Value, arn: &str) -> Step<bool> {
+    let is_it = |there: &Value| {
+        there["SubscriptionArn"] == arn || !is_confirmed(there) && has_same_protocol(there, subscription)
+    };
+    let topic = json!({ "TopicArn": subscription["TopicArn"] });
+    match search(calls, "ListSubscriptionsByTopic", topic, is_it) {
+        // A topic of another account may allow nothing but to subscribe.
+        Err(Stop::Refused(refusal)) if refusal.code == "AuthorizationError" => Ok(true),
+        found => found.map(|found| found.is_some()),
+    }
+}
 
 /// Returns the region of the topic.
 pub(super) fn region(subscription: &Value) -> Option<Region> {
@@ -55,35 +77,43 @@ fn find(calls: &mut Calls<'_>, subscription: &Value) -> Step<Option<String>> {
         let message = format!("the subscriptions of a topic in {region} can be listed only there");
         return Err(refused("InvalidRequest", &message));
     }
+    // One that nobody has confirmed does not count, because it delivers nothing and also outlives the stack that has made it
+    // (rule P20).
+    let is_same = |there: &Value| {
+        is_confirmed(there)
+            && has_same_protocol(there, subscription)
+            && ["TopicArn", "Endpoint"].iter().all(|name| text(there, name) == text(subscription, name))
+    };
     let topic = json!({ "TopicArn": subscription["TopicArn"] });
-    match search(calls, "ListSubscriptionsByTopic", topic, subscription) {
+    match search(calls, "ListSubscriptionsByTopic", topic, is_same) {
         Err(Stop::Refused(refusal)) if refusal.code == GONE => Ok(None),
         // A topic of another account may allow nothing but to subscribe. This lists those of the caller.
         Err(Stop::Refused(refusal)) if refusal.code == "AuthorizationError" => {
-            search(calls, "ListSubscriptions", json!({}), subscription)
+            search(calls, "ListSubscriptions", json!({}), is_same)
         }
         found => found,
     }
 }
 
-/// Returns the ARN of the subscription with the same topic, protocol and endpoint, from any page of a list.
-///
-/// One that nobody has confirmed has a word in place of its ARN. It does not count, because it delivers nothing
-/// and also outlives the stack that has made it (rule P20).
+/// A listed subscription that nobody has confirmed has a word in place of its ARN.
+fn is_confirmed(listed: &Value) -> bool {
+    text(listed, "SubscriptionArn").starts_with("arn:")
+}
+
+fn has_same_protocol(one: &Value, other: &Value) -> bool {
+    text(one, "Protocol").eq_ignore_ascii_case(text(other, "Protocol"))
+}
+
+/// Returns the ARN of the first subscription that is wanted, from any page of a list.
 fn search(
     calls: &mut Calls<'_>,
     action: &'static str,
     mut input: Value,
-    wanted: &Value,
+    is_wanted: impl Fn(&Value) -> bool,
 ) -> Step<Option<String>> {
-    let is_same = |there: &&Value| {
-        text(there, "SubscriptionArn").starts_with("arn:")
-            && text(there, "Protocol").eq_ignore_ascii_case(text(wanted, "Protocol"))
-            && ["TopicArn", "Endpoint"].iter().all(|name| text(there, name) == text(wanted, name))
-    };
     loop {
         let page = calls.call(Sns.idempotent(action), input.clone())?;
-        if let Some(there) = items(&page, "Subscriptions").iter().find(is_same) {
+        if let Some(there) = items(&page, "Subscriptions").iter().find(|it| is_wanted(it)) {
             return Ok(Some(text(there, "SubscriptionArn").to_owned()));
         }
         match text(&page, "NextToken") {

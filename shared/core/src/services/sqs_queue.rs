@@ -4,7 +4,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Calls, Change, ServiceType, Step, document, is_on, items, tag_map, text};
+use super::{Calls, Change, ServiceType, Step, TRIES_AFTER_DELETE, document, is_on, items, tag_map, text};
 use crate::resource_types::Service::Sqs;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -33,22 +33,37 @@ pub(super) const TYPE: ServiceType = ServiceType {
 };
 
 /// Two ways in which SQS says that there is no such queue.
-const GONE: &[&str] = &["QueueDoesNotExist", "AWS.SimpleQueueService.NonExistentQueue"];
+pub(super) const GONE: &[&str] = &["QueueDoesNotExist", "AWS.SimpleQueueService.NonExistentQueue"];
+
+/// Two ways in which SQS says that the name belongs to a queue which it is still deleting.
+const DELETED: &[&str] = &["QueueDeletedRecently", "AWS.SimpleQueueService.QueueDeletedRecently"];
 
 fn create(calls: &mut Calls<'_>, queue: &Value) -> Step<Value> {
     let name = text(queue, "QueueName");
+    let mut input = json!({ "QueueName": name, "Attributes": attributes(queue, |_| true) });
+    let made = |calls: &Calls<'_>, url: &Value| json!({ "Arn": calls.arn("sqs", name), "QueueUrl": url });
     // `CreateQueue` also succeeds if somebody else has made a queue with the same name and attributes.
     let found = calls.try_call(Sqs.idempotent("GetQueueUrl"), json!({ "QueueName": name }), GONE)?;
-    let url = if let Some(there) = found {
-        let tags = calls.call(Sqs.idempotent("ListQueueTags"), json!({ "QueueUrl": there["QueueUrl"] }))?;
-        calls.must_be_ours(&tags["Tags"])?;
-        there["QueueUrl"].clone()
-    } else {
-        let tags = tag_map(&items(queue, "Tags"));
-        let input = json!({ "QueueName": name, "Attributes": attributes(queue, |_| true), "tags": tags });
-        calls.call(Sqs.idempotent("CreateQueue"), input)?["QueueUrl"].clone()
-    };
-    Ok(json!({ "Arn": calls.arn("sqs", name), "QueueUrl": url }))
+    if let Some(url) = found.as_ref().map(|there| &there["QueueUrl"])
+        && let Some(tags) =
+            calls.try_call(Sqs.idempotent("ListQueueTags"), json!({ "QueueUrl": url }), GONE)?
+    {
+        let Err(foreign) = calls.must_be_ours(&tags["Tags"]) else { return Ok(made(calls, url)) };
+        // A deleted queue may seem to exist for a minute, and only a create tells the difference. Without tags, it leaves a
+        // queue that exists as it is.
+        let probe = calls.attempt(Sqs.idempotent("CreateQueue"), input.clone())?;
+        if !probe.is_err_and(|refusal| DELETED.contains(&refusal.code.as_str())) {
+            return Err(foreign);
+        }
+    }
+    input["tags"] = tag_map(&items(queue, "Tags")).into();
+    let create = Sqs.idempotent("CreateQueue");
+    let created =
+        match calls.repeat(TRIES_AFTER_DELETE, |calls| calls.try_call(create, input.clone(), DELETED))? {
+            Some(created) => created,
+            None => calls.call(create, input)?,
+        };
+    Ok(made(calls, &created["QueueUrl"]))
 }
 
 fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {

@@ -14,7 +14,7 @@ const UPDATE: Operation = Operation::Update;
 const DELETE: Operation = Operation::Delete;
 
 /// Returns the output of an action, as far as anybody reads it.
-fn output(action: &str) -> Value {
+pub(super) fn output(action: &str) -> Value {
     let role = json!({"Role": {"Arn": "arn:role", "RoleId": "AROA1", "Tags": [{"Key": "cdkd:token", "Value": "m"}]}});
     match action {
         "CreateRole" | "GetRole" => role,
@@ -47,6 +47,9 @@ fn output(action: &str) -> Value {
         ]}]}),
         "DescribeVpcs" => json!({"vpcSet": [{"vpcId": "vpc-there"}]}),
         "GetFunction" => json!({"Configuration": {"LastUpdateStatus": "Successful"}}),
+        "PublishVersion" => json!({"FunctionArn": "arn:function:f:7", "Version": "7", "State": "Active"}),
+        "UpdateStateMachine" | "DescribeStateMachine" => json!({"revisionId": "r2"}),
+        "ListSubscriptionsByTopic" => json!({"Subscriptions": [{"SubscriptionArn": "arn:subscription"}]}),
         "CreateTopic" => json!({"TopicArn": "arn:topic"}),
         "Subscribe" => json!({"SubscriptionArn": "arn:subscription"}),
         "GetSubscriptionAttributes" => {
@@ -132,9 +135,8 @@ fn only_code_and_settings_of_a_function_go_to_lambda_and_are_done_when_they_are_
     let new = function("new.zip");
     for (property, value) in [
         ("Runtime", json!("python3.14")),
-        ("Layers", json!([])),
-        ("Code", json!({"ZipFile": "x"})),
-        ("Code", json!({"ImageUri": "i"})),
+        ("Code", json!({"ZipFile": "code for a runtime that takes none inline"})),
+        ("Code", json!({"S3Bucket": "assets", "S3Key": "new.zip", "SourceKMSKeyArn": "k"})),
     ] {
         let mut desired = new.clone();
         desired[property] = value;
@@ -392,6 +394,7 @@ fn the_requests_for_each_type() {
         "KeyPolicy": {"Version": "2012-10-17"}, "KeySpec": "SYMMETRIC_DEFAULT", "PendingWindowInDays": 8,
         "Tags": [{"Key": "team", "Value": "app"}],
     });
+    let inline_code = |code: &str| json!({"Runtime": "python3.13", "Code": {"ZipFile": code}});
     let new_queue = ("GetQueueUrl", "QueueDoesNotExist");
     let new_rule = ("DescribeRule", "ResourceNotFoundException");
     let table: Vec<Case> = vec![
@@ -511,6 +514,52 @@ fn the_requests_for_each_type() {
         ((UPDATE, "AWS::Logs::LogGroup", "g"), group(7), group(14), vec![]),
         ((DELETE, "AWS::Logs::LogGroup", "g"), none(), Value::Null, vec![]),
         ((UPDATE, FUNCTION, "f"), function("old.zip"), function("new.zip"), vec![]),
+        ((UPDATE, FUNCTION, "f"), inline_code("1"), inline_code("2"), vec![]),
+        (
+            (UPDATE, FUNCTION, "f"),
+            json!({"Code": {"ImageUri": "a"}}),
+            json!({"Code": {"ImageUri": "b"}}),
+            vec![],
+        ),
+        ((UPDATE, FUNCTION, "f"), none(), json!({"Layers": ["arn:layer:2"]}), vec![]),
+        (
+            (CREATE, "AWS::Lambda::Version", ""),
+            none(),
+            json!({"FunctionName": "f", "Description": "d"}),
+            vec![],
+        ),
+        ((DELETE, "AWS::Lambda::Version", "arn:function:f:6"), none(), Value::Null, vec![]),
+        (
+            (UPDATE, "AWS::Lambda::Alias", "arn:function:f:live"),
+            none(),
+            json!({"FunctionVersion": "7"}),
+            vec![],
+        ),
+        (
+            (UPDATE, "AWS::StepFunctions::StateMachine", "arn:m"),
+            none(),
+            json!({"DefinitionString": "{}"}),
+            vec![],
+        ),
+        (
+            (CREATE, "AWS::SQS::QueueInlinePolicy", ""),
+            none(),
+            json!({"Queue": "u", "PolicyDocument": policy()}),
+            vec![],
+        ),
+        ((DELETE, "AWS::SQS::QueueInlinePolicy", "u"), none(), Value::Null, vec![]),
+        (
+            (UPDATE, "AWS::SNS::TopicInlinePolicy", "arn:topic"),
+            none(),
+            json!({"PolicyDocument": policy()}),
+            vec![],
+        ),
+        (
+            (DELETE, "AWS::SNS::TopicInlinePolicy", "arn:aws:sns:eu-west-1:123456789012:t"),
+            none(),
+            Value::Null,
+            vec![],
+        ),
     ];
     let told = table.into_iter().map(|(task, before, desired, refusals)| {
         check_that_the_way_is_chosen_first(task, (&before, &desired), &refusals);
@@ -556,7 +605,7 @@ fn what_somebody_else_has_made_is_refused() {
     }
     // A queue with the same name and another mark.
     let (account, region) = ("123456789012".parse().unwrap(), "eu-west-1".parse().unwrap());
-    let responses = [Ok(output("GetQueueUrl")), Ok(output("ListQueueTags"))];
+    let responses = ["GetQueueUrl", "ListQueueTags", "CreateQueue"].map(|action| Ok(output(action)));
     let task = Task {
         type_name: "AWS::SQS::Queue",
         operation: CREATE,

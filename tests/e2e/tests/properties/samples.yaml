@@ -5,6 +5,7 @@
 #   reads       the requests that show a resource; `<Name>` stands for an attribute or a property
 #   generated   the attributes that are different for each resource
 #   ignored     parts of the facts that are not compared: times, ids, and defaults that say the same as nothing
+#   untried     why its properties cannot be tried in this way, and where the type is tested instead
 #   properties  two values for each, alone or as `values` beside these fields:
 #     with      other properties that it needs; null removes one of `base`
 #     fixed     why it has only one value
@@ -22,6 +23,18 @@ values:
   - &trust
     Version: "2012-10-17"
     Statement: [{Effect: Allow, Action: "sts:AssumeRole", Principal: {Service: codebuild.amazonaws.com}}]
+  - &open_to
+    - &open_to_s3
+      Version: "2012-10-17"
+      Statement: [{Effect: Allow, Action: ["sqs:SendMessage"], Resource: "*", Principal: {Service: s3.amazonaws.com}}]
+    - Version: "2012-10-17"
+      Statement: [{Effect: Allow, Action: ["sqs:SendMessage"], Resource: "*", Principal: {Service: sns.amazonaws.com}}]
+  - &publishers
+    - &s3_publishes
+      Version: "2012-10-17"
+      Statement: [{Effect: Allow, Action: ["sns:Publish"], Resource: "*", Principal: {Service: s3.amazonaws.com}}]
+    - Version: "2012-10-17"
+      Statement: [{Effect: Allow, Action: ["sns:Publish"], Resource: "*", Principal: {Service: events.amazonaws.com}}]
   - &roles [{"Fn::GetAtt": [RoleA, Arn]}, {"Fn::GetAtt": [RoleB, Arn]}]
   - &keys [{"Fn::GetAtt": [KeyA, Arn]}, {"Fn::GetAtt": [KeyB, Arn]}]
   - &queue_a "arn:aws:sqs:us-east-1:123456789012:a"
@@ -39,10 +52,13 @@ parents:
   KeyB: {Type: "AWS::KMS::Key"}
   PolicyA: &policy {Type: "AWS::IAM::ManagedPolicy", Properties: {PolicyDocument: *send}}
   PolicyB: *policy
+  QueueA: {Type: "AWS::SQS::Queue"}
+  QueueB: {Type: "AWS::SQS::Queue"}
   RoleA: &role {Type: "AWS::IAM::Role", Properties: {AssumeRolePolicyDocument: *trust}}
   RoleB: *role
   TopicA: {Type: "AWS::SNS::Topic"}
   TopicB: {Type: "AWS::SNS::Topic"}
+  TopicC: {Type: "AWS::SNS::Topic"}
   UserA: {Type: "AWS::IAM::User"}
   UserB: {Type: "AWS::IAM::User"}
   VpcA: &vpc {Type: "AWS::EC2::VPC", Properties: {CidrBlock: 10.0.0.0/16}}
@@ -303,6 +319,9 @@ types:
         values: [90, 180]
       Tags: *tags
 
+  AWS::Lambda::Version:
+    untried: Each change needs a new version, which Lambda makes only of a changed function. See code_updates.rs.
+
   AWS::Logs::LogGroup:
     reads:
       - [logs, DescribeLogGroups, {logGroupNamePrefix: <LogGroupName>}]
@@ -379,6 +398,21 @@ types:
       Tags: *tags
       TopicName: *names
       TracingConfig: [PassThrough, Active]
+
+  AWS::SNS::TopicInlinePolicy:
+    base: {TopicArn: {Ref: TopicA}, PolicyDocument: *s3_publishes}
+    reads: [[sns, GetTopicAttributes, {TopicArn: <TopicArn>}]]
+    ignored: [/Subscriptions]
+    properties:
+      PolicyDocument: {with: {TopicArn: {Ref: TopicC}}, values: *publishers}
+      TopicArn: [{Ref: TopicA}, {Ref: TopicB}]
+
+  AWS::SQS::QueueInlinePolicy:
+    base: {Queue: {Ref: QueueA}, PolicyDocument: *open_to_s3}
+    reads: [[sqs, GetQueueAttributes, {QueueUrl: <Queue>, AttributeNames: [Policy]}]]
+    properties:
+      PolicyDocument: {with: {Queue: {Ref: Dead}}, values: *open_to}
+      Queue: {values: [{Ref: QueueA}, {Ref: QueueB}], unseen: The queue is only in the request.}
 
   AWS::SQS::Queue:
     reads:

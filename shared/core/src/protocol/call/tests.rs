@@ -536,3 +536,22 @@ fn a_call_that_fails_in_a_later_slice_fails_its_step_unless_another_one_may_help
         assert_eq!(found, expected, "{operation:?} {code} after {lasts}");
     }
 }
+
+#[test]
+fn each_error_of_a_direct_call_is_retried_or_listed_as_final() {
+    use crate::services::{Refusal, handler_code};
+
+    let is_retried = |code: &str, message: &str| {
+        let refusal = Refusal { code: code.to_owned(), message: message.to_owned() };
+        again(handler_code(&refusal), &format!("{code}: {message}"), FailedCall::default()) != Again::No
+    };
+    for line in include_str!("../../services/errors.txt").lines().filter(|line| !line.starts_with('#')) {
+        let words: Vec<&str> = line.split(' ').collect();
+        for code in &words[2..] {
+            assert_eq!(is_retried(code, ""), words[1] == "retried", "{code} of {}", words[0]);
+        }
+    }
+    assert!(is_retried("ValidationException", "Rule can't be deleted since it has targets."));
+    assert!(is_retried("InvalidParameterValueException", "Your request has been throttled by EC2"));
+    assert!(is_retried("LimitExceededException", "Rate exceeded"));
+}

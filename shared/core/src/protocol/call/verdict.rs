@@ -77,6 +77,8 @@ const PERMISSIONS: &[&str] = &[
     "authoriz",
     "credential",
     "denied",
+    // S3 may not yet send to a queue or topic.
+    "destination configurations",
     "instance profile",
     "instanceprofile",
     "permission",
@@ -98,6 +100,8 @@ const CONFLICTS: &[&str] = &[
     // SQS holds the name of a deleted queue for a minute.
     "queuedeletedrecently",
     "after deleting a queue",
+    // EventBridge still knows targets that were just removed (terraform-provider-aws issue 11475).
+    "can't be deleted since it has targets",
 ];
 
 /// What AWS says about a resource that it does not find.
@@ -117,10 +121,11 @@ const IN_USE: &[&str] = &[
     "has a dependent object",
     "has dependencies and cannot be deleted",
     "has some mapped public address",
+    "invalidgroup.inuse",
 ];
 
 /// What handlers pass on if a service asks them for fewer calls. They give it the code of a wrong request (aws-cdk issue 9521).
-const TOO_MANY: &[&str] = &["rate exceeded", "status code: 429", "too many requests"];
+const TOO_MANY: &[&str] = &["rate exceeded", "status code: 429", "throttled by ec2", "too many requests"];
 
 /// What a failed call was about, as far as it decides whether it is tried again.
 #[derive(Clone, Copy, Debug, Default)]
@@ -137,7 +142,9 @@ pub(super) struct FailedCall<'a> {
 /// Whether a service has refused a call because there were too many.
 pub fn is_refused_as_too_many(code: &str, message: &str) -> bool {
     let message = message.to_lowercase();
-    let is_of_service = ["GeneralServiceException", "InvalidRequest", "ServiceInternalError"].contains(&code);
+    let is_of_service =
+        ["GeneralServiceException", "InvalidRequest", "ServiceInternalError", "ServiceLimitExceeded"]
+            .contains(&code);
     is_throttled(code) || is_of_service && TOO_MANY.iter().any(|sign| message.contains(sign))
 }
 

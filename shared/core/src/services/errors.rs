@@ -1,0 +1,68 @@
+//! What the errors of services mean. `errors.txt` says of each error in the models of the services whether it is tried again.
+
+use super::Refusal;
+
+/// The codes for a resource that is gone, and for one that has accepted a change but does not come to use it.
+pub(super) const NOT_FOUND: &str = "ResourceNotFound";
+pub(super) const NOT_STABILIZED: &str = "NotStabilized";
+
+/// The code for a resource that somebody else has made.
+pub(super) const ALREADY_EXISTS: &str = "AlreadyExists";
+
+/// The code for a policy that IAM will never accept.
+const MALFORMED: &str = "MalformedPolicyDocument";
+
+/// The codes with which services say that they do not know a resource (Amazon EC2 Developer Guide, "Eventual consistency in the
+/// Amazon EC2 API"; terraform-provider-aws issues 2133 and 12907 for KMS and S3).
+pub(super) const UNKNOWN: &[&str] = &[
+    "InvalidGroup.NotFound",
+    "InvalidVpcID.NotFound",
+    "NoSuchBucket",
+    "NoSuchEntity",
+    "NotFoundException",
+    "ResourceNotFoundException",
+];
+
+/// Returns the error code of Cloud Control that says the same. The protocol decides by these codes.
+pub(crate) fn handler_code(refusal: &Refusal) -> &'static str {
+    match refusal.code.as_str() {
+        // An invalid request about a policy is repeated until IAM knows new principals. That mends no other
+        // fault of a document.
+        MALFORMED if !refusal.message.to_lowercase().contains("principal") => MALFORMED,
+        ALREADY_EXISTS => ALREADY_EXISTS,
+        "AccessDenied" | "AccessDeniedException" | "AuthorizationError" | "UnauthorizedOperation" => {
+            "AccessDenied"
+        }
+        "KmsThrottlingException"
+        | "RequestLimitExceeded"
+        | "RequestThrottled"
+        | "Throttled"
+        | "Throttling"
+        | "ThrottlingException"
+        | "TooManyRequestsException" => "Throttling",
+        "ConcurrentAccess" | "ConcurrentModification" | "ConcurrentModificationException" => {
+            "ConcurrentModificationException"
+        }
+        "ConflictException"
+        | "DeleteConflict"
+        | "OperationAborted"
+        | "OperationAbortedException"
+        | "ResourceConflictException"
+        // SNS still has the tags of a deleted topic with this name.
+        | "StaleTag" => "ResourceConflict",
+        NOT_FOUND => "NotFound",
+        NOT_STABILIZED => NOT_STABILIZED,
+        "LimitExceeded" | "LimitExceededException" => "ServiceLimitExceeded",
+        "DependencyTimeoutException"
+        | "InternalError"
+        | "InternalException"
+        | "InternalServerError"
+        | "InternalServerException"
+        | "KMSInternalException"
+        | "ServerException"
+        | "ServiceException"
+        | "ServiceFailure"
+        | "ServiceUnavailableException" => "ServiceInternalError",
+        _ => "InvalidRequest",
+    }
+}

@@ -1,0 +1,24 @@
+//! A new version for an `AWS::Lambda::Alias`. Every other call goes through Cloud Control.
+//!
+//! Source: AWS Lambda API Reference.
+
+use serde_json::{Map, Value, json};
+
+use super::lambda_function::change_existing;
+use super::{Calls, Change, Step, Stop, text};
+
+pub(super) const NAME: &str = "AWS::Lambda::Alias";
+
+pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<Map<String, Value>> {
+    change.must_only_be_of((NAME, "Name"), &["Description", "FunctionVersion"])?;
+    // The handler waits until the concurrency is ready for the new version, and knows how to move weights.
+    if ["ProvisionedConcurrencyConfig", "RoutingConfig"].iter().any(|it| change.desired.get(it).is_some()) {
+        return Err(Stop::ByCloudControl);
+    }
+    let (function, name) = change.identifier.rsplit_once(':').ok_or(Stop::ByCloudControl)?;
+    let input = json!({
+        "FunctionName": function, "Name": name, "FunctionVersion": change.desired["FunctionVersion"],
+        "Description": text(change.desired, "Description"),
+    });
+    change_existing(calls, "UpdateAlias", input).map(|_| Map::new())
+}

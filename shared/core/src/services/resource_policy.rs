@@ -1,0 +1,91 @@
+//! The policies of queues and topics, which are the parts of an `AWS::SQS::QueuePolicy` and an `AWS::SNS::TopicPolicy`. The
+//! handlers of CloudFormation wait 60 and 30 seconds after each operation.
+//!
+//! Sources: Amazon SQS API Reference; Amazon SNS API Reference.
+
+use serde_json::{Value, json};
+
+use super::sqs_queue::GONE;
+use super::{Calls, ExistenceCheck, ServiceType, Step, Stop, document, items, text};
+use crate::resource_types::Service::{Sns, Sqs};
+
+pub(super) const OF_QUEUE: ServiceType = ServiceType {
+    name: "AWS::SQS::QueueInlinePolicy",
+    properties: &["PolicyDocument", "Queue"],
+    create: Some(|calls, policy| {
+        set_of_queue(calls, text(policy, "Queue"), &policy["PolicyDocument"], &[]).map(|()| json!({}))
+    }),
+    update: Some(|calls, change| set_of_queue(calls, change.identifier, new_document(change.desired)?, &[])),
+    delete: Some(|calls, url| set_of_queue(calls, url, &json!(""), GONE)),
+};
+
+pub(super) const OF_TOPIC: ServiceType = ServiceType {
+    name: "AWS::SNS::TopicInlinePolicy",
+    properties: &["PolicyDocument", "TopicArn"],
+    create: Some(|calls, policy| {
+        set_of_topic(calls, text(policy, "TopicArn"), &policy["PolicyDocument"], &[]).map(|()| json!({}))
+    }),
+    update: Some(|calls, change| set_of_topic(calls, change.identifier, new_document(change.desired)?, &[])),
+    // A topic always has a policy.
+    delete: Some(|calls, arn| set_of_topic(calls, arn, &default_of_topic(arn), &["NotFound"])),
+};
+
+/// Both services overwrite a policy without a word.
+pub(super) const EXISTS_ON_QUEUE: ExistenceCheck = ExistenceCheck {
+    name: OF_QUEUE.name,
+    find: |calls, policy| {
+        let input = json!({ "QueueUrl": policy["Queue"], "AttributeNames": ["Policy"] });
+        let found = calls.try_call(Sqs.idempotent("GetQueueAttributes"), input, GONE)?.unwrap_or_default();
+        Ok((!text(&found["Attributes"], "Policy").is_empty()).then(|| text(policy, "Queue").to_owned()))
+    },
+};
+
+pub(super) const EXISTS_ON_TOPIC: ExistenceCheck = ExistenceCheck {
+    name: OF_TOPIC.name,
+    find: |calls, policy| {
+        let input = json!({ "TopicArn": policy["TopicArn"] });
+        let found = calls.try_call(Sns.idempotent("GetTopicAttributes"), input, &["NotFound"])?;
+        let is_own_policy = |entry: &Value| {
+            let document = text(entry, "value").parse::<Value>();
+            entry["key"] == "Policy" && document.is_ok_and(|document| document["Id"] != DEFAULT_ID)
+        };
+        let exists = items(&found.unwrap_or_default(), "Attributes").iter().any(is_own_policy);
+        Ok(exists.then(|| text(policy, "TopicArn").to_owned()))
+    },
+};
+
+/// The id of the policy that SNS gives a new topic.
+const DEFAULT_ID: &str = "__default_policy_ID";
+
+fn new_document(policy: &Value) -> Step<&Value> {
+    policy.get("PolicyDocument").ok_or(Stop::ByCloudControl)
+}
+
+/// `gone` are the codes that are no error.
+fn set_of_queue(calls: &mut Calls<'_>, url: &str, policy: &Value, gone: &[&str]) -> Step<()> {
+    let input = json!({ "QueueUrl": url, "Attributes": { "Policy": document(policy) } });
+    calls.try_call(Sqs.idempotent("SetQueueAttributes"), input, gone).map(drop)
+}
+
+fn set_of_topic(calls: &mut Calls<'_>, arn: &str, policy: &Value, gone: &[&str]) -> Step<()> {
+    let input = json!({ "TopicArn": arn, "AttributeName": "Policy", "AttributeValue": document(policy) });
+    calls.try_call(Sns.idempotent("SetTopicAttributes"), input, gone).map(drop)
+}
+
+/// Returns the policy that SNS gives a new topic. It allows only the account of the topic.
+fn default_of_topic(arn: &str) -> Value {
+    let actions = [
+        "SNS:GetTopicAttributes",
+        "SNS:SetTopicAttributes",
+        "SNS:AddPermission",
+        "SNS:RemovePermission",
+        "SNS:DeleteTopic",
+        "SNS:Subscribe",
+        "SNS:ListSubscriptionsByTopic",
+        "SNS:Publish",
+    ];
+    json!({ "Version": "2008-10-17", "Id": DEFAULT_ID, "Statement": [{
+        "Sid": "__default_statement_ID", "Effect": "Allow", "Principal": { "AWS": "*" }, "Action": actions, "Resource": arn,
+        "Condition": { "StringEquals": { "AWS:SourceOwner": arn.split(':').nth(4).unwrap_or_default() } },
+    }] })
+}

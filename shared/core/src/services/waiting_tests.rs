@@ -1,0 +1,88 @@
+//! What direct calls do about the reasons for which the handlers of CloudFormation wait.
+
+use serde_json::{Value, json};
+
+use super::tests::output;
+use super::{EVERYDAY_UPDATES, Next, Operation, Refusal, ServiceResult, TYPES, Task, next};
+use crate::provider::reading;
+
+/// Returns the actions of a task that gets these responses, with `…` before those that follow a pause, and what comes after them.
+fn play(task: (Operation, &str, &str), desired: &Value, responses: &[ServiceResult]) -> (String, Next) {
+    let (account, region) = ("123456789012".parse().unwrap(), "eu-west-1".parse().unwrap());
+    let task =
+        Task { operation: task.0, mark: "new", ..reading((&account, &region), (task.1, task.2), desired) };
+    let action = |count| match next(&task, &responses[..count]) {
+        Next::Ask(request) => request.action.to_owned(),
+        Next::AskLater(request) => format!("…{}", request.action),
+        end => panic!("{end:?} after {count} responses"),
+    };
+    ((0..responses.len()).map(action).collect::<Vec<_>>().join(" "), next(&task, responses))
+}
+
+fn refused(code: &str) -> ServiceResult {
+    Err(Refusal { code: code.to_owned(), message: String::new() })
+}
+
+#[test]
+fn a_queue_that_only_seems_to_exist_is_created_when_its_name_is_free() {
+    let (found, deleted) = (|action| Ok(output(action)), || refused("QueueDeletedRecently"));
+    let responses =
+        [found("GetQueueUrl"), found("ListQueueTags"), deleted(), deleted(), found("CreateQueue")];
+    let (actions, end) =
+        play((Operation::Create, "AWS::SQS::Queue", ""), &json!({"QueueName": "q"}), &responses);
+    assert_eq!(actions, "GetQueueUrl ListQueueTags CreateQueue CreateQueue …CreateQueue");
+    assert!(matches!(end, Next::Done { .. }), "{end:?}");
+}
+
+#[test]
+fn a_subscription_counts_only_when_its_topic_lists_it() {
+    let dead = Ok(json!({"SubscriptionArn": "arn:dead"}));
+    let responses = [dead, Ok(json!({})), Ok(output("Subscribe")), Ok(output("ListSubscriptionsByTopic"))];
+    let (actions, end) = play((Operation::Create, "AWS::SNS::Subscription", ""), &json!({}), &responses);
+    assert_eq!(actions, "Subscribe ListSubscriptionsByTopic …Subscribe ListSubscriptionsByTopic");
+    assert!(matches!(&end, Next::Done { identifier, .. } if identifier == "arn:subscription"), "{end:?}");
+}
+
+#[test]
+fn a_version_is_new_and_can_be_invoked() {
+    let (task, version) = ((Operation::Create, "AWS::Lambda::Version", ""), json!({"FunctionName": "f"}));
+    let pages =
+        [json!({"NextMarker": "6"}), json!({"Versions": [{"Version": "7"}]}), output("PublishVersion")];
+    let (_, end) = play(task, &version, &pages.map(Ok));
+    assert!(matches!(end, Next::Failed { identifier: None, code: "AlreadyExists", .. }), "{end:?}");
+
+    let state = |state: &str| json!({"Configuration": {"State": state}});
+    let pending = json!({"FunctionArn": "arn:function:f:7", "Version": "7", "State": "Pending"});
+    let (actions, end) =
+        play(task, &version, &[json!({}), pending, state("Pending"), state("Active")].map(Ok));
+    assert_eq!(actions, "ListVersionsByFunction PublishVersion GetFunction …GetFunction");
+    assert!(matches!(end, Next::Done { .. }), "{end:?}");
+}
+
+#[test]
+fn the_delete_of_a_version_never_names_a_whole_function() {
+    for identifier in
+        ["f", "12", "arn:aws:lambda:eu-west-1:1:function:12", "arn:aws:lambda:eu-west-1:1:function:f:live"]
+    {
+        let (_, end) = play((Operation::Delete, "AWS::Lambda::Version", identifier), &Value::Null, &[]);
+        assert_eq!(end, Next::ByCloudControl, "{identifier}");
+    }
+}
+
+#[test]
+fn a_definition_is_done_when_step_functions_returns_it() {
+    let task = (Operation::Update, "AWS::StepFunctions::StateMachine", "arn:m");
+    let responses = ["r2", "r1", "r2"].map(|id| Ok(json!({ "revisionId": id })));
+    let (actions, end) = play(task, &json!({"DefinitionString": "{}"}), &responses);
+    assert_eq!(actions, "UpdateStateMachine DescribeStateMachine …DescribeStateMachine");
+    assert!(matches!(&end, Next::Done { model, .. } if model["StateMachineRevisionId"] == "r2"), "{end:?}");
+}
+
+#[test]
+fn the_manual_says_for_each_type_why_its_handler_waits() {
+    let page = include_str!("../../../../docs/decisions/call-services-that-wait.md");
+    for name in TYPES.iter().map(|it| it.name).chain(EVERYDAY_UPDATES.iter().map(|(name, _)| *name)) {
+        let short = format!("`{}`", name.trim_start_matches("AWS::"));
+        assert!(page.lines().any(|line| line.starts_with('|') && line.contains(&short)), "{name}");
+    }
+}
