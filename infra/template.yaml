@@ -511,6 +511,10 @@ Resources:
                   - !Sub "arn:${AWS::Partition}:s3:::*/*"
                 Condition:
                   StringEquals: {s3:ResourceAccount: !Ref AWS::AccountId}
+              - Sid: ResponseBuckets
+                Effect: Allow
+                Action: s3:PutLifecycleConfiguration
+                Resource: !Sub "arn:${AWS::Partition}:s3:::cdkd-responses-${AWS::AccountId}-*"
               # These buckets hold other data of cdkd, which must survive a marker that names them as asset storage.
               - Sid: NotAssets
                 Effect: Deny
@@ -920,6 +924,7 @@ Resources:
                 Action: [s3:PutObject, s3:AbortMultipartUpload]
                 Resource:
                   - !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}/answers/*"
+                  - !Sub "arn:${AWS::Partition}:s3:::cdkd-responses-${AWS::AccountId}-*"
                   - !Sub
                     - arn:${AWS::Partition}:s3:::${Bucket}/*/*/*
                     - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
@@ -1205,6 +1210,11 @@ Resources:
                 Effect: Allow
                 Action: [s3:DeleteObject, s3:DeleteObjectVersion]
                 Resource: !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}/answers/*"
+              - Sid: AnswersInOtherRegions
+                Effect: Allow
+                Action: [s3:DeleteObject, s3:DeleteObjectVersion,
+                         s3:GetBucketLocation, s3:ListBucket, s3:ListBucketVersions]
+                Resource: !Sub "arn:${AWS::Partition}:s3:::cdkd-responses-${AWS::AccountId}-*"
               - Sid: RunsBucket
                 Effect: Allow
                 Action: [s3:ListBucket, s3:ListBucketVersions]
@@ -1236,6 +1246,11 @@ Resources:
                   - !Sub "arn:${AWS::Partition}:states:*:${AWS::AccountId}:execution:cdkd-destroy:*"
                   - !Sub "arn:${AWS::Partition}:states:*:${AWS::AccountId}:execution:cdkd-drift:*"
                   - !Sub "arn:${AWS::Partition}:states:*:${AWS::AccountId}:execution:cdkd-scrub:*"
+              # Fits the number of stacks that a run works on at once to the concurrency of the account.
+              - Sid: Quota
+                Effect: Allow
+                Action: lambda:GetAccountSettings
+                Resource: "*"
               # Wakes a stack that waits for others of its run. The action has no resource types, and needs the token of a task.
               - Sid: Turns
                 Effect: Allow
@@ -1525,6 +1540,11 @@ Resources:
                 Effect: Allow
                 Action: [s3:GetObject, s3:PutObject, s3:DeleteObject, s3:DeleteObjectVersion]
                 Resource: !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}/answers/*"
+              - Sid: AnswersInOtherRegions
+                Effect: Allow
+                Action: [s3:GetObject, s3:PutObject, s3:DeleteObject, s3:DeleteObjectVersion,
+                         s3:GetBucketLocation, s3:ListBucket, s3:ListBucketVersions]
+                Resource: !Sub "arn:${AWS::Partition}:s3:::cdkd-responses-${AWS::AccountId}-*"
               - Sid: RunsBucket
                 Effect: Allow
                 Action: [s3:ListBucket, s3:ListBucketVersions]
@@ -1696,17 +1716,21 @@ Resources:
                   - !GetAtt StrongRefScanFunction.Arn
                   - !GetAtt DriftFunction.Arn
                   - !GetAtt ScrubFunction.Arn
-              # The state machines cdkd-drift and cdkd-scrub examine each batch of stacks in an execution of its own.
+              # Each batch of cdkd-drift and cdkd-scrub, and each wave of a large deploy or destroy, is an execution of its own.
               - Sid: Batches
                 Effect: Allow
                 Action: states:StartExecution
                 Resource:
+                  - !Sub "arn:${AWS::Partition}:states:${AWS::Region}:${AWS::AccountId}:stateMachine:cdkd-deploy"
+                  - !Sub "arn:${AWS::Partition}:states:${AWS::Region}:${AWS::AccountId}:stateMachine:cdkd-destroy"
                   - !Sub "arn:${AWS::Partition}:states:${AWS::Region}:${AWS::AccountId}:stateMachine:cdkd-drift"
                   - !Sub "arn:${AWS::Partition}:states:${AWS::Region}:${AWS::AccountId}:stateMachine:cdkd-scrub"
               - Sid: RunningBatches
                 Effect: Allow
                 Action: [states:DescribeExecution, states:StopExecution]
                 Resource:
+                  - !Sub "arn:${AWS::Partition}:states:${AWS::Region}:${AWS::AccountId}:execution:cdkd-deploy/*"
+                  - !Sub "arn:${AWS::Partition}:states:${AWS::Region}:${AWS::AccountId}:execution:cdkd-destroy/*"
                   - !Sub "arn:${AWS::Partition}:states:${AWS::Region}:${AWS::AccountId}:execution:cdkd-drift/*"
                   - !Sub "arn:${AWS::Partition}:states:${AWS::Region}:${AWS::AccountId}:execution:cdkd-scrub/*"
 

@@ -15,7 +15,7 @@ steps:
   Output: {notices: $answer.notices, warnings: $answer.warnings, toolStacks: "[$answer.toolStacks]"}
 - Anything to deploy?: The assembly, or what the input selects of it, may be empty
   choose:
-    $count($stacks) > 0: Rewrite templates
+    $count($stacks) > 0 or $isLarge: Rewrite templates
     $count($input.toolStacks) > 0 and $not($run.dryRun): Convert records
     $count($cloudFormationStacks) > 0 and $not($run.dryRun):
       {Assign: {finished: {outcome: unchanged, stacks: [], notices: $input.notices, warnings: $input.warnings, result: null}},
@@ -46,8 +46,8 @@ steps:
 - Publish assets: Brings files and container images of the assembly to their storage before anything is locked; an asset
     that cannot be published stops only the stacks that need it
   call: publish-assets
-  payload: {run: $run, stacks: $publish, publishOnly: $publishOnly}
-  Assign: {stacks: $stacksAfterPublishing,
+  payload: {run: $run, stacks: $publish, which: publish, publishOnly: $publishOnly}
+  Assign: {run: $runAfterwards, stacks: $stacksAfterPublishing,
     skipped: "$max([$skipped, $answer.skipped - $published])", published: $published + $answer.published}
   Output: {notices: $input.notices, warnings: $input.warnings, done: $answer.done}
 - All published?: An invocation that ran out of time says so; the next goes on where it stood
@@ -75,7 +75,8 @@ steps:
 - Lock stacks: Takes lock and fence of every stack, or of none, and reads the records
   call: save-state begin
   payload: {run: $run, stacks: "[$stacks.ref]", started: $started}
-  Assign: {stacks: $lockedStacks, causeLimit: $causeLimitFor($stacks), reviews: $answer.reviews = true}
+  Assign: {run: $answer.run, stacks: $lockedStacks, causeLimit: $causeLimitFor($stacks), capacity: $capacityOfAccount,
+    reviews: $answer.reviews = true}
   Output: {wait: $answer.wait, recover: $answer.recover}
 - May the run go on?:
   like: May the run go on?
@@ -97,7 +98,7 @@ steps:
   choose: {$count($rows) > 0: Release unchanged stacks, else: Deploy stacks}
 - Release unchanged stacks: They skip all later steps, and other runs may have them
   call: save-state release
-  payload: {run: $run, stacks: "[$stacks[id in $applied].ref]"}
+  payload: {run: $run, stacks: "[$stacks[id in $applied].ref]", which: unchanged}
 
 - Deploy stacks: A stack is started as soon as all that it needs are applied
   Items: "[$stacks[$not(id in $applied)]]"
@@ -169,7 +170,11 @@ steps:
   - Signal followers
   - Stack ended
 - Is any clean-up held?: What is held is cleaned up now, consumers first
-  choose: {$count($held) > 0: Clean up stacks, $count($notStarted) > 0: Release, else: Finish}
+  choose:
+    $isLarge: {Assign: {phase: deploy}, Next: Next wave}
+    $count($held) > 0: Clean up stacks
+    $count($notStarted) > 0: Release
+    else: Finish
 
 - Clean up stacks: Deletes wait for the next run if a stack that uses or needs this one is not through
   Items: $stacksToCleanUp
@@ -207,6 +212,17 @@ steps:
   - Clean-up ended: {like: Stack ended}
 - Were all started?: A stack without a row was not
   choose: {$count($notStarted) > 0: Release, else: Finish}
+
+- Next wave
+- Is there a wave?
+- Wave:
+  like: Wave
+  steps:
+  - Which phase?: Each has its own steps
+    choose: {$phase = 'recover': Recover wave, $phase = 'deploy': Deploy wave, else: Clean up wave}
+  - Recover wave: {like: Stacks of a wave, steps of: Recover stacks}
+  - Deploy wave: {like: Stacks of a wave, steps of: Deploy stacks}
+  - Clean up wave: {like: Stacks of a wave, steps of: Clean up stacks}
 
 - Release
 - Finish

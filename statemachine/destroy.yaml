@@ -8,7 +8,7 @@ steps:
   call: save-state begin
   payload: {execution: $execution.Id, name: $execution.Name, input: $execution.Input, started: $started}
   Assign: {run: $answer.run, stacks: $lockedStacksOfLevels, phase: destroy, rows: [],
-    error: null, causeLimit: $causeLimitFor($answer.stacks)}
+    error: null, causeLimit: $causeLimitFor($answer.stacks), capacity: $capacityOfAccount}
   Output: {wait: $answer.wait, recover: $answer.recover}
   # `Abort all` needs a run and its stacks, and there are none yet.
   on error: {Assign: {stacks: [],
@@ -53,7 +53,17 @@ steps:
   - Signal followers
   - Stack ended
 - Were all started?: A stack without a row was not
-  choose: {$count($notStarted) > 0: Release, else: Finish}
+  choose: {$isLarge: {Assign: {phase: destroy}, Next: Next wave}, $count($notStarted) > 0: Release, else: Finish}
+
+- Next wave
+- Is there a wave?
+- Wave:
+  like: Wave
+  steps:
+  - Which phase?: Each has its own steps
+    choose: {$phase = 'recover': Recover wave, else: Destroy wave}
+  - Recover wave: {like: Stacks of a wave, steps of: Recover stacks}
+  - Destroy wave: {like: Stacks of a wave, steps of: Destroy stacks}
 
 - Release
 - Finish

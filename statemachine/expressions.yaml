@@ -13,9 +13,16 @@ started: $toMillis($states.context.Execution.StartTime)
 
 # ---- Stacks
 
+# Whether a document has the stacks of the run. `$stacks` is empty then, and the stacks get their turns in waves.
+isLarge: $exists($run.documents.roster)
+# The run, after a function that returns it only if it has written that document.
+runAfterwards: "($exists($answer.run) ? $answer.run : $run)"
+
+# How many stacks the account has room for at once.
+capacityOfAccount: $min([40, $answer.capacity])
 # How many stacks a Map works on at once. The input of a deploy or a destroy may lower the number.
 stacksAtOnce: |
-  $min($filter([40, $execution.Input.options.stackConcurrency, $execution.Input.stackConcurrency],
+  $min($filter([$capacity, $execution.Input.options.stackConcurrency, $execution.Input.stackConcurrency],
     function($limit) { $type($limit) = 'number' and $limit >= 1 }))
 
 # An object in which each {stack, region, …} of the list is found by the id of its stack.
@@ -49,7 +56,7 @@ stacksAfterMap: "( $updated($states.result.{'ref': ref}) [$map($stacks, $update)
 answered($stack): "$merge([$stack, {'ref': $answer.stack}])"
 
 # Whether it is worth a step to look for changes before the stacks are locked. A new asset nearly always is one.
-mayAllBeUnchanged: $count($stacks) > 1 and $published = 0 and $count($cloudFormationStacks) = 0
+mayAllBeUnchanged: ($count($stacks) > 1 or $isLarge) and $published = 0 and $count($cloudFormationStacks) = 0
 # After `prepare`: the stacks, of which none needs an unchanged one.
 stacksAfterPreparing: |
   [$map($stacks, function($stack) {
@@ -99,9 +106,12 @@ rowsOfAllStacks: |
 firstError: "$error != null ? $error : $states.errorOutput"
 # The same at the end of a Map, where it is the error of a stack.
 firstErrorOfStacks: "$error != null ? $error : $count($states.result.error) > 0 ? [$states.result.error][0] : null"
+# The same at the end of a wave.
+firstErrorOfWave: |
+  $error != null ? $error : $count($states.result.results.error) > 0 ? [$states.result.results.error][0] : null
 
 # How many characters the cause of one stack may have, so that those of all stacks in the list fit into one payload.
-causeLimitFor($list): $min([30000, $floor(80000 / $count($list))])
+causeLimitFor($list): $min([30000, $floor(80000 / $max([1, $count($list)]))])
 
 # The beginning of the two below. It sets `$explained` to the cause as docs/errors describes it, the JSON of
 # {code, message, hint, details}: functions fail with that, Lambda may wrap it, and for errors of AWS it is made here.

@@ -10,7 +10,7 @@ steps:
   Assign: {run: $answer.run, stacks: $stacksOfLevels}
   Output: {notices: $answer.notices, warnings: $answer.warnings}
 - Anything to plan?: The assembly, or what the input selects of it, may be empty
-  choose: {$count($stacks) > 0: Rewrite templates, else: Nothing to plan}
+  choose: {$count($stacks) > 0 or $isLarge: Rewrite templates, else: Nothing to plan}
 - Nothing to plan: The notices say why
   end: {outcome: unchanged, stacks: [], notices: $input.notices, warnings: $input.warnings, result: null}
 - Rewrite templates: Decides where assets would go, and redirects references to them

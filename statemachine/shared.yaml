@@ -77,11 +77,39 @@ states:
   - Stack not recovered: The run ends when the other stacks are through
     end: {error: {Error: $failure.Error, Cause: $shortCause($failure)}}
 - Did all recover?: "All or none: nothing new was touched so far"
-  choose: {$error != null: Abort all, else: Prepare}
+  choose: {$error != null: Abort all, $isLarge: {Assign: {phase: recover}, Next: Next wave}, else: Prepare}
 
 - Prepare: Refuses what consumers outside the run forbid, before anything is touched
   call: resolve prepare
   Assign: {run: $answer.run}
+
+# ---- The waves of a large run
+
+- Next wave: Notes how the stacks of the last wave have ended, and returns those that have their turn next
+  call: save-state wave
+  payload: {run: $run, phase: $phase, results: "[$input.results]"}
+  Assign: {run: $answer.run, phase: $answer.phase}
+  Output: {items: "[$answer.items]"}
+  on error: {Assign: {error: $firstError}}
+- Is there a wave?: Otherwise all stacks are through with this phase
+  choose:
+    $count($input.items) > 0: Wave
+    $phase = 'recover' and $error != null: Abort all
+    $phase = 'recover': Prepare
+    else: Release
+- Wave: An execution of its own, so that the history of this one stays short
+  distributed: true
+  given: [run, phase, causeLimit, atOnce, items]
+  Items: "[{'run': $run, 'phase': $phase, 'causeLimit': $causeLimitFor($input.items), 'atOnce': $stacksAtOnce, 'items': $input.items}]"
+  MaxConcurrency: 1
+  Assign: {error: $firstErrorOfWave}
+  Output: {results: "[$states.result.results]"}
+  Next: Next wave
+- Stacks of a wave: The same steps as in a small run
+  Items: $items
+  MaxConcurrency: $atOnce
+  on error: null
+  end: {results: "[$states.result]"}
 
 # ---- One stack
 
@@ -124,7 +152,7 @@ states:
 
 - Release: Unlocks the stacks that were not started
   call: save-state release
-  payload: {run: $run, stacks: "[$notStarted.ref]"}
+  payload: {run: $run, stacks: "[$notStarted.ref]", which: notStarted}
   Catch: [{ErrorEquals: [States.ALL], Next: below}]    # something else has failed before
 - Finish: Writes the result; its answer is the execution's, or what the execution fails with
   call: save-state finish

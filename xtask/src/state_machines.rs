@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use cdkd_test_support::workspace;
+use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
 const MACHINES: [&str; 5] = ["deploy", "destroy", "drift", "plan", "scrub"];
@@ -78,7 +79,9 @@ impl Shared {
     }
 
     fn machine(&self, source: &str) -> Result<Value, String> {
-        let source = parse(source)?;
+        let mut source = parse(source)?;
+        let originals = self.steps(source.get("steps"), "the run")?;
+        source.values_mut().try_for_each(|value| copy_steps(value, &originals))?;
         let comment = source.get("Comment").cloned().unwrap_or_default();
         let mut definition = fields([("Comment", comment), ("QueryLanguage", "JSONata".into())]);
         definition.extend(self.states(source.get("steps"), "the run", &Names::new())?);
@@ -129,6 +132,27 @@ impl Shared {
             Some(step) => Err(format!("`{}`: no state leads to it", step.name)),
             None => Ok(fields([("StartAt", start.clone().into()), ("States", states.into())])),
         }
+    }
+
+    /// Returns the `ItemProcessor` of a Map.
+    fn processor(&self, map: &Fields, variables: &Names) -> Result<Value, String> {
+        let given: Names = map.get("given").and_then(|it| Names::deserialize(it).ok()).unwrap_or_default();
+        // Each item of a distributed Map has an execution of its own, which does not see the variables of this one.
+        let (config, subject, variables) = if map.get("distributed") == Some(&true.into()) {
+            (json!({"Mode": "DISTRIBUTED", "ExecutionType": "STANDARD"}), "a batch", &given)
+        } else {
+            (json!({"Mode": "INLINE"}), "a stack", variables)
+        };
+        let mut states = self.states(map.get("steps"), subject, variables)?;
+        if map.contains_key("steps of") {
+            rename_copies(&mut states)?;
+        }
+        let mut processor =
+            Value::Object(fields([("ProcessorConfig", config)]).into_iter().chain(states).collect());
+        let of_input =
+            |name: &String| (name.clone(), (None, format!("$states.context.Execution.Input.{name}")));
+        Expressions(given.iter().map(of_input).collect()).insert_everywhere(&mut processor)?;
+        Ok(processor)
     }
 
     /// Returns the steps of a list. A call with `until` is followed by a Choice with the name that `until` gives.
@@ -201,7 +225,7 @@ impl Shared {
                     }
                     ("Arguments", json!({"FunctionName": placeholder(function), "Payload": payload}))
                 }
-                "payload" | "distributed" => continue,
+                "payload" | "distributed" | "given" | "steps of" => continue,
                 "choose" => {
                     let mut rules = value.as_object().cloned().unwrap_or_default();
                     state.extend(rules.shift_remove("else").map(|next| ("Default".to_owned(), next)));
@@ -215,23 +239,7 @@ impl Shared {
                     });
                     ("Choices", Value::Array(rules.collect::<Result<_, String>>()?))
                 }
-                "steps" => {
-                    let distributed = source.get("distributed") == Some(&true.into());
-                    // Each item of a distributed Map has an execution of its own, which does not see the variables of
-                    // this one.
-                    let (config, subject, variables) = if distributed {
-                        (
-                            json!({"Mode": "DISTRIBUTED", "ExecutionType": "STANDARD"}),
-                            "a batch",
-                            &Names::new(),
-                        )
-                    } else {
-                        (json!({"Mode": "INLINE"}), "a stack", variables)
-                    };
-                    let mut processor = fields([("ProcessorConfig", config)]);
-                    processor.extend(self.states(Some(value), subject, variables)?);
-                    ("ItemProcessor", processor.into())
-                }
+                "steps" => ("ItemProcessor", self.processor(source, variables)?),
                 "on error" if source.contains_key("Catch") => continue,
                 "on error" => ("Catch", json!([evaluate(value)?])),
                 "end" => {
@@ -295,6 +303,17 @@ impl Expressions {
         Ok(result + rest)
     }
 
+    /// Replaces the names of expressions in all JSONata of a value.
+    fn insert_everywhere(&self, value: &mut Value) -> Result<(), String> {
+        match value {
+            Value::String(jsonata) if jsonata.starts_with("{%") => *jsonata = self.insert(jsonata)?,
+            Value::Array(items) => items.iter_mut().try_for_each(|it| self.insert_everywhere(it))?,
+            Value::Object(fields) => fields.values_mut().try_for_each(|it| self.insert_everywhere(it))?,
+            _ => {}
+        }
+        Ok(())
+    }
+
     /// Returns the value after each text with a `$` in it was turned into JSONata.
     fn evaluate(&self, value: &Value, variables: &Names) -> Result<Value, String> {
         Ok(match value {
@@ -354,6 +373,37 @@ fn name_and_fields(step: &Value) -> Result<(String, Fields), String> {
         _ => return Err(format!("a step begins with its name and what it is for, not with `{name}`")),
     }
     Ok((name, fields))
+}
+
+/// Gives each step that has `steps of` the steps of the Map which it names.
+fn copy_steps(value: &mut Value, originals: &[Step]) -> Result<(), String> {
+    match value {
+        Value::Array(items) => items.iter_mut().try_for_each(|it| copy_steps(it, originals)),
+        Value::Object(fields) => {
+            let Some(name) = fields.get("steps of") else {
+                return fields.values_mut().try_for_each(|it| copy_steps(it, originals));
+            };
+            let steps = originals.iter().find(|it| *name == it.name).and_then(|it| it.fields.get("steps"));
+            let steps = steps.ok_or_else(|| format!("there is no Map {name}"))?;
+            fields.insert("steps".to_owned(), steps.clone());
+            Ok(())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Gives the copies of states other names, because no two states of a machine may have the same one.
+fn rename_copies(processor: &mut Fields) -> Result<(), String> {
+    let renamed = |name: &str| format!("{name} (wave)");
+    processor["StartAt"] = renamed(text(&processor["StartAt"])?).into();
+    let Value::Object(states) = &mut processor["States"] else { return Ok(()) };
+    for (name, mut state) in std::mem::take(states) {
+        for target in state.as_object_mut().into_iter().flat_map(targets) {
+            *target = renamed(text(target)?).into();
+        }
+        states.insert(renamed(&name), state);
+    }
+    Ok(())
 }
 
 /// Adds fields to others and replaces those with the same name. Objects are joined, except payloads.

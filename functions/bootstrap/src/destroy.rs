@@ -40,7 +40,13 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
         Some(storage) => invocation.assets.made_storage(region, storage).await?,
         None => MadeStorage::default(),
     };
+    let name = invocation.settings.responses_bucket(region).filter(|_| storage.is_some());
+    let responses = match name.as_deref().map(|name| Bucket::of_responses(invocation, name, region)) {
+        Some(bucket) if bucket.is_own().await? => Some(bucket),
+        _ => None,
+    };
     if let Some(storage) = storage {
+        would.extend(name.iter().filter(|_| responses.is_some()).map(|name| format!("the bucket {name}")));
         if made.bucket {
             would.push(format!("the asset bucket {} with all it holds", storage.bucket));
         }
@@ -69,8 +75,9 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
         )
     };
     if let Some(storage) = storage {
-        let bucket = invocation.assets.bucket(&storage.bucket, region);
-        if made.bucket && bucket.exists().await? {
+        let assets = invocation.assets.bucket(&storage.bucket, region);
+        let assets = (made.bucket && assets.exists().await?).then_some(assets);
+        for bucket in responses.into_iter().chain(assets) {
             if !bucket.empty(go_on).await? {
                 return not_yet();
             }

@@ -136,6 +136,13 @@ async fn make(
     if payload.blob_mounting {
         repository.enable_blob_mounting().await?;
     }
+    if let Some(name) = invocation.settings.responses_bucket(region) {
+        match Bucket::of_responses(invocation, &name, region).ensure(payload.force).await {
+            // Whoever has taken the name must not keep the region from being used. Handlers respond to the runs bucket then.
+            Err(error) if error.code() == Code::BucketUnavailable => {}
+            ensured => drop(ensured?),
+        }
+    }
     let is_new = marker.is_none();
     if is_new {
         invocation
@@ -170,6 +177,11 @@ async fn preview_create(
         }
         if !Repository::new(&invocation.assets, &storage.repository, region).exists().await? {
             would.push(format!("create the repository {}", storage.repository));
+        }
+        if let Some(name) = invocation.settings.responses_bucket(region)
+            && Bucket::of_responses(invocation, &name, region).exists().await.is_ok_and(|exists| !exists)
+        {
+            would.push(format!("create the bucket {name} for responses of custom resources"));
         }
         if payload.blob_mounting {
             would.push(format!("enable blob mounting for the registry of {region}"));

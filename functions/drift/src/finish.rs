@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 /// Returns `{answer}`, or `{error, cause}` if the execution has to fail.
 pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> {
     let plan = invocation.runs.documents(run).read::<CheckPlan>().await?;
-    let mut report = Report { stacks: Vec::new(), warnings: plan.warnings };
+    let mut report = Report { stacks: Vec::new(), warnings: plan.warnings.clone() };
     for batch in 0..plan.batches {
         report.stacks.extend(checked_in(invocation, run, batch).await?);
     }

@@ -15,6 +15,7 @@ mod tool;
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::Invocation;
+use cdkd_aws::edge::large_runs::with_roster;
 use cdkd_aws::edge::{parse_payload, respond};
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::assembly::input::{AssemblySource, DeployInput, Location};
@@ -32,6 +33,7 @@ use cdkd_core::run::documents::config::{
 };
 use cdkd_core::run::documents::saved_plan::SavedPlan;
 use cdkd_core::run::queue::order::id;
+use cdkd_core::run::queue::roster::{MOST_ADOPTED, MOST_STACKS, check_size};
 use cdkd_core::run::reports::constructs::Constructs;
 use cdkd_core::run::steps::finish::first_items;
 use cdkd_core::run::steps::review::Review;
@@ -57,6 +59,10 @@ struct Payload {
 
 /// See `docs/contracts.md` for payload and response.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
+    with_roster(payload, invocation, |payload, invocation| Box::pin(step(payload, invocation))).await
+}
+
+async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let payload: Payload = parse_payload(payload, "read-assembly")?;
     let only_plans = Run::of_execution(&payload.execution).filter(|run| run.dry_run);
     let (given, approved) = saved_plan::complete(&invocation, payload.input, only_plans.is_some()).await?;
@@ -69,6 +75,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let (location, adoption) = match &input.source {
         AssemblySource::Upload(location) => (location.clone(), Adoption::default()),
         AssemblySource::CloudFormation => {
+            check_size(input.stacks.len(), MOST_ADOPTED)?;
             let tool_stacks = tool::to_convert(&invocation, &input.stacks, &region).await?;
             if !tool_stacks.is_empty() {
                 let notices = tool_stacks.iter().map(tool::notice).collect();
@@ -108,6 +115,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     };
     let source = StoredAssembly::open(&invocation, &location).await?;
     let mut selection = source.select(request).await?;
+    check_size(selection.stacks.len(), MOST_STACKS)?;
     let constructs = Constructs::new(&run.execution, &selection);
     let published =
         check(&invocation, &mut selection, &input).await.map_err(|error| constructs.locate(error))?;

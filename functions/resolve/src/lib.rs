@@ -25,6 +25,7 @@ mod retire;
 use std::collections::BTreeMap;
 
 use cdkd_aws::Invocation;
+use cdkd_aws::edge::large_runs::with_roster;
 use cdkd_aws::edge::{parse_payload, respond};
 use cdkd_aws::references::View;
 use cdkd_aws::tasks::concurrently;
@@ -73,6 +74,10 @@ struct DryRunResponse {
 
 /// See `docs/contracts.md` for payloads and responses.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
+    with_roster(payload, invocation, |payload, invocation| Box::pin(step(payload, invocation))).await
+}
+
+async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let payload: Payload = parse_payload(payload, "resolve").map_err(|error| {
         error.hint(
             "it has `run` and `stack` or `stacks`; `action`, if there is one, is check, prepare or adopt",
@@ -140,8 +145,8 @@ async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<
         futures::try_join!(documents.read::<RunConfig>(), documents.read_if_written::<Prepared>())?;
     // A run of one stack is not prepared, because it does not have to wait for other stacks. This step
     // refuses what `prepare` would refuse.
-    let prepared =
-        prepared.unwrap_or_else(|| Prepared::new(&run.execution, &ReleasedExports::new(), BTreeMap::new()));
+    let prepared = prepared
+        .unwrap_or_else(|| Prepared::new(&run.execution, &ReleasedExports::new(), BTreeMap::new()).into());
     let mut unplanned = read::stack(invocation, run, stack, &config, Lookups::default()).await?;
     let of_stack = prepared.of(unplanned.key());
     unplanned.recreate.clone_from(&of_stack.recreate);

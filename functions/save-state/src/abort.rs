@@ -6,6 +6,8 @@
 //! cannot be relied on. One may have been changed, which may be why the run failed, and digests may be
 //! missing. So they decide only what people are told.
 
+use std::rc::Rc;
+
 use cdkd_aws::Invocation;
 use cdkd_aws::edge::CaughtError;
 use cdkd_aws::store::stack::{Session, StackRecordStore, release_lock};
@@ -80,7 +82,8 @@ pub(crate) async fn abort(payload: Payload, invocation: &Invocation) -> Result<A
         Some(config) if payload.stacks.is_empty() => config.stacks().iter().map(StackRef::from).collect(),
         _ => payload.stacks,
     };
-    let summaries = abort_all(invocation, run, config.as_ref(), &stacks, &error, Cause::from(&error)).await?;
+    let summaries =
+        abort_all(invocation, run, config.as_deref(), &stacks, &error, Cause::from(&error)).await?;
     let keys: Vec<RecordKey> = stacks.iter().map(StackRef::key).collect();
     tidy(invocation, run, &keys).await?;
     Ok(AbortResponse::new(&error, &summaries))
@@ -166,12 +169,12 @@ async fn read_progress(
 }
 
 /// Returns what the run was to do, if this execution has written it down and it can still be read.
-pub(crate) async fn config(invocation: &Invocation, run: &Run) -> Result<Option<RunConfig>> {
+pub(crate) async fn config(invocation: &Invocation, run: &Run) -> Result<Option<Rc<RunConfig>>> {
     let documents = invocation.runs.documents(run);
     if run.documents.contains_key(RunConfig::NAME) {
         return ignore_if_changed(documents.read().await);
     }
-    Ok(ignore_if_changed(documents.own().await)?.flatten())
+    Ok(ignore_if_changed(documents.own().await)?.flatten().map(Rc::new))
 }
 
 /// Unlocks stacks that are unchanged or were not started.

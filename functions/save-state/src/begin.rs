@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cdkd_aws::clients::quotas::unreserved_concurrency;
 use cdkd_aws::references::View;
 use cdkd_aws::store::estate::Estate;
 use cdkd_aws::store::stack::{Session, Taken};
@@ -20,8 +21,10 @@ use cdkd_core::references::extract::RecordReferences;
 use cdkd_core::references::{dependents, proxy, scan};
 use cdkd_core::run::documents::config::{DestroyTask, RunConfig, StackOfLevel, Task};
 use cdkd_core::run::planning::intent::destroy_intent;
+use cdkd_core::run::queue::capacity::{may_exceed_quota, stacks_at_once};
 use cdkd_core::run::queue::line::Position;
 use cdkd_core::run::queue::order::{self, Needs, Reads, Uses};
+use cdkd_core::run::queue::roster::{MOST_STACKS, check_size};
 use cdkd_core::run::steps::begin::Begun;
 use cdkd_core::run::{Run, RunOperation, StackRef};
 use cdkd_core::state::stack_id::new_stack_id;
@@ -57,6 +60,9 @@ pub(crate) struct BeginResponse {
     /// If this is not 0, no stack is locked, because the run has to wait for others. `begin` is invoked again after so many
     /// seconds.
     wait: u32,
+    /// How many stacks the account has room for at once, if that is a limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    capacity: Option<u64>,
 }
 
 #[derive(Serialize)]
@@ -71,6 +77,17 @@ struct StackResponse {
 }
 
 pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<BeginResponse> {
+    let count = match &payload {
+        Payload::Deploy { stacks, .. } => stacks.len(),
+        Payload::Destroy { input, .. } => input["stacks"].as_array().map_or(0, Vec::len),
+    };
+    let quota =
+        async { if may_exceed_quota(count) { unreserved_concurrency(invocation).await } else { None } };
+    let (response, quota) = futures::join!(Box::pin(lock_stacks(payload, invocation)), quota);
+    Ok(BeginResponse { capacity: quota.and_then(stacks_at_once), ..response? })
+}
+
+async fn lock_stacks(payload: Payload, invocation: &Invocation) -> Result<BeginResponse> {
     match payload {
         Payload::Deploy { run, stacks, started } => {
             let documents = invocation.runs.documents(&run);
@@ -105,10 +122,11 @@ pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<B
                 StackResponse { r#ref: one.stack, rank: Some(rank), users: Some(users) }
             };
             let stacks = begun.into_iter().map(stack).collect();
-            Ok(BeginResponse { run, stacks, levels: None, recover, reviews, wait: 0 })
+            Ok(BeginResponse { run, stacks, levels: None, recover, reviews, wait: 0, capacity: None })
         }
         Payload::Destroy { execution, name, input, started } => {
             let input = DestroyInput::parse(&input)?;
+            check_size(input.stacks.iter().collect::<BTreeSet<_>>().len(), MOST_STACKS)?;
             if input.dry_run {
                 let run = Run { dry_run: true, ..Run::new(execution, name, RunOperation::Destroy) };
                 let (run, config) = Box::pin(lay_out(invocation, &run, input)).await?;
@@ -132,7 +150,15 @@ pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<B
             };
             let recover = begun.iter().any(|one| one.recover);
             let stacks = begun.into_iter().map(|one| StackResponse::new(one.stack)).collect();
-            Ok(BeginResponse { run, stacks, levels: Some(config.levels), recover, reviews: false, wait: 0 })
+            Ok(BeginResponse {
+                run,
+                stacks,
+                levels: Some(config.levels),
+                recover,
+                reviews: false,
+                wait: 0,
+                capacity: None,
+            })
         }
     }
 }
@@ -141,7 +167,7 @@ impl BeginResponse {
     /// Creates the response for a run that holds no lock, because it has to wait or is a dry run.
     fn unlocked(run: Run, stacks: Vec<StackRef>, levels: Option<Vec<Vec<StackOfLevel>>>, wait: u32) -> Self {
         let stacks = stacks.into_iter().map(StackResponse::new).collect();
-        Self { run, stacks, levels, recover: false, reviews: false, wait }
+        Self { run, stacks, levels, recover: false, reviews: false, wait, capacity: None }
     }
 }
 
@@ -461,7 +487,8 @@ async fn refuse(
     let producers: Vec<StackIntent> = keys.iter().filter_map(intent_of).collect();
     let Some(StackIntent { key: first, .. }) = producers.first() else { return Ok(()) };
     // If a stack of the run is locked, `begin` will fail to lock it.
-    let outside: Vec<&RecordKey> = estate.locks.iter().filter(|key| !inside(key)).collect();
+    let outside: Vec<&RecordKey> =
+        estate.locks.iter().map(|(key, _)| key).filter(|key| !inside(key)).collect();
     let locks = each(&outside, |key| invocation.state.records().read_lock(key)).await;
     let locks = outside.into_iter().zip(&locks);
     let held = locks.filter_map(|(key, lock)| Some((key, lock.as_ref().map(Option::as_ref).transpose()?)));

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `begin` | locks the stacks and reads their records: all or none; or says how long the run has to wait |
 //! | `move` | gives resources their new logical ids and stacks in the records |
+//! | `wave` | returns the stacks of a large run that have their turn next |
 //! | `wait` | lets a stack wait for those before it |
 //! | `signal` | tells the stacks that wait for one how it has ended |
 //! | `publish` | makes the outputs of a stack visible after its apply |
@@ -35,6 +36,7 @@ mod turn;
 mod unlock;
 
 use cdkd_aws::Invocation;
+use cdkd_aws::edge::large_runs::{next_wave, with_roster};
 use cdkd_aws::edge::{parse_payload, respond};
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::input::{check_fields, forms, with_warnings};
@@ -70,6 +72,13 @@ struct Nothing {}
 
 /// See `docs/contracts.md` for payloads and responses.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
+    if payload["action"] == "wave" {
+        return next_wave(payload, &invocation).await;
+    }
+    with_roster(payload, invocation, |payload, invocation| Box::pin(step(payload, invocation))).await
+}
+
+async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let warnings = match payload["action"].as_str() {
         Some("unlock") | None => check_fields(&payload, &forms::UNLOCK)?,
         Some("sweep") => check_fields(&payload, &forms::SWEEP)?,
@@ -77,7 +86,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         // The state machines write the payloads of all other actions.
         Some(_) => Vec::new(),
     };
-    let hint = "`action` is one of begin, move, wait, signal, publish, commit, abort, release, finish, convert, unlock, sweep, notify";
+    let hint = "`action` is one of begin, move, wave, wait, signal, publish, commit, abort, release, finish, convert, unlock, sweep, notify";
     let payload: Payload = parse_payload(payload, "save-state").map_err(|error| error.hint(hint))?;
     let response = match payload {
         Payload::Begin(payload) => respond(&begin::begin(payload, &invocation).await?),

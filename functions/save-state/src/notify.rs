@@ -28,6 +28,10 @@ pub(crate) struct Notified {
 
 pub(crate) async fn notify(payload: Payload, invocation: &Invocation) -> Result<Notified> {
     let execution = &payload.execution;
+    // A wave is an execution of its own, and only a part of its run.
+    if execution.split(':').nth(6).is_some_and(|machine| machine.contains('/')) {
+        return Ok(Notified { notified: 0 });
+    }
     let run =
         Run::of_execution(execution).filter(|_| is_ours(execution, invocation.settings.account.as_str()));
     let Some(run) = run else {

@@ -82,7 +82,7 @@ async fn held_by_executions(
     invocation: &Invocation,
     only: Option<&str>,
 ) -> Result<(BTreeMap<String, Vec<RecordKey>>, Vec<Error>)> {
-    let keys = invocation.estate.list().await?.locks;
+    let keys: Vec<_> = invocation.estate.list().await?.locks.into_iter().map(|(key, _)| key).collect();
     let locks = each(&keys, |key| invocation.state.records().read_lock(key)).await;
     let mut errors = Vec::new();
     let mut held: BTreeMap<String, Vec<RecordKey>> = BTreeMap::new();
@@ -143,7 +143,7 @@ async fn sweep_run(invocation: &Invocation, run: &Run, status: &str, held: &[Rec
     if config.is_none() && held.is_empty() {
         return Ok(0);
     }
-    let mut stacks = config.as_ref().map(RunConfig::stacks).unwrap_or_default();
+    let mut stacks = config.as_deref().map(RunConfig::stacks).unwrap_or_default();
     stacks.extend(held.iter().filter(|key| !stacks.contains(key)).cloned().collect::<Vec<_>>());
     let only_examines = run.operation.only_examines();
     if !only_examines && !held.is_empty() && status != "SUCCEEDED" && !has_result(invocation, run).await? {
@@ -153,7 +153,7 @@ async fn sweep_run(invocation: &Invocation, run: &Run, status: &str, held: &[Rec
         // cdkd did not end the execution, so its status serves as the code.
         let cause = Cause { code: status.to_owned(), ..Cause::from(&error) };
         let stacks: Vec<StackRef> = stacks.iter().map(StackRef::from).collect();
-        abort_all(invocation, run, config.as_ref(), &stacks, &error, cause).await?;
+        abort_all(invocation, run, config.as_deref(), &stacks, &error, cause).await?;
     } else {
         // A run that only examines changes nothing that would have to be completed.
         let keep = if only_examines { Keep::Journal } else { Keep::Truth };

@@ -33,7 +33,7 @@ pub(crate) async fn tidy(invocation: &Invocation, run: &Run, keys: &[RecordKey])
 
 async fn forget_responses(invocation: &Invocation, run: &Run, keys: &[RecordKey]) -> Result<()> {
     let handlers = Handlers::new(invocation);
-    let responses = handlers.responses(run).await?;
+    let responses = handlers.responses(run, keys.iter().map(|key| &key.region).collect()).await?;
     if responses.is_empty() {
         return Ok(());
     }

@@ -19,7 +19,7 @@ pub mod system;
 pub mod tasks;
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use aws_config::SdkConfig;
@@ -39,6 +39,9 @@ pub struct Aws {
     pub executions: clients::executions::Executions,
     /// The credentials of the roles that this process has assumed to read records.
     roles: RefCell<BTreeMap<RoleArn, references::abroad::Assumed>>,
+    long_documents: store::run::LongDocuments,
+    /// The `ETag`s of the locks that the last scan has found to be those of executions. A scan need not read them again.
+    known_locks: RefCell<BTreeSet<String>>,
     /// The configuration for clients that only few functions need.
     config: SdkConfig,
 }
@@ -53,6 +56,8 @@ impl Aws {
             services: role.clone().map(|role| providers::service_apis::ServiceApis::new(&config, role)),
             executions: clients::executions::Executions::new(&config),
             roles: RefCell::default(),
+            long_documents: store::run::LongDocuments::default(),
+            known_locks: RefCell::default(),
             config,
         }
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use cdkd_core::name::{Account, RecordKey, Region};
 use cdkd_core::provider::Routing;
 use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::queue::roster::STACKS_PER_WAVE;
 use cdkd_core::{Code, Error, Result};
 
 pub use crate::system::{now, random};
@@ -37,6 +38,8 @@ pub struct Settings {
     pub own_asset_storage: Vec<String>,
     /// The topic that is told of every run that has ended, if the installation has one. Only `save-state` gets it.
     pub notice_topic: Option<String>,
+    /// A run with more stacks works on them in waves.
+    pub stacks_per_wave: usize,
 }
 
 /// Returns an environment variable if it is set and not empty.
@@ -71,9 +74,15 @@ impl Settings {
             image_builder: variable("CDKD_IMAGE_BUILDER"),
             own_asset_storage: list("CDKD_ASSET_STORAGE").unwrap_or_default(),
             notice_topic: variable("CDKD_NOTICE_TOPIC"),
+            stacks_per_wave: STACKS_PER_WAVE,
             account,
             region,
         })
+    }
+
+    /// Returns the name of the bucket to which the handlers of custom resources in another region respond.
+    pub fn responses_bucket(&self, region: &Region) -> Option<String> {
+        (*region != self.region).then(|| format!("cdkd-responses-{}-{region}", self.account))
     }
 
     /// Returns what decides about the providers for a stack. Both the installation and a deploy can switch service calls off.

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use cdkd_test_support::{Json, Query};
+use cdkd_test_support::{Api, Json, Query};
 use serde_json::{Value, json};
 
 use crate::references::PATIENCE;
@@ -26,7 +26,11 @@ pub struct Handler {
 
 impl Handler {
     pub fn new(world: &World, name: &str, answer: impl Fn(&Value) -> Option<Value> + Send + 'static) -> Self {
-        let api = world.aws.api();
+        Self::at(world.aws.api(), name, answer)
+    }
+
+    /// Creates a handler in the account and the region of a client.
+    pub fn at(api: &Api, name: &str, answer: impl Fn(&Value) -> Option<Value> + Send + 'static) -> Self {
         let policy = json!({"Version": "2012-10-17", "Statement": [{
             "Effect": "Allow", "Principal": {"Service": "sns.amazonaws.com"}, "Action": "sqs:SendMessage", "Resource": "*",
         }]});

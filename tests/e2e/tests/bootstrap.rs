@@ -53,7 +53,7 @@ fn a21_storage_is_made_with_its_settings_and_the_marker_last() {
     let world = world();
     let (bucket, repository) = names("ap-northeast-3");
     let foreseen = bootstrap(&world, &json!({"region": "AP-NORTHEAST-3", "dryRun": true}));
-    assert_eq!(foreseen["would"].as_array().unwrap().len(), 3, "{foreseen}");
+    assert_eq!(foreseen["would"].as_array().unwrap().len(), 4, "{foreseen}");
     assert_eq!(marker(&world, "ap-northeast-3"), None);
 
     let mark = world.mark();
@@ -242,13 +242,14 @@ fn a18_storage_goes_in_the_safe_order_and_not_while_a_record_needs_it() {
         far.put_object(&bucket, &format!("k{n}"), b"content").unwrap();
     }
     let foreseen = bootstrap(&world, &json!({"action": "destroy", "region": region, "dryRun": true}));
-    assert_eq!(foreseen["would"].as_array().unwrap().len(), 3, "{foreseen}");
+    assert_eq!(foreseen["would"].as_array().unwrap().len(), 4, "{foreseen}");
     assert!(far.bucket_exists(&bucket).unwrap());
     let mark = world.mark();
     let done = bootstrap(&world, &gone);
     assert_eq!(done["done"], true, "{done}");
     let order = hits(&world, mark, &["Delete"]);
-    let steps: Vec<&str> = order.iter().map(String::as_str).collect();
+    let (responses, steps) = order.split_first().unwrap();
+    assert_eq!(responses, "DeleteBucket");
     assert_eq!(steps[..3], ["DeleteObjects", "DeleteBucket", "DeleteRepository"], "{steps:?}");
     assert!(
         steps[3..].iter().all(|it| it.starts_with("DeleteObject")) && steps.len() > 3,

@@ -67,7 +67,12 @@ pub fn history(seed: u64, without: &[Feature]) -> History {
     for _ in 0..generator.random.u8(4..10) {
         steps.extend(generator.steps());
     }
-    History { seed, switched_off: None, steps }
+    let stacks_per_wave = match seed % 8 {
+        3 => Some(1),
+        7 => Some(2),
+        _ => None,
+    };
+    History { seed, switched_off: None, stacks_per_wave, steps }
 }
 
 impl Generator {

@@ -17,6 +17,9 @@ pub struct History {
     /// The safeguard that cdkd does without.
     #[serde(default, rename = "switchedOff")]
     pub switched_off: Option<Safeguard>,
+    /// With this, a run of a few stacks works in waves as a large one does.
+    #[serde(default, rename = "stacksPerWave")]
+    pub stacks_per_wave: Option<usize>,
     pub steps: Vec<Step>,
 }
 
@@ -25,7 +28,8 @@ impl fmt::Display for History {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let steps: Vec<String> = self.steps.iter().map(|step| json!(step).to_string()).collect();
         let off = self.switched_off.map(|it| format!(" \"switchedOff\": {},", json!(it))).unwrap_or_default();
-        write!(f, "{{\"seed\": {},{off} \"steps\": [\n{}\n]}}", self.seed, steps.join(",\n"))
+        let waves = self.stacks_per_wave.map(|it| format!(" \"stacksPerWave\": {it},")).unwrap_or_default();
+        write!(f, "{{\"seed\": {},{off}{waves} \"steps\": [\n{}\n]}}", self.seed, steps.join(",\n"))
     }
 }
 

@@ -77,6 +77,7 @@ impl History {
     }
 
     fn play_in(&self, account: &aws::Account, finishes: bool) -> Result<Coverage, Violation> {
+        account.lambda.stacks_per_wave.set(self.stacks_per_wave);
         let played =
             AssertUnwindSafe(|| runtime::run(self.seed, Box::pin(play::play(account, self, finishes))));
         safeguard::without(self.switched_off, || panic::catch_unwind(played)).unwrap_or_else(|panic| {

@@ -4,6 +4,7 @@
 pub(crate) mod ec2;
 pub mod executions;
 pub mod failure;
+pub mod quotas;
 pub(crate) mod route53;
 pub(crate) mod secrets_manager;
 pub(crate) mod ssm;

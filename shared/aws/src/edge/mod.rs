@@ -2,6 +2,7 @@
 //! error.
 
 pub mod batches;
+pub mod large_runs;
 mod panics;
 
 use std::future::Future;

@@ -1,4 +1,5 @@
-//! Invokes the handlers of custom resources, which write their responses to the runs bucket.
+//! Invokes the handlers of custom resources, which write their responses to the runs bucket. In another region they write to a
+//! bucket there, if `bootstrap` has made one, because a VPC without a way out reaches only the S3 of its own region.
 //!
 //! A response stays at `answers/{run}/{client token}` until its outcome is in the journal, and is then deleted
 //! (rule S20). Data that a handler returns with `NoEcho` is kept for the rest of the execution, in an
@@ -30,6 +31,7 @@ use crate::secrets::SecretReader;
 use crate::secrets::no_echo::{KEPT, kept_name, kept_path, name_of};
 use crate::secrets::plaintext::{Plaintext, wipe};
 use crate::settings::{self, Settings};
+use crate::store::buckets::Bucket;
 use crate::store::stack::Run;
 use crate::{Invocation, clients};
 
@@ -52,7 +54,7 @@ struct Ticket {
     operation: Operation,
     /// The time until which the handler has to answer, in milliseconds since 1970.
     deadline: i64,
-    /// The key of the response in the runs bucket.
+    /// The key of the response in the runs bucket, or `{region}/{key}` in the bucket of another region.
     key: String,
 }
 
@@ -148,12 +150,13 @@ impl<'i> Handlers<'i> {
         secrets: &SecretReader,
         intent: &Intent,
         run: &Run,
-        stack_id: &str,
+        (stack_id, region): (&str, &Region),
     ) -> Result<ProviderResult<Progress>> {
-        let key = response_key(run, &intent.client_token);
+        let key =
+            self.folder_in(region).await?.unwrap_or_default() + &response_key(run, &intent.client_token);
         let node = Node::from_document(&intent.body)?;
-        let runs = &self.0.settings.runs_bucket;
-        let url = response_url(&self.0.aws.store.client(runs).await?, runs, &key).await?;
+        let (bucket, object) = self.locate(&key);
+        let url = response_url(&self.0.aws.store.client(&bucket).await?, &bucket, object).await?;
         let (_, logical_id) = cdkd_core::state::tree::parts(&intent.logical_id);
         let mut handler = Err(Error::new(Code::InternalError, "a call of a handler has no properties"));
         let event = secrets.body(&node, &intent.versions, |body| {
@@ -198,6 +201,21 @@ impl<'i> Handlers<'i> {
         })
     }
 
+    /// Returns what stands before the keys of responses in a region, if that has a bucket for them.
+    async fn folder_in(&self, region: &Region) -> Result<Option<String>> {
+        let Some(name) = self.0.settings.responses_bucket(region) else { return Ok(None) };
+        Ok(Bucket::of_responses(self.0, &name, region).is_own().await?.then(|| format!("{region}/")))
+    }
+
+    /// Returns the bucket of a response, and its key there.
+    fn locate<'k>(&self, key: &'k str) -> (String, &'k str) {
+        let elsewhere =
+            key.split_once('/').filter(|_| !key.starts_with(RESPONSES)).and_then(|(region, rest)| {
+                Some((self.0.settings.responses_bucket(&region.parse().ok()?)?, rest))
+            });
+        elsewhere.unwrap_or_else(|| (self.0.settings.runs_bucket.clone(), key))
+    }
+
     /// Checks whether a handler has answered.
     pub async fn handler_response(&self, request_token: &str, run: &Run) -> Result<ProviderResult<Progress>> {
         let ticket = Ticket::parse(request_token).ok_or_else(|| {
@@ -222,8 +240,8 @@ impl<'i> Handlers<'i> {
         let failed = |code: &str, message: String| Status::Failed { code: code.to_owned(), message };
         // One byte more than allowed is enough to see that a response is too long.
         let most = LIMIT as u64 + 1;
-        let Some(body) = self.0.aws.store.range(&self.0.settings.runs_bucket, &ticket.key, 0, most).await?
-        else {
+        let (bucket, key) = self.locate(&ticket.key);
+        let Some(body) = self.0.aws.store.range(&bucket, key, 0, most).await? else {
             return Ok(if settings::now() > ticket.deadline {
                 let message = "the handler did not respond in time (`ServiceTimeout`)".to_owned();
                 progress(failed("HandlerSilent", message), nameless(), None)
@@ -256,14 +274,23 @@ impl<'i> Handlers<'i> {
 
     /// Deletes all versions of a response whose outcome is in the journal.
     pub async fn forget_response(&self, key: &str) -> Result<()> {
-        self.0.aws.store.purge(&self.0.settings.runs_bucket, key, false).await
+        let (bucket, key) = self.locate(key);
+        self.0.aws.store.purge(&bucket, key, false).await
     }
 
-    /// Lists the keys of the responses of a run that still exist.
-    pub async fn responses(&self, run: &Run) -> Result<Vec<String>> {
-        let prefix = response_key(run, "");
-        let listed = self.0.aws.store.list(&self.0.settings.runs_bucket, &prefix).await?;
-        Ok(listed.into_iter().map(|object| object.key).collect())
+    /// Lists the keys of the responses of a run that still exist. `regions` are those of its stacks.
+    pub async fn responses(&self, run: &Run, regions: BTreeSet<&Region>) -> Result<Vec<String>> {
+        let (mut folders, mut keys) = (vec![String::new()], Vec::new());
+        for region in regions {
+            folders.extend(self.folder_in(region).await?);
+        }
+        for folder in folders {
+            let prefix = format!("{folder}{}", response_key(run, ""));
+            let (bucket, prefix) = self.locate(&prefix);
+            let listed = self.0.aws.store.list(&bucket, prefix).await?;
+            keys.extend(listed.iter().map(|object| format!("{folder}{}", object.key)));
+        }
+        Ok(keys)
     }
 
     /// Sends an event to a handler, and does not wait for the response.

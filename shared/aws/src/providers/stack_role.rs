@@ -10,6 +10,7 @@ use cdkd_core::name::RoleArn;
 use super::cloud_control::CloudControl;
 use crate::clients::executions::Executions;
 use crate::settings::Settings;
+use crate::store::run::LongDocuments;
 use crate::{Aws, Invocation};
 
 impl Invocation {
@@ -31,6 +32,8 @@ impl Invocation {
             services: Some(services),
             executions: Executions::new(&config),
             roles: RefCell::default(),
+            long_documents: LongDocuments::default(),
+            known_locks: RefCell::default(),
             config,
         };
         Ok(self.with(aws, settings))

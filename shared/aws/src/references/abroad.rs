@@ -67,6 +67,8 @@ impl Invocation {
             services: None,
             executions: executions::Executions::new(&config),
             roles: std::cell::RefCell::default(),
+            long_documents: crate::store::run::LongDocuments::default(),
+            known_locks: std::cell::RefCell::default(),
             config,
         };
         Ok(self.with(aws, settings))

@@ -527,8 +527,16 @@ impl<'a> View<'a> {
         let locks = self
             .locks
             .get_or_init(|| async {
-                let reads = estate.locks.iter().map(|key| async move {
-                    (key.clone(), self.invocation.state.records().read_lock(key).await)
+                let known = &self.invocation.aws.known_locks;
+                let (same, other): (Vec<_>, Vec<_>) =
+                    estate.locks.iter().partition(|(_, etag)| known.borrow().contains(etag));
+                known.replace(same.into_iter().map(|(_, etag)| etag.clone()).collect());
+                let reads = other.into_iter().map(|(key, etag)| async move {
+                    let lock = self.invocation.state.records().read_lock(key).await;
+                    if matches!(&lock, Ok(Some(lock)) if lock.execution().is_some()) {
+                        known.borrow_mut().insert(etag.clone());
+                    }
+                    (key.clone(), lock)
                 });
                 concurrently(UNLIMITED, reads).await
             })

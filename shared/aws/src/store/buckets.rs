@@ -3,13 +3,16 @@
 //!
 //! `docs/decisions/assets-have-their-own-storage.md` says why assets are not in the state bucket.
 
+use std::time::Duration;
+
 use aws_sdk_s3::Client;
 use aws_sdk_s3::operation::get_bucket_notification_configuration::GetBucketNotificationConfigurationOutput;
 use aws_sdk_s3::types::{
-    BucketLocationConstraint, BucketVersioningStatus, CreateBucketConfiguration, Delete,
-    EventBridgeConfiguration, NotificationConfiguration, ObjectIdentifier, PublicAccessBlockConfiguration,
-    ServerSideEncryption, ServerSideEncryptionByDefault, ServerSideEncryptionConfiguration,
-    ServerSideEncryptionRule, Tag, Tagging, VersioningConfiguration,
+    BucketLifecycleConfiguration, BucketLocationConstraint, BucketVersioningStatus,
+    CreateBucketConfiguration, Delete, EventBridgeConfiguration, ExpirationStatus, LifecycleExpiration,
+    LifecycleRule, LifecycleRuleFilter, NotificationConfiguration, ObjectIdentifier,
+    PublicAccessBlockConfiguration, ServerSideEncryption, ServerSideEncryptionByDefault,
+    ServerSideEncryptionConfiguration, ServerSideEncryptionRule, Tag, Tagging, VersioningConfiguration,
 };
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use cdkd_core::assets::marker::MADE_BY;
@@ -19,7 +22,10 @@ use serde_json::{Value, json};
 
 use crate::clients::failure::{Failure, SdkResult};
 
-use crate::{Aws, Invocation};
+use crate::{Aws, Invocation, system};
+
+/// How often the settings of a bucket are written again, after pauses of a second, if S3 does not find it.
+const TRIES: u32 = 20;
 
 /// What a bucket is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +34,8 @@ pub enum Purpose {
     State,
     /// Assets, which can be published again at any time.
     Assets,
+    /// Responses of the handlers of custom resources, in a region other than that of the installation.
+    Responses,
 }
 
 /// A bucket of this account, which may not exist.
@@ -81,10 +89,17 @@ impl<'a> Bucket<'a> {
         }
     }
 
+    /// Returns a bucket with the name of [`crate::settings::Settings::responses_bucket`].
+    pub fn of_responses(invocation: &'a Invocation, name: &'a str, region: &Region) -> Self {
+        let bucket = Self::of_assets(&invocation.aws, invocation.settings.account.as_str(), name, region);
+        Self { purpose: Purpose::Responses, ..bucket }
+    }
+
     fn title(&self) -> String {
         match self.purpose {
             Purpose::State => format!("the state bucket `{}`", self.name),
             Purpose::Assets => format!("the asset bucket `{}`", self.name),
+            Purpose::Responses => format!("the bucket for responses `{}`", self.name),
         }
     }
 
@@ -117,11 +132,32 @@ impl<'a> Bucket<'a> {
     /// Fails with `BucketUnavailable` if another account owns the name. Such a bucket is never used.
     pub async fn ensure(&self, force: bool) -> Result<Ensured> {
         let created = !self.exists().await? && self.make().await?;
-        if created && self.purpose == Purpose::Assets {
+        let mut tries = 0;
+        loop {
+            match self.configure(created, force).await {
+                // S3 may not know a new bucket everywhere yet (terraform-provider-aws issue 12907).
+                Err(error)
+                    if tries < TRIES && error.details().get("awsCode") == Some(&json!("NoSuchBucket")) =>
+                {
+                    tries += 1;
+                    system::sleep(Duration::from_secs(1)).await;
+                }
+                configured => return configured.map(|any| Ensured { created, configured: any && !created }),
+            }
+        }
+    }
+
+    /// Writes the settings that the bucket lacks. Returns whether there were any.
+    async fn configure(&self, is_new: bool, force: bool) -> Result<bool> {
+        if is_new && self.purpose == Purpose::Assets {
             self.tag().await?;
         }
         // Service control policies often deny the calls for the settings that S3 gives a new bucket by itself.
         let missing = if force { self.all() } else { self.missing().await? };
+        // This comes first, so that a bucket with all other settings has it too.
+        if self.purpose == Purpose::Responses && !missing.is_empty() {
+            self.expire().await?;
+        }
         for setting in &missing {
             match setting {
                 Setting::Access => self.block_access().await?,
@@ -133,7 +169,23 @@ impl<'a> Bucket<'a> {
         if self.purpose == Purpose::State {
             self.notify().await?;
         }
-        Ok(Ensured { created, configured: !created && !missing.is_empty() })
+        Ok(!missing.is_empty())
+    }
+
+    /// Lets S3 delete every object after a day.
+    async fn expire(&self) -> Result<()> {
+        let refused = |error| {
+            Error::new(Code::InternalError, format!("a lifecycle rule that S3 does not take: {error}"))
+        };
+        let rule = LifecycleRule::builder()
+            .id("answers")
+            .status(ExpirationStatus::Enabled)
+            .filter(LifecycleRuleFilter::builder().prefix("").build())
+            .expiration(LifecycleExpiration::builder().days(1).build());
+        let rules = BucketLifecycleConfiguration::builder().rules(rule.build().map_err(refused)?);
+        let request = self.s3.put_bucket_lifecycle_configuration().bucket(self.name);
+        let request = request.lifecycle_configuration(rules.build().map_err(refused)?);
+        self.check(request.expected_bucket_owner(self.account).send().await, "set the expiry of").map(drop)
     }
 
     fn all(&self) -> Vec<Setting> {
@@ -193,6 +245,14 @@ impl<'a> Bucket<'a> {
         }
     }
 
+    /// Whether the bucket exists, and belongs to this account and region.
+    pub async fn is_own(&self) -> Result<bool> {
+        match self.exists().await {
+            Err(error) if error.code() == Code::BucketUnavailable => Ok(false),
+            exists => exists,
+        }
+    }
+
     async fn make(&self) -> Result<bool> {
         let mut request = self.s3.create_bucket().bucket(self.name);
         // us-east-1 is the only region that S3 does not accept as a location constraint.
@@ -236,6 +296,7 @@ impl<'a> Bucket<'a> {
             Purpose::State => {
                 "install cdkd with another name for the state bucket (parameter `StateBucket`)".to_owned()
             }
+            Purpose::Responses => "handlers in this region respond to the runs bucket instead".to_owned(),
             Purpose::Assets => format!(
                 "nothing was written there; choose another name: `cdkdctl bootstrap {} --asset-bucket NAME`, after \
                  `cdkdctl bootstrap {} --destroy` if the region has a \

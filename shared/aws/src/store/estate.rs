@@ -31,8 +31,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 pub struct Estate {
     /// The keys of the records with their `ETag`s, in order.
     pub records: Vec<(RecordKey, String)>,
-    /// The stacks that are locked.
-    pub locks: Vec<RecordKey>,
+    /// The stacks that are locked, with the `ETag`s of their locks.
+    pub locks: Vec<(RecordKey, String)>,
 }
 
 /// The key of a record, its `ETag`, and what it says about references. There is no `ETag` if the record is
@@ -112,7 +112,7 @@ impl EstateStore {
                 let Ok(key) = RecordKey::parse(stack, region) else { continue };
                 match document {
                     "state.json" => estate.records.push((key, object.etag)),
-                    "lock.json" => estate.locks.push(key),
+                    "lock.json" => estate.locks.push((key, object.etag)),
                     _ => {}
                 }
             }

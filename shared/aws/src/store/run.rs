@@ -1,5 +1,6 @@
 //! Reads and writes the documents of a run in the runs bucket. See [`cdkd_core::run`].
 
+use std::any::Any;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -26,6 +27,15 @@ use crate::tasks::{UNLIMITED, concurrently, try_concurrently};
 
 /// How many templates of a stack are read or written at the same time.
 const IN_FLIGHT: usize = 32;
+
+/// A document of so many bytes stays in memory. Otherwise each step of each stack would read the list of all stacks.
+const LONG: usize = 30_000;
+
+/// The last long document of each type that a process has read, with its digest.
+#[derive(Default)]
+pub(crate) struct LongDocuments(RefCell<BTreeMap<&'static str, (Digest, AnyDocument)>>);
+
+type AnyDocument = Rc<dyn Any>;
 
 /// The documents of one run.
 ///
@@ -71,13 +81,28 @@ fn part_name<D: Document>(part: &str) -> String {
 
 impl RunDocuments<'_> {
     /// Reads the document about the whole run that an earlier step has written.
-    pub async fn read<D: Document>(&self) -> Result<D> {
-        self.read_at(&self.run.document(D::NAME), self.run.documents.get(D::NAME)).await
+    pub async fn read<D: Document + 'static>(&self) -> Result<Rc<D>> {
+        let (key, digest) = (self.run.document(D::NAME), self.run.documents.get(D::NAME));
+        if let Some(known) = self.known() {
+            return Ok(known);
+        }
+        let body = self.body(&key).await?;
+        let document = Rc::new(run::read::<D>(&key, &body, digest)?);
+        if let Some(digest) = digest.filter(|_| body.len() > LONG) {
+            self.runs.aws.long_documents.0.borrow_mut().insert(D::NAME, (digest.clone(), document.clone()));
+        }
+        Ok(document)
+    }
+
+    /// Returns a long document about the whole run, if this process has read it before.
+    fn known<D: Document + 'static>(&self) -> Option<Rc<D>> {
+        let (digest, document) = self.runs.aws.long_documents.0.borrow().get(D::NAME)?.clone();
+        document.downcast().ok().filter(|_| self.run.documents.get(D::NAME) == Some(&digest))
     }
 
     /// Reads a document about the whole run that only some runs have. Returns `None` if no step has written
     /// it.
-    pub async fn read_if_written<D: Document>(&self) -> Result<Option<D>> {
+    pub async fn read_if_written<D: Document + 'static>(&self) -> Result<Option<Rc<D>>> {
         if !self.run.documents.contains_key(D::NAME) {
             return Ok(None);
         }
@@ -85,7 +110,7 @@ impl RunDocuments<'_> {
     }
 
     /// Reads the names by which people know the resources of the run.
-    pub async fn constructs(&self) -> Result<Constructs> {
+    pub async fn constructs(&self) -> Result<Rc<Constructs>> {
         Ok(self.read_if_written().await?.unwrap_or_default())
     }
 
@@ -133,6 +158,9 @@ impl RunDocuments<'_> {
 
     async fn read_ahead(&self, stack: &StackRef, wanted: fn(&str) -> bool) {
         let templates = async {
+            if let Some(config) = self.known::<RunConfig>() {
+                return self.read_templates_ahead(&config, &stack.key()).await;
+            }
             let place = self.run.document(RunConfig::NAME);
             let Ok(body) = self.body(&place).await else { return };
             let config: Result<RunConfig> = run::read(&place, &body, self.run.documents.get(RunConfig::NAME));
@@ -232,6 +260,13 @@ impl RunDocuments<'_> {
     /// Reads one of several documents of a type that an earlier step has written.
     pub async fn read_part<D: Document>(&self, part: &str, digest: &Digest) -> Result<D> {
         self.read_at(&self.run.document(&part_name::<D>(part)), Some(digest)).await
+    }
+
+    /// Reads the last of several documents of a type, each of which has its digest as the name of its part.
+    pub async fn read_by_digest<D: Document>(&self) -> Result<D> {
+        let digest = self.run.documents.get(D::NAME);
+        let part = digest.map(Digest::to_string).unwrap_or_default();
+        self.read_at(&self.run.document(&part_name::<D>(&part)), digest).await
     }
 
     /// Reads one of several documents of a type that this execution has written, as [`Self::own`].

@@ -122,6 +122,12 @@ async fn respond(caller: Option<Rc<Caller>>, request: &HttpRequest) -> HttpRespo
                 failed(&it, if request.method() == "HEAD" { String::new() } else { xml(&refusal(&it)) })
             })
         }
+        // A new account has this quota.
+        "lambda" if request.uri().ends_with("/account-settings") => response(
+            200,
+            json!({ "AccountLimit": { "UnreservedConcurrentExecutions": 10 } }).to_string(),
+            &[],
+        ),
         "lambda" => {
             let function = request.uri().rsplit('/').nth(1).unwrap_or_default().trim_start_matches("cdkd-");
             match lambda::invoke(function, serde_json::from_slice(body).unwrap_or_default(), None).await {

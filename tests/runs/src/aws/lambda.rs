@@ -10,6 +10,7 @@ use cdkd_aws::edge::CaughtError;
 use cdkd_aws::settings::Settings;
 use cdkd_aws::{Aws, Invocation, system};
 use cdkd_core::lifecycle::Pending;
+use cdkd_core::run::queue::roster::STACKS_PER_WAVE;
 use cdkd_core::run::steps::finish;
 use futures::channel::oneshot;
 use futures::future::{AbortHandle, Abortable};
@@ -47,6 +48,8 @@ pub struct Lambda {
     caller: RefCell<Option<Rc<Caller>>>,
     invocations: Cell<u64>,
     running: Cell<usize>,
+    /// See [`crate::History::stacks_per_wave`].
+    pub stacks_per_wave: Cell<Option<usize>>,
 }
 
 impl Lambda {
@@ -79,6 +82,7 @@ impl Lambda {
                 image_builder: None,
                 own_asset_storage: Vec::new(),
                 notice_topic: None,
+                stacks_per_wave: self.stacks_per_wave.get().unwrap_or(STACKS_PER_WAVE),
             };
             (Rc::new(Aws::new(http::config(), &settings, Some(Rc::new(s3::Api)))), Rc::new(settings))
         };

@@ -299,6 +299,7 @@ impl<'a> Scope<'a> {
             let (mut scope, processor) = (self.clone(), &state["ItemProcessor"]);
             if processor["ProcessorConfig"]["Mode"] == "DISTRIBUTED" {
                 scope.variables.clear();
+                scope.execution = object([("Input", input.clone())]);
             }
             Outcome::Ok((index, scope.run(processor, input).await?))
         });

@@ -1,0 +1,16 @@
+//! Reads quotas of the account.
+//!
+//! Source: AWS Lambda API Reference, `GetAccountSettings`.
+
+use cdkd_http::{self as http, Request};
+
+use crate::{Invocation, clients};
+
+/// Returns how many concurrent executions the functions without reserved ones share, or `None` if Lambda does not tell.
+pub async fn unreserved_concurrency(invocation: &Invocation) -> Option<u64> {
+    let region = &invocation.settings.region;
+    let config = clients::retrying(&invocation.aws.config, region);
+    let url = format!("{}/2016-08-19/account-settings", http::endpoint(&config, "lambda", region));
+    let response = http::send(&config, Some("lambda"), Request::new("GET", &url), http::json_error).await;
+    response.ok()?.json().ok()?["AccountLimit"]["UnreservedConcurrentExecutions"].as_u64()
+}

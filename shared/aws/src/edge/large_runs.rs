@@ -1,0 +1,75 @@
+//! Keeps the lists of a large run out of its payloads. See [`cdkd_core::run::queue::roster`].
+
+use cdkd_core::Result;
+use cdkd_core::digest::Digest;
+use cdkd_core::lifecycle::Pending;
+use cdkd_core::run::queue::roster::{Pass, Roster, StackEnd};
+use cdkd_core::run::{Document as _, Run};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::parse_payload;
+use crate::Invocation;
+
+/// Calls the handler of a step with the complete payload, and returns as much of its response as the state machine may get.
+pub async fn with_roster(
+    mut payload: Value,
+    invocation: Invocation,
+    handler: fn(Value, Invocation) -> Pending<'static, Result<Value>>,
+) -> Result<Value> {
+    if payload.get("stack").is_some() {
+        return handler(payload, invocation).await;
+    }
+    let given = Run::deserialize(&payload["run"]).ok();
+    let found = match &given {
+        // An abort has to release the locks whatever has become of the documents, and finds its stacks by itself.
+        Some(run) if payload["action"] == "abort" => read(&invocation, run).await.unwrap_or_default(),
+        Some(run) => read(&invocation, run).await?,
+        None => None,
+    };
+    if let Some(roster) = &found {
+        roster.complete(&mut payload);
+    }
+    let mut response = handler(payload, invocation.clone()).await?;
+    let Some(run) = Run::deserialize(&response["run"]).ok().or(given) else { return Ok(response) };
+    let roster = match &found {
+        Some(found) => Some(found.clone()),
+        None => Roster::of_response(&run.execution, &response, invocation.settings.stacks_per_wave)?,
+    };
+    let Some(mut roster) = roster else { return Ok(response) };
+    roster.absorb(&mut response)?;
+    if found.as_ref() != Some(&roster) {
+        response["run"] = json!(write(&invocation, run, &roster).await?);
+    }
+    Ok(response)
+}
+
+#[derive(Deserialize)]
+struct WavePayload {
+    run: Run,
+    phase: Pass,
+    /// How the stacks of the last wave have ended.
+    results: Vec<StackEnd>,
+}
+
+/// Returns `{run, phase, items}` with the stacks of the next wave.
+pub async fn next_wave(payload: Value, invocation: &Invocation) -> Result<Value> {
+    let WavePayload { run, phase, results } = parse_payload(payload, "save-state")?;
+    let mut roster: Roster = invocation.runs.documents(&run).read_by_digest().await?;
+    roster.note(results)?;
+    let (phase, items) = roster.next_wave(phase, invocation.settings.stacks_per_wave);
+    Ok(json!({ "run": write(invocation, run, &roster).await?, "phase": phase, "items": items }))
+}
+
+async fn read(invocation: &Invocation, run: &Run) -> Result<Option<Roster>> {
+    if !run.documents.contains_key(Roster::NAME) {
+        return Ok(None);
+    }
+    invocation.runs.documents(run).read_by_digest().await.map(Some)
+}
+
+async fn write(invocation: &Invocation, run: Run, roster: &Roster) -> Result<Run> {
+    let part = Digest::of(&roster.encode()).to_string();
+    let digest = invocation.runs.documents(&run).write_part(&part, roster).await?;
+    Ok(run.with_document(Roster::NAME, digest))
+}

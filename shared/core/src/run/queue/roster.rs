@@ -1,0 +1,419 @@
+//! The stacks of a run that is too large for the variables, the payloads and the history of one execution.
+//!
+//! The state machine of such a run has empty lists. A document has them instead: [`Roster::complete`] puts them into the payload of
+//! a step, and [`Roster::absorb`] takes them out of its response. The stacks get their turns in waves, each of which is an
+//! execution of its own. What this decides for a wave, `statemachine/expressions.yaml` decides for a small run.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use indexmap::IndexMap;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::order::id;
+use crate::error::{Code, Error, Result};
+use crate::name::RecordKey;
+use crate::run::documents::config::StackOfLevel;
+use crate::run::steps::finish::{Outcome, StackSummary};
+use crate::run::{StackRef, document};
+
+/// The most stacks of a run, and of one that takes them over from CloudFormation.
+pub const MOST_STACKS: usize = 1000;
+pub const MOST_ADOPTED: usize = 400;
+/// The most stacks of a wave, and of a run that needs no waves.
+pub const STACKS_PER_WAVE: usize = 100;
+/// The most bytes for the levels of a run without waves. Its variables have them several times.
+const BYTES_OF_LEVELS: usize = 70_000;
+/// The most bytes for the stacks of a wave, and for the summaries in the output of an execution.
+const BYTES_OF_STACKS: usize = 100_000;
+
+/// Refuses a run with more than `most` stacks.
+pub fn check_size(stacks: usize, most: usize) -> Result<()> {
+    if stacks <= most {
+        return Ok(());
+    }
+    Err(Error::new(Code::InvalidInput, format!("the run has {stacks} stacks, and may have at most {most}"))
+        .hint("name a part of the stacks, and start another run for the rest")
+        .detail("stackCount", stacks))
+}
+
+/// The pass over the stacks to which a wave belongs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Pass {
+    Recover,
+    Deploy,
+    CleanUp,
+    Destroy,
+}
+
+/// The document `roster-{digest}.json`. Each step writes a new one, so that another try of it finds the old one.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Roster {
+    pub execution: String,
+    /// The stacks by their ids, in the order of the levels.
+    stacks: IndexMap<String, Entry>,
+    /// The stacks that have assets to publish.
+    publish: Vec<StackRef>,
+    pass: Option<Pass>,
+}
+
+document!(Roster, "roster", execution);
+
+#[serde_with::apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Entry {
+    r#ref: StackRef,
+    needs: Vec<String>,
+    /// The place in the order of the clean-up, and the stacks whose records import from this one.
+    rank: usize,
+    users: Vec<String>,
+    row: Option<StackSummary>,
+    progress: Progress,
+    /// Whether the stack was in a wave of the current pass, or was passed over.
+    had_turn: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+enum Progress {
+    /// It was not started, or has failed.
+    None,
+    /// It is applied, and its clean-up waits for the others.
+    Held,
+    /// It is applied, and its deletes wait for the next run.
+    Applied,
+    /// It is applied and cleaned up, unchanged, or destroyed.
+    Done,
+}
+
+/// A stack in a wave, as the steps of a `Map` take it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Item {
+    pub id: String,
+    pub r#ref: StackRef,
+    pub after: Vec<String>,
+    pub followers: Vec<String>,
+    /// In a clean-up: whether nothing has ruled it out so far.
+    pub cleaned: bool,
+}
+
+/// The output of the steps of one stack.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct StackEnd {
+    /// A failed recovery has none.
+    pub r#ref: Option<StackRef>,
+    pub succeeded: bool,
+    pub held: Option<String>,
+    pub cleaned_up: Option<String>,
+    pub row: Option<StackSummary>,
+}
+
+/// What `begin` says about a stack.
+#[derive(Deserialize)]
+struct Locked {
+    r#ref: StackRef,
+    #[serde(default)]
+    rank: usize,
+    #[serde(default)]
+    users: Vec<String>,
+}
+
+impl Roster {
+    /// Returns the roster for a response that has the `levels` of a run, if the run needs one. A run that only publishes has no
+    /// steps for single stacks, so their number does not matter.
+    pub fn of_response(execution: &str, response: &Value, per_wave: usize) -> Result<Option<Self>> {
+        let Some(levels) = response.get("levels") else { return Ok(None) };
+        let count = levels.as_array().into_iter().flatten().filter_map(Value::as_array).map(Vec::len).sum();
+        check_size(count, MOST_STACKS)?;
+        if (count <= per_wave || response["publishOnly"] == true) && bytes(levels) <= BYTES_OF_LEVELS {
+            return Ok(None);
+        }
+        let entry = |StackOfLevel { stack, region, needs }| {
+            let key = RecordKey::new(stack, region);
+            let (r#ref, users, progress) = (StackRef::from(&key), Vec::new(), Progress::None);
+            (id(&key), Entry { r#ref, needs, rank: 0, users, row: None, progress, had_turn: false })
+        };
+        let stacks = parse::<Vec<Vec<StackOfLevel>>>(levels)?.into_iter().flatten().map(entry).collect();
+        Ok(Some(Self { execution: execution.to_owned(), stacks, publish: Vec::new(), pass: None }))
+    }
+
+    /// Fills the lists of a payload. Its field `which` says if it is not about all stacks.
+    pub fn complete(&self, payload: &mut Value) {
+        let refs = |is_meant: fn(&Entry) -> bool| -> Value {
+            self.stacks.values().filter(|it| is_meant(it)).map(|it| json!(it.r#ref)).collect()
+        };
+        if payload.get("stacks").is_some() {
+            payload["stacks"] = match payload["which"].as_str() {
+                Some("publish") => json!(self.publish),
+                Some("unchanged") => refs(|it| it.row.is_some()),
+                Some("notStarted") => refs(|it| it.row.is_none()),
+                _ => refs(|_| true),
+            };
+        }
+        if let Some(rows) = payload.get_mut("rows") {
+            let not_started = |it: &Entry| StackSummary::new(&it.r#ref.key(), Outcome::NotStarted);
+            let row = |it: &Entry| json!(it.row.clone().unwrap_or_else(|| not_started(it)));
+            *rows = self.stacks.values().map(row).collect();
+        }
+    }
+
+    /// Takes the lists out of a response. Those of which the state machine asks whether they are empty keep their first item.
+    pub fn absorb(&mut self, response: &mut Value) -> Result<()> {
+        let mut take = |field: &str, keep: usize| match response.get_mut(field) {
+            Some(Value::Array(items)) => {
+                let kept = items.iter().take(keep).cloned().collect();
+                std::mem::replace(items, kept)
+            }
+            _ => Vec::new(),
+        };
+        take("levels", 0);
+        for stack in take("stacks", 0) {
+            let Locked { r#ref, rank, users } = match stack.get("ref") {
+                Some(_) => parse(&stack)?,
+                None => Locked { r#ref: parse(&stack)?, rank: 0, users: Vec::new() },
+            };
+            let entry = self.entry(&r#ref.key())?;
+            (entry.r#ref, entry.rank, entry.users) = (r#ref, rank, users);
+        }
+        for stack in take("publish", 1) {
+            self.publish.push(parse(&stack)?);
+        }
+        for row in take("unchanged", 1) {
+            let row: StackSummary = parse(&row)?;
+            let entry = self.entry(&row.key())?;
+            (entry.row, entry.progress) = (Some(row), Progress::Done);
+        }
+        if let Some(needs) = response.as_object_mut().and_then(|fields| fields.shift_remove("needs")) {
+            for (id, needs) in parse::<BTreeMap<String, Vec<String>>>(&needs)? {
+                self.stacks.entry(id).and_modify(|entry| entry.needs = needs);
+            }
+        }
+        if let Some(output) = response.get_mut("answer") {
+            shorten(output);
+        }
+        Ok(())
+    }
+
+    /// Notes how the stacks of a wave have ended.
+    pub fn note(&mut self, ends: Vec<StackEnd>) -> Result<()> {
+        let pass = self.pass;
+        for end in ends {
+            let Some(r#ref) = end.r#ref else { continue };
+            let entry = self.entry(&r#ref.key())?;
+            entry.progress = match (pass, end.succeeded) {
+                (Some(Pass::Deploy), true) if end.held.is_some() => Progress::Held,
+                (Some(Pass::Deploy), true) if end.cleaned_up.is_none() => Progress::Applied,
+                (Some(Pass::CleanUp), false) => Progress::Applied,
+                (_, true) => Progress::Done,
+                (_, false) => entry.progress,
+            };
+            entry.r#ref = r#ref;
+            entry.row = end.row.or(entry.row.take());
+        }
+        Ok(())
+    }
+
+    /// Returns the next wave with its pass. It is empty if all stacks are through. After a deploy, its clean-up follows.
+    pub fn next_wave(&mut self, pass: Pass, per_wave: usize) -> (Pass, Vec<Item>) {
+        if self.pass.replace(pass) != Some(pass) {
+            self.stacks.values_mut().for_each(|entry| entry.had_turn = false);
+        }
+        let (mut wave, mut size) = (Vec::<Item>::new(), 0);
+        let needing = self.needing();
+        for id in self.waiting(pass) {
+            let (entry, needing) = (&self.stacks[&id], needing.get(&id).map_or(&[][..], Vec::as_slice));
+            let before = match pass {
+                Pass::Recover => &[][..],
+                Pass::Deploy => &entry.needs,
+                Pass::CleanUp => &entry.users,
+                Pass::Destroy => needing,
+            };
+            let (after, earlier): (Vec<String>, Vec<String>) =
+                before.iter().cloned().partition(|other| wave.iter().any(|item| item.id == *other));
+            let progress = |id: &String| self.stacks.get(id).map_or(Progress::None, |it| it.progress);
+            let is_applied = |id: &String| progress(id) != Progress::None;
+            let cleaned = pass == Pass::CleanUp
+                && needing.iter().all(is_applied)
+                && earlier.iter().all(|id| progress(id) == Progress::Done);
+            // Otherwise a stack before it has failed, and it is not started.
+            if pass == Pass::CleanUp || earlier.iter().all(is_applied) {
+                let item = Item {
+                    id: id.clone(),
+                    r#ref: entry.r#ref.clone(),
+                    after,
+                    followers: Vec::new(),
+                    cleaned,
+                };
+                size += bytes(&item) + item.after.len() * (id.len() + 3);
+                if wave.len() >= per_wave || size > BYTES_OF_STACKS && !wave.is_empty() {
+                    break;
+                }
+                for other in wave.iter_mut().filter(|other| item.after.contains(&other.id)) {
+                    other.followers.push(id.clone());
+                }
+                wave.push(item);
+            }
+            self.stacks[&id].had_turn = true;
+        }
+        if wave.is_empty() && pass == Pass::Deploy {
+            self.next_wave(Pass::CleanUp, per_wave)
+        } else {
+            (pass, wave)
+        }
+    }
+
+    /// Returns the ids of the stacks that wait for their turn in a pass, in their order.
+    fn waiting(&self, pass: Pass) -> Vec<String> {
+        let wanted = if pass == Pass::CleanUp { Progress::Held } else { Progress::None };
+        let mut all: Vec<_> =
+            self.stacks.iter().filter(|(_, it)| !it.had_turn && it.progress == wanted).collect();
+        if pass == Pass::CleanUp {
+            all.sort_by_key(|(_, entry)| entry.rank);
+        }
+        all.into_iter().map(|(id, _)| id.clone()).collect()
+    }
+
+    /// Returns for each stack those that need it.
+    fn needing(&self) -> BTreeMap<String, Vec<String>> {
+        let mut needing = BTreeMap::<String, Vec<String>>::new();
+        for (id, entry) in &self.stacks {
+            for need in entry.needs.iter().collect::<BTreeSet<_>>() {
+                needing.entry(need.clone()).or_default().push(id.clone());
+            }
+        }
+        needing
+    }
+
+    fn entry(&mut self, key: &RecordKey) -> Result<&mut Entry> {
+        let found = self.stacks.get_mut(&id(key));
+        found.ok_or_else(|| Error::new(Code::InvalidState, format!("the run has no stack {key}")))
+    }
+}
+
+/// Leaves the last summaries out of the output of an execution if they do not fit. `result.json` has them all.
+fn shorten(output: &mut Value) {
+    let Some(Value::Array(rows)) = output.get_mut("stacks") else { return };
+    let (count, mut size) = (rows.len(), 0);
+    rows.retain(|row| {
+        size += bytes(row);
+        size <= BYTES_OF_STACKS
+    });
+    if rows.len() < count {
+        output["stackCount"] = json!(count);
+    }
+}
+
+fn bytes(value: &impl Serialize) -> usize {
+    serde_json::to_vec(value).map_or(0, |text| text.len())
+}
+
+fn parse<'v, T: Deserialize<'v>>(value: &'v Value) -> Result<T> {
+    T::deserialize(value)
+        .map_err(|error| Error::new(Code::InternalError, format!("a list of stacks: {error}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the roster of stacks in this order, each with the positions of those that it needs.
+    fn roster(needs: &[Vec<usize>], length: usize) -> Roster {
+        let name = |at: &usize| format!("S{at:0length$}");
+        let stack = |(at, needs): (usize, &Vec<usize>)| {
+            let needs: Vec<_> = needs.iter().map(|need| format!("{}/us-east-1", name(need))).collect();
+            json!([{ "stack": name(&at), "region": "us-east-1", "needs": needs }])
+        };
+        let levels: Value = needs.iter().enumerate().map(stack).collect();
+        Roster::of_response("e", &json!({ "levels": levels }), 1).unwrap().unwrap()
+    }
+
+    /// Goes through all waves, and returns them as text. `end` says how a stack ends.
+    fn play(
+        roster: &mut Roster,
+        mut pass: Pass,
+        per_wave: usize,
+        end: impl Fn(Pass, &Item) -> StackEnd,
+    ) -> Vec<String> {
+        let mut waves = Vec::new();
+        loop {
+            let wave;
+            (pass, wave) = roster.next_wave(pass, per_wave);
+            if wave.is_empty() {
+                return waves;
+            }
+            assert!(bytes(&wave) < BYTES_OF_STACKS + 1000);
+            let shown = |it: &Item| {
+                let after = it.after.iter().map(|id| format!("<{id}")).collect::<Vec<_>>().concat();
+                format!("{}{after}{}", it.id, if it.cleaned { "!" } else { "" }).replace("/us-east-1", "")
+            };
+            waves.push(wave.iter().map(shown).collect::<Vec<_>>().join(" "));
+            let ends = wave.iter().map(|it| StackEnd { r#ref: Some(it.r#ref.clone()), ..end(pass, it) });
+            roster.note(ends.collect()).unwrap();
+        }
+    }
+
+    fn succeeds_unless(failing: &str) -> impl Fn(Pass, &Item) -> StackEnd {
+        move |_, item| StackEnd { succeeded: item.r#ref.stack.as_str() != failing, ..StackEnd::default() }
+    }
+
+    #[test]
+    fn a_stack_is_not_started_if_one_before_it_has_failed_in_an_earlier_wave() {
+        let needs = [vec![], vec![0], vec![1], vec![0], vec![2], vec![]];
+        assert_eq!(
+            play(&mut roster(&needs, 1), Pass::Deploy, 2, succeeds_unless("S1")),
+            ["S0 S1<S0", "S3 S5"]
+        );
+        let needs = [vec![2], vec![2], vec![3], vec![]];
+        assert_eq!(
+            play(&mut roster(&needs, 1), Pass::Destroy, 2, succeeds_unless("")),
+            ["S0 S1", "S2 S3<S2"]
+        );
+        assert_eq!(play(&mut roster(&needs, 1), Pass::Destroy, 2, succeeds_unless("S1")), ["S0 S1"]);
+    }
+
+    #[test]
+    fn a_clean_up_needs_those_of_its_consumers_in_earlier_waves() {
+        for (failing, last) in [("", "S0!"), ("S1", "S0")] {
+            let mut roster = roster(&[vec![], vec![0]], 1);
+            let producer = json!({ "ref": { "stack": "S0", "region": "us-east-1" }, "rank": 1, "users": ["S1/us-east-1"] });
+            roster.absorb(&mut json!({ "stacks": [producer] })).unwrap();
+            let end = |pass: Pass, item: &Item| match pass {
+                Pass::Deploy => {
+                    StackEnd { succeeded: true, held: Some(item.id.clone()), ..StackEnd::default() }
+                }
+                _ => succeeds_unless(failing)(pass, item),
+            };
+            assert_eq!(play(&mut roster, Pass::Deploy, 1, end), ["S0", "S1", "S1!", last]);
+        }
+    }
+
+    #[test]
+    fn f1_waves_and_outputs_stay_small_with_long_names_and_many_dependencies() {
+        let needs: Vec<Vec<usize>> =
+            (0..300).map(|at: usize| (at.saturating_sub(40)..at).collect()).collect();
+        let mut roster = roster(&needs, 127);
+        let waves = play(&mut roster, Pass::Deploy, STACKS_PER_WAVE, succeeds_unless(""));
+        assert_eq!(waves.iter().map(|wave| wave.split(' ').count()).sum::<usize>(), 300);
+        let mut response = json!({ "answer": { "stacks": vec!["x".repeat(998); 150] } });
+        roster.absorb(&mut response).unwrap();
+        assert_eq!(
+            (response["answer"]["stacks"].as_array().unwrap().len(), &response["answer"]["stackCount"]),
+            (100, &json!(150))
+        );
+    }
+
+    #[test]
+    fn a_small_run_has_no_roster_and_too_large_a_one_is_refused() {
+        let response = |count: usize| json!({ "levels": [vec![json!({ "stack": "A", "region": "us-east-1", "needs": [] }); count]] });
+        assert_eq!(Roster::of_response("e", &response(100), STACKS_PER_WAVE).unwrap(), None);
+        assert!(Roster::of_response("e", &response(101), STACKS_PER_WAVE).unwrap().is_some());
+        assert_eq!(
+            Roster::of_response("e", &response(1001), STACKS_PER_WAVE).unwrap_err().code(),
+            Code::InvalidInput
+        );
+    }
+}
