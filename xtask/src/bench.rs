@@ -7,9 +7,11 @@ mod cost;
 mod critical_path;
 mod deploy;
 mod drift;
+mod everyday;
 mod garbage;
 mod graph;
 mod images;
+mod large_run;
 mod publish;
 mod references;
 mod rewrite;
@@ -26,6 +28,8 @@ use std::process::{Command, Stdio};
 use cdkd_test_support::{ACCOUNT, LocalAws, Options, REGION};
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
+
+use self::critical_path::Durations;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -58,13 +62,36 @@ enum Bench {
     /// A search for secrets in 10,000 records: requests, time compared with bare reads, memory
     Scrub,
     /// Runs of several stacks: time, requests of the reference protocol, events and payloads
-    Stacks,
+    Stacks {
+        /// What to measure; by default everything
+        parts: Vec<Runs>,
+    },
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Runs {
+    /// Up to 100 stacks
+    Small,
+    /// 1,000 stacks, compared with 100
+    Large,
+}
+
+fn runs(parts: &[Runs]) -> Result<Vec<Row>, String> {
+    cdkd_build::use_release_programs()?;
+    let parts = if parts.is_empty() { Runs::value_variants() } else { parts };
+    let measure = |part: &Runs| match part {
+        Runs::Small => stacks::measure(),
+        Runs::Large => large_run::measure(),
+    };
+    Ok(parts.iter().map(measure).collect::<Result<Vec<_>, _>>()?.concat())
 }
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Deploys {
     /// New code for one function, beside the command line tool of CDK; needs Node.js
     Change,
+    /// Eight kinds of change in stacks of the real `aws-cdk-lib`, beside hotswaps; needs Node.js
+    Everyday,
     /// Twelve stacks in a branching graph
     Graph,
     /// Up to 100 stacks that have not changed
@@ -86,6 +113,7 @@ fn deploys(parts: &[Deploys]) -> Result<Vec<Row>, String> {
     let parts = if parts.is_empty() { Deploys::value_variants() } else { parts };
     let measure = |part: &Deploys| match part {
         Deploys::Change => change::measure(),
+        Deploys::Everyday => everyday::measure(),
         Deploys::Graph => graph::branching(),
         Deploys::Unchanged => graph::unchanged(),
         Deploys::Large => graph::large(),
@@ -111,7 +139,7 @@ pub fn run(arguments: &Arguments) -> Result<(), String> {
         Bench::Start => start::measure()?,
         Bench::References => references::measure()?,
         Bench::Scrub => scrub::measure()?,
-        Bench::Stacks => stacks::measure()?,
+        Bench::Stacks { parts } => runs(parts)?,
         Bench::Template => template::measure()?,
     };
     if arguments.json {
@@ -134,6 +162,12 @@ fn local_aws(options: &Options) -> Result<LocalAws, String> {
 /// Decides whether the emulator takes as long as AWS.
 fn model_durations(aws: &LocalAws, on: bool) -> Result<(), String> {
     Ok(aws.change_settings(&json!({ "time_factor": u8::from(on) }))?)
+}
+
+/// Says how much of the time that AWS takes has no source.
+fn guessed(durations: &Durations, seconds: impl Fn(&Durations) -> f64) -> Row {
+    let share = 1.0 - seconds(&durations.without_guesses()) / seconds(durations);
+    Row::new("  of which is guessed", share * 100.0, "%")
 }
 
 /// One measurement.

@@ -45,10 +45,27 @@ pub async fn put(
 /// # Errors
 /// Returns any error, because a bench does not handle them.
 pub async fn get(invocation: &Invocation, numbers: std::ops::Range<usize>) -> Result<(), StartupError> {
+    read(invocation, numbers, |_| Ok(())).await
+}
+
+/// Reads records, and parses them as JSON.
+///
+/// # Errors
+/// Returns any error, because a bench does not handle them.
+pub async fn parse(invocation: &Invocation, numbers: std::ops::Range<usize>) -> Result<(), StartupError> {
+    read(invocation, numbers, |body| serde_json::from_slice::<Value>(body).map(drop)).await
+}
+
+async fn read(
+    invocation: &Invocation,
+    numbers: std::ops::Range<usize>,
+    then: fn(&[u8]) -> serde_json::Result<()>,
+) -> Result<(), StartupError> {
     let (store, bucket) = (&invocation.aws.store, &invocation.settings.state_bucket);
     let gets = numbers.map(|number| async move {
         let place = key(number)?.state(&invocation.settings.prefix);
-        store.get(bucket, &place).await.map_err(|error| told(&error))?;
+        let found = store.get(bucket, &place).await.map_err(|error| told(&error))?;
+        found.map(|object| then(&object.body)).transpose()?;
         Ok::<_, StartupError>(())
     });
     each(gets, AT_ONCE).await

@@ -106,7 +106,7 @@ impl Changes<'_> {
     }
 }
 
-fn install_cdk() -> Result<(), String> {
+pub(super) fn install_cdk() -> Result<(), String> {
     let mut npm = Command::new("npm");
     workspace::run(
         npm.args(["install", "--silent", "--ignore-scripts", "--prefix"])
@@ -116,7 +116,7 @@ fn install_cdk() -> Result<(), String> {
 }
 
 /// Returns the command line tool of CDK, which calls nothing but the emulator.
-fn cdk_command(aws: &LocalAws) -> Result<Command, String> {
+pub(super) fn cdk_command(aws: &LocalAws) -> Result<Command, String> {
     let like = aws.api().cdkdctl()?;
     let mut command = Command::new("node");
     command

@@ -33,10 +33,13 @@ const POLLS: f64 = 30.0 * 24.0 * 60.0 * 3.0 * 5.0;
 
 /// What AWS charges for.
 #[derive(Default)]
-struct Bill {
-    transitions: f64,
+pub(super) struct Bill {
+    pub(super) transitions: f64,
     invocations: f64,
-    seconds: f64,
+    pub(super) seconds: f64,
+    /// The requests to all services, and the executions that were counted.
+    pub(super) requests: f64,
+    pub(super) executions: Vec<String>,
     writes: f64,
     reads: f64,
 }
@@ -61,7 +64,9 @@ impl Bill {
 
     /// Adds an execution, with those of its distributed Maps.
     fn add_execution(&mut self, aws: &LocalAws, arn: &Value) -> Result<(), String> {
-        let history = aws.api().history(arn.as_str().unwrap_or_default())?;
+        let arn = arn.as_str().unwrap_or_default();
+        let history = aws.api().history(arn)?;
+        self.executions.push(arn.to_owned());
         let times: BTreeMap<_, _> =
             history.iter().map(|event| (event["id"].as_u64(), event["timestamp"].as_f64())).collect();
         for event in &history {
@@ -94,14 +99,20 @@ fn executions(aws: &LocalAws, of: &Value) -> Result<Vec<Value>, String> {
 }
 
 /// Returns the bill for some work: its requests to S3, and the executions of a state machine that it has started.
-fn bill(aws: &LocalAws, machine: &str, work: impl FnOnce() -> Result<(), String>) -> Result<Bill, String> {
+pub(super) fn bill(
+    aws: &LocalAws,
+    machine: &str,
+    work: impl FnOnce() -> Result<(), String>,
+) -> Result<Bill, String> {
     let (machine, proxy) = (json!({ "stateMachineArn": aws.api().machine_arn(machine) }), aws.fault_proxy());
     let (earlier, mark) = (executions(aws, &machine)?, proxy.log(0).last().map_or(0, |entry| entry.seq));
     work()?;
     let mut bill = Bill::default();
-    for request in
-        proxy.log(mark).iter().filter(|it| it.service == "s3" && !it.operation.starts_with("Delete"))
-    {
+    for request in proxy.log(mark) {
+        bill.requests += 1.0;
+        if request.service != "s3" || request.operation.starts_with("Delete") {
+            continue;
+        }
         let is_read = request.operation.starts_with("Get") || request.operation.starts_with("Head");
         *(if is_read { &mut bill.reads } else { &mut bill.writes }) += 1.0;
     }

@@ -44,6 +44,26 @@ impl Durations {
         serde_json::from_slice(&response.body).map(Self).map_err(|error| format!("the durations: {error}"))
     }
 
+    /// Returns the durations that have a source. All others are 0, the times of responses too.
+    pub(super) fn without_guesses(&self) -> Self {
+        let mut known = self.0.clone();
+        for (type_name, operations) in self.0["guessed"].as_object().into_iter().flatten() {
+            for operation in operations.as_array().into_iter().flatten().filter_map(Value::as_str) {
+                known["types"][type_name][operation] = 0.into();
+            }
+        }
+        for name in ["usualOperation", "usualResponse", "responses"] {
+            known[name] = 0.into();
+        }
+        Self(known)
+    }
+
+    /// Returns the seconds of an operation through Cloud Control, with the responses to its first request and to its last.
+    pub(super) fn of_handler(&self, type_name: &str, operation: &str) -> f64 {
+        let seconds = self.0["types"][type_name][operation].as_f64();
+        seconds.unwrap_or(self.number("usualOperation")) + 2.0 * self.response("cloudcontrol")
+    }
+
     /// Returns the seconds until new code of a function is live.
     pub(super) fn code_update(&self) -> f64 {
         self.number("codeUpdate")
@@ -120,23 +140,23 @@ impl Durations {
         ends
     }
 
-    /// A direct call needs one response of its service. Cloud Control needs one to the first request and one to the last.
+    /// A direct call needs one response of its service.
     fn of_resource(&self, type_name: &str, properties: &Value, operation: Operation) -> Ends {
         if services::creates(type_name, properties) {
             let done = self.response(&service_of(type_name));
             return Ends { usable: done, done };
         }
-        let seconds = |column: &str| self.0["types"][type_name][column].as_f64();
-        let (done, usable) = match operation {
-            Operation::Create => (seconds("create"), seconds("identifier")),
-            Operation::Delete => (seconds("delete"), None),
+        let (usable, done) = match operation {
+            Operation::Create if self.0["types"][type_name]["identifier"].is_number() => {
+                ("identifier", "create")
+            }
+            Operation::Create => ("create", "create"),
+            Operation::Delete => ("delete", "delete"),
         };
-        let (done, around) =
-            (done.unwrap_or(self.number("usualOperation")), 2.0 * self.response("cloudcontrol"));
-        Ends { usable: usable.unwrap_or(done) + around, done: done + around }
+        Ends { usable: self.of_handler(type_name, usable), done: self.of_handler(type_name, done) }
     }
 
-    fn response(&self, service: &str) -> f64 {
+    pub(super) fn response(&self, service: &str) -> f64 {
         self.0["responses"][service].as_f64().unwrap_or(self.number("usualResponse"))
     }
 
@@ -190,6 +210,16 @@ mod tests {
         let path = |operation| durations().critical_path(&app, operation);
         assert_eq!(path(Operation::Create), CriticalPath { seconds: 6.0, stacks: 2 });
         assert_eq!(path(Operation::Delete), CriticalPath { seconds: 9.0, stacks: 2 });
+    }
+
+    #[test]
+    fn guesses_can_be_left_out() {
+        let mut all = durations();
+        all.0["guessed"] = json!({ "AWS::SSM::Parameter": ["delete"] });
+        let seconds = |durations: &Durations| {
+            ["create", "update", "delete"].map(|it| durations.of_handler("AWS::SSM::Parameter", it)).to_vec()
+        };
+        assert_eq!([seconds(&all), seconds(&all.without_guesses())], [[2.0, 4.0, 3.0], [1.0, 0.0, 0.0]]);
     }
 
     #[test]

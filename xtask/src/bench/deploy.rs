@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::app::{App, parameters};
 use super::critical_path::{Durations, IAM_DELAY, Operation};
 use super::stacks;
-use super::{Row, local_aws, start};
+use super::{Row, guessed, local_aws, start};
 
 /// How long AWS takes: 1 is as long as the real one. The work of this machine would count several times with
 /// less.
@@ -230,6 +230,7 @@ fn applications(rows: &mut Vec<Row>) -> Result<(), String> {
         let name = format!("{}, {count} resources: first deploy", application.name.to_lowercase());
         rows.push(Row::new(name, direct, "s").below(application.critical_path * 1.1 + 2.0));
         rows.push(Row::new("  the critical path", application.critical_path, "s"));
+        rows.push(guessed(&durations, |durations| seconds_to_create(durations, &application.resources)));
         rows.push(Row::new("  through Cloud Control alone", controlled, "s"));
     }
     Ok(())

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::app::{App, deploy_seconds, parameters, time};
 use super::critical_path::{CriticalPath, Durations, Operation};
-use super::{Row, local_aws, median, model_durations, start};
+use super::{Row, guessed, local_aws, median, model_durations, start};
 
 /// The stacks, producers first: name, length and producers. A stack is a chain of so many resources.
 const GRAPH: [(&str, u32, &[&str]); 12] = [
@@ -42,6 +42,8 @@ pub fn branching() -> Result<Vec<Row>, String> {
             let name = format!("12 stacks with {}: {what}", prefix.to_lowercase());
             rows.push(Row::new(name, seconds, "s").below(1.1 * path + f64::from(stacks)));
             rows.push(Row::new(format!("  the critical path, of {stacks} stacks"), path, "s"));
+            let app = graph(prefix, has_tables);
+            rows.push(guessed(&durations, |durations| durations.critical_path(&app, operation).seconds));
         }
     }
     Ok(rows)

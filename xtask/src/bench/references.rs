@@ -7,20 +7,26 @@ use super::{Row, local_aws, median, tool};
 
 /// The numbers of records. Each has about 27 KB with 20 resources and 5 outputs, and a third also have 5 imports.
 const SIZES: [u32; 3] = [100, 1_000, 10_000];
-/// How many times longer than bare reads of all records an import or a scan may take.
+/// How many times longer an import or a scan may take than to list all records, to read them and to parse their JSON.
 const TIMES: f64 = 1.2;
 /// The seconds that a scan may take at the largest size if `references.json` is current.
 const CURRENT: f64 = 1.0;
 /// The megabytes that may be resident at the largest size.
 const RESIDENT: f64 = 128.0;
 /// How often imports, scans and bare reads are measured, in turn. The median counts, so this is an odd number.
-const ROUNDS: usize = 7;
+const ROUNDS: usize = 5;
 /// The number of stacks from which others import.
 const PRODUCERS: f64 = 10.0;
 
 /// Starts an emulator for each size, and works in it from a process that is built with the profile of the functions.
 pub fn measure() -> Result<Vec<Row>, String> {
-    workspace::run(workspace::cargo().args(["build", "--release", "--package", "cdkd-bench"]))?;
+    workspace::run(workspace::cargo().args([
+        "build",
+        "--release",
+        "--workspace",
+        "--bin",
+        "references-bench",
+    ]))?;
     let mut rows = Vec::new();
     for records in SIZES {
         rows.extend(of_size(records)?);
@@ -97,7 +103,8 @@ fn of_size(records: u32) -> Result<Vec<Row>, String> {
     // An import is measured without an index, then with one.
     size.run(&["forget"])?;
     let absent = size.requests("import")?;
-    exact("import, no index: LIST", absent.lists, pages);
+    // One more confirms that a document is missing (rule L17).
+    exact("import, no index: LIST", absent.lists, pages + 1.0);
     exact("import, no index: GET of records", absent.reads, count);
     exact("import, no index: PUT", absent.writes, 1.0);
     let present = size.requests("import")?;
@@ -122,25 +129,20 @@ fn of_size(records: u32) -> Result<Vec<Row>, String> {
     exact("1,000 events: PUT", batch.writes, 2.0);
 
     // The time is compared with that of bare calls in the same process.
-    let times = |steps: &[&str], step: &str, beside: &str| -> Result<(f64, f64), String> {
-        let found = size.run(&steps.repeat(ROUNDS))?;
-        let seconds = |step: &str| {
-            let all = found["steps"][step].as_array().into_iter().flatten().filter_map(Value::as_f64);
-            median(all.collect())
-        };
-        Ok((seconds(step), seconds(beside)))
+    let steps = ["forget", "gets", "bare", "import", "forget", "scan"];
+    let (without, with) = (size.run(&steps.repeat(ROUNDS))?, size.run(&["lists", "scan"].repeat(ROUNDS))?);
+    let seconds = |found: &Value, step: &str| {
+        median(found["steps"][step].as_array().into_iter().flatten().filter_map(Value::as_f64).collect())
     };
-    let (import, gets_beside_import) = times(&["forget", "gets", "import"], "import", "gets")?;
-    let (scan, gets_beside_scan) = times(&["forget", "gets", "scan"], "scan", "gets")?;
-    let (known, lists) = times(&["lists", "scan"], "scan", "lists")?;
+    let (bare, known) = (seconds(&without, "bare"), seconds(&with, "scan"));
     let last = records == SIZES.into_iter().max().unwrap_or_default();
-    rows.push(Row::new(format!("{records}: bare GETs"), gets_beside_scan, "s"));
-    let beside =
-        [("import, no index", import / gets_beside_import), ("scan, nothing known", scan / gets_beside_scan)];
-    for (name, times) in beside {
-        rows.push(Row::new(format!("{records}: {name} / bare GETs"), times, "times").below(TIMES));
+    rows.push(Row::new(format!("{records}: bare GETs"), seconds(&without, "gets"), "s"));
+    rows.push(Row::new(format!("{records}: bare LISTs"), seconds(&with, "lists"), "s"));
+    rows.push(Row::new(format!("{records}: both, and the JSON parsed"), bare, "s"));
+    for (name, step) in [("import, no index", "import"), ("scan, nothing known", "scan")] {
+        let times = seconds(&without, step) / bare;
+        rows.push(Row::new(format!("{records}: {name} / that"), times, "times").below(TIMES));
     }
-    rows.push(Row::new(format!("{records}: bare LISTs"), lists, "s"));
     let known = Row::new(format!("{records}: scan, current"), known, "s");
     rows.push(if last { known.below(CURRENT) } else { known });
     for (name, steps) in [

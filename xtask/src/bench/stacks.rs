@@ -218,7 +218,14 @@ fn destroy(aws: &LocalAws, stacks: &[&str]) -> Result<(), String> {
     execute(aws, "cdkd-destroy", &json!({"stacks": stacks})).map(drop)
 }
 
+/// Returns the number of events in a history, and the bytes of its longest input, output or payload.
 #[expect(clippy::cast_precision_loss, reason = "counts and sizes are far below 2^52")]
+pub(super) fn sizes(history: &[Value]) -> (f64, f64) {
+    let texts = history.iter().flat_map(|event| event.as_object().into_iter().flat_map(Map::values));
+    let texts = texts.filter_map(Value::as_object).flat_map(Map::values).filter_map(Value::as_str);
+    (history.len() as f64, texts.map(str::len).max().unwrap_or_default() as f64)
+}
+
 pub(super) fn execute(aws: &LocalAws, machine: &str, input: &Value) -> Result<Run, String> {
     let (api, proxy) = (aws.api(), aws.fault_proxy());
     let mark = proxy.log(0).last().map_or(0, |entry| entry.seq);
@@ -230,9 +237,7 @@ pub(super) fn execute(aws: &LocalAws, machine: &str, input: &Value) -> Result<Ru
         return Err(format!("{machine}: {outcome}"));
     }
     let history = api.history(&execution)?;
-    let texts = history.iter().flat_map(|event| event.as_object().into_iter().flat_map(Map::values));
-    let texts = texts.filter_map(Value::as_object).flat_map(Map::values).filter_map(Value::as_str);
-    let largest = texts.map(str::len).max().unwrap_or_default() as f64;
+    let (events, largest) = sizes(&history);
     let requests = proxy
         .log(mark)
         .into_iter()
@@ -245,5 +250,5 @@ pub(super) fn execute(aws: &LocalAws, machine: &str, input: &Value) -> Result<Ru
             status: it.status,
         })
         .collect();
-    Ok(Run { seconds, events: history.len() as f64, largest, requests })
+    Ok(Run { seconds, events, largest, requests })
 }

@@ -59,6 +59,10 @@ impl Bench {
             "forget" => self.forget().await,
             "gets" => records::get(&self.invocation, 0..self.count).await,
             "lists" => self.invocation.estate.list().await.map(drop).map_err(|error| told(&error)),
+            "bare" => {
+                self.invocation.estate.list().await.map_err(|error| told(&error))?;
+                records::parse(&self.invocation, 0..self.count).await
+            }
             "import" => self.import().await,
             "scan" => self.scan().await,
             "follow" => self.follow().await,
