@@ -70,6 +70,11 @@ fn is_signal(state: &Value) -> bool {
     state["Arguments"]["Payload"]["action"] == "signal"
 }
 
+/// Whether a Map has the stacks of a wave. If it fails, so does the Map around it.
+fn is_in_wave(state: &Value) -> bool {
+    state["Items"] == "{% $states.context.Execution.Input.items %}"
+}
+
 #[test]
 fn every_task_retries_what_may_pass_and_catches_the_rest() {
     let retryable = Code::ALL.iter().filter(|code| code.kind() == Kind::Retryable).map(|code| code.name());
@@ -80,7 +85,8 @@ fn every_task_retries_what_may_pass_and_catches_the_rest() {
         Code::ALL.iter().filter(|code| code.kind() != Kind::Retryable).map(|code| code.name()).collect();
     for machine in MACHINES {
         for (name, state) in states(machine).iter().filter(|(_, state)| state["Type"] == "Map") {
-            assert_eq!(names(&state["Catch"]), BTreeSet::from(["States.ALL"]), "{machine}, {name}");
+            let caught = BTreeSet::from_iter((!is_in_wave(state)).then_some("States.ALL"));
+            assert_eq!(names(&state["Catch"]), caught, "{machine}, {name}");
         }
         for (name, state) in states(machine).iter().filter(|(_, state)| state["Type"] == "Task") {
             let retry = names(&state["Retry"]);
@@ -118,7 +124,7 @@ fn every_failure_under_the_lock_is_aborted() {
         for (depth, scope) in scopes.iter().enumerate() {
             let fallible =
                 scope.iter().filter(|(_, state)| ["Task", "Map"].iter().any(|it| state["Type"] == *it));
-            for (name, state) in fallible.filter(|(_, state)| !is_signal(state)) {
+            for (name, state) in fallible.filter(|(_, state)| !is_signal(state) && !is_in_wave(state)) {
                 let next = state["Catch"][0]["Next"].as_str().unwrap();
                 let aborts = if depth == 0 {
                     without_lock.contains(&name.as_str()) || next == "Abort all"
@@ -128,7 +134,7 @@ fn every_failure_under_the_lock_is_aborted() {
                     let then = scope[next]["Next"].as_str().map(|then| &scope[then]["Choices"][0]["Next"]);
                     let signals = then.and_then(Value::as_str).is_some_and(|task| is_signal(&scope[task]));
                     let told = scope[next]["Type"] == "Pass" && (scope[next]["End"] == true || signals);
-                    action == "abort" || (told && (name.starts_with("Abort ") || name == "Recover"))
+                    action == "abort" || (told && (name.starts_with("Abort ") || name.starts_with("Recover")))
                 };
                 assert!(aborts, "{machine}, {name}: a failure leads to {next}");
             }
@@ -155,16 +161,19 @@ fn names_and_variables_are_of_one_scope() {
 }
 
 #[test]
-fn only_searches_need_several_histories() {
+fn only_searches_and_waves_need_several_histories() {
     for machine in MACHINES {
         for (name, state) in states(machine).iter().filter(|(_, state)| state["Type"] == "Map") {
             let mut processor = state["ItemProcessor"].as_object().unwrap().clone();
-            // The stacks of a run are few enough for one history. A search examines all that there are.
+            // The stacks of a small run or of a wave are few enough for one history. A search examines all that there are.
             let at_once = &state["MaxConcurrency"];
             let (mode, is_limited) = if SEARCHES.contains(&machine) {
                 ("DISTRIBUTED", at_once == 20)
+            } else if name == "Wave" {
+                ("DISTRIBUTED", at_once == 1)
             } else {
-                ("INLINE", at_once.to_string().contains("$min($filter([40,"))
+                let limit = if is_in_wave(state) { "Input.atOnce" } else { "$min($filter([$capacity," };
+                ("INLINE", at_once.to_string().contains(limit))
             };
             assert!(is_limited, "{machine}, {name}");
             assert_eq!(processor["ProcessorConfig"]["Mode"], mode, "{machine}, {name}");
@@ -181,7 +190,7 @@ fn f2_no_map_runs_over_resources() {
     for machine in MACHINES {
         for (name, state) in states(machine).iter().filter(|(_, state)| state["Type"] == "Map") {
             let items = state["Items"].as_str().unwrap();
-            let few = ["$stacks", "$states.input.batches"];
+            let few = ["$stacks", "$states.input.batches", "$states.input.items", "Execution.Input.items"];
             assert!(few.iter().any(|few| items.contains(few)), "{machine}, {name}: runs over {items}");
         }
     }

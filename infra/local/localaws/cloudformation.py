@@ -152,7 +152,11 @@ def _import_all_types() -> None:
         def import_resource(identifier: dict[str, str]) -> tuple[str, dict[str, Any]]:
             values = [identifier["/".join(path)] for path in schema.primary]
             record = cloudcontrol._find_record(schema.type_name, "|".join(values))
-            return (record["PhysicalId"], record["Attributes"]) if record else (values[-1], {})
+            if record:
+                return record["PhysicalId"], record["Attributes"]
+            # The resource was created through the API of its service.
+            model = cloudcontrol._full_model(schema, "|".join(values)) or {}
+            return values[-1], {name: value for name, value in model.items() if (name,) in schema.read_only}
 
         return import_resource
 

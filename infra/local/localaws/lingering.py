@@ -5,7 +5,7 @@
   subscription for the same endpoint, which it does not list (aws-cloudformation-resource-providers-sns, pull request 70).
 - SQS still finds a queue and its tags, and refuses its name (``DeleteQueue`` in its model).
 
-The tags of a topic last half as long, so that a test meets its subscriptions too.
+Each of these also lasts until a request has met it, so that a slow test does not miss it.
 """
 
 from __future__ import annotations
@@ -22,17 +22,21 @@ Request = dict[str, Any]
 class _Remains:
     """What is left of deleted things."""
 
-    def __init__(self, share: float = 1.0) -> None:
-        self._share = share
+    def __init__(self) -> None:
         self._left: dict[Hashable, tuple[float, Any]] = {}
+        self._unmet: set[Hashable] = set()
 
     def keep(self, key: Hashable, value: Any) -> None:
         if admin.settings.deletion_delay:
-            self._left[key] = (time.monotonic() + admin.settings.deletion_delay * self._share, value)
+            self._left[key] = (time.monotonic() + admin.settings.deletion_delay, value)
+            self._unmet.add(key)
 
-    def get(self, key: Hashable) -> Any:
+    def get(self, key: Hashable, meets: bool = True) -> Any:
         end, value = self._left.get(key, (0.0, None))
-        return value if time.monotonic() < end else None
+        is_left = time.monotonic() < end or key in self._unmet
+        if meets:
+            self._unmet.discard(key)
+        return value if is_left else None
 
 
 def _keep_targets() -> None:
@@ -57,7 +61,7 @@ def _keep_topics() -> None:
     from ministack.services import sns
 
     create, delete, subscribe = sns._create_topic, sns._delete_topic, sns._subscribe
-    tags, subscriptions = _Remains(0.5), _Remains()
+    tags, subscriptions = _Remains(), _Remains()
 
     def delete_topic(request: Request) -> Any:
         topic = sns._topics.get(sns._p(request, "TopicArn"))
@@ -98,10 +102,11 @@ def _keep_queues() -> None:
         return original["CreateQueue"](request, url)
 
     def get_url(request: Request, url: str) -> Any:
-        return queues.get(request.get("QueueName")) or original["GetQueueUrl"](request, url)
+        return queues.get(request.get("QueueName"), meets=False) or original["GetQueueUrl"](request, url)
 
     def list_tags(request: Request, url: str) -> Any:
-        return queues.get(request.get("QueueUrl", url).rsplit("/", 1)[-1]) or original["ListQueueTags"](request, url)
+        name = request.get("QueueUrl", url).rsplit("/", 1)[-1]
+        return queues.get(name, meets=False) or original["ListQueueTags"](request, url)
 
     sqs._HANDLERS.update(
         DeleteQueue=delete_queue, CreateQueue=create_queue, GetQueueUrl=get_url, ListQueueTags=list_tags)

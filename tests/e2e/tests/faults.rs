@@ -569,8 +569,11 @@ fn f6_s3_in_trouble_for_a_moment_is_waited_out() {
 #[test]
 fn a_part_whose_create_has_failed_does_not_count_as_an_earlier_resource() {
     let world = cdkd_e2e::world();
-    // Cloud Control refuses the policy as long as it does not find the new queue.
-    world.change_settings(&json!({ "resource_delay": 3600 }));
+    let unknown = world.rule(Rule::on("sqs", "SetQueueAttributes").answer(
+        400,
+        "QueueDoesNotExist",
+        "The specified queue does not exist.",
+    ));
     let statement =
         json!({ "Effect": "Allow", "Principal": "*", "Action": "sqs:SendMessage", "Resource": "*" });
     let policy = json!({ "Type": "AWS::SQS::QueuePolicy", "Properties": {
@@ -581,7 +584,7 @@ fn a_part_whose_create_has_failed_does_not_count_as_an_earlier_resource() {
     let api = world.aws.api();
     let execution = api.start_execution("cdkd-deploy", &json!({ "assembly": world.upload(&app) })).unwrap();
     assert!(killed.fires_during(&execution));
-    world.change_settings(&json!({ "resource_delay": 0 }));
+    drop(unknown);
     assert!(api.wait(&execution).unwrap().succeeded());
     assert_eq!(world.row("FailedPart", "Policy")["metadata"]["cdkd"]["generation"], 0);
 }

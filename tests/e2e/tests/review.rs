@@ -284,14 +284,17 @@ fn what_only_passes_to_a_successor_or_goes_with_its_holder_is_no_wider_permissio
         run(world.aws.api(), &[&["deploy", text(app), "--require-approval", "broadening"], flags].concat())
     };
     let (old, renamed) = (("Old", "s3:GetObject"), ("New", "s3:GetObject"));
-    run(world.aws.api(), &["deploy", text(&app(old, "sqs:*", true))]).shows("deployed");
-    has(&deploy(&app(("New", "s3:*"), "sqs:*", true), &[]).refuses("ApprovalRequired"), &["may s3:* on *"]);
-    deploy(&app(renamed, "sqs:*", true), &[]).shows("deployed");
+    run(world.aws.api(), &["deploy", text(&app(old, "sqs:*Message", true))]).shows("deployed");
+    has(
+        &deploy(&app(("New", "s3:*"), "sqs:*Message", true), &[]).refuses("ApprovalRequired"),
+        &["may s3:* on *"],
+    );
+    deploy(&app(renamed, "sqs:*Message", true), &[]).shows("deployed");
     let recreate = ["--recreate", "Jobs"];
     has(
         &deploy(&app(renamed, "sqs:PurgeQueue", true), &recreate).refuses("ApprovalRequired"),
-        &["no longer denied sqs:*"],
+        &["no longer denied sqs:*Message"],
     );
-    deploy(&app(renamed, "sqs:*", true), &recreate).shows("replaced");
-    deploy(&app(renamed, "sqs:*", false), &[]).shows("2 deleted");
+    deploy(&app(renamed, "sqs:*Message", true), &recreate).shows("replaced");
+    deploy(&app(renamed, "sqs:*Message", false), &[]).shows("2 deleted");
 }

@@ -31,14 +31,17 @@ fn named_resources_work_if_they_are_made_again_right_after_their_deletes() {
     });
     let mark = world.mark();
     world.deploy(Stack::with(name, &resources));
-    world.change_settings(&json!({ "deletion_delay": 6 }));
+    world.change_settings(&json!({ "deletion_delay": 2 }));
     world.destroy(name);
     world.deploy(Stack::with(name, &resources));
 
     let calls = world.mutations(mark);
     assert!(!calls.iter().any(|call| call.contains("Resource AWS::")), "{calls:#?}");
     let count = |action: &str| calls.iter().filter(|call| call.starts_with(action)).count();
-    assert!(count("DeleteRule") > 1 && count("CreateQueue") > 2 && count("Subscribe") > 2, "{calls:#?}");
+    assert!(
+        count("DeleteRule") > 1 && ["CreateQueue", "CreateTopic", "Subscribe"].iter().all(|it| count(it) > 2),
+        "{calls:#?}"
+    );
     let subscriptions = api.subscriptions(&world.physical_id(name, "Topic")).unwrap();
     let listed: Vec<_> = subscriptions.into_iter().map(|it| it.arn).collect();
     assert_eq!(listed, [world.physical_id(name, "Subscription")]);

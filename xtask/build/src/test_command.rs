@@ -199,14 +199,19 @@ fn without_variable_numbers(machine: &str) -> Result<PathBuf, String> {
     let text = fs::read_to_string(workspace::root().join("statemachine").join(&name));
     let mut definition: Value = serde_json::from_str(&text.map_err(|error| format!("{name}: {error}"))?)
         .map_err(|e| e.to_string())?;
-    for state in definition["States"].as_object_mut().into_iter().flat_map(Map::values_mut) {
+    replace_variable_numbers(&mut definition);
+    let copy = workspace::target().join(name);
+    fs::write(&copy, definition.to_string()).map_err(|error| format!("{}: {error}", copy.display()))?;
+    Ok(copy)
+}
+
+fn replace_variable_numbers(scope: &mut Value) {
+    for state in scope["States"].as_object_mut().into_iter().flat_map(Map::values_mut) {
         for field in ["Seconds", "MaxConcurrency"] {
             if state[field].is_string() {
                 state[field] = json!(1);
             }
         }
+        state.get_mut("ItemProcessor").into_iter().for_each(replace_variable_numbers);
     }
-    let copy = workspace::target().join(name);
-    fs::write(&copy, definition.to_string()).map_err(|error| format!("{}: {error}", copy.display()))?;
-    Ok(copy)
 }

@@ -322,7 +322,7 @@ mod tests {
 
     /// Returns the roster of stacks in this order, each with the positions of those that it needs.
     fn roster(needs: &[Vec<usize>], length: usize) -> Roster {
-        let name = |at: &usize| format!("S{at:0length$}");
+        let name = |at: &usize| format!("n{at:0length$}");
         let stack = |(at, needs): (usize, &Vec<usize>)| {
             let needs: Vec<_> = needs.iter().map(|need| format!("{}/us-east-1", name(need))).collect();
             json!([{ "stack": name(&at), "region": "us-east-1", "needs": needs }])
@@ -364,22 +364,22 @@ mod tests {
     fn a_stack_is_not_started_if_one_before_it_has_failed_in_an_earlier_wave() {
         let needs = [vec![], vec![0], vec![1], vec![0], vec![2], vec![]];
         assert_eq!(
-            play(&mut roster(&needs, 1), Pass::Deploy, 2, succeeds_unless("S1")),
-            ["S0 S1<S0", "S3 S5"]
+            play(&mut roster(&needs, 1), Pass::Deploy, 2, succeeds_unless("n1")),
+            ["n0 n1<n0", "n3 n5"]
         );
         let needs = [vec![2], vec![2], vec![3], vec![]];
         assert_eq!(
             play(&mut roster(&needs, 1), Pass::Destroy, 2, succeeds_unless("")),
-            ["S0 S1", "S2 S3<S2"]
+            ["n0 n1", "n2 n3<n2"]
         );
-        assert_eq!(play(&mut roster(&needs, 1), Pass::Destroy, 2, succeeds_unless("S1")), ["S0 S1"]);
+        assert_eq!(play(&mut roster(&needs, 1), Pass::Destroy, 2, succeeds_unless("n1")), ["n0 n1"]);
     }
 
     #[test]
     fn a_clean_up_needs_those_of_its_consumers_in_earlier_waves() {
-        for (failing, last) in [("", "S0!"), ("S1", "S0")] {
+        for (failing, last) in [("", "n0!"), ("n1", "n0")] {
             let mut roster = roster(&[vec![], vec![0]], 1);
-            let producer = json!({ "ref": { "stack": "S0", "region": "us-east-1" }, "rank": 1, "users": ["S1/us-east-1"] });
+            let producer = json!({ "ref": { "stack": "n0", "region": "us-east-1" }, "rank": 1, "users": ["n1/us-east-1"] });
             roster.absorb(&mut json!({ "stacks": [producer] })).unwrap();
             let end = |pass: Pass, item: &Item| match pass {
                 Pass::Deploy => {
@@ -387,7 +387,7 @@ mod tests {
                 }
                 _ => succeeds_unless(failing)(pass, item),
             };
-            assert_eq!(play(&mut roster, Pass::Deploy, 1, end), ["S0", "S1", "S1!", last]);
+            assert_eq!(play(&mut roster, Pass::Deploy, 1, end), ["n0", "n1", "n1!", last]);
         }
     }
 
