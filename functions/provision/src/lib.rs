@@ -105,6 +105,9 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let worked = Session::work_on(&invocation, &run, &stack, async |session| {
         let mut records = session.record().await?;
         let config = invocation.runs.documents(&run).read::<RunConfig>().await?;
+        if action != Action::Apply {
+            invocation.runs.documents(&run).recall_locks().await;
+        }
         let acting = Box::pin(assume_role(session, &config, action, &mut records)).await?;
         let context = Context::new(session, acting, records.record.clone(), margin);
         let neighbours = config.stacks().into_iter().filter(|key| *key != session.key);

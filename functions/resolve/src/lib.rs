@@ -147,6 +147,7 @@ async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<
     // refuses what `prepare` would refuse.
     let prepared = prepared
         .unwrap_or_else(|| Prepared::new(&run.execution, &ReleasedExports::new(), BTreeMap::new()).into());
+    documents.recall_locks().await;
     let mut unplanned = read::stack(invocation, run, stack, &config, Lookups::default()).await?;
     let of_stack = prepared.of(unplanned.key());
     unplanned.recreate.clone_from(&of_stack.recreate);

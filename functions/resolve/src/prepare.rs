@@ -69,6 +69,7 @@ pub(crate) async fn deploy(
     let known = outlook.view.keep_foreign_exports(run.clone()).await?;
     let prepared = Prepared {
         moves: outlook.moves.decided,
+        locks: invocation.runs.documents(run).known_locks(),
         ..Prepared::new(&run.execution, &outlook.released, prepared)
     };
     let documents = invocation.runs.documents(&known);
@@ -183,7 +184,8 @@ pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stacks: &[StackR
         .map(|it| PreparedStack { warnings: it.warnings, ..PreparedStack::default() });
     let prepared =
         Prepared::new(&run.execution, &ReleasedExports::new(), keys.iter().map(id).zip(of).collect());
-    invocation.runs.documents(run).write(&prepared).await
+    let documents = invocation.runs.documents(run);
+    documents.write(&Prepared { locks: documents.known_locks(), ..prepared }).await
 }
 
 /// Refuses to hand a stack over that CloudFormation has not imported. Its consumers would be left without a producer.

@@ -42,6 +42,7 @@ async fn check(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<(
     else {
         return Ok(());
     };
+    documents.recall_locks().await;
     let mut found = View::new(invocation).dependents(&key, &removed).await?;
     if run.operation == RunOperation::Destroy && !found.dependents.is_empty() {
         // The consumers among the destroyed stacks are gone by now, unless they hold each other's resources in a circle.

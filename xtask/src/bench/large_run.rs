@@ -56,7 +56,11 @@ fn of_size(count: u32) -> Result<(Vec<Bill>, Vec<Row>), String> {
     let api = aws.api();
     let run = |machine: &str, input: &Value, error: Option<&str>| {
         let outcome = api.wait_at_most(&api.start_execution(machine, input)?, Duration::from_hours(1))?;
-        if outcome.error.as_deref() == error { Ok(()) } else { Err(format!("{machine}: {outcome}")) }
+        if outcome.error.as_deref() == error {
+            Ok(())
+        } else {
+            Err(format!("{machine}: {:.1000}", outcome.to_string()))
+        }
     };
     let (too_many, began) = (upload(&aws, LARGE + 1, "")?, Instant::now());
     run("cdkd-deploy", &json!({ "assembly": too_many }), Some("InvalidInput"))?;

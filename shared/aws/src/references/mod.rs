@@ -538,7 +538,7 @@ impl<'a> View<'a> {
                     }
                     (key.clone(), lock)
                 });
-                concurrently(UNLIMITED, reads).await
+                concurrently(crate::store::estate::IN_FLIGHT, reads).await
             })
             .await;
         let held = locks

@@ -11,8 +11,9 @@ use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::run::documents::config::{RunConfig, StackConfig};
 use cdkd_core::run::planning::stack::{PlannedStack, StackInputs};
+use cdkd_core::run::queue::roster::Roster;
 use cdkd_core::run::reports::constructs::Constructs;
-use cdkd_core::run::steps::prepare::ForeignExports;
+use cdkd_core::run::steps::prepare::{ForeignExports, Prepared};
 use cdkd_core::run::steps::resolve::PlanDocument;
 use cdkd_core::run::{self, Document, Run, StackRef};
 use cdkd_core::state::tree::key_of;
@@ -107,6 +108,21 @@ impl RunDocuments<'_> {
             return Ok(None);
         }
         self.read().await.map(Some)
+    }
+
+    /// Returns what [`Prepared::locks`] has to say after a scan.
+    pub fn known_locks(&self) -> Vec<String> {
+        let is_large = self.run.documents.contains_key(Roster::NAME);
+        self.runs.aws.known_locks.borrow().iter().filter(|_| is_large).cloned().collect()
+    }
+
+    /// Tells later scans of this process which locks `prepare` has read. Without that, they read them again.
+    pub async fn recall_locks(&self) {
+        if self.run.documents.contains_key(Roster::NAME)
+            && let Ok(Some(prepared)) = Box::pin(self.read_if_written::<Prepared>()).await
+        {
+            self.runs.aws.known_locks.borrow_mut().extend(prepared.locks.iter().cloned());
+        }
     }
 
     /// Reads the names by which people know the resources of the run.

@@ -26,6 +26,9 @@ pub struct Prepared {
     /// The moves to make before the first stack is deployed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<Move>,
+    /// In a large run: the `ETag`s of locks that belong to executions. The scans of its stacks need not read them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub locks: Vec<String>,
 }
 
 document!(Prepared, "prepared.json", execution);
@@ -70,7 +73,13 @@ impl Prepared {
             region: key.region.clone(),
             export: export.clone(),
         });
-        Self { execution: execution.to_owned(), released: released.collect(), stacks, moves: Vec::new() }
+        Self {
+            execution: execution.to_owned(),
+            released: released.collect(),
+            stacks,
+            moves: Vec::new(),
+            locks: Vec::new(),
+        }
     }
 
     pub fn released(&self) -> ReleasedExports {
