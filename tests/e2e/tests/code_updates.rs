@@ -144,6 +144,10 @@ fn a_version_with_its_alias_and_a_definition_change_directly_and_are_rolled_back
         assert_eq!(listed["Versions"].as_array().unwrap().len(), 2, "one beside $LATEST: {listed}");
     };
 
+    // A weight that was set by hand would keep the old version live, and from being deleted.
+    let weights = json!({ "RoutingConfig": { "AdditionalVersionWeights": { "1": 0.9 } } }).to_string();
+    let alias = format!("/2015-03-31/functions/{function}/aliases/live");
+    api.rest_ok("lambda", http::Method::PUT, &alias, &[], weights.as_bytes()).unwrap();
     let (mark, lost) = (world.mark(), world.rule(Rule::on("lambda", "PublishVersion").nth(1).drop_after()));
     world.deploy(Stack::with(stack, &resources(2)));
     let calls = world.mutations(mark);

@@ -13,7 +13,7 @@ use crate::lifecycle::resources::{SEND, allow, allow_service, resource, trust};
 fn named_resources_work_if_they_are_made_again_right_after_their_deletes() {
     let (world, name) = (world(), "Lingering");
     let (api, queue) = (world.aws.api(), json!({ "Fn::GetAtt": ["Queue", "Arn"] }));
-    let resources = json!({
+    let mut resources = json!({
         "Queue": resource(QUEUE, &json!({ "QueueName": "lingering" })),
         "Topic": resource("AWS::SNS::Topic", &json!({ "TopicName": "lingering" })),
         "OfQueue": resource("AWS::SQS::QueuePolicy", &json!({
@@ -29,6 +29,8 @@ fn named_resources_work_if_they_are_made_again_right_after_their_deletes() {
             "ScheduleExpression": "rate(1 day)", "Targets": [{ "Id": "Queue", "Arn": queue }, { "Id": "Topic", "Arn": { "Ref": "Topic" } }],
         })),
     });
+    // It goes with its topic.
+    resources["Subscription"]["DeletionPolicy"] = json!("Retain");
     let mark = world.mark();
     world.deploy(Stack::with(name, &resources));
     world.change_settings(&json!({ "deletion_delay": 2 }));

@@ -290,6 +290,8 @@ impl Terminal {
         lines.extend(error.diagnosis().map(|line| format!("  | {line}")));
         lines
             .extend(error.hint.as_ref().map(|hint| format!("{}: {hint}", self.paint(Color::Yellow, "hint"))));
+        let rollback = error.details.get("rollback").and_then(|cause| cause["message"].as_str());
+        lines.extend(rollback.map(|why| format!("The rollback has failed too: {why}")));
         lines.extend(error.other_failures().map(str::to_owned));
         if Code::ALL.iter().any(|code| code.name() == error.code) {
             lines.push(self.paint(Color::Gray, &format!("`cdkdctl explain {}` says more", error.code)));

@@ -123,8 +123,12 @@ pub fn kept_by_aws(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<
     let is_kept = |path: &&PropertyPath| {
         let is_part = path.segments().len() > 1;
         let has_successor = schema.write_only.iter().any(|other| other.top() == path.top() && is_set(other));
+        // Each form of a definition replaces the others.
+        let is_definition =
+            facts(&schema.type_name).definition.is_some_and(|(prefix, _)| path.top().starts_with(prefix));
         path.first(before).is_some()
             && !has_successor
+            && !is_definition
             && !(is_part && (desired.get(path.top()).is_none() || path.segments().iter().any(|it| it == "*")))
             && reset(&schema.type_name, path.top(), desired).is_none()
     };
@@ -465,6 +469,11 @@ mod tests {
             patch(&machine, before, desired).iter().map(name).collect()
         };
         let text = |substituted: &str| of("DefinitionString", substituted, "r");
+        let machine = crate::schema::lookup("AWS::StepFunctions::StateMachine").unwrap();
+        assert_eq!(
+            kept_by_aws(&machine, &of("Definition", "a", "r"), &json!({"DefinitionString": "{}"})),
+            [""; 0]
+        );
         assert_eq!(paths(&text("a"), &text("b")), ["add DefinitionSubstitutions", "add DefinitionString"]);
         let whole =
             ["add Definition", "add DefinitionSubstitutions", "add RoleArn", "remove DefinitionString"];

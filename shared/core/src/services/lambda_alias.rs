@@ -19,6 +19,8 @@ pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<Map<Str
     let input = json!({
         "FunctionName": function, "Name": name, "FunctionVersion": change.desired["FunctionVersion"],
         "Description": text(change.desired, "Description"),
+        // Weights that somebody has set by hand would keep old code live.
+        "RoutingConfig": { "AdditionalVersionWeights": {} },
     });
     change_existing(calls, "UpdateAlias", input).map(|_| Map::new())
 }

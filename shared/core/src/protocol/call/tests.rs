@@ -553,5 +553,6 @@ fn each_error_of_a_direct_call_is_retried_or_listed_as_final() {
     }
     assert!(is_retried("ValidationException", "Rule can't be deleted since it has targets."));
     assert!(is_retried("InvalidParameterValueException", "Your request has been throttled by EC2"));
+    assert!(is_retried("InvalidRequest", "The function is currently in the following state: Pending"));
     assert!(is_retried("LimitExceededException", "Rate exceeded"));
 }

@@ -97,6 +97,8 @@ const CONFLICTS: &[&str] = &[
     "conflicting conditional operation",
     "conflicting operation is currently in progress",
     "currently being altered",
+    // A new function takes no alias or permission yet.
+    "currently in the following state: pending",
     // SQS holds the name of a deleted queue for a minute.
     "queuedeletedrecently",
     "after deleting a queue",
