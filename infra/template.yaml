@@ -476,6 +476,11 @@ Resources:
                 Resource: !Sub
                   - arn:${AWS::Partition}:s3:::${Bucket}/*
                   - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
+              # A stack that was given back to CloudFormation still uses its assets.
+              - Sid: UsersOfAssets
+                Effect: Allow
+                Action: [cloudformation:DescribeStacks, cloudformation:ListStacks, cloudformation:GetTemplate]
+                Resource: "*"
               - Sid: Markers
                 Effect: Allow
                 Action: s3:PutObject
@@ -2597,6 +2602,11 @@ Resources:
                 Resource: !Sub
                   - arn:${AWS::Partition}:s3:::${Bucket}/*
                   - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
+              # A stack that was given back to CloudFormation still uses its assets.
+              - Sid: UsersOfAssets
+                Effect: Allow
+                Action: [cloudformation:DescribeStacks, cloudformation:ListStacks, cloudformation:GetTemplate]
+                Resource: "*"
               - Sid: Marks
                 Effect: Allow
                 Action: [s3:PutObject, s3:DeleteObject, s3:DeleteObjectVersion]

@@ -108,7 +108,7 @@ fn kept(made: MadeStorage, storage: &Storage) -> String {
     }
 }
 
-/// Refuses while something may still need the storage: a record that names it, a record that cannot be read,
+/// Refuses while something may still need the storage: a record or a stack of CloudFormation that names it, a record that cannot be read,
 /// or a run in progress. With `all`, the state bucket is to be deleted too. Every record and the asset
 /// storage of every other region need it.
 async fn refuse_if_used(
@@ -172,7 +172,18 @@ async fn refuse_if_used(
         }
     }
     if users.is_empty() {
-        return Ok(());
+        let stacks = invocation.cloudformation.users_of(region, storage).await?;
+        let shown: Vec<String> = stacks.into_keys().take(SHOWN).collect();
+        if shown.is_empty() {
+            return Ok(());
+        }
+        let message =
+            format!("stacks of CloudFormation refer to the asset storage of {region}: {}", shown.join(", "));
+        return refuse(
+            message,
+            shown,
+            "deploy them with `cdk deploy`, which moves them to the storage of `cdk bootstrap`",
+        );
     }
     let shown = users.iter().take(SHOWN).cloned().collect::<Vec<_>>();
     refuse(

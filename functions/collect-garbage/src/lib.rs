@@ -79,13 +79,15 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
     };
     let storage = &marker.storage;
     invocation.assets.check_storage(&region, storage, true).await?;
-    let Some(used) = invocation.garbage.used_hashes(margin).await? else {
+    let Some(mut used) = invocation.garbage.used_hashes(margin).await? else {
         return Ok(json!({
             "message": "Not done yet: invoke the function again with the same payload. It continues from here.",
             "done": false,
         }));
     };
     let assets = list(&invocation, &region, storage).await?;
+    // A release lets CloudFormation import a stack before cdkd forgets it. In this order, one of the two shows its assets.
+    used.extend(invocation.cloudformation.users_of(&region, storage).await?.into_values().flatten());
     let protection = Protection { used: &used, keep: &payload.keep, older_than, now };
     let reasons: Vec<Option<Reason>> = assets.iter().map(|asset| protection.reason(asset)).collect();
     let unused: Vec<&StoredAsset> =

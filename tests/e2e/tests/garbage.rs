@@ -196,3 +196,24 @@ fn u2_storage_that_cdkd_has_not_made_is_not_cleaned() {
     let answer = collect(&world, &json!({"region": "il-central-1"})).unwrap();
     assert_eq!((&answer["done"], &answer["counts"]), (&json!(true), &json!({})), "{answer}");
 }
+
+#[test]
+fn the_assets_of_a_released_stack_stay_as_long_as_cloudformation_has_it() {
+    let (world, region) = (world(), "ap-southeast-4");
+    let (api, far) = (world.aws.api(), world.aws.api().in_region(region));
+    api.invoke("cdkd-bootstrap", &json!({"region": region})).unwrap();
+    let bucket = format!("cdkd-assets-{ACCOUNT}-{region}");
+    far.put_object(&bucket, &format!("{}.zip", hash('a')), b"content").unwrap();
+    let stack = stack_with(&format!("s3://{bucket}/{}.zip", hash('a')));
+    world.deploy(stack.environment(&format!("aws://{ACCOUNT}/{region}")));
+    let (is_released, output) = crate::release::release(&world, &["Garbage", "--region", region, "--yes"]);
+    assert!(is_released, "{output}");
+
+    let found = || reasons(&world, &collect(&world, &json!({"region": region})).unwrap());
+    assert_eq!(found(), ["a.zip inUse"]);
+    let refusal = api.invoke("cdkd-bootstrap", &json!({"action": "destroy", "region": region})).unwrap_err();
+    assert!(refusal.to_string().contains("stacks of CloudFormation refer"), "{refusal}");
+    far.query(cdkd_test_support::Query::CloudFormation, "DeleteStack", &[("StackName", "Garbage")]).unwrap();
+    assert_eq!(crate::adopt::settled(&far, "Garbage"), None);
+    assert_eq!(found(), ["a.zip marked"]);
+}

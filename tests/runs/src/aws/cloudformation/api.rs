@@ -91,6 +91,13 @@ pub fn answer(account: &Account, form: &Form, is_of_function: bool) -> Result<Va
             "Parameters": [{ "ParameterKey": "StatePrefix", "ParameterValue": "cdkd" }],
             "Outputs": [{ "OutputKey": "StateBucket", "OutputValue": STATE_BUCKET }],
         }] }),
+        "DescribeStacks" if given.is_empty() => {
+            let all = stacks
+                .by_name
+                .iter()
+                .map(|(name, stack)| description(name, stack, false)["Stacks"][0].take());
+            json!({ "Stacks": all.collect::<Value>() })
+        }
         "DescribeStacks" => description(name, stack?, is_busy),
         "GetTemplate" => json!({ "TemplateBody": stack?.template.to_string() }),
         "GetStackPolicy" => json!({ "StackPolicyBody": stack?.policy }),
