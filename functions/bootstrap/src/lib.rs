@@ -1,8 +1,8 @@
 //! `cdkd-bootstrap` creates, describes and removes the state bucket and the asset storage of a region.
 //! Nothing else creates asset storage or a marker (rule A21).
 //!
-//! The input is `{region?, action?: "create" | "info" | "destroy", assets?, assetBucket?, containerRepo?,
-//! blobMounting?, force?, dryRun?, includeStateBucket?}`. `docs/contracts.md` describes the responses.
+//! The input is `{region?, action?: "create" | "info" | "destroy", assets?, useCdkBootstrapAssets?, assetBucket?,
+//! containerRepo?, blobMounting?, force?, dryRun?, includeStateBucket?}`. `docs/contracts.md` describes the responses.
 //!
 //! A create can be repeated: it keeps what exists and adds what is missing. It writes the marker last, so the
 //! next run continues the work of one that died.
@@ -30,6 +30,9 @@ pub(crate) struct Payload {
     #[serde(default)]
     action: Action,
     assets: Option<bool>,
+    /// The same as `assets: false`, and runs give no notice about `cdk gc`.
+    #[serde(default)]
+    use_cdk_bootstrap_assets: bool,
     asset_bucket: Option<String>,
     container_repo: Option<String>,
     /// Whether the repositories of the region are to share layers.
@@ -55,8 +58,11 @@ enum Action {
 /// Handles one request. The module documentation describes the input.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let warnings = check_fields(&payload, &forms::BOOTSTRAP)?;
-    let payload: Payload = parse_payload(payload, "bootstrap")
+    let mut payload: Payload = parse_payload(payload, "bootstrap")
         .map_err(|error| error.hint("`action` is `create`, `info` or `destroy`"))?;
+    if payload.use_cdk_bootstrap_assets {
+        payload.assets = Some(false);
+    }
     let region: Region =
         payload.region.as_deref().map_or_else(|| Ok(invocation.settings.region.clone()), str::parse)?;
     if region.partition() != invocation.settings.region.partition() {
@@ -110,6 +116,9 @@ async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> 
         "settings": settings,
     });
     if payload.assets == Some(false) {
+        if payload.use_cdk_bootstrap_assets && marker.is_none() {
+            invocation.assets.opt_out(region).await?;
+        }
         let mode = if marker.is_some() { "stays on" } else { "is off" };
         response["message"] = json!(format!(
             "Asset storage {mode} for {region}: only the state bucket was set up, because of `assets: false`."

@@ -9,11 +9,12 @@ use cdkd_aws::Invocation;
 use cdkd_aws::edge::large_runs::with_roster;
 use cdkd_aws::edge::{parse_payload, respond};
 use cdkd_aws::tasks::{UNLIMITED, concurrently, try_concurrently};
+use cdkd_core::assets::mode::{adoption_notice, gc_notice};
 use cdkd_core::assets::table::Storage;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::run::documents::assembly::AssemblyDocument;
 use cdkd_core::run::documents::assets::{Assets, StackAssets, UnpublishedAssets};
-use cdkd_core::run::documents::config::{StackConfig, Task};
+use cdkd_core::run::documents::config::{RunConfig, StackConfig, Task};
 use cdkd_core::run::steps::finish::first_items;
 use cdkd_core::run::steps::rewrite::{AssetStorages, OwnStorage, rewrite, stacks_to_redirect};
 use cdkd_core::run::{Run, StackRef};
@@ -89,7 +90,12 @@ async fn write(
     let templates = stacks.iter_mut().flat_map(|stack| std::mem::take(&mut stack.templates)).collect();
     let mut config = assembly.config.clone();
     let with_assets = stacks.iter().filter(|stack| !stack.assets.is_empty());
-    config.notices.extend(storages.notices(with_assets.map(|stack| &stack.key)));
+    for region in storages.unprotected(with_assets.map(|stack| &stack.key)) {
+        if !invocation.assets.is_opted_out(region).await {
+            config.notices.push(gc_notice(region));
+        }
+    }
+    config.notices.extend(adoption_notices(invocation, run, &assembly.config).await?);
     config.warnings.extend(stacks.iter().flat_map(|stack| stack.warnings.iter().cloned()));
     let publish = write_assets(invocation, run, assembly, if run.dry_run { &[] } else { &stacks });
     let refused = stacks.iter().filter_map(|stack| Some((stack, stack.refused.as_ref()?)));
@@ -114,6 +120,20 @@ async fn write(
         notices: first_items(&config.notices),
         warnings: first_items(&config.warnings),
     })
+}
+
+/// Says of each adopted stack how many references to assets its next deploy will move.
+async fn adoption_notices(invocation: &Invocation, run: &Run, config: &RunConfig) -> Result<Vec<String>> {
+    let adopted = config.deploy()?.stacks.iter().filter(|stack| stack.adopted.is_some());
+    let notices = adopted.map(|stack| async move {
+        let key = RecordKey::new(stack.stack.clone(), stack.region.clone());
+        let documents = invocation.runs.documents(run);
+        let inputs = documents.inputs(config, &key).await?;
+        let notice = adoption_notice(&key, inputs.documents().map(|(_, template)| template));
+        let moves = notice.is_some() && invocation.assets.read_marker(&key.region).await?.is_some();
+        Ok::<_, Error>(notice.filter(|_| moves))
+    });
+    Ok(try_concurrently(IN_FLIGHT, notices).await?.into_iter().flatten().collect())
 }
 
 /// Reads the markers of the regions that may have storage of cdkd's own.

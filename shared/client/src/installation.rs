@@ -254,7 +254,11 @@ impl Client {
             Err(failure) if failure.status == Some(404) => false,
             Err(failure) => return Err(Error::of_failure(failure, &format!("read `{bucket}`"))),
         };
-        let response = self.invoke("cdkd-bootstrap", &json!({ "assets": is_pending && !declined })).await?;
+        let mut payload = json!({ "assets": is_pending && !declined });
+        if declined {
+            payload["useCdkBootstrapAssets"] = json!(true);
+        }
+        let response = self.invoke("cdkd-bootstrap", &payload).await?;
         if is_pending {
             let delete =
                 self.s3.delete_object().bucket(&bucket).key(UNFINISHED).expected_bucket_owner(&self.account);

@@ -413,3 +413,23 @@ fn a_stack_is_not_taken_over_if_cloudformation_would_change_its_resources() {
     put("1");
     assert_eq!(adopt(&world, &["AdoptLatest", "AdoptAbove"]).word(), "deployed");
 }
+
+#[test]
+fn an_adoption_says_how_many_references_to_assets_the_next_deploy_moves() {
+    let (world, region) = (world(), "ap-southeast-7");
+    world.aws.api().invoke("cdkd-bootstrap", &json!({ "region": region })).unwrap();
+    let address = json!({ "Fn::Sub": "s3://cdk-hnb659fds-assets-${AWS::AccountId}-${AWS::Region}/a.zip" });
+    let app = App::from(Stack::with("AdoptAssets", &json!({ "P": cdkd_e2e::setting(&address) })));
+    deploy_with_cloudformation(
+        &world.aws.api().in_region(region),
+        &app,
+        &[("AdoptAssets", "AdoptAssets.template.json")],
+    );
+    let run =
+        world.run("cdkd-deploy", &json!({ "adopt": true, "stacks": ["AdoptAssets"], "region": region }));
+    assert!(
+        run.output()["notices"].to_string().contains("has 1 reference to the storage"),
+        "{}",
+        run.outcome
+    );
+}

@@ -497,3 +497,17 @@ fn a_missing_source_stops_the_run_before_a_lock_is_taken() {
     let lock = format!("cdkd/Gone/{}/lock.json", region.name);
     assert_eq!(world.aws.api().list_versions(world.aws.state_bucket(), &lock).unwrap(), []);
 }
+
+#[test]
+fn a22_a_region_that_stays_with_cdk_bootstrap_on_purpose_gets_no_notice() {
+    let world = world();
+    let region = Region::new(&world, "ap-southeast-5");
+    let has_notice = || notices(&world.deploy(app("Silent", &region))).iter().any(|it| it.contains("cdk gc"));
+    assert!(has_notice());
+    let mut bootstrap = world.aws.api().cdkdctl().unwrap();
+    assert!(
+        bootstrap.args(["bootstrap", "ap-southeast-5", "--no-assets"]).output().unwrap().status.success()
+    );
+    assert!(!has_notice());
+    assert_eq!(region.published(&cdk_bucket("ap-southeast-5")), [format!("{HASH}.json")]);
+}

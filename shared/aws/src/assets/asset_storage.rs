@@ -40,6 +40,20 @@ impl AssetStorage {
         found.map(|object| Marker::parse(&object.body, region)).transpose()
     }
 
+    /// Whether somebody has said that a region stays with the storage of `cdk bootstrap`. If S3 does not tell, nobody has.
+    pub async fn is_opted_out(&self, region: &Region) -> bool {
+        matches!(
+            self.aws.store.get(&self.settings.state_bucket, &marker::opt_out_key(region)).await,
+            Ok(Some(_))
+        )
+    }
+
+    /// Notes that a region stays with the storage of `cdk bootstrap`.
+    pub async fn opt_out(&self, region: &Region) -> Result<()> {
+        let key = marker::opt_out_key(region);
+        self.aws.store.put(&self.settings.state_bucket, &key, Vec::new(), Condition::Always).await.map(drop)
+    }
+
     /// Writes the marker of a region that has none.
     ///
     /// Fails with `StateConflict` if another run has written one with other names in the meantime.

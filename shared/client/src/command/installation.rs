@@ -77,7 +77,11 @@ impl Install {
             for line in commands(&client, &package, options, is_first) {
                 print::command(output, terminal, &line);
             }
-            let bootstrap = json!({ "assets": !self.no_assets });
+            let bootstrap = if self.no_assets {
+                json!({ "assets": false, "useCdkBootstrapAssets": true })
+            } else {
+                json!({ "assets": true })
+            };
             print::invoke(output, terminal, "cdkd-bootstrap", &bootstrap);
             return Ok(());
         }

@@ -12,6 +12,7 @@ use crate::{Output, print};
 const FUNCTION: &str = "cdkd-bootstrap";
 
 #[derive(Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub struct Bootstrap {
     /// The region; defaults to the region of the installation
     region: Option<String>,
@@ -24,6 +25,9 @@ pub struct Bootstrap {
     /// Also applies the settings to existing storage
     #[arg(long, short)]
     force: bool,
+    /// Creates no storage, and silences the notice about `cdk gc` for the region
+    #[arg(long, conflicts_with_all = ["asset_bucket", "container_repo", "destroy"])]
+    no_assets: bool,
     /// Deletes the storage of the region, unless a stack uses it
     #[arg(long, conflicts_with_all = ["asset_bucket", "container_repo", "force"])]
     destroy: bool,
@@ -37,6 +41,7 @@ impl Bootstrap {
         let mut payload = json!({
             "action": self.destroy.then_some("destroy"), "region": self.region, "assetBucket": self.asset_bucket,
             "containerRepo": self.container_repo, "force": self.force.then_some(true),
+            "assets": self.no_assets.then_some(false), "useCdkBootstrapAssets": self.no_assets.then_some(true),
         });
         payload.as_object_mut().into_iter().for_each(|fields| fields.retain(|_, value| !value.is_null()));
         let asks = self.destroy && !self.yes && !output.print;

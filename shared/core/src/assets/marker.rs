@@ -20,6 +20,11 @@ pub fn key(region: &Region) -> String {
     format!("{PREFIX}{region}.json")
 }
 
+/// Returns the key of the empty object which says that a region stays with the storage of `cdk bootstrap` on purpose.
+pub fn opt_out_key(region: &Region) -> String {
+    format!("{PREFIX}{region}.no-assets")
+}
+
 /// The prefix of the keys of all markers.
 pub const PREFIX: &str = "cdkd-bootstrap/";
 

@@ -3,11 +3,13 @@
 //!
 //! This is meant for apps that CloudFormation deploys too (`docs/assets.md`).
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
+use super::table::is_qualifier;
 use crate::error::{Code, Error, Result};
 use crate::json::to_utf8;
-use crate::name::Region;
+use crate::name::{RecordKey, Region};
+use crate::text::several;
 
 /// The file at the root of the upload that may contain the setting.
 pub const CDK_JSON: &str = "cdk.json";
@@ -44,13 +46,68 @@ pub fn gc_notice(region: &Region) -> String {
     format!(
         "assets of {region} are in the storage of `cdk bootstrap`, where `cdk gc` deletes what no \
          CloudFormation stack uses: run `cdkdctl bootstrap {region}` to create storage of cdkd's own, or \
-         set `useCdkBootstrapAssets` to keep them there"
+         add `--no-assets` to keep them there"
     )
+}
+
+/// Returns the notice for an adopted stack whose resources refer to the storage of `cdk bootstrap`, in a region that has
+/// storage of cdkd's own. `templates` are those of the stack and its nested stacks.
+pub fn adoption_notice<'t>(key: &RecordKey, templates: impl Iterator<Item = &'t [u8]>) -> Option<String> {
+    let of_template = |template: Value| -> usize {
+        let resources = template["Resources"].as_object().into_iter().flat_map(Map::values);
+        resources.map(|resource| references(&resource["Properties"])).sum()
+    };
+    let count: usize = templates.filter_map(|it| serde_json::from_slice(it).ok()).map(of_template).sum();
+    (count > 0).then(|| {
+        format!(
+            "{key} has {} to the storage of `cdk bootstrap`, which its next deploy moves to that of cdkd: deploy it before \
+             anybody runs `cdk gc`",
+            several(count, "reference")
+        )
+    })
+}
+
+/// Counts the texts that name storage of `cdk bootstrap`. cdkd does not use the address of a nested stack's template.
+fn references(value: &Value) -> usize {
+    let begins_storage = |rest: &str| {
+        let qualifier = rest.split_once("-assets-").map(|(start, _)| start.trim_end_matches("-container"));
+        qualifier.is_some_and(is_qualifier)
+    };
+    match value {
+        Value::String(text) => usize::from(text.split("cdk-").skip(1).any(begins_storage)),
+        Value::Array(items) => items.iter().map(references).sum(),
+        Value::Object(fields) => {
+            fields.iter().filter(|(name, _)| *name != "TemplateURL").map(|(_, field)| references(field)).sum()
+        }
+        _ => 0,
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_adoption_counts_the_references_to_bootstrap_storage() {
+        let notice = |properties: Value| {
+            let template = serde_json::json!({"Resources": {"It": {"Properties": properties}}}).to_string();
+            adoption_notice(
+                &RecordKey::parse("Shop", "eu-west-1").unwrap(),
+                [template.as_bytes()].into_iter(),
+            )
+        };
+        let bucket = "cdk-hnb659fds-assets-${AWS::AccountId}-${AWS::Region}";
+        let found = notice(
+            serde_json::json!({"Code": {"Fn::Sub": bucket}, "Images": ["h/cdk-own-container-assets-1-r:a"]}),
+        );
+        assert!(found.is_some_and(|it| it.contains("has 2 references")));
+        assert_eq!(
+            notice(
+                serde_json::json!({"TemplateURL": bucket, "Own": "cdkd-assets-1-r", "Text": "cdk-is fun -assets-"})
+            ),
+            None
+        );
+    }
 
     #[test]
     fn a22_the_option_wins_over_the_file() {

@@ -404,10 +404,13 @@ pub(crate) fn bootstrap_environment(kind: StorageKind, name: &str) -> Option<(&s
     };
     let (qualifier, environment) = name.strip_prefix("cdk-")?.rsplit_once(tail)?;
     let (account, region) = environment.split_once('-')?;
-    let is_qualifier = (1..=10).contains(&qualifier.len())
-        && qualifier.bytes().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'_' || c == b'-');
     let is_account = account.len() == 12 && account.bytes().all(|c| c.is_ascii_digit());
-    (is_qualifier && is_account && region.parse::<Region>().is_ok()).then_some((account, region))
+    (is_qualifier(qualifier) && is_account && region.parse::<Region>().is_ok()).then_some((account, region))
+}
+
+pub(crate) fn is_qualifier(text: &str) -> bool {
+    (1..=10).contains(&text.len())
+        && text.bytes().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'_' || c == b'-')
 }
 
 impl MovedAssets for AssetRedirections {

@@ -22,6 +22,7 @@ pub const BOOTSTRAP: Form = form("the payload of `cdkd-bootstrap`", || {
         "action",
         "region",
         "assets",
+        "useCdkBootstrapAssets",
         "assetBucket",
         "containerRepo",
         "blobMounting",

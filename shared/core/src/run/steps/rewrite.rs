@@ -8,7 +8,6 @@ use serde_json::Value;
 use crate::assembly::glob::glob_matches;
 use crate::assets::collect::{Destination, collect};
 use crate::assets::images::collect_images;
-use crate::assets::mode::gc_notice;
 use crate::assets::rewrite::Constants;
 use crate::assets::table::{
     AssetRedirections, DeployTarget, Keys, Storage, StorageKind, bootstrap_environment, keys,
@@ -136,12 +135,11 @@ impl<'a> AssetStorages<'a> {
         Error::all(errors.collect())
     }
 
-    /// Returns a notice for each region whose assets `cdk gc` may delete (rule A22). `publishing` are the
-    /// stacks that publish assets.
-    pub fn notices<'k>(&self, publishing: impl IntoIterator<Item = &'k RecordKey>) -> Vec<String> {
+    /// Returns the regions whose assets `cdk gc` may delete (rule A22). `publishing` are the stacks that publish assets.
+    pub fn unprotected<'k>(&self, publishing: impl IntoIterator<Item = &'k RecordKey>) -> Vec<&'k Region> {
         let regions: BTreeSet<&Region> = publishing.into_iter().map(|key| &key.region).collect();
         let without_marker = |region: &&Region| matches!(self.storages.get(*region), Some(None));
-        regions.into_iter().filter(without_marker).map(gc_notice).collect()
+        regions.into_iter().filter(without_marker).collect()
     }
 }
 
@@ -291,15 +289,14 @@ mod tests {
             (false, vec![]),
         ];
         assert_eq!(found.collect::<Vec<_>>(), expected);
-        let notices = storages.notices(&stacks);
-        assert!(notices.len() == 1 && notices[0].contains("us-east-1"), "{notices:?}");
+        assert_eq!(storages.unprotected(&stacks), [&"us-east-1".parse::<Region>().unwrap()]);
 
         // An app that stays with the storage of `cdk bootstrap` needs no marker. It gets no notice, because
         // its users know the danger.
         assembly.use_cdk_bootstrap_assets = true;
         assert!(stacks_to_redirect(&assembly, &account).is_empty());
         let storages = AssetStorages::new(&assembly, &account, BTreeMap::new(), OwnStorage::default());
-        assert_eq!(storages.notices(&stacks), [""; 0]);
+        assert_eq!(storages.unprotected(&stacks).len(), 0);
     }
 
     #[test]
