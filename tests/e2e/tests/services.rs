@@ -686,3 +686,30 @@ fn p12_a_database_that_is_protected_stays_on_record() {
     let there = world.aws.api().query(Query::Rds, "DescribeDBInstances", &[("DBInstanceIdentifier", &db)]);
     assert!(there.is_ok());
 }
+
+#[test]
+fn a_resource_is_recreated_in_the_way_that_the_flag_names() {
+    let world = world();
+    let app = cdkd_e2e::App::from(Stack::with("Ways", &json!({ "Q": { "Type": QUEUE } })));
+    let zip = world.aws.folder().join("ways.zip");
+    std::fs::write(&zip, app.zip()).unwrap();
+    world.deploy(app);
+    for (flag, create) in
+        [("--recreate-via-cc-api", "CreateResource"), ("--recreate-via-sdk-provider", "CreateQueue")]
+    {
+        let (old, mark) = (world.physical_id("Ways", "Q"), world.mark());
+        let output = world
+            .aws
+            .api()
+            .cdkdctl()
+            .unwrap()
+            .arg("deploy")
+            .arg(&zip)
+            .args([flag, "Q", "--yes"])
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+        assert!(world.mutations(mark)[0].starts_with(create), "{:?}", world.mutations(mark));
+        assert_eq!([old, world.physical_id("Ways", "Q")].map(|url| world.queue_lives(&url)), [false, true]);
+    }
+}

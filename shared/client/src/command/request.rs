@@ -72,6 +72,12 @@ pub struct PlanArguments {
     /// Replaces a resource even if it has not changed
     #[arg(long, value_name = "PATH | LOGICAL_ID")]
     recreate: Vec<String>,
+    /// The same, and the whole deploy goes through Cloud Control instead of direct calls
+    #[arg(long, value_name = "PATH | LOGICAL_ID")]
+    recreate_via_cc_api: Vec<String>,
+    /// The same as `--recreate`, which calls the service directly where cdkd can
+    #[arg(long, value_name = "PATH | LOGICAL_ID", conflicts_with = "recreate_via_cc_api")]
+    recreate_via_sdk_provider: Vec<String>,
     /// Refuses to delete or replace resources that hold data
     #[arg(long)]
     refuse_data_loss: bool,
@@ -190,7 +196,8 @@ impl PlanArguments {
             adopt: (!self.existing.is_empty()).then(|| Adoption::Resources(by_name(&self.existing))),
             parameters: by_name(&self.parameters),
             move_resources: moves(&self.moves)?,
-            recreate: self.recreate.clone(),
+            recreate: [&self.recreate[..], &self.recreate_via_cc_api, &self.recreate_via_sdk_provider]
+                .concat(),
             allow_data_loss: self.allow_data_loss.clone(),
             stack_tags: if self.tags.is_empty() {
                 self.selection.of.app()?.settings.tags()?
@@ -201,6 +208,7 @@ impl PlanArguments {
             ..StartDeploy::default()
         };
         input.options.previous_parameters = !self.no_previous_parameters;
+        input.options.service_calls = self.recreate_via_cc_api.is_empty();
         input.options.cfn_fallback = !self.no_cfn_fallback;
         if self.update_consumers {
             input.options.on_export_change = OnExportChange::Follow;
