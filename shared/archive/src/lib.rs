@@ -66,6 +66,31 @@ impl Archive {
         Ok(Self { entries })
     }
 
+    /// Reads the files of a zip archive. Their names cannot lead out of a folder, and a link becomes a file.
+    pub fn of_zip(zip: &[u8]) -> Result<Self> {
+        let read = || -> std::result::Result<Self, Box<dyn std::error::Error>> {
+            let (archive, mut files) = (rawzip::ZipArchive::from_slice(zip)?, Self::default());
+            let mut entries = archive.entries();
+            while let Some(entry) = entries.next_entry()? {
+                if entry.is_dir() {
+                    continue;
+                }
+                let (stored, mut content) = (archive.get_entry(entry.wayfinder())?, Vec::new());
+                let mut reader: Box<dyn io::Read> =
+                    if entry.compression_method() == CompressionMethod::DEFLATE {
+                        Box::new(stored.verifying_reader(flate2::bufread::DeflateDecoder::new(stored.data())))
+                    } else {
+                        Box::new(stored.verifying_reader(stored.data()))
+                    };
+                reader.read_to_end(&mut content)?;
+                let mode = if entry.mode().value() & 0o111 == 0 { 0o644 } else { 0o755 };
+                files.add(entry.file_path().try_normalize()?.as_ref(), mode, content);
+            }
+            Ok(files)
+        };
+        read().map_err(|error| Error(format!("the zip archive cannot be read: {error}")))
+    }
+
     /// Adds a file with a Unix mode, such as `0o755`.
     pub fn add(&mut self, name: &str, mode: u32, content: Vec<u8>) {
         self.entries.insert(name.to_owned(), (mode, content));

@@ -25,6 +25,7 @@ mod profile;
 mod release;
 mod resources;
 mod runs;
+mod secrets;
 mod stacks;
 mod upload;
 

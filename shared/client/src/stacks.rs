@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_core::Code;
+use cdkd_core::assets::marker::{self, Marker};
 use cdkd_core::assets::own_storage;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::export_state::lock_of;
@@ -85,6 +86,16 @@ impl Client {
                 Err(Error::of(Code::AmbiguousStack, message).hint("add `--region`"))
             }
         }
+    }
+
+    /// Returns the repository for images that the marker of a region names, if it has one.
+    ///
+    /// # Errors
+    /// Fails if the marker cannot be read.
+    pub async fn asset_repository(&self, region: &Region) -> Result<Option<String>> {
+        let storage = self.state_storage().await?;
+        let body = self.object_of(&storage.s3, &storage.bucket, &marker::key(region)).await?;
+        Ok(body.map(|body| Marker::parse(&body, region)).transpose()?.map(|marker| marker.storage.repository))
     }
 
     /// Reads the record of a stack.

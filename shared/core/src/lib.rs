@@ -16,6 +16,7 @@ mod html;
 pub mod input;
 pub mod json;
 pub mod lifecycle;
+pub mod local;
 pub mod name;
 pub mod plan;
 pub mod protocol;

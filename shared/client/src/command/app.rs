@@ -25,13 +25,13 @@ use crate::terminal::Terminal;
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
 pub struct AppOptions {
     /// The command that runs the app, or its cloud assembly; defaults to `app` in `cdk.json`
-    #[arg(long, short, value_name = "COMMAND | FOLDER")]
+    #[arg(long, short, global = true, value_name = "COMMAND | FOLDER")]
     pub app: Option<String>,
     /// A context value for the app
-    #[arg(long, short, value_name = "KEY=VALUE")]
+    #[arg(long, short, global = true, value_name = "KEY=VALUE")]
     context: Vec<String>,
     /// The folder into which the app is synthesized; by default `cdk.out`
-    #[arg(long, short, value_name = "FOLDER")]
+    #[arg(long, short, global = true, value_name = "FOLDER")]
     output: Option<PathBuf>,
 }
 
@@ -223,7 +223,7 @@ fn conflict(argument: &str, assembly: &Path) -> Error {
     Error::of(Code::InvalidInput, message).hint("name the folder of the app instead")
 }
 
-fn on_path(name: &str) -> Option<PathBuf> {
+pub fn on_path(name: &str) -> Option<PathBuf> {
     let folders = env::var_os("PATH")?;
     env::split_paths(&folders).map(|folder| folder.join(name)).find(|program| program.is_file())
 }

@@ -18,6 +18,7 @@ mod find_package;
 mod follow;
 mod installation;
 mod interrupt;
+mod local;
 mod merge;
 mod outputs;
 mod plan;
@@ -121,6 +122,8 @@ enum Command {
     Adopt(adopt::Adopt),
     /// Returns stacks to CloudFormation, or stops managing resources
     Release(release::Release),
+    /// Runs a function, a task or any command on this machine
+    Local(local::Local),
     /// Lists the deployed stacks
     Status,
     /// Shows the outputs of a stack
@@ -168,7 +171,7 @@ async fn main() -> ExitCode {
     let arguments = parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
     let terminal = Terminal::new(&arguments.output);
     match Box::pin(run(arguments.command, arguments.output, &terminal)).await {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(code) => code,
         Err(error) => {
             terminal.show_error(&error);
             ExitCode::FAILURE
@@ -204,11 +207,12 @@ fn profile(command: &Command, given: Option<String>) -> Result<Option<String>> {
     Settings::of(named.as_deref().unwrap_or(Path::new(".")))?.text("profile")
 }
 
-async fn run(command: Command, given: Output, terminal: &Terminal) -> Result<()> {
+async fn run(command: Command, given: Output, terminal: &Terminal) -> Result<ExitCode> {
     // `install` has a flag of the same name, for the role of CloudFormation.
     let role_arn = given.role_arn.filter(|_| !matches!(command, Command::Install(_)));
     let output = &Output { profile: profile(&command, given.profile)?, role_arn, ..given };
-    match command {
+    let done = match command {
+        Command::Local(arguments) => return Box::pin(arguments.run(output, terminal)).await,
         Command::Deploy(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::Watch(arguments) => Box::pin(arguments.watching().run(output, terminal)).await,
         Command::Plan(arguments) => Box::pin(arguments.run(output, terminal)).await,
@@ -243,7 +247,8 @@ async fn run(command: Command, given: Output, terminal: &Terminal) -> Result<()>
             clap_complete::generate(shell, &mut Arguments::command(), "cdkdctl", &mut std::io::stdout());
             Ok(())
         }
-    }
+    };
+    done.map(|()| ExitCode::SUCCESS)
 }
 
 /// Reads `NAME=VALUE`.

@@ -26,6 +26,7 @@ mod order;
 pub mod parts;
 pub mod path;
 pub mod reader;
+pub mod resource;
 pub mod select;
 pub mod selection;
 pub mod source;

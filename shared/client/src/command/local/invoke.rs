@@ -1,0 +1,182 @@
+//! `local invoke`.
+//!
+//! Source: AWS Lambda Developer Guide, "Layer paths for each Lambda runtime".
+
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+use std::time::{Duration, Instant};
+use std::{env, fs};
+
+use cdkd_archive::Archive;
+use cdkd_client::{Error, Result};
+use cdkd_core::Code;
+use cdkd_core::json::to_utf8;
+use cdkd_core::local::{Function, Package, Runtime, SourceOfCode};
+use serde_json::{Value, json};
+
+use super::container::{Container, Launch, prepare};
+use super::process::{INTERRUPTED, Process, Signals};
+use super::runtime_api::{Progress, serve};
+use super::target::Target;
+use crate::app::on_path;
+use crate::settings::unusable;
+
+/// How long a function may take until it asks for its event.
+const START: Duration = Duration::from_mins(1);
+
+pub fn read_event(file: Option<&Path>) -> Result<Vec<u8>> {
+    let Some(file) = file else { return Ok(b"{}".to_vec()) };
+    let mut event = Vec::new();
+    let read = if file == "-" {
+        io::stdin().read_to_end(&mut event)
+    } else {
+        fs::File::open(file).and_then(|mut it| it.read_to_end(&mut event))
+    };
+    read.map_err(|error| unusable(file, &error))?;
+    let event = to_utf8(event);
+    let wrong = |error| {
+        Error::of(Code::InvalidInput, format!("the event in `{}` is not JSON: {error}", file.display()))
+    };
+    serde_json::from_slice::<Value>(&event).map(|_| event).map_err(wrong)
+}
+
+pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
+    let Function { package, seconds } = Function::new(&target.resource, &target.properties)?;
+    let mut environment =
+        target.environment(Function::environment(&target.properties, target.physical_id())).await?;
+    let limit = Duration::from_secs(seconds);
+    let served = serve(event, arn(target), limit);
+    let (address, progress) =
+        served.map_err(|error| Error::of(Code::InternalError, format!("the Runtime API: {error}")))?;
+    environment.open.push(("AWS_LAMBDA_RUNTIME_API".to_owned(), address.to_string()));
+    let image = match &package {
+        Package::Image { image, .. } => prepare(target, image).await?,
+        Package::Files { .. } => String::new(),
+    };
+    let signals = Signals::catch()?;
+    let folder = tempfile::tempdir().map_err(|error| unusable(&env::temp_dir(), &error))?;
+    let (_container, mut process) = match &package {
+        Package::Image { entry_point, command, directory, .. } => {
+            let options = directory.iter().map(|it| format!("--workdir={it}")).collect();
+            let container =
+                Container::create(Launch { image: &image, entry_point, command, environment, options })?;
+            let process = container.start(io::stderr())?;
+            (Some(container), process)
+        }
+        Package::Files { runtime, handler, code, layers, missing_layers } => {
+            for layer in missing_layers {
+                target.terminal.announce(&format!(
+                    "the layer {layer} is left out, because this stack does not build it"
+                ));
+            }
+            let (task, opt) = (folder.path().join("task"), folder.path().join("opt"));
+            unpack(target, code, runtime, &task)?;
+            layers.iter().try_for_each(|layer| unpack(target, layer, runtime, &opt))?;
+            let mut command = program(target, runtime, (&task, &opt))?;
+            command.envs(environment.all()).env("_HANDLER", handler).env("LAMBDA_TASK_ROOT", &task);
+            (None, Process::start(command.current_dir(&task).stdout(io::stderr()))?)
+        }
+    };
+    let mut deadline = (Instant::now() + START, "The runtime has not asked for the event".to_owned());
+    let failure = |kind: &str, message: &str| {
+        Some((
+            json!({ "errorType": kind, "errorMessage": message }).to_string().into_bytes(),
+            ExitCode::FAILURE,
+        ))
+    };
+    let ended = signals.wait_for(|| {
+        // A response may come right before the end of the process.
+        let status = process.status();
+        Ok(match (progress.try_recv(), status) {
+            (Ok(Progress::Began), _) => {
+                deadline = (Instant::now() + limit, format!("Task timed out after {seconds}.00 seconds"));
+                None
+            }
+            (Ok(Progress::Responded(body)), _) => Some((body, ExitCode::SUCCESS)),
+            (Ok(Progress::Failed(body)), _) => Some((body, ExitCode::FAILURE)),
+            (_, Some(status)) => {
+                failure("Runtime.ExitError", &format!("The runtime has ended with {status}"))
+            }
+            _ if Instant::now() > deadline.0 => failure("Sandbox.Timedout", &deadline.1),
+            _ => None,
+        })
+    })?;
+    let Some((body, code)) = ended else { return Ok(INTERRUPTED.into()) };
+    // The terminal would escape the carriage returns that JSON allows.
+    target.terminal.print(String::from_utf8_lossy(&body).replace("\r\n", "\n").replace('\r', " ").trim_end());
+    Ok(code)
+}
+
+fn arn(target: &Target<'_>) -> String {
+    let place = target
+        .deployed
+        .as_ref()
+        .map(|it| format!("{}:lambda:{}:{}", it.region.partition().name, it.region, it.client.account));
+    format!(
+        "arn:{}:function:{}",
+        place.as_deref().unwrap_or("aws:lambda:local:000000000000"),
+        target.physical_id()
+    )
+}
+
+/// Copies code into a folder, so that the function cannot change the assembly.
+fn unpack(target: &Target<'_>, source: &SourceOfCode, runtime: &Runtime, into: &Path) -> Result<()> {
+    let assembly = &target.app.assembly;
+    let files = match source {
+        SourceOfCode::Folder(path) => Archive::of_folder(&assembly.join(path)),
+        SourceOfCode::Zip(path) => Archive::of_zip(
+            &fs::read(assembly.join(path)).map_err(|error| unusable(&assembly.join(path), &error))?,
+        ),
+        SourceOfCode::Inline(code) => {
+            let name = if *runtime == Runtime::Node { "index.js" } else { "index.py" };
+            Ok(Archive::default().file(name, code.clone().into_bytes()))
+        }
+    };
+    fs::create_dir_all(into).map_err(|error| unusable(into, &error))?;
+    files
+        .and_then(|files| files.unpack(into))
+        .map_err(|error| Error::of(Code::FileUnusable, error.to_string()))
+}
+
+/// Returns the command of a runtime, with the folders of the code and of the layers in its search paths.
+fn program(target: &Target<'_>, runtime: &Runtime, (task, opt): (&Path, &Path)) -> Result<Command> {
+    let (mut command, modules) = match runtime {
+        Runtime::Node => {
+            let mut node = Command::new("node");
+            node.args(["--eval", include_str!("runtime.js")]);
+            // Lambda has the AWS SDK, which here can only come from the project.
+            let of_app =
+                std::path::absolute(target.app.settings.folder.join("node_modules")).unwrap_or_default();
+            (node, Some(("NODE_PATH", vec![opt.join("nodejs/node_modules"), of_app])))
+        }
+        Runtime::Python(name) => {
+            let works = |program: &PathBuf| {
+                Command::new(program).arg("--version").output().is_ok_and(|it| it.status.success())
+            };
+            let program = on_path(name).filter(works).unwrap_or_else(|| {
+                target.terminal.note(&format!("`{name}` is not installed, so `python3` runs the function"));
+                "python3".into()
+            });
+            let mut python = Command::new(program);
+            python.args(["-u", "-c", include_str!("runtime.py")]);
+            let folders = vec![opt.join(format!("python/lib/{name}/site-packages")), opt.join("python")];
+            (python, Some(("PYTHONPATH", folders)))
+        }
+        Runtime::Provided => {
+            let found =
+                [task, opt].map(|folder| folder.join("bootstrap")).into_iter().find(|it| it.is_file());
+            let missing = || {
+                Error::of(Code::InvalidAssembly, "neither the code nor a layer has the program `bootstrap`")
+            };
+            (Command::new(found.ok_or_else(missing)?), None)
+        }
+    };
+    let paths =
+        [("PATH", vec![opt.join("bin")]), ("LD_LIBRARY_PATH", vec![task.join("lib"), opt.join("lib")])];
+    for (name, folders) in paths.into_iter().chain(modules) {
+        let others = env::var_os(name).into_iter().flat_map(|it| env::split_paths(&it).collect::<Vec<_>>());
+        command.envs(env::join_paths(folders.into_iter().chain(others)).ok().map(|joined| (name, joined)));
+    }
+    Ok(command)
+}

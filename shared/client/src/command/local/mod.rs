@@ -1,0 +1,96 @@
+//! `local`: runs code on this machine, with the values of a deployed stack if they are asked for.
+
+mod container;
+mod invoke;
+mod process;
+mod runtime_api;
+mod target;
+mod task;
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::process::{Command, ExitCode};
+
+use cdkd_client::{Error, Result};
+use cdkd_core::Code;
+use cdkd_core::local::{FUNCTION, Function, TASK, Task};
+use clap::{Args, Subcommand};
+
+use self::target::Target;
+use crate::Output;
+use crate::app::AppOptions;
+use crate::terminal::Terminal;
+
+#[derive(Args)]
+pub struct Local {
+    #[command(subcommand)]
+    action: Action,
+    /// Takes the deployed values, and reads secrets. Without this, nothing is asked of AWS
+    #[arg(long, global = true)]
+    from_state: bool,
+    /// The region of the stack, if the app names none and it is deployed in more than one
+    #[arg(long, global = true)]
+    region: Option<String>,
+    #[command(flatten)]
+    options: AppOptions,
+}
+
+#[derive(Subcommand)]
+enum Action {
+    /// Runs a command with the environment of a function or a container
+    Exec {
+        /// The construct path or the logical id of a function or a task definition
+        target: String,
+        /// The container of a task; by default its first essential one
+        #[arg(long, value_name = "NAME")]
+        container: Option<String>,
+        /// The program and its arguments
+        #[arg(last = true, required = true)]
+        command: Vec<OsString>,
+    },
+    /// Invokes the code of a function once, and prints its response
+    Invoke {
+        /// The construct path or the logical id of a function
+        target: String,
+        /// A file with the event, or `-` for the standard input; by default the event is `{}`
+        #[arg(long, value_name = "FILE")]
+        event: Option<PathBuf>,
+    },
+    /// Runs the containers of a task definition until an essential one ends
+    RunTask {
+        /// The construct path or the logical id of a task definition
+        target: String,
+    },
+}
+
+impl Local {
+    pub async fn run(&self, output: &Output, terminal: &Terminal) -> Result<ExitCode> {
+        if output.print {
+            return Err(Error::of(
+                Code::InvalidInput,
+                "`local` has no equivalent commands of the AWS CLI to print",
+            ));
+        }
+        // The standard output belongs to the code that runs.
+        let terminal = &terminal.keeping_results_apart();
+        let find = |name, types| Box::pin(Target::find(self, (name, types), output, terminal));
+        match &self.action {
+            Action::Exec { target, container, command } => {
+                let target = find(target, &[FUNCTION, TASK][..]).await?;
+                let variables = if target.resource.type_name() == TASK {
+                    Task::environment(&target.properties, container.as_deref())?
+                } else {
+                    Function::environment(&target.properties, target.physical_id())
+                };
+                let mut program = Command::new(&command[0]);
+                program.args(&command[1..]).envs(target.environment(variables).await?.all());
+                process::take_place(program)
+            }
+            Action::Invoke { target, event } => {
+                let event = invoke::read_event(event.as_deref())?;
+                invoke::run(&find(target, &[FUNCTION]).await?, event).await
+            }
+            Action::RunTask { target } => task::run(&find(target, &[TASK]).await?).await,
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Starts processes that do not outlive the command.
+
+use std::process::{Child, Command, ExitCode, ExitStatus, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use cdkd_client::{Error, Result};
+use cdkd_core::Code;
+use signal_hook::consts::{SIGINT, SIGTERM};
+
+/// The exit code of a command that was interrupted, as shells have it.
+pub const INTERRUPTED: u8 = 130;
+
+/// Catches the signals that would end the command before it has cleaned up.
+pub struct Signals(Arc<AtomicBool>);
+
+impl Signals {
+    pub fn catch() -> Result<Self> {
+        let (flag, mut signals) = (Arc::new(AtomicBool::new(false)), vec![SIGINT]);
+        signals.push(SIGTERM);
+        #[cfg(unix)]
+        signals.push(signal_hook::consts::SIGHUP);
+        for signal in signals {
+            let registered = signal_hook::flag::register(signal, Arc::clone(&flag));
+            registered.map_err(|error| {
+                Error::of(Code::InternalError, format!("Ctrl-C cannot be caught: {error}"))
+            })?;
+        }
+        Ok(Self(flag))
+    }
+
+    /// Asks until there is a result. Returns `None` after a signal.
+    pub fn wait_for<T>(&self, mut ask: impl FnMut() -> Result<Option<T>>) -> Result<Option<T>> {
+        while !self.0.load(Ordering::SeqCst) {
+            if let Some(result) = ask()? {
+                return Ok(Some(result));
+            }
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        Ok(None)
+    }
+}
+
+/// A process in a group of its own. All of that is ended when this is dropped.
+pub struct Process(Child);
+
+impl Process {
+    pub fn start(command: &mut Command) -> Result<Self> {
+        #[cfg(unix)]
+        std::os::unix::process::CommandExt::process_group(command, 0);
+        command.stdin(Stdio::null()).spawn().map(Self).map_err(|error| not_started(command, &error))
+    }
+
+    /// Returns how the process has ended, if it has.
+    pub fn status(&mut self) -> Option<ExitStatus> {
+        self.0.try_wait().ok().flatten()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        #[cfg(unix)]
+        let _gone = rustix::process::kill_process_group(
+            rustix::process::Pid::from_child(&self.0),
+            rustix::process::Signal::KILL,
+        );
+        let _gone = (self.0.kill(), self.0.wait());
+    }
+}
+
+/// Lets a program take the place of this one, with its terminal, its signals and its exit code.
+pub fn take_place(mut command: Command) -> Result<ExitCode> {
+    #[cfg(unix)]
+    let ended = Err(std::os::unix::process::CommandExt::exec(&mut command));
+    #[cfg(not(unix))]
+    let ended = command.status();
+    ended.map(exit_code).map_err(|error| not_started(&command, &error))
+}
+
+pub fn exit_code(status: ExitStatus) -> ExitCode {
+    status.code().and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from)
+}
+
+pub fn not_started(command: &Command, error: &std::io::Error) -> Error {
+    Error::of(Code::FileUnusable, format!("`{}` cannot be started: {error}", command.get_program().display()))
+}

@@ -1,0 +1,116 @@
+//! Serves one event with the Runtime API of Lambda, on the loopback address.
+//!
+//! Source: AWS Lambda Developer Guide, "Using the Lambda runtime API for custom runtimes".
+
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex};
+use std::thread;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// What the function has done.
+pub enum Progress {
+    /// It has taken the event.
+    Began,
+    Responded(Vec<u8>),
+    Failed(Vec<u8>),
+}
+
+struct Invocation {
+    /// The event, until the function has taken it.
+    event: Mutex<Option<Vec<u8>>>,
+    arn: String,
+    limit: Duration,
+}
+
+/// Listens until the command ends. Returns the address, and what the function does.
+pub fn serve(event: Vec<u8>, arn: String, limit: Duration) -> io::Result<(SocketAddr, Receiver<Progress>)> {
+    let (listener, (sender, receiver)) = (TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?, channel());
+    let (address, invocation) =
+        (listener.local_addr()?, Arc::new(Invocation { event: Mutex::new(Some(event)), arn, limit }));
+    thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let (invocation, sender) = (Arc::clone(&invocation), sender.clone());
+            thread::spawn(move || invocation.converse(stream, &sender));
+        }
+    });
+    Ok((address, receiver))
+}
+
+impl Invocation {
+    fn converse(&self, stream: TcpStream, progress: &Sender<Progress>) -> io::Result<()> {
+        let mut stream = BufReader::new(stream);
+        loop {
+            let (path, body) = read_request(&mut stream)?;
+            let (status, headers, content, step) = match path.rsplit_once('/').unwrap_or_default() {
+                ("/2018-06-01/runtime/invocation", "next") => {
+                    // There is no second event, so the function waits until it is ended.
+                    let Some(event) = self.event.lock().ok().and_then(|mut event| event.take()) else {
+                        continue;
+                    };
+                    ("200 OK", self.headers(), event, Some(Progress::Began))
+                }
+                (_, "response") => {
+                    ("202 Accepted", String::new(), b"{}".to_vec(), Some(Progress::Responded(body)))
+                }
+                (_, "error") => ("202 Accepted", String::new(), b"{}".to_vec(), Some(Progress::Failed(body))),
+                _ => ("404 Not Found", String::new(), Vec::new(), None),
+            };
+            step.map(|step| progress.send(step)).transpose().map_err(io::Error::other)?;
+            let head = format!(
+                "HTTP/1.1 {status}\r\n{headers}Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
+                content.len()
+            );
+            stream.get_mut().write_all(&[head.as_bytes(), &content].concat())?;
+        }
+    }
+
+    fn headers(&self) -> String {
+        let deadline =
+            (SystemTime::now() + self.limit).duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+        format!(
+            "Lambda-Runtime-Aws-Request-Id: {}\r\nLambda-Runtime-Deadline-Ms: {deadline}\r\nLambda-Runtime-Invoked-Function-Arn: {}\r\n",
+            uuid::Uuid::new_v4(),
+            self.arn,
+        )
+    }
+}
+
+/// Returns the path and the body of the next request.
+fn read_request(stream: &mut BufReader<TcpStream>) -> io::Result<(String, Vec<u8>)> {
+    let read_line =
+        |stream: &mut BufReader<TcpStream>, into: &mut Vec<u8>| match stream.read_until(b'\n', into)? {
+            0 => Err(io::Error::from(io::ErrorKind::UnexpectedEof)),
+            length => Ok(length),
+        };
+    let (mut head, mut body) = (Vec::new(), Vec::new());
+    while read_line(stream, &mut head)? > 2 {}
+    let mut headers = [httparse::EMPTY_HEADER; 64];
+    let mut request = httparse::Request::new(&mut headers);
+    request.parse(&head).map_err(io::Error::other)?;
+    let header = |name: &str| {
+        let found = request.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
+        str::from_utf8(found.value).ok()
+    };
+    if header("transfer-encoding").is_some() {
+        loop {
+            let mut line = Vec::new();
+            read_line(stream, &mut line)?;
+            let Ok(httparse::Status::Complete((_, size))) = httparse::parse_chunk_size(&line) else {
+                return Err(io::ErrorKind::InvalidData.into());
+            };
+            stream.take(size).read_to_end(&mut body)?;
+            // Trailers may follow the last chunk.
+            while read_line(stream, &mut line)? > 2 {}
+            if size == 0 {
+                break;
+            }
+        }
+    } else {
+        stream
+            .take(header("content-length").and_then(|it| it.parse().ok()).unwrap_or(0))
+            .read_to_end(&mut body)?;
+    }
+    Ok((request.path.unwrap_or_default().to_owned(), body))
+}

@@ -1,0 +1,72 @@
+//! Reads secrets with the credentials of the caller, for code that runs on the caller's machine.
+
+use aws_credential_types::Credentials;
+use aws_credential_types::provider::ProvideCredentials as _;
+use cdkd_core::Code;
+use cdkd_core::name::Region;
+use cdkd_core::secrets::dynamic_reference::find_all;
+use cdkd_core::secrets::reference::{self, Reference};
+use cdkd_core::value::Secret;
+use serde_json::{Value, json};
+
+use crate::{Client, Error, Result};
+
+impl Client {
+    /// Returns the plaintext of a secret of a stack in this region.
+    ///
+    /// # Errors
+    /// Fails with `SecretNotFound` if the record has only a mask, or if the secret lacks the key, and if AWS refuses.
+    pub async fn read_secret(&self, secret: &Secret, region: &Region) -> Result<String> {
+        let not_found =
+            |why: &str| Error::of(Code::SecretNotFound, format!("the secret `{}` {why}", secret.token));
+        let tokens = find_all(&secret.token);
+        let token = tokens.first().ok_or_else(|| not_found("is masked: no record has its value"))?;
+        let reference = reference::parse(token)?;
+        let home = reference.home();
+        if home.is_none() && secret.account.as_ref().is_some_and(|account| *account != self.account) {
+            return Err(not_found("belongs to another account"));
+        }
+        let region =
+            home.map(|it| it.region).or(secret.region.as_deref()).unwrap_or(region.as_str()).parse()?;
+        let call = async |service: &'static str, action: &str, mut input: Value| {
+            input.as_object_mut().into_iter().for_each(|fields| fields.retain(|_, value| !value.is_null()));
+            let response = cdkd_http::json(&self.config, &region, service, action, &input).await;
+            response.map_err(|failure| Error::of_failure(failure, &format!("read `{}`", secret.token)))
+        };
+        let value = match reference {
+            Reference::SecretsManager { id, key, stage, version } => {
+                let input = json!({ "SecretId": id, "VersionStage": stage, "VersionId": version });
+                let whole =
+                    call("secretsmanager", "secretsmanager.GetSecretValue", input).await?["SecretString"]
+                        .take();
+                let parsed =
+                    || whole.as_str().and_then(|text| text.parse::<Value>().ok()).unwrap_or_default();
+                key.map_or_else(|| whole.clone(), |key| parsed()[key].clone())
+            }
+            Reference::Parameter { name, version } => {
+                let name = version.map_or_else(|| name.to_owned(), |version| format!("{name}:{version}"));
+                let input = json!({ "Name": name, "WithDecryption": true });
+                call("ssm", "AmazonSSM.GetParameter", input).await?["Parameter"]["Value"].take()
+            }
+        };
+        match value {
+            Value::String(text) => Ok(text),
+            Value::Null => Err(not_found("is binary, or lacks the key")),
+            other => Ok(other.to_string()),
+        }
+    }
+
+    /// Returns the credentials with which this client signs its requests.
+    ///
+    /// # Errors
+    /// Fails with `NoCredentials`.
+    pub async fn credentials(&self) -> Result<Credentials> {
+        let missing = || Error::of(Code::NoCredentials, "the credentials are no longer available");
+        self.config
+            .credentials_provider()
+            .ok_or_else(missing)?
+            .provide_credentials()
+            .await
+            .map_err(|_| missing())
+    }
+}

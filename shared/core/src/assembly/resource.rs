@@ -1,0 +1,118 @@
+//! Finds one resource in an assembly, by its construct path or its logical id.
+
+use serde_json::Value;
+
+use super::asset_manifest::AssetManifest;
+use super::constructs::{of_stack, shortened};
+use super::metadata::Metadata;
+use super::nested::nested_template_paths;
+use super::path::folder;
+use super::tree::{Assembly, AssemblyStack};
+use crate::error::{Code, Error, Result};
+use crate::json::to_utf8;
+use crate::state::tree::{id, parts};
+
+/// How deep stacks may be nested. Templates that name each other would have no end.
+const DEEPEST: usize = 32;
+
+/// A resource as an assembly declares it.
+#[derive(Clone, Debug)]
+pub struct DeclaredResource {
+    /// The name of the stack that is not nested, and its region if the app gives it one.
+    pub stack: String,
+    pub region: Option<String>,
+    /// In a nested stack, the logical ids of the stacks come first, as in `Child~Queue`.
+    pub id: String,
+    /// The construct path, or else the stack and the id.
+    pub name: String,
+    /// All resources of its template.
+    pub resources: Value,
+    pub manifests: Vec<AssetManifest>,
+}
+
+impl DeclaredResource {
+    pub fn type_name(&self) -> &str {
+        self.resources[parts(&self.id).1]["Type"].as_str().unwrap_or_default()
+    }
+
+    pub fn properties(&self) -> &Value {
+        &self.resources[parts(&self.id).1]["Properties"]
+    }
+}
+
+/// Reads a document of the assembly.
+pub type ReadFile<'f> = &'f dyn Fn(&str) -> Option<Vec<u8>>;
+
+/// Returns the only resource of these types that is called `wanted`. If there is none, the only one below the construct with this
+/// path counts.
+///
+/// Fails with `InvalidInput`, and names the resources that could be meant.
+pub fn find(
+    assembly: &Assembly,
+    file: ReadFile<'_>,
+    types: &[&str],
+    wanted: &str,
+) -> Result<DeclaredResource> {
+    let mut all = Vec::new();
+    for stack in &assembly.stacks {
+        all.extend(of_types(stack, file, types)?);
+    }
+    let path = shortened(wanted.trim_matches('/'));
+    let is_called = |it: &&DeclaredResource| {
+        [it.name.as_str(), &it.id, parts(&it.id).1, &format!("{}/{}", it.stack, it.id)].contains(&path)
+    };
+    let mut found: Vec<&DeclaredResource> = all.iter().filter(is_called).collect();
+    if found.is_empty() {
+        found.extend(
+            all.iter().filter(|it| it.name.strip_prefix(path).is_some_and(|rest| rest.starts_with('/'))),
+        );
+    }
+    let (message, meant) = match found.as_slice() {
+        [one] => return Ok((*one).clone()),
+        [] => (format!("the app has no {} `{wanted}`", types.join(" or ")), all.iter().collect()),
+        _ => (format!("`{wanted}` stands for several resources"), found),
+    };
+    let names: Vec<&str> = meant.iter().map(|it| it.name.as_str()).take(20).collect();
+    let error = Error::new(Code::InvalidInput, message);
+    Err(if names.is_empty() { error } else { error.hint(format!("name one of {}", names.join(", "))) })
+}
+
+fn of_types(stack: &AssemblyStack, file: ReadFile<'_>, types: &[&str]) -> Result<Vec<DeclaredResource>> {
+    let read = |path: &str| {
+        let missing = || Error::new(Code::InvalidAssembly, format!("the assembly has no `{path}`"));
+        file(path).map(to_utf8).ok_or_else(missing)
+    };
+    let artifact = &stack.artifact;
+    let manifests = stack.asset_manifests.iter().map(|path| AssetManifest::parse(&read(path)?, path));
+    let manifests = manifests.collect::<Result<Vec<_>>>()?;
+    let mut metadata = artifact.metadata.clone();
+    if let Some(path) = &artifact.metadata_file {
+        metadata.merge(Metadata::parse(&read(path)?, path)?);
+    }
+    let (mut found, mut unread) = (Vec::new(), vec![(String::new(), artifact.template.clone())]);
+    while let Some((nested, path)) = unread.pop() {
+        let bytes = read(&path)?;
+        if nested.matches('~').count() < DEEPEST {
+            let inner = nested_template_paths(&bytes, folder(&artifact.template), &manifests)?;
+            unread.extend(inner.into_iter().map(|(logical_id, path)| (id(&nested, &logical_id), path)));
+        }
+        let constructs = of_stack([(nested.as_str(), bytes.as_slice())].into_iter(), &metadata);
+        let resources = serde_json::from_slice::<Value>(&bytes).unwrap_or_default()["Resources"].clone();
+        for (logical_id, resource) in resources.as_object().into_iter().flatten() {
+            if types.iter().any(|type_name| resource["Type"] == *type_name) {
+                let id = id(&nested, logical_id);
+                found.push(DeclaredResource {
+                    name: constructs
+                        .get(&id)
+                        .map_or_else(|| format!("{}/{id}", artifact.name), |it| it.path.clone()),
+                    stack: artifact.name.clone(),
+                    region: artifact.environment.region.clone(),
+                    id,
+                    resources: resources.clone(),
+                    manifests: manifests.clone(),
+                });
+            }
+        }
+    }
+    Ok(found)
+}

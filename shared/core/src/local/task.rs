@@ -1,0 +1,194 @@
+//! A task definition of ECS as it runs on the user's machine.
+//!
+//! Source: Amazon ECS Developer Guide, "Task definition parameters".
+
+use serde_json::Value;
+
+use super::{Image, Variable, field, items, plain, refuse, unsupported, words};
+use crate::assembly::resource::DeclaredResource;
+use crate::error::{Code, Error, Result};
+use crate::value::{Node, Piece, Secret, Text};
+
+/// The settings of a container that need ECS, or would not mean the same here.
+const OF_ECS: &[&str] = &[
+    "EnvironmentFiles",
+    "FirelensConfiguration",
+    "Links",
+    "Privileged",
+    "ResourceRequirements",
+    "VolumesFrom",
+];
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Task {
+    /// Each comes after those on which it depends.
+    pub containers: Vec<Container>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Container {
+    pub name: String,
+    pub image: Image,
+    pub entry_point: Vec<String>,
+    pub command: Vec<String>,
+    pub directory: Option<String>,
+    pub user: Option<String>,
+    pub environment: Vec<Variable>,
+    pub ports: Vec<u16>,
+    /// The volumes of the task by their names, each with its path in the container and whether it is read-only.
+    pub mounts: Vec<(String, String, bool)>,
+    pub is_essential: bool,
+    pub depends_on: Vec<(String, Condition)>,
+    pub health_check: Option<HealthCheck>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString)]
+#[strum(serialize_all = "UPPERCASE")]
+pub enum Condition {
+    Start,
+    Complete,
+    Success,
+    Healthy,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HealthCheck {
+    pub command: Vec<String>,
+    /// The seconds after which ECS would give the container up.
+    pub seconds: u64,
+}
+
+impl Task {
+    /// Returns the environment of the container with this name, or else of the first essential one.
+    ///
+    /// Fails with `InvalidInput` if there is none.
+    pub fn environment(properties: &Node, name: Option<&str>) -> Result<Vec<Variable>> {
+        let all = items(field(properties, "ContainerDefinitions"));
+        let is_meant = |it: &&Node| name.map_or(is_essential(it), |name| name_of(it) == name);
+        all.iter().find(is_meant).map(environment).ok_or_else(|| {
+            let names: Vec<&str> = all.iter().map(name_of).collect();
+            Error::new(
+                Code::InvalidInput,
+                format!("the task has no container `{}`", name.unwrap_or_default()),
+            )
+            .hint(format!("it has {}", names.join(", ")))
+        })
+    }
+
+    /// Fails with `InvalidInput` if it cannot run here.
+    pub fn new(resource: &DeclaredResource, properties: &Node) -> Result<Self> {
+        let declared = resource.properties();
+        for volume in declared["Volumes"].as_array().into_iter().flatten() {
+            let is_shared = |(name, value): &(&String, &Value)| match name.as_str() {
+                "Name" => false,
+                "Host" => value.get("SourcePath").is_some(),
+                _ => value.is_object() || **value == true,
+            };
+            if let Some((name, _)) = volume.as_object().into_iter().flatten().find(is_shared) {
+                return Err(unsupported(name));
+            }
+        }
+        let all = items(field(properties, "ContainerDefinitions")).iter().enumerate();
+        let all = all.map(|(at, node)| container(&declared["ContainerDefinitions"][at], node));
+        let (mut waiting, mut containers) = (all.collect::<Result<Vec<_>>>()?, Vec::<Container>::new());
+        while !waiting.is_empty() {
+            let is_met = |(name, condition): &(String, Condition)| {
+                let can_meet = |it: &Container| *condition != Condition::Healthy || it.health_check.is_some();
+                containers.iter().any(|it| it.name == *name && can_meet(it))
+            };
+            let Some(next) = waiting.iter().position(|it| it.depends_on.iter().all(is_met)) else {
+                let message = format!("the container `{}` waits for what never happens", waiting[0].name);
+                return Err(Error::new(Code::InvalidInput, message).hint("check its `DependsOn`"));
+            };
+            containers.push(waiting.remove(next));
+        }
+        if !containers.iter().any(|it| it.is_essential) {
+            return Err(Error::new(
+                Code::InvalidInput,
+                format!("`{}` has no essential container", resource.name),
+            ));
+        }
+        Ok(Self { containers })
+    }
+}
+
+fn name_of(node: &Node) -> &str {
+    field(node, "Name").as_plain().unwrap_or_default()
+}
+
+fn is_essential(container: &Node) -> bool {
+    plain(field(container, "Essential")).as_deref() != Some("false")
+}
+
+fn container(declared: &Value, node: &Node) -> Result<Container> {
+    refuse(node, OF_ECS)?;
+    let (list, text) = (|name| items(field(node, name)).iter(), |node, name| plain(field(node, name)));
+    let mount = |it| {
+        Some((
+            text(it, "SourceVolume")?,
+            text(it, "ContainerPath")?,
+            text(it, "ReadOnly").is_some_and(|it| it == "true"),
+        ))
+    };
+    let dependency = |it| Some((text(it, "ContainerName")?, text(it, "Condition")?.parse().ok()?));
+    Ok(Container {
+        name: name_of(node).to_owned(),
+        image: Image::of(&declared["Image"], field(node, "Image"))?,
+        entry_point: words(node, "EntryPoint")?,
+        command: words(node, "Command")?,
+        directory: text(node, "WorkingDirectory"),
+        user: text(node, "User"),
+        environment: environment(node),
+        ports: list("PortMappings").filter_map(|it| text(it, "ContainerPort")?.parse().ok()).collect(),
+        mounts: list("MountPoints").filter_map(mount).collect(),
+        is_essential: is_essential(node),
+        depends_on: list("DependsOn").filter_map(dependency).collect(),
+        health_check: health_check(field(node, "HealthCheck"))?,
+    })
+}
+
+fn health_check(node: &Node) -> Result<Option<HealthCheck>> {
+    let number =
+        |name: &str, default: u64| plain(field(node, name)).and_then(|it| it.parse().ok()).unwrap_or(default);
+    let command = match words(node, "Command")?.split_first() {
+        Some((kind, rest)) if kind == "CMD-SHELL" => vec!["sh".to_owned(), "-c".to_owned(), rest.join(" ")],
+        Some((kind, rest)) if kind == "CMD" => rest.to_vec(),
+        _ => return Ok(None),
+    };
+    Ok(Some(HealthCheck {
+        command,
+        seconds: number("StartPeriod", 0) + number("Retries", 3) * number("Interval", 30),
+    }))
+}
+
+fn environment(container: &Node) -> Vec<Variable> {
+    let mut all = Vec::new();
+    for (list, is_secret) in [("Environment", false), ("Secrets", true)] {
+        let node = field(container, list);
+        all.extend((*node == Node::NoValue).then(|| (list.to_owned(), None)));
+        for item in items(node) {
+            let value = if is_secret {
+                plain(field(item, "ValueFrom")).map(|it| secret(&it))
+            } else {
+                field(item, "Value").scalar_text()
+            };
+            all.push((name_of(item).to_owned(), value));
+        }
+    }
+    all
+}
+
+/// Turns the `ValueFrom` of a secret into a dynamic reference. After the ARN of a secret may come its key, stage and version.
+fn secret(from: &str) -> Text {
+    let parts: Vec<&str> = from.splitn(8, ':').collect();
+    let token = match parts.as_slice() {
+        ["arn", _, "secretsmanager", _, _, _, _, rest] => {
+            format!("secretsmanager:{}:SecretString:{rest}", parts[..7].join(":"))
+        }
+        ["arn", _, "secretsmanager", ..] => format!("secretsmanager:{from}"),
+        _ => format!("ssm-secure:{from}"),
+    };
+    let mut text = Text::default();
+    text.push(Piece::Secret(Secret::own(format!("{{{{resolve:{token}}}}}"))));
+    text
+}

@@ -1,0 +1,149 @@
+//! `cdkdctl local` runs the functions and tasks of an app of the real `aws-cdk-lib` on this machine.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use std::io::{BufRead as _, BufReader};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::{env, fs};
+
+use cdkd_e2e::World;
+use cdkd_test_support::{Json, Options, workspace};
+use serde_json::{Value, json};
+
+const SECRET: &str = "Tr0ub4dor-local";
+
+struct Project<'w> {
+    world: &'w World,
+    folder: PathBuf,
+}
+
+impl<'w> Project<'w> {
+    /// Synthesizes the app, and creates its secret.
+    fn new(world: &'w World, stack: &str, busybox: Option<&str>) -> Self {
+        world.change_settings(&json!({ "s3_settling": 0 }));
+        let folder = world.aws.folder().join(stack);
+        let mut node = Command::new(workspace::node_folder().unwrap().join("node"));
+        node.arg(workspace::root().join("tests/apps/local/synthesize.js")).arg(&folder).args(busybox);
+        workspace::run(node.env("NODE_PATH", workspace::npm_packages().unwrap())).unwrap();
+        let secret = json!({ "Name": stack, "SecretString": json!({ "token": SECRET }).to_string() });
+        world.aws.api().json(Json::SecretsManager, "CreateSecret", &secret).unwrap();
+        fs::write(folder.join("event.json"), "\u{feff}{\"say\": \"hi\"}\r\n").unwrap();
+        Self { world, folder }
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = self.world.aws.api().cdkdctl().unwrap();
+        let others = env::var_os("PATH").unwrap();
+        let folders = [workspace::node_folder().unwrap()].into_iter().chain(env::split_paths(&others));
+        command.env("PATH", env::join_paths(folders).unwrap()).env("CDK_DOCKER", self.folder.join("docker"));
+        command.env("AWS_ENDPOINT_URL", self.world.aws.fault_proxy().url());
+        command.env("CDK_APP", "cdk.out").current_dir(&self.folder).args(line.split(' '));
+        command
+    }
+
+    /// Returns the exit code, the standard output and the standard error.
+    fn run(&self, line: &str) -> (Option<i32>, String, String) {
+        let output = self.command(line).output().unwrap();
+        let [out, error] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
+        assert!(!error.contains(SECRET), "{error}");
+        (output.status.code(), out.trim().to_owned(), error)
+    }
+
+    #[track_caller]
+    fn invoke(&self, arguments: &str, expected: i32) -> Value {
+        let (code, out, error) = self.run(&format!("local invoke {arguments}"));
+        assert_eq!(code, Some(expected), "{out} {error}");
+        out.parse().unwrap_or_else(|_| panic!("{out} {error}"))
+    }
+
+    fn deploy(&self, stack: &str) -> String {
+        self.world.aws.api().invoke("cdkd-bootstrap", &json!({})).unwrap();
+        let (code, _, error) = self.run("deploy --yes");
+        assert_eq!(code, Some(0), "{error}");
+        self.world.physical_id(stack, "JobsDF1CC2D4").rsplit('/').next().unwrap().to_owned()
+    }
+}
+
+fn interrupt(id: u32) {
+    assert!(Command::new("sh").args(["-c", &format!("kill -INT {id}")]).status().unwrap().success());
+}
+
+#[test]
+fn functions_run_here_with_their_layers_and_the_deployed_values() {
+    let world = World::start(Options::default());
+    let project = Project::new(&world, "Local", None);
+    let mark = world.mark();
+    let (code, out, error) = project.run("local invoke Local/Node --event event.json");
+    assert_eq!((code, out.as_str()), (Some(0), r#"["HI","layer",null,null]"#), "{error}");
+    assert!(error.contains("QUEUE, TOKEN") && error.contains("a line of the log"), "{error}");
+    assert_eq!(project.invoke("Local/Python --event event.json", 0), json!(["hi", "layer", true]));
+    assert_eq!(project.invoke("Local/Provided --event event.json", 0), json!({ "say": "hi" }));
+    assert_eq!(project.invoke("Local/Python", 1)["errorType"], "KeyError");
+    assert_eq!(project.invoke("Local/Node", 1)["errorType"], "TypeError");
+    assert!(project.run("local invoke Local").2.contains("Local/Python"));
+    assert!(world.since(mark).iter().all(|request| request.function.is_some()), "AWS was asked");
+
+    for is_interrupted in [false, true] {
+        let mut command = project.command("local invoke Local/Inner --quiet");
+        let mut slow = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(slow.stderr.take().unwrap()).lines();
+        assert!(lines.any(|line| line.unwrap() == "sleeping"));
+        if is_interrupted {
+            interrupt(slow.id());
+        }
+        // The pipe stays open as long as any of the processes lives.
+        assert_eq!(lines.count(), 0);
+        let output = slow.wait_with_output().unwrap();
+        assert_eq!(output.status.code(), Some(if is_interrupted { 130 } else { 1 }));
+        assert_eq!(
+            String::from_utf8_lossy(&output.stdout).contains("timed out after 2.00 seconds"),
+            !is_interrupted
+        );
+    }
+
+    let (queue, token) = (project.deploy("Local"), format!("Bearer {SECRET}"));
+    assert_eq!(
+        project.invoke("Local/Node --from-state --event event.json", 0),
+        json!(["HI", "layer", queue, token])
+    );
+    let (code, out, error) =
+        project.run("local exec Local/Inner/Slow --from-state -- printenv MODE QUEUE TOKEN NONE");
+    assert_eq!((code, out), (Some(1), format!("plain\n{queue}\n{token}")), "{error}");
+}
+
+#[test]
+#[ignore = "needs podman, runc and busybox-static, which `.ci/run` installs before it runs this"]
+fn images_and_tasks_run_in_containers_and_leave_none() {
+    let world = World::start(Options::default());
+    let project = Project::new(&world, "LocalContainers", Some("/bin/busybox"));
+    let folder = project.folder.display();
+    let settings = "[containers]\ndefault_ulimits = [\"nofile=1024:1024\", \"nproc=1024:1024\"]\n";
+    fs::write(project.folder.join("containers.conf"), settings).unwrap();
+    // Podman gets a storage of its own, and its arguments are noted.
+    let docker = project.folder.join("docker");
+    let script = format!(
+        "#!/bin/sh\necho \"$@\" >> {folder}/arguments\nCONTAINERS_CONF={folder}/containers.conf exec podman --runtime runc \
+         --storage-driver vfs --root {folder}/storage --runroot /tmp/cdkd-podman-{} \"$@\"\n",
+        std::process::id(),
+    );
+    fs::write(&docker, script).unwrap();
+    fs::set_permissions(&docker, fs::Permissions::from_mode(0o755)).unwrap();
+    let queue = project.deploy("LocalContainers");
+
+    let response = project.invoke("LocalContainers/Boxed --from-state --event event.json", 0);
+    assert_eq!(response, json!([{ "say": "hi" }, format!("Bearer {SECRET}")]));
+    let (code, out, error) = project.run("local run-task LocalContainers/Task --from-state");
+    assert_eq!((code, out), (Some(7), format!("written {queue} {SECRET}")), "{error}");
+
+    let mut endless =
+        project.command("local run-task LocalContainers/Endless").stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(endless.stdout.take().unwrap()).lines();
+    assert_eq!(lines.next().unwrap().unwrap(), "running");
+    interrupt(endless.id());
+    assert_eq!(endless.wait().unwrap().code(), Some(130));
+    let left = Command::new(&docker).args(["ps", "--all", "--quiet"]).output().unwrap();
+    assert!(left.status.success() && left.stdout.is_empty(), "{left:?}");
+    assert!(!fs::read_to_string(project.folder.join("arguments")).unwrap().contains(SECRET));
+}
