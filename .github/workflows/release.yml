@@ -1,5 +1,5 @@
 # A tag such as `v1.2.0` makes a release. Each of its archives has the command `cdkdctl` for one system and, in the folder
-# `package` beside it, the functions that `cdkdctl install` installs.
+# `package` beside it, the functions that `cdkdctl install` installs. The npm packages have the same contents.
 name: release
 
 on:
@@ -49,7 +49,9 @@ jobs:
       - uses: actions/upload-artifact@v4
         with:
           name: cdkdctl-${{ matrix.system }}
-          path: target/cdkdctl-*.tar.gz
+          path: |
+            target/cdkdctl-*.tar.gz
+            target/npm/*.tgz
 
   publish:
     if: github.ref_type == 'tag'
@@ -69,3 +71,23 @@ jobs:
         run: |
           sha256sum cdkdctl-*.tar.gz > SHA256SUMS
           gh release create "$GITHUB_REF_NAME" --generate-notes cdkdctl-*.tar.gz SHA256SUMS
+
+  npm:
+    if: github.ref_type == 'tag'
+    runs-on: ubuntu-24.04
+    needs: command
+    timeout-minutes: 10
+    permissions:
+      id-token: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: cdkdctl-*
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+      # npm has to trust this workflow as the publisher of each package. The launcher comes last, because it needs the others.
+      - run: |
+          for tarball in ./*/npm/cdkdctl-{darwin,linux,win32}-*.tgz ./cdkdctl-linux-x86_64/npm/cdkdctl-{functions-,[0-9]}*.tgz; do
+            npm publish "$tarball"
+          done

@@ -5,14 +5,18 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::{Result, at, workspace};
+use crate::{Result, at, npm_tarballs, workspace};
 
-/// Builds `cdkdctl`, and packs it with the package in a folder. Returns the path of the archive.
+/// Builds `cdkdctl`, and packs it with the package in a folder. Returns the path of the archive. The npm packages with the
+/// same contents are in `target/npm`.
 pub fn release_archive(package: &Path) -> Result<PathBuf> {
     let files = cdkd_archive::Archive::of_folder(package)?;
     let mut cargo = workspace::cargo();
     cargo.args(["build", "--profile=command", "--locked", "--package=cdkd-client", "--bin=cdkdctl"]);
     let program = workspace::executables(&mut cargo)?.pop().ok_or("cargo built no `cdkdctl`")?.path;
+    let npm = workspace::target().join("npm");
+    let _earlier = fs::remove_dir_all(&npm);
+    npm_tarballs(&program, package, &npm)?;
     let stage = workspace::target().join("archive");
     let _earlier = fs::remove_dir_all(&stage);
     files.unpack(&stage.join("cdkdctl/package"))?;

@@ -4,6 +4,7 @@
 mod archive;
 pub mod check;
 mod lambda;
+mod npm;
 mod package;
 pub mod package_command;
 pub mod test_command;
@@ -14,6 +15,7 @@ use std::path::Path;
 
 pub use archive::release_archive;
 pub use lambda::Architecture;
+pub use npm::npm_tarballs;
 pub use package::{BUILT_PROGRAMS, FUNCTIONS, Package, build_tool, local_program, use_release_programs};
 
 type Result<T, E = String> = std::result::Result<T, E>;

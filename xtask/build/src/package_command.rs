@@ -17,7 +17,7 @@ Options:
       --local            Functions that start the development build in this checkout, for the emulator
       --target <TRIPLE>  aarch64-unknown-linux-gnu or x86_64-unknown-linux-gnu; by default the processor of this machine
       --out <DIR>        Folder to write to [default: target/package]
-      --archive          Also builds `cdkdctl`, and packs both into the archive of a release
+      --archive          Also builds `cdkdctl`, and packs both into the archive and the npm packages of a release
       --reuse            Packs the functions that the folder has already
   -h, --help             Print help";
 

@@ -23,8 +23,12 @@ pub enum Functions {
 }
 
 impl Functions {
-    /// Looks beside this program, as in the archive of a release, then at what cargo has installed, and then in the current folder.
+    /// Takes the folder that the launcher of the npm package names. Otherwise it looks beside this program, as in the archive of a
+    /// release, then at what cargo has installed, and then in the current folder.
     pub fn find() -> Self {
+        if let Some(named) = crate::settings::variable("CDKD_PACKAGE") {
+            return Self::Built(named.into());
+        }
         let program = env::current_exe().and_then(fs::canonicalize).unwrap_or_default();
         let beside = program.with_file_name("package");
         if beside.is_dir() {

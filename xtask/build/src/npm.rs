@@ -1,0 +1,52 @@
+//! The npm packages of a release: a launcher, `cdkdctl` for this system, and the functions. None has a script.
+
+use std::env::consts::{ARCH, EXE_SUFFIX, OS};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use cdkd_archive::Archive;
+use serde_json::{Value, json};
+
+use crate::{Result, at, workspace};
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// The systems for which the release workflow builds `cdkdctl`, as Node.js calls them.
+const PLATFORMS: [&str; 5] = ["darwin-arm64", "darwin-x64", "linux-arm64", "linux-x64", "win32-x64"];
+
+/// Packs a `cdkdctl` of this system and the package in a folder. Returns the paths of the three tarballs in `out`.
+pub fn npm_tarballs(program: &Path, package: &Path, out: &Path) -> Result<[PathBuf; 3]> {
+    let read = |path: &Path| fs::read(path).map_err(at(path));
+    let os = [("macos", "darwin"), ("windows", "win32")].iter().find(|it| it.0 == OS).map_or(OS, |it| it.1);
+    let cpu = if ARCH == "aarch64" { "arm64" } else { "x64" };
+    let optional: Value = PLATFORMS.iter().map(|platform| (format!("cdkdctl-{platform}"), VERSION)).collect();
+    let launcher = json!({
+        "name": "cdkdctl", "description": "Deploys AWS CDK apps with the cdkd in your AWS account", "bin": { "cdkdctl": "cdkdctl.js" },
+        "dependencies": { "cdkdctl-functions": VERSION }, "optionalDependencies": optional,
+    });
+    let binary = json!({ "name": format!("cdkdctl-{os}-{cpu}"), "description": "cdkdctl for one platform", "os": [os], "cpu": [cpu] });
+    let functions = json!({ "name": "cdkdctl-functions", "description": "What `cdkdctl install` installs in an account" });
+    let of_package = Archive::of_folder(package)?;
+    let add = |files: Archive, (name, content): (&str, &[u8])| {
+        files.file(&format!("package/{name}"), content.to_vec())
+    };
+    let script = read(&workspace::root().join("infra/npm/cdkdctl.js"))?;
+    Ok([
+        pack(launcher, Archive::default().executable("cdkdctl.js", script), out)?,
+        pack(binary, Archive::default().executable(&format!("cdkdctl{EXE_SUFFIX}"), read(program)?), out)?,
+        pack(functions, of_package.files().fold(Archive::default(), add), out)?,
+    ])
+}
+
+fn pack(mut manifest: Value, files: Archive, out: &Path) -> Result<PathBuf> {
+    (manifest["version"], manifest["license"]) = (VERSION.into(), env!("CARGO_PKG_LICENSE").into());
+    let (name, licence) = (manifest["name"].as_str().unwrap_or_default(), workspace::root().join("LICENSE"));
+    let (stage, tarball) = (out.join(name), format!("{name}-{VERSION}.tgz"));
+    let files = files.file("LICENSE", fs::read(&licence).map_err(at(&licence))?);
+    files.file("package.json", format!("{manifest:#}\n").into_bytes()).unpack(&stage.join("package"))?;
+    workspace::run(
+        Command::new("tar").args(["-czf", &format!("../{tarball}"), "package"]).current_dir(&stage),
+    )?;
+    fs::remove_dir_all(&stage).map_err(at(&stage))?;
+    Ok(out.join(tarball))
+}
