@@ -108,11 +108,10 @@ pub(super) fn bill(
     let (earlier, mark) = (executions(aws, &machine)?, proxy.log(0).last().map_or(0, |entry| entry.seq));
     work()?;
     let mut bill = Bill::default();
-    for request in proxy.log(mark) {
-        bill.requests += 1.0;
-        if request.service != "s3" || request.operation.starts_with("Delete") {
-            continue;
-        }
+    // The log keeps only the last requests of a large run, but their numbers go on.
+    let log = proxy.log(mark);
+    bill.requests = log.last().and_then(|last| u32::try_from(last.seq - mark).ok()).map_or(0.0, f64::from);
+    for request in log.iter().filter(|it| it.service == "s3" && !it.operation.starts_with("Delete")) {
         let is_read = request.operation.starts_with("Get") || request.operation.starts_with("Head");
         *(if is_read { &mut bill.reads } else { &mut bill.writes }) += 1.0;
     }
