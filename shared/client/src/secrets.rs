@@ -20,7 +20,9 @@ impl Client {
         let not_found =
             |why: &str| Error::of(Code::SecretNotFound, format!("the secret `{}` {why}", secret.token));
         let tokens = find_all(&secret.token);
-        let token = tokens.first().ok_or_else(|| not_found("is masked: no record has its value"))?;
+        let token = tokens.first().ok_or_else(|| {
+            not_found("is masked, so nobody can read it again; give the code the ARN of a secret instead")
+        })?;
         let reference = reference::parse(token)?;
         let home = reference.home();
         if home.is_none() && secret.account.as_ref().is_some_and(|account| *account != self.account) {

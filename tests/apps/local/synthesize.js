@@ -70,6 +70,12 @@ fetch(api + "next").then((event) => fetch(api + "1/response", { method: "POST", 
     console.log("a line of the log");
     return [event.say.toUpperCase(), require("shared").name, process.env.QUEUE, process.env.TOKEN];
   };` }));
+  add(stack, "Module", lambda.Runtime.NODEJS_22_X, asset({ "index.mjs": `import shared from "shared";
+  export function handler(event, context, callback) {
+    const result = [shared.name];
+    setTimeout(() => result.push("later"), 50);
+    callback(null, result);
+  }` }));
   add(stack, "Python", lambda.Runtime.PYTHON_3_13, asset({
     "index.py": "import shared\ndef handler(event, context):\n    return [event['say'], shared.NAME, context.get_remaining_time_in_millis() > 0]\n",
   }));

@@ -80,6 +80,7 @@ fn functions_run_here_with_their_layers_and_the_deployed_values() {
     assert!(error.contains("QUEUE, TOKEN") && error.contains("a line of the log"), "{error}");
     assert_eq!(project.invoke("Local/Python --event event.json", 0), json!(["hi", "layer", true]));
     assert_eq!(project.invoke("Local/Provided --event event.json", 0), json!({ "say": "hi" }));
+    assert_eq!(project.invoke("Local/Module", 0), json!(["layer", "later"]));
     assert_eq!(project.invoke("Local/Python", 1)["errorType"], "KeyError");
     assert_eq!(project.invoke("Local/Node", 1)["errorType"], "TypeError");
     assert!(project.run("local invoke Local").2.contains("Local/Python"));

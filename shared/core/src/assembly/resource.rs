@@ -101,10 +101,13 @@ fn of_types(stack: &AssemblyStack, file: ReadFile<'_>, types: &[&str]) -> Result
         for (logical_id, resource) in resources.as_object().into_iter().flatten() {
             if types.iter().any(|type_name| resource["Type"] == *type_name) {
                 let id = id(&nested, logical_id);
+                // If a nested stack has the same logical id, the shortest of their paths is that outside of it.
+                let paths =
+                    metadata.paths.get(logical_id).filter(|_| nested.is_empty()).into_iter().flatten();
+                let shortest = paths.min_by_key(|path| path.len()).map(|path| shortened(path).to_owned());
+                let path = constructs.get(&id).map(|it| it.path.clone()).or(shortest);
                 found.push(DeclaredResource {
-                    name: constructs
-                        .get(&id)
-                        .map_or_else(|| format!("{}/{id}", artifact.name), |it| it.path.clone()),
+                    name: path.unwrap_or_else(|| format!("{}/{id}", artifact.name)),
                     stack: artifact.name.clone(),
                     region: artifact.environment.region.clone(),
                     id,

@@ -45,11 +45,41 @@ pub fn with_deployed_values(declared: &Value, deployed: Option<&Node>) -> Node {
             };
             Node::List(declared.iter().enumerate().map(item).collect())
         }
-        _ if declared.is_object() || declared.as_str().is_some_and(|text| text.contains(HEAD)) => {
+        _ if needs_record(declared) => {
             deployed.filter(|it| **it != Node::Null).cloned().unwrap_or(Node::NoValue)
         }
         literal => Node::literal(literal),
     }
+}
+
+fn needs_record(declared: &Value) -> bool {
+    declared.is_object() || declared.as_str().is_some_and(|text| text.contains(HEAD))
+}
+
+/// Names the variables that get a deployed value, although the template of that deploy had another expression for them.
+pub fn edited_variables(declared: &Value, deployed: &Value) -> Vec<String> {
+    fn variables(properties: &Value) -> Vec<(String, &Value)> {
+        let own = properties["Environment"]["Variables"].as_object().into_iter().flatten();
+        let mut all: Vec<_> = own.map(|(name, value)| (name.clone(), value)).collect();
+        for container in properties["ContainerDefinitions"].as_array().into_iter().flatten() {
+            for (list, value) in [("Environment", "Value"), ("Secrets", "ValueFrom")] {
+                let name = |item: &Value| {
+                    [item, container]
+                        .map(|it| it["Name"].as_str().unwrap_or_default().to_owned())
+                        .join(" of ")
+                };
+                all.extend(
+                    container[list].as_array().into_iter().flatten().map(|item| (name(item), &item[value])),
+                );
+            }
+        }
+        all
+    }
+    let earlier = variables(deployed);
+    let is_edited = |(name, value): &(String, &Value)| {
+        needs_record(value) && earlier.iter().any(|(other, before)| other == name && before != value)
+    };
+    variables(declared).into_iter().filter(is_edited).map(|(name, _)| name).collect()
 }
 
 fn field<'n>(node: &'n Node, name: &str) -> &'n Node {

@@ -87,3 +87,10 @@ fn what_cannot_run_here_is_refused_by_its_name() {
         assert!(Function::new(&resource, &node).unwrap_err().message().starts_with(name), "{properties}");
     }
 }
+
+#[test]
+fn a_variable_with_another_expression_is_named() {
+    let function = |queue: &str, mode: &str| json!({ "Environment": { "Variables": { "QUEUE": { "Ref": queue }, "SAME": { "Ref": "A" }, "MODE": mode } } });
+    assert_eq!(edited_variables(&function("New", "b"), &function("Old", "a")), ["QUEUE"]);
+    assert_eq!(edited_variables(&function("New", "b"), &Value::Null), [""; 0]);
+}

@@ -122,7 +122,7 @@ impl Container {
 
 impl Drop for Container {
     fn drop(&mut self) {
-        for arguments in [&["kill"][..], &["rm", "--force", "--volumes"]] {
+        for arguments in [&["stop", "-t", "2"][..], &["rm", "--force", "--volumes"]] {
             let mut command = docker();
             command.args(arguments).arg(&self.0).stdout(Stdio::null()).stderr(Stdio::null());
             // A second Ctrl-C must not reach it.

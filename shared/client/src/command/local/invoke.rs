@@ -59,8 +59,16 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
     let (_container, mut process) = match &package {
         Package::Image { entry_point, command, directory, .. } => {
             let options = directory.iter().map(|it| format!("--workdir={it}")).collect();
-            let container =
-                Container::create(Launch { image: &image, entry_point, command, environment, options })?;
+            let Some(container) = signals.unless_caught(Container::create(Launch {
+                image: &image,
+                entry_point,
+                command,
+                environment,
+                options,
+            }))?
+            else {
+                return Ok(INTERRUPTED.into());
+            };
             let process = container.start(io::stderr())?;
             (Some(container), process)
         }
@@ -70,7 +78,12 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
                     "the layer {layer} is left out, because this stack does not build it"
                 ));
             }
-            let (task, opt) = (folder.path().join("task"), folder.path().join("opt"));
+            // An ES module finds packages only in the folders above it: first those of the layers, then those of the app, which
+            // stand in for the AWS SDK of Lambda.
+            let (task, opt) = (folder.path().join("opt/nodejs/task"), folder.path().join("opt"));
+            #[cfg(unix)]
+            let _without = std::path::absolute(target.app.settings.folder.join("node_modules"))
+                .and_then(|modules| std::os::unix::fs::symlink(modules, folder.path().join("node_modules")));
             unpack(target, code, runtime, &task)?;
             layers.iter().try_for_each(|layer| unpack(target, layer, runtime, &opt))?;
             let mut command = program(target, runtime, (&task, &opt))?;
@@ -145,10 +158,7 @@ fn program(target: &Target<'_>, runtime: &Runtime, (task, opt): (&Path, &Path)) 
         Runtime::Node => {
             let mut node = Command::new("node");
             node.args(["--eval", include_str!("runtime.js")]);
-            // Lambda has the AWS SDK, which here can only come from the project.
-            let of_app =
-                std::path::absolute(target.app.settings.folder.join("node_modules")).unwrap_or_default();
-            (node, Some(("NODE_PATH", vec![opt.join("nodejs/node_modules"), of_app])))
+            (node, None)
         }
         Runtime::Python(name) => {
             let works = |program: &PathBuf| {

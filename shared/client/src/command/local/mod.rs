@@ -79,6 +79,11 @@ impl Local {
                 let target = find(target, &[FUNCTION, TASK][..]).await?;
                 let variables = if target.resource.type_name() == TASK {
                     Task::environment(&target.properties, container.as_deref())?
+                } else if container.is_some() {
+                    return Err(Error::of(
+                        Code::InvalidInput,
+                        "`--container` is for a task, but the target is a function",
+                    ));
                 } else {
                     Function::environment(&target.properties, target.physical_id())
                 };

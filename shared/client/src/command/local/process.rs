@@ -30,6 +30,11 @@ impl Signals {
         Ok(Self(flag))
     }
 
+    /// Returns `None` after a signal, which may also be why a step has failed.
+    pub fn unless_caught<T>(&self, step: Result<T>) -> Result<Option<T>> {
+        if self.0.load(Ordering::SeqCst) { Ok(None) } else { step.map(Some) }
+    }
+
     /// Asks until there is a result. Returns `None` after a signal.
     pub fn wait_for<T>(&self, mut ask: impl FnMut() -> Result<Option<T>>) -> Result<Option<T>> {
         while !self.0.load(Ordering::SeqCst) {

@@ -6,6 +6,7 @@ const path = require("path");
 const { pathToFileURL } = require("url");
 
 const { env } = process;
+const failure = (name, message) => Object.assign(new Error(message), { name });
 
 const call = (route, body) =>
   new Promise((resolve, reject) => {
@@ -20,11 +21,11 @@ async function load() {
   const [file, ...names] = path.basename(env._HANDLER).split(".");
   const base = path.resolve(path.dirname(env._HANDLER), file);
   const found = [".js", ".mjs", ".cjs"].map((ending) => base + ending).find((it) => fs.existsSync(it));
-  if (!found) throw new Error(`There is no module for the handler ${env._HANDLER}`);
+  if (!found) throw failure("Runtime.ImportModuleError", `There is no module for the handler ${env._HANDLER}`);
   const loaded = await import(pathToFileURL(found));
   const within = (root) => names.reduce((value, name) => value?.[name], root);
   const handler = within(loaded) ?? within(loaded.default);
-  if (typeof handler !== "function") throw new Error(`${env._HANDLER} is not an exported function`);
+  if (typeof handler !== "function") throw failure("Runtime.HandlerNotFound", `${env._HANDLER} is not an exported function`);
   return handler;
 }
 
@@ -41,14 +42,19 @@ async function main() {
       memoryLimitInMB: env.AWS_LAMBDA_FUNCTION_MEMORY_SIZE,
       logGroupName: `/aws/lambda/${env.AWS_LAMBDA_FUNCTION_NAME}`,
       logStreamName: "local",
+      callbackWaitsForEmptyEventLoop: true,
       getRemainingTimeInMillis: () => headers["lambda-runtime-deadline-ms"] - Date.now(),
     };
     route = `invocation/${context.awsRequestId}`;
     const result = await new Promise((resolve, reject) => {
-      const returned = handler(JSON.parse(text), context, (error, value) => (error ? reject(error) : resolve(value)));
-      returned?.then?.(resolve, reject);
-      // A handler that neither returns a promise nor calls back is done when nothing is left to do.
-      process.once("beforeExit", () => resolve(null));
+      const done = (error, value) => (error ? reject(error) : resolve(value));
+      Object.assign(context, { done, succeed: resolve, fail: reject });
+      process.on("unhandledRejection", (reason) => reject(failure("Runtime.UnhandledPromiseRejection", `${reason}`)));
+      // Without a promise, a handler is done when nothing is left to do.
+      let outcome = [];
+      process.once("beforeExit", () => done(...outcome));
+      const callback = (...given) => (given[0] || !context.callbackWaitsForEmptyEventLoop ? done(...given) : (outcome = given));
+      handler(JSON.parse(text), context, callback)?.then?.(resolve, reject);
     });
     await call(`${route}/response`, JSON.stringify(result) ?? "null");
   } catch (error) {

@@ -3,10 +3,11 @@
 use cdkd_client::{Client, Error, Result};
 use cdkd_core::Code;
 use cdkd_core::assembly::resource::{self, DeclaredResource};
-use cdkd_core::local::{Variable, with_deployed_values};
+use cdkd_core::local::{Variable, edited_variables, with_deployed_values};
 use cdkd_core::name::Region;
 use cdkd_core::state::tree::{key_of, parts};
 use cdkd_core::value::{Node, Piece};
+use serde_json::Value;
 
 use super::Local;
 use crate::Output;
@@ -22,6 +23,7 @@ pub struct Target<'t> {
     pub terminal: &'t Terminal,
     /// The region of the stack, if anything names it.
     region: Option<String>,
+    profile: Option<String>,
 }
 
 /// What `--from-state` has found.
@@ -79,12 +81,23 @@ impl<'t> Target<'t> {
                     resource.name
                 ));
             }
+            let earlier =
+                client.deployed_template(&key_of(&root, nested)).await.ok().flatten().unwrap_or_default();
+            let earlier: Value = serde_json::from_slice(&earlier).unwrap_or_default();
+            let edited =
+                edited_variables(resource.properties(), &earlier["Resources"][logical_id]["Properties"]);
+            if !edited.is_empty() {
+                terminal.announce(&format!(
+                    "these variables may have changed since the deploy, but get its values: {}",
+                    edited.join(", ")
+                ));
+            }
             region = Some(root.region.to_string());
             let physical_id = state.as_ref().map(|state| state.physical_id().to_owned());
             deployed = Some(Deployed { client, region: root.region, physical_id });
         }
         let properties = with_deployed_values(resource.properties(), state.map(|it| it.lifted()).as_ref());
-        Ok(Self { app, resource, properties, deployed, terminal, region })
+        Ok(Self { app, resource, properties, deployed, terminal, region, profile: output.profile.clone() })
     }
 
     /// Returns the name of the deployed resource, or else its logical id.
@@ -99,6 +112,8 @@ impl<'t> Target<'t> {
         for name in ["AWS_REGION", "AWS_DEFAULT_REGION"] {
             environment.open.extend(self.region.clone().map(|region| (name.to_owned(), region)));
         }
+        let profile = self.profile.clone().filter(|_| self.deployed.is_none());
+        environment.open.extend(profile.map(|name| ("AWS_PROFILE".to_owned(), name)));
         if let Some(Deployed { client, .. }) = &self.deployed {
             let keys = client.credentials().await?;
             let keys = [
@@ -150,8 +165,10 @@ impl<'t> Target<'t> {
             } else {
                 "they need `--from-state`"
             };
-            self.terminal
-                .announce(&format!("these variables are not set, because {why}: {}", unresolved.join(", ")));
+            self.terminal.announce(&format!(
+                "these variables get no value from the stack, because {why}: {}",
+                unresolved.join(", ")
+            ));
         }
         Ok(environment)
     }

@@ -18,12 +18,12 @@ use crate::settings::unusable;
 /// The time between two questions to `docker`.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// A container of the task. Its process is ended before it is removed.
+/// A container of the task. It is stopped before its process is ended, so that its last words are shown.
 struct Member<'t> {
     definition: &'t local::Container,
+    container: Container,
     process: Option<(Process, Instant)>,
     health_check: Option<Process>,
-    container: Container,
 }
 
 pub async fn run(target: &Target<'_>) -> Result<ExitCode> {
@@ -46,9 +46,17 @@ pub async fn run(target: &Target<'_>) -> Result<ExitCode> {
     for (definition, image, environment) in prepared {
         let (entry_point, command, options) =
             (&definition.entry_point, &definition.command, options(definition, volumes.path())?);
-        let container =
-            Container::create(Launch { image: &image, entry_point, command, environment, options })?;
-        members.push(Member { definition, process: None, health_check: None, container });
+        let Some(container) = signals.unless_caught(Container::create(Launch {
+            image: &image,
+            entry_point,
+            command,
+            environment,
+            options,
+        }))?
+        else {
+            return Ok(INTERRUPTED.into());
+        };
+        members.push(Member { definition, container, process: None, health_check: None });
     }
     let ended = signals.wait_for(|| advance(target, &mut members))?;
     Ok(ended.map_or(INTERRUPTED.into(), exit_code))
