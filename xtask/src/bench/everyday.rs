@@ -169,9 +169,11 @@ fn prepare_account(aws: &LocalAws) -> Result<(), String> {
         let part = json!({ "uploadId": upload, "partFirstByte": 0, "partLastByte": config.len() - 1, "layerPartBlob": blob });
         ecr("UploadLayerPart", part)?;
         ecr("CompleteLayerUpload", json!({ "uploadId": upload, "layerDigests": [digest] }))?;
+        // Nothing runs the image, so its configuration can be its layer too.
+        let blob = |kind: &str| json!({ "mediaType": format!("application/vnd.oci.image.{kind}"), "digest": digest, "size": config.len() });
         let manifest = json!({
-            "schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json", "layers": [],
-            "config": { "mediaType": "application/vnd.oci.image.config.v1+json", "digest": digest, "size": config.len() },
+            "schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json",
+            "config": blob("config.v1+json"), "layers": [blob("layer.v1.tar")],
         });
         ecr("PutImage", json!({ "imageManifest": manifest.to_string(), "imageTag": tag.to_string() }))?;
     }
