@@ -34,7 +34,10 @@ const KINDS = {
   image(stack, _, number) {
     const repository = ecr.Repository.fromRepositoryName(stack, "Images", "everyday");
     const code = lambda.DockerImageCode.fromEcr(repository, { tagOrDigest: `${number}` });
-    new lambda.DockerImageFunction(stack, "Handler", { code });
+    const handler = new lambda.DockerImageFunction(stack, "Handler", { code });
+    // A hotswap would take `AWS::URLSuffix` from the address of the emulator.
+    const uri = `${stack.account}.dkr.ecr.${stack.region}.amazonaws.com/everyday:${number}`;
+    handler.node.defaultChild.addPropertyOverride("Code.ImageUri", uri);
   },
   layer: (stack, text) =>
     python(stack, asset("the same"), { layers: [new lambda.LayerVersion(stack, "Shared", { code: asset(text) })] }),
