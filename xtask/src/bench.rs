@@ -25,7 +25,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use cdkd_test_support::{ACCOUNT, LocalAws, Options, REGION};
+use cdkd_test_support::{ACCOUNT, LocalAws, Options, REGION, workspace};
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 
@@ -222,6 +222,11 @@ impl Row {
 /// Rounds a value to two digits, because further ones are noise.
 fn rounded(value: f64) -> f64 {
     (value * 100.0).round() / 100.0
+}
+
+/// Builds a program of `tests/bench`. With the features of the whole workspace, all of them share one build of the SDK.
+fn build_program(name: &str) -> Result<(), String> {
+    workspace::run(workspace::cargo().args(["build", "--release", "--workspace", "--bin", name]))
 }
 
 /// Runs a program that uses the AWS at `endpoint`. Returns what it printed.

@@ -17,7 +17,7 @@ const RUNS: &str = "cdkd-bench-runs";
 const DAY: i64 = 24 * 60 * 60 * 1000;
 
 pub fn measure() -> Result<Vec<Row>, String> {
-    workspace::run(workspace::cargo().args(["build", "--release", "--package", "cdkd-bench"]))?;
+    super::build_program("garbage-bench")?;
     let options = Options { bare: true, ..Options::default() }.fault_proxy();
     let aws = local_aws(&options)?;
     let state = format!("cdkd-state-{ACCOUNT}");

@@ -24,7 +24,7 @@ const ROUNDS: usize = 3;
 const ARCHIVE_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 
 pub fn measure() -> Result<Vec<Row>, String> {
-    workspace::run(workspace::cargo().args(["build", "--release", "--package", "cdkd-bench"]))?;
+    super::build_program("images-bench")?;
     let aws = local_aws(&Options::default().fault_proxy())?;
     let ecr = |operation: &str, request: &Value| aws.api().json(Json::Ecr, operation, request);
     ecr("PutAccountSetting", &json!({"name": "BLOB_MOUNTING", "value": "ENABLED"}))?;

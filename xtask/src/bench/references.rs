@@ -20,13 +20,7 @@ const PRODUCERS: f64 = 10.0;
 
 /// Starts an emulator for each size, and works in it from a process that is built with the profile of the functions.
 pub fn measure() -> Result<Vec<Row>, String> {
-    workspace::run(workspace::cargo().args([
-        "build",
-        "--release",
-        "--workspace",
-        "--bin",
-        "references-bench",
-    ]))?;
+    super::build_program("references-bench")?;
     let mut rows = Vec::new();
     for records in SIZES {
         rows.extend(of_size(records)?);
@@ -103,8 +97,9 @@ fn of_size(records: u32) -> Result<Vec<Row>, String> {
     // An import is measured without an index, then with one.
     size.run(&["forget"])?;
     let absent = size.requests("import")?;
-    // One more confirms that a document is missing (rule L17).
-    exact("import, no index: LIST", absent.lists, pages + 1.0);
+    // A listing confirms of each of the two documents that it is missing (rule L17). A scan asks only for one.
+    let pages_without = f64::from(records.div_ceil(1000));
+    exact("import, no index: LIST", absent.lists, pages_without + 2.0);
     exact("import, no index: GET of records", absent.reads, count);
     exact("import, no index: PUT", absent.writes, 1.0);
     let present = size.requests("import")?;
@@ -113,7 +108,7 @@ fn of_size(records: u32) -> Result<Vec<Row>, String> {
     // A scan is measured when nothing is known about the records, when all is, and when all but ten are known.
     size.run(&["forget"])?;
     let nothing = size.requests("scan")?;
-    exact("scan, nothing known: LIST", nothing.lists, pages);
+    exact("scan, nothing known: LIST", nothing.lists, pages_without + 1.0);
     exact("scan, nothing known: GET of records", nothing.reads, count);
     exact("scan, nothing known: PUT", nothing.writes, 1.0);
     let current = size.requests("scan")?;

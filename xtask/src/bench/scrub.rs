@@ -28,7 +28,7 @@ const VALUES: &str = "values of secrets";
 const OTHERS: &str = "all others";
 
 pub fn measure() -> Result<Vec<Row>, String> {
-    workspace::run(workspace::cargo().args(["build", "--release", "--package", "cdkd-bench"]))?;
+    super::build_program("scrub-bench")?;
     let options = Options { bare: true, ..Options::default() }.fault_proxy();
     let aws = local_aws(&options)?;
     let state = format!("cdkd-state-{}", cdkd_test_support::ACCOUNT);
