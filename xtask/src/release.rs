@@ -1,6 +1,6 @@
 //! `cargo xtask try-release` uses cdkd as people get it: outside of the checkout, and with the programs of a release.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs, process};
 
@@ -27,13 +27,16 @@ pub fn run() -> Result<(), String> {
         &format!("file://{}", workspace::root().display()),
         "cdkd-client",
     ]);
-    workspace::run(
-        cargo.arg("--root").arg(folder.join("cargo")).arg("--target-dir").arg(workspace::target()),
-    )?;
+    workspace::run(cargo.arg("--root").arg(folder.join("cargo")).arg("--target-dir").arg(foreign_target()))?;
     install_and_deploy(&folder.join("cargo/bin/cdkdctl"), &folder)?;
 
     println!("Both ways have installed cdkd and deployed an app.");
     fs::remove_dir_all(&folder).map_err(|error| format!("{}: {error}", folder.display()))
+}
+
+/// Returns where copies of the source are built. Their programs know the path of the copy, so they must not replace those of the checkout.
+fn foreign_target() -> PathBuf {
+    workspace::target().join("try-release")
 }
 
 fn install_and_deploy(program: &Path, folder: &Path) -> Result<(), String> {
@@ -43,7 +46,7 @@ fn install_and_deploy(program: &Path, folder: &Path) -> Result<(), String> {
         // A build of the functions needs the tools of this user, and finds its dependencies built.
         command
             .envs(env::var_os("HOME").map(|home| ("HOME", home)))
-            .env("CARGO_TARGET_DIR", workspace::target());
+            .env("CARGO_TARGET_DIR", foreign_target());
         for (name, _) in workspace::cargo().get_envs() {
             command.env_remove(name);
         }
