@@ -2,7 +2,8 @@
 
 - EventBridge refuses to delete a rule whose targets were just removed (terraform-provider-aws issue 11475).
 - SNS refuses the tags of a topic with the name of a deleted one (``StaleTag`` in its model). It also returns the old
-  subscription for the same endpoint, which it does not list (aws-cloudformation-resource-providers-sns, pull request 70).
+  subscription for the same endpoint, which it does not list (aws-cloudformation-resource-providers-sns,
+  pull request 70).
 - SQS still finds a queue and its tags, and refuses its name (``DeleteQueue`` in its model).
 
 Each of these also lasts until a request has met it, so that a slow test does not miss it.

@@ -1,5 +1,7 @@
 //! Functions with their versions, aliases and permissions, layers, and sources of events.
 
+use cdkd_test_support::Archive;
+use http::Method;
 use serde_json::{Value, json};
 
 use super::{Survey, items, only, parsed, text};
@@ -34,7 +36,11 @@ pub fn add(survey: &mut Survey<'_>) -> Result<()> {
 fn add_function(survey: &mut Survey<'_>, function: &Value) -> Result<()> {
     let (name, arn) = (text(&function["FunctionName"]), text(&function["FunctionArn"]));
     let mut description = settings(function);
-    description["Tags"] = survey.get("lambda", &format!("{FUNCTIONS}/{name}"))?["Tags"].take();
+    let mut found = survey.get("lambda", &format!("{FUNCTIONS}/{name}"))?;
+    description["Tags"] = found["Tags"].take();
+    if let Some(code) = inline_code(survey, text(&found["Code"]["Location"]))? {
+        description["CodeSha256"] = json!(code);
+    }
     survey.add("AWS::Lambda::Function", name, description);
     for version in items(&survey.get("lambda", &format!("{FUNCTIONS}/{name}/versions"))?["Versions"]) {
         if version["Version"] != "$LATEST" {
@@ -57,6 +63,16 @@ fn add_function(survey: &mut Survey<'_>, function: &Value) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Returns the code of a function that has only one file. CloudFormation and cdkd make different archives of the same inline code.
+fn inline_code(survey: &Survey<'_>, location: &str) -> Result<Option<String>> {
+    let Some(path) = location.splitn(4, '/').nth(3) else { return Ok(None) };
+    let archive = Archive::of_zip(&survey.api.plain(Method::GET, &format!("/{path}"), &[])?.body)?;
+    let own: Vec<_> =
+        archive.files().filter(|(name, _)| !name.replace('-', "").contains("cfnresponse")).collect();
+    let [(name, code)] = own[..] else { return Ok(None) };
+    Ok(Some(format!("{name}: {}", String::from_utf8_lossy(code))))
 }
 
 fn settings(function: &Value) -> Value {
