@@ -89,6 +89,8 @@ impl Pooled {
             .parameter("ReaderRoles", "arn:aws:iam::*:role/cdkd-*")
             .parameter("AssetStorage", "swapped-assets");
         let world = World::start(options);
+        // A new world has to be like one that was cleared, although the installation has noted `--no-assets`.
+        world.clear();
         let installed = world.aws.api().time_limits().unwrap();
         Self { world, installed, wishes: Wishes::default() }
     }

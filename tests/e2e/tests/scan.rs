@@ -258,7 +258,11 @@ fn e9_a_state_bucket_of_another_region() {
     assert_eq!(document(index)["exports"], json!({}));
     let left = there.list_objects(BUCKET, "").unwrap();
     let references = "cdkd/_index/us-east-1/references.json";
-    assert_eq!(left, [index, references], "locks, journals, templates and records are gone");
+    assert_eq!(
+        left,
+        ["cdkd-bootstrap/us-east-1.no-assets", index, references],
+        "locks, journals, templates and records are gone"
+    );
 
     // Records that others write there reach the index when the region of the bucket passes on its events.
     let template = std::fs::read_to_string(workspace::root().join("infra/events.yaml")).unwrap();

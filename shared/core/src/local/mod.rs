@@ -17,8 +17,8 @@ use crate::error::{Code, Error};
 use crate::secrets::dynamic_reference::HEAD;
 use crate::value::{Node, Text};
 
-pub const FUNCTION: &str = "AWS::Lambda::Function";
-pub const TASK: &str = "AWS::ECS::TaskDefinition";
+pub const FUNCTION: &str = crate::services::LAMBDA_FUNCTION;
+pub const TASK: &str = crate::resource_types::TASK_DEFINITION;
 
 /// An environment variable. Its value is `None` if it cannot be resolved.
 pub type Variable = (String, Option<Text>);

@@ -6,6 +6,7 @@ use super::{DeleteAction, Naming, ORDINARY, ServiceDelete, TypeFacts, echoes};
 use crate::resource_types::Service;
 
 pub const ECS_SERVICE: &str = "AWS::ECS::Service";
+pub const TASK_DEFINITION: &str = "AWS::ECS::TaskDefinition";
 
 pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {

@@ -45,7 +45,7 @@ pub use appsync::UNLOCATED_APPSYNC;
 pub use cloudformation::{APPLICATION, WAIT_CONDITION};
 pub use companions::{Companion, OnDelete, companion};
 pub use console::console_link;
-pub use containers::ECS_SERVICE;
+pub use containers::{ECS_SERVICE, TASK_DEFINITION};
 pub use data::holds_data;
 pub use databases::is_table_stream;
 pub use grants::{granting_properties, open_settings};

@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use super::{Calls, Change, NOT_FOUND, NOT_STABILIZED, Step, Stop, pick, refused, text};
 use crate::resource_types::Service::Lambda;
 
-pub(super) const NAME: &str = "AWS::Lambda::Function";
+pub(crate) const NAME: &str = "AWS::Lambda::Function";
 
 /// How often Lambda is asked whether an update is live. The pauses are a tenth of a second.
 const MAX_POLLS: u32 = 1500;
