@@ -157,5 +157,15 @@ fn a_version_with_its_alias_and_a_definition_change_directly_and_are_rolled_back
     check_live(2);
     world.check_as_deployed(&[stack]);
     assert_eq!(world.find(SECRET), [""; 0]);
+
+    // A stack must not take the version of somebody else as its own, even if the response to its create is lost.
+    let versions = format!("/2015-03-31/functions/{function}/versions");
+    let foreign = api.rest_ok("lambda", http::Method::POST, &versions, &[], b"{}").unwrap().text();
+    let foreign: Value = foreign.parse().unwrap();
+    let lost = world.rule(Rule::on("lambda", "PublishVersion").nth(1).drop_after());
+    let other = json!({ "Version": resource("AWS::Lambda::Version", &json!({ "FunctionName": function })) });
+    let failed = format!("{:?}", world.try_deploy(Stack::with("SameVersion", &other)));
+    assert!(lost.fired() == 1 && failed.contains("has not changed since its version"), "{failed}");
+    assert_eq!(api.invoke(foreign["FunctionArn"].as_str().unwrap(), &json!({})).unwrap(), json!([2, SECRET]));
     world.destroy(stack);
 }

@@ -453,6 +453,7 @@ mod tests {
             before: &Value::Null,
             desired,
             again: false,
+            latest: None,
             mark: "m",
         };
         apis.carry_out(&task).await

@@ -186,6 +186,10 @@ impl Engine<'_> {
             }
             request.identifier = wanted.identifier;
         }
+        if provider == ProviderKind::Service && services::may_return_latest(&request.type_name) {
+            let properties = request.placeholders.stored(&request.body);
+            request.latest = self.find_existing(&request.type_name, &properties).await?;
+        }
         let is_whole = request.part.is_empty();
         self.call(request, is_whole.then_some(state)).await
     }

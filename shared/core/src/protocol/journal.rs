@@ -346,6 +346,7 @@ pub(crate) mod tests {
             otherwise: Vec::new(),
             provider: Some(ProviderKind::CloudControl),
             unused_name: None,
+            latest: None,
             denies_replacement: false,
             client_token: "t".into(),
             at: 1000,

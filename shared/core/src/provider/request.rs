@@ -46,6 +46,10 @@ pub struct Intent {
     /// For a create, a name or an identifier that nothing had before: it was generated, or a read found nothing (rule P2).
     /// It is empty if the read has found nothing by other properties, so that any identifier is new.
     pub unused_name: Option<String>,
+    /// For a create that a service may answer with the latest resource that exists, the identifier of that one before the first
+    /// try. See [`services::may_return_latest`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub latest: Option<String>,
     /// Whether an update has to fail instead of replacing the resource. Only CloudFormation would do that by itself.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub denies_replacement: bool,
@@ -94,6 +98,7 @@ impl<'a> Sent<'a> {
             before: &states.before,
             desired: &states.desired,
             again: self.again,
+            latest: self.intent.latest.as_deref(),
             mark: mark(&self.intent.client_token),
         }
     }
@@ -163,6 +168,7 @@ pub fn reading<'a>(
         before: &Value::Null,
         desired,
         again: false,
+        latest: None,
         mark: "",
     }
 }

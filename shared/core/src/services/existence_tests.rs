@@ -27,6 +27,7 @@ fn after(
         before: &Value::Null,
         desired,
         again: false,
+        latest: None,
         mark: "m",
     };
     follow(&task, responses)

@@ -5,7 +5,10 @@
 use serde_json::{Value, json};
 
 use super::lambda_function::describe;
-use super::{ALREADY_EXISTS, Calls, NOT_STABILIZED, ServiceType, Step, Stop, items, pick, refused, text};
+use super::{
+    ALREADY_EXISTS, Calls, ExistenceCheck, NOT_STABILIZED, ServiceType, Step, Stop, items, pick, refused,
+    text,
+};
 use crate::resource_types::Service::Lambda;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -16,16 +19,16 @@ pub(super) const TYPE: ServiceType = ServiceType {
     delete: Some(delete),
 };
 
+pub(super) const LATEST: ExistenceCheck = ExistenceCheck { name: TYPE.name, find: latest };
+
 /// How often Lambda is asked whether a version can be invoked. With `SnapStart`, it may need a quarter of an hour.
 const MAX_POLLS: u32 = 9000;
 
 fn create(calls: &mut Calls<'_>, version: &Value) -> Step<Value> {
-    // If the function has not changed, Lambda returns its last version. Versions have no tags, so after a try without a
-    // response, that one counts as the result of this try.
-    let earlier = if calls.task.again { Vec::new() } else { numbers(calls, &version["FunctionName"])? };
     let made = calls.call(Lambda.action("PublishVersion"), pick(version, TYPE.properties).into())?;
     let (arn, number) = (text(&made, "FunctionArn"), text(&made, "Version"));
-    if earlier.iter().any(|it| it == number) {
+    // If the function has not changed, Lambda returns its last version, which somebody else may have published.
+    if number_of(arn) <= calls.task.latest.and_then(number_of) {
         let message = format!("the function has not changed since its version {number}");
         return Err(refused(ALREADY_EXISTS, &message));
     }
@@ -44,17 +47,24 @@ fn create(calls: &mut Calls<'_>, version: &Value) -> Step<Value> {
     Ok(json!({ "FunctionArn": arn, "Version": number }))
 }
 
-/// Returns the numbers of the versions that a function has.
-fn numbers(calls: &mut Calls<'_>, function: &Value) -> Step<Vec<Value>> {
-    let (mut input, mut numbers) = (json!({ "FunctionName": function }), Vec::new());
+/// Returns the ARN of the latest version of a function. Lambda never uses a number twice.
+fn latest(calls: &mut Calls<'_>, version: &Value) -> Step<Option<String>> {
+    let (mut input, mut arns) = (json!({ "FunctionName": version["FunctionName"] }), Vec::new());
     loop {
-        let page = calls.call(Lambda.idempotent("ListVersionsByFunction"), input.clone())?;
-        numbers.extend(items(&page, "Versions").iter().map(|version| version["Version"].clone()));
+        let list = Lambda.idempotent("ListVersionsByFunction");
+        // The create says that the function is missing, and is tried again if it is new.
+        let page = calls.try_call(list, input.clone(), &["ResourceNotFoundException"])?.unwrap_or_default();
+        arns.extend(items(&page, "Versions").iter().map(|version| text(version, "FunctionArn").to_owned()));
         match text(&page, "NextMarker") {
-            "" => return Ok(numbers),
+            "" => break,
             marker => input["Marker"] = json!(marker),
         }
     }
+    Ok(arns.into_iter().filter(|arn| number_of(arn).is_some()).max_by_key(|arn| number_of(arn)))
+}
+
+fn number_of(arn: &str) -> Option<u64> {
+    arn.rsplit_once(':')?.1.parse().ok()
 }
 
 fn delete(calls: &mut Calls<'_>, arn: &str) -> Step<()> {

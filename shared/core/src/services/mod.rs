@@ -87,6 +87,8 @@ pub struct Task<'t> {
     pub desired: &'t Value,
     /// Whether the task may have been begun before, by a call that was not answered.
     pub again: bool,
+    /// What [`next_of_existence_check`] has found before the first try of a create that [`may_return_latest`].
+    pub latest: Option<&'t str>,
     /// The value of the tag `cdkd:token`. It tells whether a resource was made by an earlier try of the same create.
     pub mark: &'t str,
 }
@@ -210,6 +212,12 @@ pub fn has_existence_check(type_name: &str) -> bool {
     EXISTENCE_CHECKS.iter().any(|check| check.name == type_name)
 }
 
+/// Whether the service may answer a create with the latest resource that exists, which has no mark. For such a type,
+/// [`next_of_existence_check`] finds the latest one, so that the journal has it before the create is sent.
+pub fn may_return_latest(type_name: &str) -> bool {
+    type_name == lambda_version::LATEST.name
+}
+
 /// Returns the region that a task for [`next_of_existence_check`] must have, if the properties decide it. A subscription
 /// is in the region of its topic, which need not be that of its stack.
 pub fn region_of_existence_check(type_name: &str, desired: &Value) -> Option<Region> {
@@ -224,7 +232,8 @@ pub fn region_of_existence_check(type_name: &str, desired: &Value) -> Option<Reg
 /// resource or its parent does not exist. Only the properties that name the resource count, so the check also
 /// serves a create through Cloud Control.
 pub fn next_of_existence_check(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
-    let Some(check) = EXISTENCE_CHECKS.iter().find(|check| check.name == task.type_name) else {
+    let mut checks = EXISTENCE_CHECKS.iter().chain([&lambda_version::LATEST]);
+    let Some(check) = checks.find(|check| check.name == task.type_name) else {
         return Next::ByCloudControl;
     };
     let mut calls = Calls::new(task, responses);

@@ -89,6 +89,7 @@ fn carry_out(
         before,
         desired,
         again: !refusals.is_empty(),
+        latest: None,
         mark: "m",
     };
     let (mut responses, mut requests): (Vec<ServiceResult>, Vec<String>) = (Vec::new(), Vec::new());
@@ -615,6 +616,7 @@ fn what_somebody_else_has_made_is_refused() {
         before: &Value::Null,
         desired: &queue,
         again: false,
+        latest: None,
         mark: "another",
     };
     assert!(matches!(next(&task, &responses), Next::Failed { code: "AlreadyExists", .. }));
@@ -746,6 +748,7 @@ fn whether_a_resource_exists_that_cloud_control_cannot_read() {
             before: &Value::Null,
             desired: &Value::Null,
             again: false,
+            latest: None,
             mark: "",
         };
         let refusal = |code: &str| Refusal { code: code.to_owned(), message: String::new() };
@@ -767,6 +770,7 @@ fn p20_a_subscription_that_nobody_has_confirmed_is_not_deleted() {
         before: &Value::Null,
         desired: &Value::Null,
         again: false,
+        latest: None,
         mark: "",
     };
     let pending = json!({"Attributes": [{"key": "PendingConfirmation", "value": "true"}]});

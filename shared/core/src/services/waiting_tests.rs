@@ -3,7 +3,9 @@
 use serde_json::{Value, json};
 
 use super::tests::output;
-use super::{EVERYDAY_UPDATES, Next, Operation, Refusal, ServiceResult, TYPES, Task, next};
+use super::{
+    EVERYDAY_UPDATES, Next, Operation, Refusal, ServiceResult, TYPES, Task, next, next_of_existence_check,
+};
 use crate::provider::reading;
 
 /// Returns the actions of a task that gets these responses, with `…` before those that follow a pause, and what comes after them.
@@ -46,16 +48,27 @@ fn a_subscription_counts_only_when_its_topic_lists_it() {
 #[test]
 fn a_version_is_new_and_can_be_invoked() {
     let (task, version) = ((Operation::Create, "AWS::Lambda::Version", ""), json!({"FunctionName": "f"}));
-    let pages =
-        [json!({"NextMarker": "6"}), json!({"Versions": [{"Version": "7"}]}), output("PublishVersion")];
-    let (_, end) = play(task, &version, &pages.map(Ok));
-    assert!(matches!(end, Next::Failed { identifier: None, code: "AlreadyExists", .. }), "{end:?}");
+    let (account, region) = ("123456789012".parse().unwrap(), "eu-west-1".parse().unwrap());
+    let create = reading((&account, &region), (task.1, task.2), &version);
+    let listed = ["$LATEST", "10", "9"].map(|it| json!({ "FunctionArn": format!("arn:function:f:{it}") }));
+    let pages = [json!({"NextMarker": "6"}), json!({ "Versions": listed })].map(Ok);
+    let found = next_of_existence_check(&create, &pages);
+    assert!(
+        matches!(&found, Next::Done { identifier, .. } if identifier == "arn:function:f:10"),
+        "{found:?}"
+    );
+    for (again, latest, is_new) in [(false, 7, false), (true, 7, false), (true, 10, false), (true, 6, true)] {
+        let latest = format!("arn:function:f:{latest}");
+        let made = json!({"FunctionArn": "arn:function:f:7", "Version": "7"});
+        let end = next(&Task { again, latest: Some(&latest), ..create }, &[Ok(made)]);
+        let is_refused = matches!(end, Next::Failed { identifier: None, code: "AlreadyExists", .. });
+        assert_eq!(is_refused, !is_new, "{latest}: {end:?}");
+    }
 
     let state = |state: &str| json!({"Configuration": {"State": state}});
     let pending = json!({"FunctionArn": "arn:function:f:7", "Version": "7", "State": "Pending"});
-    let (actions, end) =
-        play(task, &version, &[json!({}), pending, state("Pending"), state("Active")].map(Ok));
-    assert_eq!(actions, "ListVersionsByFunction PublishVersion GetFunction …GetFunction");
+    let (actions, end) = play(task, &version, &[pending, state("Pending"), state("Active")].map(Ok));
+    assert_eq!(actions, "PublishVersion GetFunction …GetFunction");
     assert!(matches!(end, Next::Done { .. }), "{end:?}");
 }
 

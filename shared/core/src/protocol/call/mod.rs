@@ -75,6 +75,8 @@ pub struct Request {
     pub provider: ProviderKind,
     /// See [`Intent::unused_name`].
     pub unused_name: Option<String>,
+    /// See [`Intent::latest`].
+    pub latest: Option<String>,
     /// See [`Intent::denies_replacement`].
     pub denies_replacement: bool,
     /// Whether the resource uses a role or policy that this run has created or changed (rule P18).
@@ -102,6 +104,7 @@ impl Request {
             otherwise: Vec::new(),
             provider: ProviderKind::CloudControl,
             unused_name: None,
+            latest: None,
             denies_replacement: false,
             has_new_permissions: false,
             has_new_dependencies: false,
@@ -205,6 +208,7 @@ impl Call {
             otherwise: request.otherwise.clone(),
             provider: Some(request.provider),
             unused_name: request.unused_name.clone(),
+            latest: request.latest.clone(),
             denies_replacement: request.denies_replacement,
             client_token: token,
             at: now,
@@ -227,10 +231,15 @@ impl Call {
     fn again(mut self, now: i64, error: Error) -> Next<Self> {
         self.tries += 1;
         let code = error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default();
+        // If the resource itself is gone, it does not help to wait for what it depends on.
+        let is_named = |arn: &String| arn.starts_with("arn:") && error.message().contains(arn);
+        let is_gone = code == "NotFound"
+            && self.request.operation == Operation::Update
+            && self.request.identifier.as_ref().is_some_and(is_named);
         let call = FailedCall {
             is_delete: self.request.operation == Operation::Delete,
             has_new_permissions: self.request.has_new_permissions,
-            has_new_dependencies: self.request.has_new_dependencies,
+            has_new_dependencies: self.request.has_new_dependencies && !is_gone,
             acting_role: &self.budget.acting_role,
         };
         let lasts = now - self.began.unwrap_or(now);

@@ -216,6 +216,9 @@ pub(crate) fn failed_call(
         "HandlerFailed" | "HandlerSilent" | "HandlerNotAsked" => {
             "this error comes from the handler of the custom resource; see its log for details"
         }
+        "NotFound" if operation == Operation::Update => {
+            "if the resource was deleted by hand, `cdkdctl drift --revert` creates it again"
+        }
         "ServiceLimitExceeded" => "raise the quota, or delete what is not needed",
         _ => "the message comes from the AWS service; correct the cause and start the run again",
     };

@@ -311,6 +311,7 @@ mod tests {
                 otherwise: Vec::new(),
                 provider: None,
                 unused_name: None,
+                latest: None,
                 denies_replacement: false,
             },
             request_token: None,
