@@ -79,7 +79,7 @@ pub struct Outcome {
 }
 
 const AFTER_STOP: &str = "nothing is rolled back: what it has changed stays in AWS and in the state, and its stacks are \
-    unlocked in a moment. Run the same command again to finish, or deploy the earlier app to go back";
+    unlocked in a moment. Run the same command again to finish, or deploy the app as it shall be";
 
 impl Outcome {
     /// Returns the response of a run that has succeeded.

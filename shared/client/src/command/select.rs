@@ -162,7 +162,7 @@ impl Deployed<'_> {
         let assembly = app.all_stacks()?;
         if app.stacks.is_empty() && !self.all {
             return Err(Error::of(Code::InvalidInput, "no stack of the app is named")
-                .hint("`cdkdctl list` shows their names"));
+                .hint("`cdkdctl list` shows their names, and `--all` selects all"));
         }
         let patterns = if self.all { top_level(&app, client)? } else { app.stacks.clone() };
         let deployed = client.stacks().await?;

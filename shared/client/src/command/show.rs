@@ -11,6 +11,9 @@ use serde_json::{Value, json};
 use crate::follow::Ended;
 use crate::terminal::{Color, Terminal, span, table};
 
+/// How many stacks are named, before only their number is shown.
+const LISTED: usize = 10;
+
 /// Returns the items of a list. Anything else has none.
 pub fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
@@ -18,18 +21,36 @@ pub fn items(list: &Value) -> impl Iterator<Item = &Value> {
 
 /// Describes what a run has done, for people or as JSON.
 pub fn result(ended: &Ended, as_json: bool, terminal: &Terminal) -> String {
-    if as_json { format!("{:#}", ended.result) } else { summary(&ended.view, terminal) }
+    if as_json {
+        return format!("{:#}", ended.result);
+    }
+    let was_stopped = ended.error.as_ref().is_some_and(|error| error.code == "ABORTED");
+    summary_of(&ended.view, was_stopped, terminal)
 }
 
 /// Describes each stack in a line, with its outputs below.
 pub fn summary(result: &ResultView, terminal: &Terminal) -> String {
+    summary_of(result, false, terminal)
+}
+
+fn summary_of(result: &ResultView, was_stopped: bool, terminal: &Terminal) -> String {
     let mut lines = Vec::new();
+    let waiting = result.stacks.iter().filter(|it| it.summary.outcome == Outcome::NotStarted).count();
     for StackResult { summary, account, outputs, .. } in &result.stacks {
-        let outcome = terminal.paint_result(color_of(summary.outcome), summary.outcome.in_words());
+        let words = match summary.outcome {
+            Outcome::NotStarted if waiting > LISTED => continue,
+            Outcome::Failed if was_stopped => "stopped",
+            outcome => outcome.in_words(),
+        };
+        let outcome = terminal.paint_result(color_of(summary.outcome), words);
         let counts = counts_in_words(&summary.counts.unwrap_or_default());
         let account = account.as_ref().map(|account| format!("{account} ")).unwrap_or_default();
         lines.push(format!("{} {account}{}: {outcome}{counts}\n", summary.stack, summary.region));
         lines.extend(output_lines(outputs.iter().flatten(), terminal).map(|line| format!("  {line}\n")));
+    }
+    if waiting > LISTED {
+        let words = terminal.paint_result(Color::Yellow, Outcome::NotStarted.in_words());
+        lines.push(format!("{waiting} stacks: {words}\n"));
     }
     for (sentences, word) in [(&result.notices, "notice"), (&result.warnings, "warning")] {
         let word = terminal.paint_result(Color::Yellow, word);
@@ -146,6 +167,7 @@ pub fn runs(rows: &[RunRow], as_json: bool) -> String {
     }
     let cells = |row: &RunRow| {
         let StartDeploy { stacks, plan_id, options, started_by, .. } = view(&row.input);
+        let stacks = if stacks.len() > LISTED { vec![format!("{} stacks", stacks.len())] } else { stacks };
         let stacks = match plan_id {
             Some(id) if stacks.is_empty() => format!("plan {id:.8}"),
             Some(id) => format!("{} (plan {id:.8})", stacks.join(" ")),
@@ -210,6 +232,17 @@ mod tests {
             outputs_of_stacks(&result),
             json!({ "Web": { "Url": "https://web", "ExportsOutputRefQueue": "q" } })
         );
+    }
+
+    #[test]
+    fn a_large_run_that_was_stopped_is_told_in_a_few_lines() {
+        let stack = |number: usize| {
+            let outcome = if number == 0 { "failed" } else { "notStarted" };
+            json!({ "stack": format!("Web{number}"), "region": "eu-west-1", "outcome": outcome })
+        };
+        let result = view(&json!({ "stacks": (0..500).map(stack).collect::<Value>() }));
+        let told = summary_of(&result, true, &Terminal::plain());
+        assert_eq!(told, "Web0 eu-west-1: stopped\n499 stacks: not started\n");
     }
 
     #[test]
