@@ -369,7 +369,7 @@ async fn lambda(config: &SdkConfig, region: &Region, request: &ServiceRequest) -
         "FunctionArn": response["FunctionArn"],
         "Version": response["Version"],
         "State": response["State"],
-        "Versions": versions.map(|it| json!({ "Version": it["Version"] })).collect::<Value>(),
+        "Versions": versions.map(|it| json!({ "FunctionArn": it["FunctionArn"] })).collect::<Value>(),
         "NextMarker": response["NextMarker"],
     }))
 }
