@@ -11,7 +11,7 @@ def install() -> None:
     """Applies all corrections. Call it once, after the environment is set and before the server starts."""
     from . import (admin, cloudcontrol, cloudformation, code_updates, codebuild, definitions, durations, ec2, ecr, events,
                    exports, expressions, function_logs, functions, guardrails, handler_roles, iam, kms, lambda_versions,
-                   lingering, provisioners, quotas, rds, recent, rest_apis, signatures,
+                   lingering, macros, provisioners, quotas, rds, recent, rest_apis, signatures,
                    rollback_triggers, rotation, runtimes, s3, sns, speed, sqs, ssm, stack_policy, stepfunctions,
                    sts, waits)
 
@@ -38,6 +38,7 @@ def install() -> None:
     handler_roles.install()
     sts.install()
     cloudformation.install()
+    macros.install()
     exports.install()
     stack_policy.install()
     rollback_triggers.install()

@@ -53,7 +53,7 @@ def _nested(properties: Properties) -> Properties:
     return {"Type": "AWS::CloudFormation::Stack", "Properties": {**others, "TemplateURL": _URL, "Tags": tags}}
 
 
-def _check_permission(macro: str) -> None:
+def check_permission(macro: str) -> None:
     """Source: serverless-application-model issue 186."""
     from ministack import app
     from ministack.core import iam_evaluator
@@ -72,7 +72,7 @@ def expand(template: Template) -> Template:
     declared = template.get("Transform") or []
     names = [declared] if isinstance(declared, str) else list(declared)
     for name in names:
-        _check_permission(name)
+        check_permission(name)
     resources = dict(template.get("Resources") or {})
     for logical_id, resource in list(resources.items()):
         properties = resource.get("Properties", {})
