@@ -9,7 +9,7 @@ Metadata:
       - Label: {default: State}
         Parameters: [StateBucket, StatePrefix]
       - Label: {default: Permissions to create resources}
-        Parameters: [ExecPolicies, ExecRoleName, PermissionsBoundary, StackRoles, ServiceCalls]
+        Parameters: [ExecPolicies, ExecRoleName, PermissionsBoundary, StackRoles, ServiceCalls, Macros]
       - Label: {default: Guardrails of the account}
         Parameters: [RolesBoundary, RolePath, WriteBucketDefaults]
       - Label: {default: Assets}
@@ -99,6 +99,12 @@ Parameters:
     Description: >-
       Whether cdkd calls services directly for types whose handlers in Cloud Control wait for up to two minutes, such as
       roles, queues and rules; off means that Cloud Control creates all that it supports
+  Macros:
+    Type: CommaDelimitedList
+    Default: ""
+    Description: >-
+      Names of your own macros that templates may use; * stands for any characters. A macro runs its code even in a plan.
+      The Serverless Application Model needs no entry
   TrustedAccounts:
     Type: CommaDelimitedList
     Default: ""
@@ -208,6 +214,7 @@ Conditions:
   DefaultExecPolicies: !Equals [!Join ["", !Ref ExecPolicies], ""]
   DefaultReaderRoles: !Equals [!Join ["", !Ref ReaderRoles], ""]
   HasStackRoles: !Not [!Equals [!Join ["", !Ref StackRoles], ""]]
+  HasMacros: !Not [!Equals [!Join ["", !Ref Macros], ""]]
   TrustsAccounts: !Not [!Equals [!Join ["", !Ref TrustedAccounts], ""]]
   HasPermissionsBoundary: !Not [!Equals [!Ref PermissionsBoundary, ""]]
   HasScrubSchedule: !Not [!Equals [!Ref ScrubSchedule, "off"]]
@@ -638,6 +645,28 @@ Resources:
                   - ec2:DescribeSecurityGroups
                   - ec2:DescribeVpcs
                 Resource: "*"
+              # CloudFormation runs macros in change sets of empty stacks. The function cannot execute a change set.
+              - Sid: EmptyStacks
+                Effect: Allow
+                Action: [cloudformation:CreateChangeSet, cloudformation:DescribeChangeSet, cloudformation:DeleteStack]
+                Resource: !Sub "arn:${AWS::Partition}:cloudformation:*:${AWS::AccountId}:stack/cdkd-macros-*"
+              - Sid: Transforms
+                Effect: Allow
+                Action: cloudformation:CreateChangeSet
+                Resource: !Sub "arn:${AWS::Partition}:cloudformation:*:*:transform/*"
+              - Sid: MarkersOfEmptyStacks
+                Effect: Allow
+                Action: [s3:PutObject, s3:DeleteObject]
+                Resource: !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}/macros/*"
+              - !If
+                - HasMacros
+                - Sid: Macros
+                  Effect: Allow
+                  Action: lambda:InvokeFunction
+                  Resource: !Sub "arn:${AWS::Partition}:lambda:*:*:function:*"
+                  Condition:
+                    ForAnyValue:StringEquals: {aws:CalledVia: cloudformation.amazonaws.com}
+                - !Ref AWS::NoValue
               # For `Fn::GetAZs`.
               - Sid: Zones
                 Effect: Allow
@@ -683,6 +712,7 @@ Resources:
           CDKD_STATE_PREFIX: !Ref StatePrefix
           CDKD_RUNS_BUCKET: !Ref RunsBucket
           CDKD_STACK_ROLES: !Join [",", !Ref StackRoles]
+          CDKD_MACROS: !Join [",", !Ref Macros]
 
   # ---- rewrite-template: decides where assets go, and redirects the references to them in the templates of a run.
 
@@ -1210,6 +1240,19 @@ Resources:
                 Effect: Allow
                 Action: [s3:GetObject, s3:PutObject]
                 Resource: !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}/runs/*"
+              # Deletes the empty stacks that runs have left in which CloudFormation has run macros.
+              - Sid: EmptyStacks
+                Effect: Allow
+                Action: cloudformation:DeleteStack
+                Resource: !Sub "arn:${AWS::Partition}:cloudformation:*:${AWS::AccountId}:stack/cdkd-macros-*"
+              - Sid: PlansWithEmptyStacks
+                Effect: Allow
+                Action: states:DescribeExecution
+                Resource: !Sub "arn:${AWS::Partition}:states:${AWS::Region}:${AWS::AccountId}:execution:cdkd-plan:*"
+              - Sid: MarkersOfEmptyStacks
+                Effect: Allow
+                Action: [s3:GetObject, s3:DeleteObject]
+                Resource: !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}/macros/*"
               # Deletes the responses of custom resources for which no run waits any more.
               - Sid: Answers
                 Effect: Allow

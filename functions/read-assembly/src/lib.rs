@@ -6,6 +6,7 @@
 mod adopt;
 mod followers;
 mod former;
+mod macros;
 mod owners;
 mod redeploy;
 mod saved_plan;
@@ -117,6 +118,9 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let mut selection = source.select(request).await?;
     check_size(selection.stacks.len(), MOST_STACKS)?;
     let constructs = Constructs::new(&run.execution, &selection);
+    let first =
+        approved.as_ref().and_then(|plan| plan.expanded_by.clone()).unwrap_or_else(|| run.execution.clone());
+    let expanded = Box::pin(macros::expand(&invocation, (&run, &first), &mut selection, &input)).await?;
     let published =
         check(&invocation, &mut selection, &input).await.map_err(|error| constructs.locate(error))?;
     let deploys_app = !input.options.publish_only && matches!(input.source, AssemblySource::Upload(_));
@@ -130,9 +134,11 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         approved.check_upload(&upload.version)?;
         review.approved = Some(approved.stacks);
     } else if dry_run && matches!(input.source, AssemblySource::Upload(_)) {
-        review.to_save = Some(SavedPlan::new(&given, upload.version.clone())?);
+        let plan = review.to_save.insert(SavedPlan::new(&given, upload.version.clone())?);
+        plan.expanded_by = expanded.has_own_macros().then_some(first);
     }
     let former = former::add(&invocation, &mut selection, &records, &input.moves).await?;
+    expanded.check_inherited(&selection, &former)?;
     let has_followers = input.options.on_export_change == OnExportChange::Follow
         && !input.options.publish_only
         && input.source != AssemblySource::CloudFormation;

@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cdkd_aws::providers::macros;
 use cdkd_aws::{Invocation, system};
 use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
@@ -111,6 +112,7 @@ async fn held_by_executions(
 async fn sweep_estate(invocation: &Invocation) -> Result<Swept> {
     let (held, mut errors) = held_by_executions(invocation, None).await?;
     errors.extend(delete_secrets_of_ended_runs(invocation).await.err());
+    errors.extend(macros::sweep(invocation).await.err());
     errors.extend(line::remove_ended(invocation).await.err());
     errors.extend(stabilization::follow(invocation).await.err());
     let held: Vec<(String, Vec<RecordKey>)> = held.into_iter().collect();

@@ -25,6 +25,8 @@ pub struct Settings {
     pub exec_role: Option<String>,
     /// The ARNs, or patterns for them, of the roles that stacks may name instead. Only `read-assembly` and `provision` get them.
     pub stack_roles: Vec<String>,
+    /// The names, or patterns for them, of the macros of the user that may run. Only `read-assembly` gets them.
+    pub macros: Vec<String>,
     /// Whether services are called directly where Cloud Control would wait. They always are for types that it
     /// does not support.
     pub service_calls: bool,
@@ -67,6 +69,7 @@ impl Settings {
             other_buckets: list("CDKD_OTHER_BUCKETS").unwrap_or_default(),
             exec_role: variable("CDKD_EXEC_ROLE"),
             stack_roles: list("CDKD_STACK_ROLES").unwrap_or_default(),
+            macros: list("CDKD_MACROS").unwrap_or_default(),
             service_calls: variable("CDKD_SERVICE_CALLS").is_none_or(|calls| calls == "on"),
             permission_delay: Duration::from_secs(
                 variable("CDKD_PERMISSION_DELAY").and_then(|seconds| seconds.parse().ok()).unwrap_or(10),

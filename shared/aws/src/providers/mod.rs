@@ -6,6 +6,7 @@ pub mod cloud_control;
 pub mod custom;
 pub mod deletes;
 pub mod live;
+pub mod macros;
 pub mod schedules;
 mod secret_identifiers;
 pub mod service_apis;

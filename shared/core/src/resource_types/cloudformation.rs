@@ -31,5 +31,13 @@ pub(super) const TYPES: &[TypeFacts] = &[
 /// An application of the Serverless Application Repository. Its macro makes it a nested stack.
 pub const APPLICATION: &str = "AWS::Serverless::Application";
 
+/// The type that makes a function a macro.
+pub const MACRO: &str = "AWS::CloudFormation::Macro";
+
 /// A wait condition, which stands in the single-resource stack of its handle.
 pub const WAIT_CONDITION: &str = "AWS::CloudFormation::WaitCondition";
+
+/// Whether the macro of the Serverless Application Model has to turn a resource of a type into others before cdkd can deploy it.
+pub fn is_for_sam(type_name: &str) -> bool {
+    type_name.starts_with("AWS::Serverless::") && type_name != APPLICATION
+}

@@ -42,7 +42,7 @@ mod tests;
 mod values;
 
 pub use appsync::UNLOCATED_APPSYNC;
-pub use cloudformation::{APPLICATION, WAIT_CONDITION};
+pub use cloudformation::{APPLICATION, MACRO, WAIT_CONDITION, is_for_sam};
 pub use companions::{Companion, OnDelete, companion};
 pub use console::console_link;
 pub use containers::{ECS_SERVICE, TASK_DEFINITION};

@@ -138,6 +138,10 @@ const ALLOWED: &[(&str, &str)] = &[
     ("shared/core/src/plan/release.rs", "AWS::CloudFormation::WaitConditionHandle"),
     ("shared/core/src/references/proxy.rs", "AWS::CloudFormation::WaitConditionHandle"),
     ("shared/core/src/provider/single_resource_stack.rs", "AWS::SecretsManager::Secret"),
+    // These write templates for CloudFormation.
+    ("shared/core/src/template/macros/mod.rs", "Custom::Application"),
+    ("shared/client/src/command/verify/literals.rs", "AWS::CloudFormation::WaitConditionHandle"),
+    ("shared/client/src/command/verify/literals.rs", "AWS::SQS::Queue"),
 ];
 
 #[test]

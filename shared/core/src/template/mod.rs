@@ -34,6 +34,7 @@ mod intrinsic;
 mod links;
 mod lookups;
 mod loops;
+pub mod macros;
 mod mappings;
 mod outputs;
 mod parameters;

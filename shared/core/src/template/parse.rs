@@ -59,6 +59,7 @@ impl Template {
         let document = parse_document(bytes).map_err(|error| error.place(&root))?;
         let mut reader = Reader { errors: Vec::new() };
         let unexpanded = loops::needs_expansion(&document).then(|| Box::new(document.clone()));
+        let has_macros = document.contains_key("Transform");
         let mut template = Template { stack: stack.to_owned(), unexpanded, ..Template::default() };
         for (section, value) in document {
             let at = root.down(section.as_str());
@@ -81,6 +82,8 @@ impl Template {
                 }
                 "Resources" => template.resources = reader.entries(value, &at, Reader::resource),
                 "Outputs" => template.outputs = reader.entries(value, &at, Reader::output),
+                // The macro of SAM takes this section away. Until then, it must not hide imports and exports.
+                "Globals" if has_macros => {}
                 "Hooks" => reader.add_unsupported("the section `Hooks`", &at),
                 other if other.starts_with("Fn::") => reader.add_unsupported(&format!("`{other}`"), &at),
                 other => reader.add_unknown_key(other, "a section of a template", SECTIONS, &at),

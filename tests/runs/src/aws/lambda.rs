@@ -74,6 +74,7 @@ impl Lambda {
                 runs_bucket: RUNS_BUCKET.to_owned(),
                 other_buckets: Vec::new(),
                 exec_role: ["drift", "provision", "resolve"].contains(&function).then(|| role_arn(EXEC_ROLE)),
+                macros: Vec::new(),
                 stack_roles: Vec::from_iter(
                     ["provision", "read-assembly"].contains(&function).then(|| role_arn("team-*")),
                 ),

@@ -26,6 +26,9 @@ pub struct SavedPlan {
     upload: UploadVersion,
     /// What the plan of each stack was made from, by the id of the stack.
     pub stacks: BTreeMap<String, Basis>,
+    /// The execution of the plan, if it has run macros of the user. The deploy takes their results from that one.
+    #[serde(default, rename = "expandedBy", skip_serializing_if = "Option::is_none")]
+    pub expanded_by: Option<String>,
 }
 
 impl Format for SavedPlan {
@@ -78,7 +81,7 @@ impl SavedPlan {
     /// Begins the document with the input of a dry run, and with the upload that it has read.
     pub fn new(input: &Value, upload: UploadVersion) -> Result<Self> {
         let (given, _) = read::<StartDeploy>(input, &forms::DEPLOY)?;
-        Ok(Self { input: json!(planned_part(given)), upload, stacks: BTreeMap::new() })
+        Ok(Self { input: json!(planned_part(given)), upload, stacks: BTreeMap::new(), expanded_by: None })
     }
 
     /// Returns the key of the document in the runs bucket. No execution can have a name with `~`.

@@ -1,0 +1,99 @@
+//! Replaces the templates with macros by what CloudFormation makes of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cdkd_aws::Invocation;
+use cdkd_aws::providers::macros;
+use cdkd_aws::tasks::concurrently;
+use cdkd_core::assembly::input::DeployInput;
+use cdkd_core::assembly::{SelectedStack, Selection};
+use cdkd_core::name::RecordKey;
+use cdkd_core::run::Run;
+use cdkd_core::template::{BoundParameters, Lookups};
+use cdkd_core::{Error, Result};
+
+use crate::former::FormerStacks;
+
+/// How many stacks, and how many templates of each, are expanded at once. An account may ask CloudFormation only some times a second.
+const IN_FLIGHT: usize = 4;
+
+/// The stacks whose macros have run.
+#[derive(Default)]
+pub(crate) struct Expanded {
+    parameters: BTreeMap<RecordKey, BoundParameters>,
+    /// The names of the macros of the user.
+    own: BTreeSet<String>,
+}
+
+impl Expanded {
+    /// Whether another run could get other templates.
+    pub fn has_own_macros(&self) -> bool {
+        !self.own.is_empty()
+    }
+
+    /// Refuses renamed stacks whose macros have run without the values that they inherit.
+    pub fn check_inherited(&self, selection: &Selection, former: &FormerStacks) -> Result<()> {
+        selection.stacks.iter().try_for_each(|stack| {
+            let both = former.parameters.get(&stack.key()).zip(self.parameters.get(&stack.key()));
+            both.map_or(Ok(()), |(inherited, bound)| stack.check_inherited(inherited, bound))
+        })
+    }
+}
+
+/// Expands all templates of the selection. `first` is the execution whose results count, see [`macros::expand`].
+pub(crate) async fn expand(
+    invocation: &Invocation,
+    run: (&Run, &str),
+    selection: &mut Selection,
+    input: &DeployInput,
+) -> Result<Expanded> {
+    let mut expanded = Expanded::default();
+    let stacks =
+        selection.stacks.iter_mut().filter(|stack| !input.options.publish_only && stack.has_macros());
+    let all = concurrently(IN_FLIGHT, stacks.map(|stack| expand_stack(invocation, run, stack, input))).await;
+    for one in Error::collect(all)? {
+        expanded.parameters.extend(one.parameters);
+        expanded.own.extend(one.own);
+    }
+    for stack in selection.stacks.iter().filter(|_| expanded.has_own_macros()) {
+        for name in stack.provided_macros().into_iter().filter(|name| expanded.own.contains(name)) {
+            selection.warnings.push(format!(
+                "the macro `{name}` has run as it was before this run; if `{}` changes it, deploy once more",
+                stack.name
+            ));
+        }
+    }
+    Ok(expanded)
+}
+
+async fn expand_stack(
+    invocation: &Invocation,
+    run: (&Run, &str),
+    stack: &mut SelectedStack,
+    input: &DeployInput,
+) -> Result<Expanded> {
+    let (key, mut sources) = (stack.key(), stack.sources(&input.parameters));
+    if input.options.previous_parameters
+        && let Some(found) = invocation.state.records().read(&key).await?
+    {
+        sources.previous = found.record.deploy().unwrap_or_default().parameters.into_iter().collect();
+    }
+    let lookups = &if stack.dependencies.is_empty() { Lookups::default() } else { Lookups::before_others() };
+    let (service, allowed) = (&invocation.lookups, &invocation.settings.macros);
+    let bound = service.evaluate(&key.region, lookups, || stack.bind_for_macros(&sources, lookups)).await?;
+    let mut own = BTreeSet::new();
+    loop {
+        let next = service
+            .evaluate(&key.region, lookups, || stack.next_expansions((&bound, lookups), allowed))
+            .await?;
+        if next.is_empty() {
+            return Ok(Expanded { parameters: BTreeMap::from([(key, bound)]), own });
+        }
+        let templates = next.iter().map(|(_, expansion)| macros::expand(invocation, run, &key, expansion));
+        let templates = Error::collect(concurrently(IN_FLIGHT, templates).await)?;
+        for ((path, expansion), template) in next.iter().zip(templates) {
+            own.extend(expansion.own_macros().map(str::to_owned));
+            stack.set_expanded(path, template)?;
+        }
+    }
+}

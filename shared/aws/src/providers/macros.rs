@@ -1,0 +1,183 @@
+//! Lets CloudFormation run the macros of a template, in a change set of an empty stack that is never executed.
+//!
+//! Source: AWS CloudFormation API Reference, `CreateChangeSet` and `GetTemplate`.
+
+use std::time::Duration;
+
+use cdkd_core::digest::Digest;
+use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::resource_types::Service;
+use cdkd_core::run::Run;
+use cdkd_core::template::macros::Expansion;
+use cdkd_core::{Code, Error, Result, TemplateLocation};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::clients::failure::Failure;
+use crate::references::cloudformation::TemplateSource;
+use crate::{Invocation, settings, system};
+
+/// How the names of the empty stacks begin. The functions may create and delete no others.
+const STACKS: &str = "cdkd-macros-";
+/// The folder of the runs bucket with an object `{region}/{name}` for each of these stacks that may exist. It has the ARN of the execution.
+const MARKERS: &str = "macros/";
+const POLL: Duration = Duration::from_millis(500);
+/// The time that is kept free at the end of an invocation.
+const MARGIN: Duration = Duration::from_secs(3);
+
+/// A template that was expanded. `cdkd-scrub` may remove a secret from it, and the digest no longer fits then.
+#[derive(Serialize, Deserialize)]
+struct Expanded {
+    digest: Digest,
+    template: String,
+}
+
+/// Returns a template of the stack `key` without its macros. An earlier result counts if its [digest](Expansion::digest) for the run
+/// `first` is the same: that is this run, or the one that has made its plan.
+///
+/// # Errors
+/// Returns `InvalidTemplate` if a macro fails, and `ServiceUnavailable` if the next invocation has to go on.
+pub async fn expand(
+    invocation: &Invocation,
+    (run, first): (&Run, &str),
+    key: &RecordKey,
+    expansion: &Expansion,
+) -> Result<Vec<u8>> {
+    let place = format!("runs/~{}/{}/{}/expanded.json", expansion.digest(first), key.stack, key.region);
+    let kept = invocation.aws.store.get(&invocation.settings.runs_bucket, &place).await?;
+    let kept = kept.and_then(|object| serde_json::from_slice::<Expanded>(&object.body).ok());
+    let template = if let Some(kept) = kept.filter(|it| Digest::of(it.template.as_bytes()) == it.digest) {
+        kept.template
+    } else {
+        let unique = Digest::of(format!("{} {place}", run.execution).as_bytes()).to_string();
+        let stack =
+            EmptyStack { invocation, region: key.region.clone(), name: format!("{STACKS}{unique:.32}") };
+        let source = run.stack_document(key, &format!("templates/{}.json", stack.name));
+        invocation.runs.write_text(&stack.marker(), run.execution.clone()).await?;
+        let expanded = stack.expand(expansion, &source).await;
+        if !expanded.as_ref().is_err_and(|error| error.kind() == cdkd_core::Kind::Retryable)
+            && let Err(error) = stack.delete().await
+        {
+            tracing::warn!(error = error.message(), "an empty stack is left to the sweep");
+        }
+        String::from_utf8_lossy(&expanded?).into_owned()
+    };
+    // Each use lets the result stay as long as the documents of a run do.
+    let expanded = Expanded { digest: Digest::of(template.as_bytes()), template };
+    invocation.runs.write_json(&place, &expanded).await?;
+    Ok(expanded.template.into_bytes())
+}
+
+/// Deletes the empty stacks of runs that have ended.
+///
+/// # Errors
+/// Fails if S3 or CloudFormation does.
+pub async fn sweep(invocation: &Invocation) -> Result<()> {
+    let mut errors = Vec::new();
+    for marker in invocation.aws.store.list(&invocation.settings.runs_bucket, MARKERS).await? {
+        let Some((region, name)) = marker.key.strip_prefix(MARKERS).and_then(|it| it.split_once('/')) else {
+            continue;
+        };
+        let Some(found) = invocation.aws.store.get(&invocation.settings.runs_bucket, &marker.key).await?
+        else {
+            continue;
+        };
+        let execution = String::from_utf8_lossy(&found.body);
+        if name.starts_with(STACKS) && invocation.aws.executions.ended(&execution).await?.is_some() {
+            errors.extend(
+                EmptyStack { invocation, region: region.parse()?, name: name.to_owned() }
+                    .delete()
+                    .await
+                    .err(),
+            );
+        }
+    }
+    Error::first(errors)
+}
+
+struct EmptyStack<'a> {
+    invocation: &'a Invocation,
+    region: Region,
+    name: String,
+}
+
+impl EmptyStack<'_> {
+    fn marker(&self) -> String {
+        format!("{MARKERS}{}/{}", self.region, self.name)
+    }
+
+    /// The name of the stack makes CloudFormation recognize a request that is repeated.
+    async fn ask(&self, action: &'static str, mut input: Value) -> Result<Value, Failure> {
+        input["StackName"] = json!(self.name);
+        let request = Service::CloudFormation.idempotent(action).with(input);
+        self.invocation.aws.own_service_apis().ask(&request, &self.region).await
+    }
+
+    /// A long template goes through the runs bucket, under the key `source`.
+    async fn expand(&self, expansion: &Expansion, source: &str) -> Result<Vec<u8>> {
+        let failed = |failure: Failure| match failure.code.as_str() {
+            "ValidationError" => refused(expansion, &failure.message),
+            _ => failure.into_error(&format!("run the macros of stack `{}`", expansion.stack)),
+        };
+        let parameters = expansion.parameters.iter();
+        let parameters =
+            parameters.map(|(name, value)| json!({ "ParameterKey": name, "ParameterValue": value }));
+        let change_set = json!({ "ChangeSetName": "expand" });
+        let mut input = json!({
+            "ChangeSetName": "expand", "ChangeSetType": "CREATE", "Parameters": parameters.collect::<Value>(),
+            "Capabilities": ["CAPABILITY_AUTO_EXPAND", "CAPABILITY_NAMED_IAM"],
+            // The validation would find the resources that the real stack has already.
+            "DisableValidation": true,
+        });
+        match self.invocation.runs.template_source(source, &expansion.template).await? {
+            TemplateSource::Body(body) => input["TemplateBody"] = json!(body),
+            TemplateSource::Url(url) => input["TemplateURL"] = json!(url),
+        }
+        match self.ask("CreateChangeSet", input).await {
+            Err(failure) if !failure.code.starts_with("AlreadyExists") => return Err(failed(failure)),
+            _ => {}
+        }
+        while !self.invocation.left(MARGIN).is_zero() {
+            let seen = self.ask("DescribeChangeSet", change_set.clone()).await.map_err(failed)?;
+            if seen["Status"] == "FAILED" {
+                return Err(refused(
+                    expansion,
+                    seen["StatusReason"].as_str().unwrap_or("it gives no reason"),
+                ));
+            }
+            if seen["Status"] == "CREATE_COMPLETE" {
+                let input = json!({ "ChangeSetName": "expand", "TemplateStage": "Processed" });
+                let found = self.ask("GetTemplate", input).await.map_err(failed)?;
+                let (Some(processed), Some(id)) = (found["TemplateBody"].as_str(), seen["StackId"].as_str())
+                else {
+                    return Err(failed(Failure::unreadable()));
+                };
+                return expansion.finish(processed, (&self.name, id));
+            }
+            system::sleep(settings::jitter(POLL)).await;
+        }
+        let message = format!("CloudFormation has not run the macros of stack `{}` yet", expansion.stack);
+        Err(Error::new(Code::ServiceUnavailable, message).hint("the state machine tries again"))
+    }
+
+    async fn delete(&self) -> Result<()> {
+        let deleted = self.ask("DeleteStack", json!({})).await;
+        deleted.map_err(|failure| failure.into_error(&format!("delete the empty stack `{}`", self.name)))?;
+        self.invocation
+            .aws
+            .store
+            .remove_objects(&self.invocation.settings.runs_bucket, &[&self.marker()])
+            .await
+    }
+}
+
+fn refused(expansion: &Expansion, reason: &str) -> Error {
+    let hint = if reason.contains("No transform named") {
+        "macros run before any stack of a run is deployed, so deploy the stack that provides the macro first"
+    } else {
+        "correct the template or the macro"
+    };
+    Error::new(Code::InvalidTemplate, format!("CloudFormation could not run the macros: {reason}"))
+        .place(&TemplateLocation::stack(expansion.stack.as_str()))
+        .hint(hint)
+}

@@ -1,0 +1,130 @@
+//! What CloudFormation gets in the place of texts and values that it must not see, or would not return as they are.
+
+use std::sync::LazyLock;
+
+use regex_lite::{Captures, Regex};
+use serde_json::{Value, json};
+
+use crate::error::{Code, Error, Result};
+
+/// CloudFormation would look for what a dynamic reference names, which an earlier stack of the run may only create.
+const REFERENCE: (&str, &str) = ("{{resolve:", "{{cdkd-resolve:");
+
+/// Hides dynamic references, and letters outside ASCII, which CloudFormation would return as question marks
+/// (<https://github.com/aws-cloudformation/cloudformation-coverage-roadmap/issues/814>).
+pub(super) fn hide_texts(value: &mut Value) {
+    let hide = |letter: char| {
+        if letter.is_ascii() { letter.to_string() } else { format!("cdkdletter{:06x}", u32::from(letter)) }
+    };
+    edit_texts(value, &|text| text.replace(REFERENCE.0, REFERENCE.1).chars().map(hide).collect());
+}
+
+/// Undoes [`hide_texts`], also where a macro has changed the case of a text.
+pub(super) fn reveal_texts(value: &mut Value) {
+    static LETTER: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new("(?i)cdkdletter([0-9a-f]{6})").ok());
+    let Some(pattern) = &*LETTER else { return };
+    let letter = |found: &Captures<'_>| {
+        let letter = u32::from_str_radix(&found[1], 16).ok().and_then(char::from_u32);
+        letter.map_or_else(|| found[0].to_owned(), String::from)
+    };
+    edit_texts(value, &|text| pattern.replace_all(text, letter).replace(REFERENCE.1, REFERENCE.0));
+}
+
+/// Changes all strings and keys.
+fn edit_texts(value: &mut Value, edit: &dyn Fn(&str) -> String) {
+    match value {
+        Value::String(text) => *text = edit(text),
+        Value::Array(items) => items.iter_mut().for_each(|item| edit_texts(item, edit)),
+        Value::Object(fields) => {
+            fields.values_mut().for_each(|field| edit_texts(field, edit));
+            *fields = std::mem::take(fields).into_iter().map(|(key, field)| (edit(&key), field)).collect();
+        }
+        _ => {}
+    }
+}
+
+/// The texts that stand for parameters in a change set. Where a macro has copied one, the template gets a `Ref` again.
+#[derive(Clone, Debug, Default)]
+pub(super) struct StandIns(Vec<StandIn>);
+
+#[derive(Clone, Debug)]
+struct StandIn {
+    text: String,
+    parameter: String,
+    is_list: bool,
+}
+
+impl StandIns {
+    /// Returns a new text that stands for a parameter.
+    pub fn add(&mut self, parameter: &str, is_list: bool) -> String {
+        let text = format!("cdkdvalue{}x", self.0.len());
+        self.0.push(StandIn { text: text.clone(), parameter: parameter.to_owned(), is_list });
+        text
+    }
+
+    /// Adds the name and the id of the stack of the change set, which stand for those of the real one.
+    pub fn with_stack(&self, name: &str, id: &str) -> Self {
+        // The id contains the name, so it comes first.
+        let pseudo = [(id, "AWS::StackId"), (name, "AWS::StackName")].map(|(text, parameter)| StandIn {
+            text: text.to_owned(),
+            parameter: parameter.to_owned(),
+            is_list: false,
+        });
+        Self(self.0.iter().cloned().chain(pseudo).collect())
+    }
+
+    /// Replaces all stand-ins by references. Fails if one is a part of a key, or was changed.
+    pub fn replace(&self, template: &mut Value) -> Result<()> {
+        self.replace_in(template);
+        let text = template.to_string().to_lowercase();
+        match self.0.iter().find(|it| text.contains(&it.text.to_lowercase())) {
+            Some(left) => Err(needed_by_macro(&left.parameter)),
+            None => Ok(()),
+        }
+    }
+
+    fn replace_in(&self, value: &mut Value) {
+        if let Some(list) = self.0.iter().find(|it| it.is_list && *value == json!([it.text])) {
+            *value = json!({ "Ref": list.parameter });
+            return;
+        }
+        match value {
+            Value::String(text) => match self.pieces(text).as_slice() {
+                [] | [Value::String(_)] => {}
+                [reference] => reference.clone_into(value),
+                pieces => *value = json!({ "Fn::Join": ["", pieces] }),
+            },
+            Value::Array(items) => items.iter_mut().for_each(|item| self.replace_in(item)),
+            Value::Object(fields) => {
+                let sub = fields.get_mut("Fn::Sub");
+                if let Some(Value::String(text)) =
+                    sub.and_then(|it| if it.is_array() { it.get_mut(0) } else { Some(it) })
+                {
+                    for it in self.0.iter().filter(|it| !it.is_list) {
+                        *text = text.replace(&it.text, &format!("${{{}}}", it.parameter));
+                    }
+                }
+                fields.values_mut().for_each(|field| self.replace_in(field));
+            }
+            _ => {}
+        }
+    }
+
+    /// Splits a text into its plain parts and references.
+    fn pieces(&self, text: &str) -> Vec<Value> {
+        let mut single = self.0.iter().filter(|it| !it.is_list);
+        match single.find_map(|it| Some((it, text.split_once(&it.text)?))) {
+            Some((it, (before, after))) => {
+                [self.pieces(before), vec![json!({ "Ref": it.parameter })], self.pieces(after)].concat()
+            }
+            None if text.is_empty() => Vec::new(),
+            None => vec![json!(text)],
+        }
+    }
+}
+
+pub(super) fn needed_by_macro(parameter: &str) -> Error {
+    let message =
+        format!("a macro needs the value of `{parameter}`, which is secret or not known before the deploy");
+    Error::new(Code::UnsupportedIntrinsic, message).hint("give the macro a value that the app knows")
+}

@@ -1,0 +1,115 @@
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use super::*;
+
+const STACK: (&str, &str) = ("cdkd-macros-1", "arn:aws:cloudformation:eu-west-1:1:stack/cdkd-macros-1/2");
+
+fn expansion(template: &Value) -> Result<Expansion> {
+    let template = template.to_string().into_bytes();
+    let bound = parameters(&template, "Web", &ParameterSources::default(), &Lookups::default())?;
+    Expansion::new(&template, "Web", &bound)
+}
+
+fn finished(expansion: &Expansion, processed: &Value) -> Result<Value> {
+    Ok(serde_json::from_slice(&expansion.finish(&processed.to_string(), STACK)?).unwrap())
+}
+
+fn with_secrets() -> Value {
+    json!({
+        "Transform": "Own",
+        "Parameters": {
+            "Stage": { "Type": "String", "Default": "live", "AllowedValues": ["live"] },
+            "Token": { "Type": "String", "NoEcho": true, "Default": "{{resolve:secretsmanager:token}}" },
+            "Keys": { "Type": "CommaDelimitedList", "Default": "{{resolve:secretsmanager:key}}" },
+            "BootstrapVersion": { "Type": "AWS::SSM::Parameter::Value<String>", "Default": "/version" },
+        },
+        "Rules": { "Version": { "Assertions": [{ "Assert": { "Fn::Equals": [{ "Ref": "BootstrapVersion" }, "6"] } }] } },
+        "Resources": {},
+    })
+}
+
+#[test]
+fn t8_only_what_cdkd_cannot_expand_goes_to_cloudformation() {
+    let of = |type_name: &str| json!({ "It": { "Type": type_name } });
+    let function = of("AWS::Serverless::Function");
+    let table = [
+        (json!([LANGUAGE_EXTENSIONS, "AWS::SecretsManager-2024-09-16"]), of("AWS::SQS::Queue"), ""),
+        (json!(SAM), of(APPLICATION), ""),
+        (json!([LANGUAGE_EXTENSIONS, SAM]), function.clone(), SAM),
+        (json!(["AWS::CodeDeployBlueGreen", SAM]), function, ""),
+        (json!({ "Name": "Own" }), of("AWS::SQS::Queue"), "Own"),
+        (json!([]), json!({ "It": { "Properties": { "Name": { CALL: [{ "Name": "Upper" }] } } } }), "Upper"),
+    ];
+    for (transform, resources, expected) in table {
+        let template = json!({ "Transform": transform, "Resources": resources }).to_string();
+        assert_eq!(Vec::from_iter(needed(template.as_bytes())).join(" "), expected, "{template}");
+    }
+}
+
+#[test]
+fn cloudformation_gets_real_parameters_but_no_secret_and_no_reference_to_one() {
+    let expansion = expansion(&with_secrets()).unwrap();
+    assert_eq!(expansion.parameters["Stage"], "live");
+    let sent = json!([expansion.template, expansion.parameters]).to_string();
+    assert!(!sent.contains("secretsmanager") && !sent.contains("SSM") && !sent.contains("Rules"), "{sent}");
+}
+
+#[test]
+fn a_stand_in_that_a_macro_has_copied_is_a_reference_again() {
+    let (original, expansion) = (with_secrets(), expansion(&with_secrets()).unwrap());
+    let [token, keys] = ["Token", "Keys"].map(|name| &expansion.parameters[name]);
+    let copies = json!([token, format!("Bearer {token}"), { "Fn::Sub": format!("a{token}") }, [keys], STACK.0, STACK.1]);
+    let found = finished(&expansion, &json!({ "Resources": copies })).unwrap();
+    let expected = json!([
+        { "Ref": "Token" }, { "Fn::Join": ["", ["Bearer ", { "Ref": "Token" }]] }, { "Fn::Sub": "a${Token}" }, { "Ref": "Keys" },
+        { "Ref": "AWS::StackName" }, { "Ref": "AWS::StackId" },
+    ]);
+    assert_eq!(
+        found,
+        json!({ "Resources": expected, "Parameters": original["Parameters"], "Rules": original["Rules"] })
+    );
+
+    for used in [json!({ format!("Alias{token}"): {} }), json!([token.to_uppercase()])] {
+        let error = finished(&expansion, &json!({ "Resources": used })).unwrap_err();
+        assert!(error.message().contains("needs the value of `Token`"), "{error}");
+    }
+    let mut template = original;
+    template["Resources"] =
+        json!({ CALL: { "Name": "Encode", "Parameters": { "Text": { "Ref": "Token" } } } });
+    assert_eq!(self::expansion(&template).unwrap_err().code(), Code::UnsupportedIntrinsic);
+}
+
+#[test]
+fn what_rotates_secrets_stays_for_its_single_resource_stack() {
+    let transform = json!([SAM, "AWS::SecretsManager-2024-09-16"]);
+    let application =
+        json!({ "Type": APPLICATION, "Properties": { "Location": { "ApplicationId": "arn" } } });
+    let resources = json!({ "Rotation": application, "Table": { "Type": "AWS::Serverless::SimpleTable" } });
+    let expansion = expansion(&json!({ "Transform": transform, "Resources": resources })).unwrap();
+    assert_eq!(expansion.template["Transform"], json!([SAM]));
+    let mut processed = json!({ "Resources": expansion.template["Resources"] });
+    assert_ne!(processed["Resources"]["Rotation"]["Type"], APPLICATION);
+    processed["Resources"]["Table"]["Type"] = json!("AWS::DynamoDB::Table");
+    let found = finished(&expansion, &processed).unwrap();
+    assert_eq!((&found["Transform"], &found["Resources"]["Rotation"]), (&transform, &application));
+}
+
+#[test]
+fn only_the_macros_of_the_user_run_again_for_the_same_template() {
+    for (transform, is_shared) in [(json!([SAM]), true), (json!(["Own", SAM]), false)] {
+        let expansion = expansion(&json!({ "Transform": transform, "Globals": {} })).unwrap();
+        assert_eq!(expansion.digest("first") == expansion.digest("second"), is_shared);
+    }
+}
+
+proptest! {
+    #[test]
+    fn texts_come_back_as_they_were(key in ".{0,8}", text in "(.|\\{\\{resolve:ssm:/a\\}\\}){0,8}") {
+        let metadata = json!({ key: text });
+        let expansion = expansion(&json!({ "Transform": "Own", "Metadata": metadata })).unwrap();
+        let sent = expansion.template.to_string();
+        prop_assert!(sent.is_ascii() && !sent.contains("{{resolve:"), "{}", sent);
+        prop_assert_eq!(finished(&expansion, &expansion.template).unwrap(), json!({ "Metadata": metadata }));
+    }
+}

@@ -1,0 +1,146 @@
+//! CloudFormation expands the Serverless Application Model and the macros of the user, and cdkd deploys the result.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use cdkd_e2e::{App, Run, Stack, World, setting, world};
+use cdkd_fault_proxy::Rule;
+use cdkd_test_support::{Json, Options, Query};
+use serde_json::json;
+
+use crate::lifecycle::resources::{resource, trust};
+
+const SAM: &str = "AWS::Serverless-2016-10-31";
+
+/// Returns how many change sets were created since a mark, and checks that no empty stack is left.
+fn expansions(world: &World, mark: u64) -> usize {
+    assert_eq!(empty_stacks(world), 0);
+    world.since(mark).iter().filter(|it| it.operation == "CreateChangeSet").count()
+}
+
+fn empty_stacks(world: &World) -> usize {
+    let stacks = world.aws.api().query(Query::CloudFormation, "DescribeStacks", &[]).unwrap();
+    usize::from(format!("{stacks:?}").contains("cdkd-macros-"))
+}
+
+fn failure(run: &Run, code: &str) -> String {
+    run.refused(code).to_string()
+}
+
+#[test]
+fn a_function_of_sam_with_an_alias_an_api_and_a_table_is_created_changed_and_destroyed() {
+    const SECRET: &str = "Correct-Horse-9";
+    let (world, stack) = (world(), "Sam");
+    let api = world.aws.api();
+    api.json(Json::SecretsManager, "CreateSecret", &json!({ "Name": "sam", "SecretString": SECRET }))
+        .unwrap();
+    let app = |number: u32| {
+        let code = format!(
+            "import os\ndef handler(event, context):\n    return [{number}, 'Größe', os.environ['TOKEN']]\n"
+        );
+        Stack::new(
+            stack,
+            &json!({
+                "Transform": SAM,
+                "Globals": { "Function": { "Runtime": "python3.13", "Timeout": 20 } },
+                "Parameters": {
+                    "Alias": { "Type": "String", "Default": "default" },
+                    "Token": { "Type": "String", "NoEcho": true, "Default": "{{resolve:secretsmanager:sam}}" },
+                },
+                "Resources": {
+                    "Table": { "Type": "AWS::Serverless::SimpleTable" },
+                    "It": resource("AWS::Serverless::Function", &json!({
+                        "InlineCode": code, "Handler": "index.handler", "AutoPublishAlias": { "Ref": "Alias" },
+                        "Environment": { "Variables": { "TOKEN": { "Ref": "Token" } } },
+                        "Policies": [{ "DynamoDBReadPolicy": { "TableName": { "Ref": "Table" } } }],
+                        "Events": { "Get": { "Type": "Api", "Properties": { "Path": "/", "Method": "get" } } },
+                    })),
+                },
+            }),
+        )
+    };
+    let live = || api.invoke(&format!("{}:live", world.physical_id(stack, "It")), &json!({})).unwrap();
+    let mark = world.mark();
+    world.deploy_with(app(1), json!({ "parameters": { "Sam:Alias": "live" } })).output();
+    assert_eq!((expansions(&world, mark), live()), (1, json!([1, "Größe", SECRET])));
+    let table = json!({ "TableName": world.physical_id(stack, "Table") });
+    api.json(Json::DynamoDb, "DescribeTable", &table).unwrap();
+    let stage = format!("/restapis/{}/stages/Prod", world.physical_id(stack, "ServerlessRestApi"));
+    api.rest_ok("apigateway", http::Method::GET, &stage, &[], &[]).unwrap();
+
+    // The parameter keeps its value, which SAM has made a part of a logical id.
+    let mark = world.mark();
+    assert_eq!((world.deploy(app(1)).word().as_str(), expansions(&world, mark)), ("unchanged", 0));
+    let lost = world.rule(Rule::on("cloudformation", "CreateChangeSet").nth(1).drop_after());
+    world.deploy(app(2));
+    assert_eq!((lost.fired(), empty_stacks(&world), live()), (1, 0, json!([2, "Größe", SECRET])));
+    assert_eq!(world.find(SECRET), [""; 0]);
+
+    let broken =
+        json!({ "Transform": SAM, "Resources": { "It": resource("AWS::Serverless::Function", &json!({})) } });
+    let error = failure(&world.try_deploy(Stack::new(stack, &broken)), "InvalidTemplate");
+    assert!(error.contains("Resource with id [It] is invalid") && empty_stacks(&world) == 0, "{error}");
+    world.destroy(stack);
+    assert!(api.json(Json::DynamoDb, "DescribeTable", &table).is_err());
+}
+
+/// A macro that gives another result each time, or fails if it is asked to.
+const MACRO: &str = "
+import uuid
+def handler(event, context):
+    text = event['params']['Text']
+    return {'requestId': event['requestId'], 'status': 'failure' if text == 'fail' else 'success',
+            'errorMessage': 'it was asked to', 'fragment': text + '-' + uuid.uuid4().hex}
+";
+
+#[test]
+fn a_macro_of_the_user_has_to_be_allowed_and_a_saved_plan_keeps_its_result() {
+    let world = World::start(Options::default().parameter("Macros", "Other,Uni*"));
+    let user = |name: &str, text: &str| {
+        let call = json!({ "Fn::Transform": { "Name": name, "Parameters": { "Text": { "Ref": "Text" } } } });
+        let inner =
+            json!({ "Parameters": { "Text": { "Type": "String" } }, "Resources": { "P": setting(&call) } });
+        let nested = json!({
+            "Type": "AWS::CloudFormation::Stack", "Metadata": { "aws:asset:path": "inner.json" },
+            "Properties": { "TemplateURL": "https://example.com/inner.json", "Parameters": { "Text": text } },
+        });
+        App::from(Stack::with("User", &json!({ "Inner": nested })))
+            .file("inner.json", inner.to_string().as_bytes())
+    };
+    let mark = world.mark();
+    assert!(failure(&world.try_deploy(user("Forbidden", "a")), "UnsupportedIntrinsic").contains("`Macros`"));
+    assert_eq!(expansions(&world, mark), 0);
+    assert!(
+        failure(&world.try_deploy(user("Unique", "a")), "InvalidTemplate")
+            .contains("provides the macro first")
+    );
+    world.deploy(Stack::with("Provider", &json!({
+        "Role": resource("AWS::IAM::Role", &json!({ "AssumeRolePolicyDocument": trust("lambda") })),
+        "It": resource("AWS::Lambda::Function", &json!({
+            "Code": { "ZipFile": MACRO }, "Handler": "index.handler", "Runtime": "python3.13", "Timeout": 20,
+            "Role": { "Fn::GetAtt": ["Role", "Arn"] },
+        })),
+        "Macro": resource("AWS::CloudFormation::Macro", &json!({ "Name": "Unique", "FunctionName": { "Ref": "It" } })),
+    })));
+    assert!(
+        failure(&world.try_deploy(user("Unique", "fail")), "InvalidTemplate").contains("it was asked to")
+    );
+    world.check_not_on_record("User");
+
+    let plan = world.deploy_with(user("Unique", "planned"), json!({ "options": { "dryRun": true } }));
+    let mark = world.mark();
+    world.run("cdkd-deploy", &json!({ "planId": plan.output()["planId"] })).output();
+    let live = || {
+        let found = world.aws.api().parameter(&world.physical_id("User~Inner", "P")).unwrap().unwrap();
+        found["Value"].as_str().unwrap().to_owned()
+    };
+    let first = live();
+    assert!(expansions(&world, mark) == 0 && first.starts_with("planned-"), "{first}");
+
+    // If the empty stack cannot be deleted, the sweep does so once no run can be waiting for it.
+    let denied = world.rule(Rule::on("cloudformation", "DeleteStack").answer(403, "AccessDenied", "denied"));
+    world.deploy(user("Unique", "planned"));
+    drop(denied);
+    assert!(live() != first && empty_stacks(&world) == 1);
+    world.aws.api().invoke("cdkd-save-state", &json!({ "action": "sweep" })).unwrap();
+    assert_eq!(empty_stacks(&world), 0);
+}
