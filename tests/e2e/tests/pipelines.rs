@@ -16,6 +16,7 @@ use crate::command::{Said, folder};
 
 /// Notes its arguments. If it posts a file as a comment, that is kept, too. As the command line tool of CDK, it hands out an app.
 const PROGRAM: &str = r#"#!/bin/bash
+[ "$1 $2 $3" = "--no -- cdkdctl" ] && exec "${@:3}"
 echo "$(basename "$0") $*" >> calls
 case "$(basename "$0")" in
     gh | curl) cp plan.md comment ;;
@@ -155,9 +156,7 @@ impl<'w> Runner<'w> {
         let _earlier = fs::remove_dir_all(&folder);
         fs::create_dir_all(folder.join("programs")).unwrap();
         fs::write(folder.join("cdk.json"), "{}").unwrap();
-        for program in
-            ["cdk", "npx", "npm", "aws", "gh", "curl", "chmod"].map(|it| folder.join("programs").join(it))
-        {
+        for program in ["cdk", "npx", "npm", "gh", "curl"].map(|it| folder.join("programs").join(it)) {
             fs::write(&program, PROGRAM).unwrap();
             fs::set_permissions(program, fs::Permissions::from_mode(0o755)).unwrap();
         }
