@@ -17,7 +17,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
-      - run: cargo xtask package
+      - run: cargo xtask package --samples
       - uses: actions/upload-artifact@v4
         with:
           name: package

@@ -1,10 +1,11 @@
 //! `cargo xtask try-release` uses cdkd as people get it: outside of the checkout, and with the programs of a release.
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs, process};
 
-use cdkd_build::{Architecture, Package, release_archive, workspace};
+use cdkd_build::{Architecture, Package, release_archive, samples, workspace};
 use cdkd_test_support::{Archive, LocalAws, Options};
 
 pub fn run() -> Result<(), String> {
@@ -15,8 +16,22 @@ pub fn run() -> Result<(), String> {
     println!("== From the archive of a release");
     let package = workspace::target().join("package");
     Package::release(Architecture::OF_HOST)?.write(&package)?;
+    samples::write(&package)?;
     workspace::run(Command::new("tar").arg("-xzf").arg(release_archive(&package)?).current_dir(&folder))?;
-    install_and_deploy(&folder.join("cdkdctl/cdkdctl"), &folder)?;
+    install_and_deploy((&folder.join("cdkdctl/cdkdctl"), &[]), &folder)?;
+
+    println!("== From the npm packages");
+    let (node, project) = (workspace::node_folder()?, folder.join("package.json"));
+    let tool =
+        |name: &str| node.join(format!("../lib/node_modules/npm/bin/{name}-cli.js")).display().to_string();
+    fs::write(&project, "{}").map_err(|error| format!("{}: {error}", project.display()))?;
+    let mut npm = Command::new(node.join("node"));
+    npm.arg(tool("npm"))
+        .args(["install", "--offline", "--ignore-scripts", "--no-audit"])
+        .env("PATH", path_with_node()?);
+    let tarballs = fs::read_dir(workspace::target().join("npm")).map_err(|error| error.to_string())?;
+    workspace::run(npm.args(tarballs.flatten().map(|file| file.path())).current_dir(&folder))?;
+    install_and_deploy((&node.join("node"), &[&tool("npx"), "--offline", "--no", "--", "cdkdctl"]), &folder)?;
 
     println!("== With `cargo install --git`, from the last commit");
     let mut cargo = workspace::cargo();
@@ -28,9 +43,9 @@ pub fn run() -> Result<(), String> {
         "cdkd-client",
     ]);
     workspace::run(cargo.arg("--root").arg(folder.join("cargo")).arg("--target-dir").arg(foreign_target()))?;
-    install_and_deploy(&folder.join("cargo/bin/cdkdctl"), &folder)?;
+    install_and_deploy((&folder.join("cargo/bin/cdkdctl"), &[]), &folder)?;
 
-    println!("Both ways have installed cdkd and deployed an app.");
+    println!("All three ways have installed cdkd and deployed an app.");
     fs::remove_dir_all(&folder).map_err(|error| format!("{}: {error}", folder.display()))
 }
 
@@ -39,7 +54,14 @@ fn foreign_target() -> PathBuf {
     workspace::target().join("try-release")
 }
 
-fn install_and_deploy(program: &Path, folder: &Path) -> Result<(), String> {
+fn path_with_node() -> Result<OsString, String> {
+    let others = env::var_os("PATH").unwrap_or_default();
+    env::join_paths([workspace::node_folder()?].into_iter().chain(env::split_paths(&others)))
+        .map_err(|it| it.to_string())
+}
+
+/// The program starts `cdkdctl` if its first arguments are `launch`.
+fn install_and_deploy((program, launch): (&Path, &[&str]), folder: &Path) -> Result<(), String> {
     let aws = LocalAws::start(&Options { bare: true, ..Options::default() })?;
     for arguments in [&["install", "--yes"][..], &["deploy", "cdk.out"], &["drift", "--fail"]] {
         let mut command = aws.api().cdkdctl_at(program);
@@ -50,7 +72,14 @@ fn install_and_deploy(program: &Path, folder: &Path) -> Result<(), String> {
         for (name, _) in workspace::cargo().get_envs() {
             command.env_remove(name);
         }
-        workspace::run(command.args(arguments).arg("--profile=").current_dir(folder))?;
+        workspace::run(
+            command
+                .env("PATH", path_with_node()?)
+                .args(launch)
+                .args(arguments)
+                .arg("--profile=")
+                .current_dir(folder),
+        )?;
     }
     Ok(())
 }

@@ -1,6 +1,8 @@
-//! `cargo xtask verify` tries cdkd in a real account. The program is a package of its own (`tests/verify`), so that the
-//! other commands do not wait until the AWS SDK is built.
+//! `cargo xtask verify` runs `cdkdctl verify` with the sample apps of the checkout.
 
+use std::process::Command;
+
+use cdkd_build::{local_program, samples};
 use cdkd_test_support::workspace;
 
 #[derive(clap::Args)]
@@ -12,11 +14,10 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments) -> Result<(), String> {
-    // With the features of the whole workspace, nothing is built twice.
-    workspace::run(workspace::cargo().args(["build", "--workspace", "--bin", "cdkd-verify"]))?;
-    let status = std::process::Command::new(workspace::target().join("debug/cdkd-verify"))
-        .args(&arguments.arguments)
-        .status()
-        .map_err(|error| format!("cdkd-verify: {error}"))?;
+    let package = workspace::target().join("verify");
+    samples::write(&package)?;
+    let mut command = Command::new(local_program("cdkdctl")?);
+    let status = command.arg("verify").args(&arguments.arguments).env("CDKD_PACKAGE", package).status();
+    let status = status.map_err(|error| format!("cdkdctl: {error}"))?;
     if status.success() { Ok(()) } else { Err("not all scenarios came through".to_owned()) }
 }

@@ -108,6 +108,11 @@ impl Client {
         Self::of(&config.build()).await
     }
 
+    /// Returns the configuration with which the client reaches AWS.
+    pub const fn config(&self) -> &SdkConfig {
+        &self.config
+    }
+
     /// Returns the name of one of cdkd's buckets, such as `cdkd-runs-123456789012-eu-west-1`.
     fn bucket(&self, purpose: &str) -> String {
         format!("cdkd-{purpose}-{}-{}", self.account, self.region)

@@ -1,101 +1,11 @@
-//! The code that CDK adds to applications: the handlers of its own custom resources, and the AWS CLI as a layer. The
-//! cloud assemblies of the sample apps lack it. It comes from the npm package `aws-cdk-lib` when an assembly is packed.
+//! The cloud assemblies of the sample apps, with the code that CDK has added to them.
 
 use std::fs;
-use std::path::Path;
 
-use cdkd_archive::Archive;
-use serde_json::Value;
+pub use cdkd_build::samples::{added_assets, assembly};
 
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::workspace;
-
-/// A part of the name that CDK gives to the asset, and the folder or file in the npm packages.
-const CODE: &[(&str, &str)] = &[
-    (
-        "AWS679f53fac002430cb0da5b7982bd2287",
-        "aws-cdk-lib/custom-resource-handlers/dist/custom-resources/aws-custom-resource-handler",
-    ),
-    ("AwsCliLayer", "@aws-cdk/asset-awscli-v1/lib/layer.zip"),
-    (
-        "Custom::CDKBucketDeployment",
-        "aws-cdk-lib/custom-resource-handlers/dist/aws-s3-deployment/bucket-deployment-handler",
-    ),
-    ("Custom::CrossRegionExportReader", "aws-cdk-lib/core/lib/dist/core/cross-region-ssm-reader-handler"),
-    ("Custom::CrossRegionExportWriter", "aws-cdk-lib/core/lib/dist/core/cross-region-ssm-writer-handler"),
-    (
-        "Custom::ECRAutoDeleteImages",
-        "aws-cdk-lib/custom-resource-handlers/dist/aws-ecr/auto-delete-images-handler",
-    ),
-    (
-        "Custom::S3AutoDeleteObjects",
-        "aws-cdk-lib/custom-resource-handlers/dist/aws-s3/auto-delete-objects-handler",
-    ),
-    (
-        "Custom::VpcRestrictDefaultSG",
-        "aws-cdk-lib/custom-resource-handlers/dist/aws-ec2/restrict-default-security-group-handler",
-    ),
-    (
-        "LogRetentionaae0aa3c5b4d4f87b02d85b201efdd8a",
-        "aws-cdk-lib/custom-resource-handlers/dist/aws-logs/log-retention-handler",
-    ),
-    ("framework-isComplete", FRAMEWORK),
-    ("framework-onEvent", FRAMEWORK),
-    ("framework-onTimeout", FRAMEWORK),
-];
-/// The functions around the handlers of a `Provider`.
-const FRAMEWORK: &str = "aws-cdk-lib/custom-resources/lib/provider-framework/runtime";
-/// The program that CDK puts beside the handler of a `CustomResourceProvider`.
-const ENTRYPOINT: &str = "aws-cdk-lib/custom-resource-handlers/dist/core/nodejs-entrypoint-handler/index.js";
-
-/// Returns the place of an asset in the npm packages, if CDK has added the asset.
-fn code(asset: &Value) -> Option<&'static str> {
-    let name = asset["displayName"].as_str()?;
-    CODE.iter().find(|(part, _)| name.contains(part)).map(|(_, place)| *place)
-}
-
-/// Returns the assets in an asset manifest that CDK has added, as their paths beside the manifest.
-pub fn added_assets(manifest: &Value) -> impl Iterator<Item = &str> {
-    let assets = manifest["files"].as_object().into_iter().flatten().map(|(_, asset)| asset);
-    assets.filter(|asset| code(asset).is_some()).filter_map(|asset| asset["source"]["path"].as_str())
-}
-
-/// Packs a cloud assembly, with the code that CDK has added to it.
-pub fn assembly(folder: &Path) -> Result<Archive> {
-    let mut archive = Archive::of_folder(folder)?;
-    let mut added = Vec::new();
-    for (name, content) in archive.files().filter(|(name, _)| name.ends_with(".assets.json")) {
-        let manifest: Value = serde_json::from_slice(content).unwrap_or_default();
-        // A nested assembly has a folder of its own.
-        let base = name.rsplit_once('/').map_or(String::new(), |(base, _)| format!("{base}/"));
-        for (_, asset) in manifest["files"].as_object().into_iter().flatten() {
-            if let (Some(code), Some(path)) = (code(asset), asset["source"]["path"].as_str()) {
-                added.push((format!("{base}{path}"), code));
-            }
-        }
-    }
-    if added.is_empty() {
-        return Ok(archive);
-    }
-    let packages = workspace::npm_packages()?;
-    let read = |path: &Path| fs::read(path).map_err(Error::at(path));
-    for (path, code) in added {
-        let code = packages.join(code);
-        if code.is_file() {
-            archive = archive.file(&path, read(&code)?);
-            continue;
-        }
-        for file in fs::read_dir(&code).map_err(Error::at(&code))? {
-            let file = file.map_err(Error::at(&code))?.path();
-            if file.is_file() && file.extension().is_some_and(|kind| kind == "js" || kind == "py") {
-                let name = file.file_name().unwrap_or_default().to_string_lossy();
-                archive = archive.file(&format!("{path}/{name}"), read(&file)?);
-            }
-        }
-        archive = archive.file(&format!("{path}/__entrypoint__.js"), read(&packages.join(ENTRYPOINT))?);
-    }
-    Ok(archive)
-}
 
 /// Writes a cloud assembly, with the code that CDK has added to it, into a folder below `target`. Returns the folder, as a path
 /// from the root of the workspace.

@@ -7,6 +7,7 @@ mod lambda;
 mod npm;
 mod package;
 pub mod package_command;
+pub mod samples;
 pub mod test_command;
 pub mod workspace;
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use lexopt::prelude::*;
 
-use crate::{Architecture, Package, release_archive, workspace};
+use crate::{Architecture, Package, release_archive, samples, workspace};
 
 const HELP: &str = "\
 Usage: cargo xtask package [OPTIONS]
@@ -17,7 +17,8 @@ Options:
       --local            Functions that start the development build in this checkout, for the emulator
       --target <TRIPLE>  aarch64-unknown-linux-gnu or x86_64-unknown-linux-gnu; by default the processor of this machine
       --out <DIR>        Folder to write to [default: target/package]
-      --archive          Also builds `cdkdctl`, and packs both into the archive and the npm packages of a release
+      --samples          Adds the sample apps of `cdkdctl verify`, which downloads `aws-cdk-lib`
+      --archive          Adds them, builds `cdkdctl`, and packs all into the archive and the npm packages of a release
       --reuse            Packs the functions that the folder has already
   -h, --help             Print help";
 
@@ -28,6 +29,7 @@ struct Arguments {
     local: bool,
     archive: bool,
     reuse: bool,
+    samples: bool,
     target: Option<String>,
     out: Option<PathBuf>,
 }
@@ -40,6 +42,7 @@ impl Arguments {
             match option {
                 Long("release") => release = true,
                 Long("local") => arguments.local = true,
+                Long("samples") => arguments.samples = true,
                 Long("archive") => arguments.archive = true,
                 Long("reuse") => (arguments.archive, arguments.reuse) = (true, true),
                 Long("target") => arguments.target = Some(parser.value()?.string()?),
@@ -67,6 +70,9 @@ pub fn run(options: &[OsString]) -> Result<(), String> {
         let architecture =
             arguments.target.as_deref().map_or(Ok(Architecture::OF_HOST), Architecture::of_triple)?;
         write(&if arguments.local { Package::local()? } else { Package::release(architecture)? }, &out)?;
+        if arguments.samples || arguments.archive {
+            samples::write(&out)?;
+        }
     }
     if arguments.archive {
         println!("{}", release_archive(&out)?.display());

@@ -36,6 +36,7 @@ mod storage;
 mod synthesis;
 mod terminal;
 mod upkeep;
+mod verify;
 mod watch;
 mod watched_files;
 
@@ -162,6 +163,8 @@ enum Command {
     Uninstall(installation::Uninstall),
     /// Checks the installation for problems
     Doctor,
+    /// Tries the installation with sample apps, removes them again, and writes a report
+    Verify(verify::Verify),
     /// Prints a shell completion script
     Completions { shell: Shell },
 }
@@ -213,6 +216,7 @@ async fn run(command: Command, given: Output, terminal: &Terminal) -> Result<Exi
     let output = &Output { profile: profile(&command, given.profile)?, role_arn, ..given };
     let done = match command {
         Command::Local(arguments) => return Box::pin(arguments.run(output, terminal)).await,
+        Command::Verify(arguments) => return Box::pin(arguments.run(output, terminal)).await,
         Command::Deploy(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::Watch(arguments) => Box::pin(arguments.watching().run(output, terminal)).await,
         Command::Plan(arguments) => Box::pin(arguments.run(output, terminal)).await,

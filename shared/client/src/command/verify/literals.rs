@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use aws_config::SdkConfig;
 use aws_sdk_cloudformation::Client as CloudFormation;
 use aws_sdk_cloudformation::error::DisplayErrorContext;
 use cdkd_client::{Client, Error, Machine, Result};
@@ -23,14 +22,24 @@ pub struct Literals<'c> {
     created: Vec<String>,
 }
 
+pub fn stacks(prefix: &str) -> [String; 2] {
+    ["Producer", "Consumer"].map(|name| format!("{prefix}Literal{name}"))
+}
+
 fn failed(error: impl std::error::Error) -> Error {
     Error::new("CloudFormation", DisplayErrorContext(error).to_string())
 }
 
 impl<'c> Literals<'c> {
-    pub fn new(client: &'c Client, config: &SdkConfig, prefix: &str) -> Self {
-        let [producer, consumer] = ["Producer", "Consumer"].map(|name| format!("{prefix}Literal{name}"));
-        Self { client, cloudformation: CloudFormation::new(config), producer, consumer, created: Vec::new() }
+    pub fn new(client: &'c Client, prefix: &str) -> Self {
+        let [producer, consumer] = stacks(prefix);
+        Self {
+            client,
+            cloudformation: CloudFormation::new(client.config()),
+            producer,
+            consumer,
+            created: Vec::new(),
+        }
     }
 
     pub async fn play(&mut self) -> Result<()> {

@@ -2,81 +2,49 @@
 
 use std::collections::BTreeMap;
 
-use aws_config::SdkConfig;
-use aws_sdk_cloudcontrol::operation::get_resource::GetResourceError;
 use cdkd_client::{Client, Error, Result};
 use cdkd_core::name::RecordKey;
-use cdkd_core::provider;
-use cdkd_core::state::{Record, ResourceState};
-use cdkd_core::{schema, services};
-use serde_json::Value;
-
-use crate::local;
+use cdkd_core::state::ResourceState;
+use cdkd_core::{provider, schema, services};
+use serde_json::{Value, json};
 
 /// The models of resources by logical id and type. The names that AWS or cdkd has made up are replaced by the logical
 /// ids of their resources.
 pub type Models = BTreeMap<(String, String), Value>;
 
-/// Reads resources through Cloud Control, however they were created.
-pub struct LiveResources {
-    s3: aws_sdk_s3::Client,
-    cloud: aws_sdk_cloudcontrol::Client,
+/// Reads the resources of a stack through Cloud Control, however they were created.
+pub async fn models(client: &Client, stack: &str) -> Result<Models> {
+    let record = client.record(&RecordKey::parse(stack, client.region.as_str())?).await?;
+    let names: Vec<(String, String)> = record.resources().flat_map(|(id, row)| names(id, row)).collect();
+    let mut models = Models::new();
+    for (logical_id, row) in record.resources() {
+        // All other types are created through Cloud Control in any case.
+        let identifiers = provider::identifiers(row).into_iter().filter(|(name, _)| services::knows(name));
+        for (type_name, identifier) in identifiers {
+            let Some(mut model) = read(client, &type_name, &identifier).await? else { continue };
+            simplify(&mut model, &names);
+            let schema = schema::lookup(&type_name).unwrap_or_default();
+            if let Some(properties) = model.as_object_mut() {
+                properties.retain(|name, _| schema.read_only.iter().all(|path| path.top() != name));
+            }
+            models.insert((logical_id.to_owned(), type_name), model);
+        }
+    }
+    Ok(models)
 }
 
-impl LiveResources {
-    pub fn new(config: &SdkConfig) -> Self {
-        Self { s3: aws_sdk_s3::Client::new(config), cloud: aws_sdk_cloudcontrol::Client::new(config) }
-    }
-
-    /// Returns the models of the resources that the record of a stack names. The record is where it is unless the
-    /// parameters of the installation say otherwise.
-    pub async fn of_stack(&self, client: &Client, stack: &str) -> Result<Models> {
-        let (bucket, key) =
-            (format!("cdkd-state-{}", client.account), format!("cdkd/{stack}/{}/state.json", client.region));
-        let object = self.s3.get_object().bucket(&bucket).key(&key).send().await;
-        let object =
-            object.map_err(|error| local(&error).hint(format!("`{key}` should be in `{bucket}`")))?;
-        let body = object.body.collect().await.map_err(|error| local(&error))?.into_bytes();
-        let key = RecordKey::parse(stack, client.region.as_str()).map_err(|error| local(&error))?;
-        let record = Record::parse(&body, &key).map_err(|error| local(&error))?;
-        let names: Vec<(String, String)> = record.resources().flat_map(|(id, row)| names(id, row)).collect();
-        let mut models = Models::new();
-        for (logical_id, row) in record.resources() {
-            // All other types are created through Cloud Control in any case.
-            let identifiers =
-                provider::identifiers(row).into_iter().filter(|(name, _)| services::knows(name));
-            for (type_name, identifier) in identifiers {
-                let Some(mut model) = self.read(&type_name, &identifier).await? else { continue };
-                simplify(&mut model, &names);
-                let schema = schema::lookup(&type_name).unwrap_or_default();
-                if let Some(properties) = model.as_object_mut() {
-                    properties.retain(|name, _| schema.read_only.iter().all(|path| path.top() != name));
-                }
-                models.insert((logical_id.to_owned(), type_name), model);
-            }
+/// Returns `None` if Cloud Control cannot read resources of this type.
+async fn read(client: &Client, type_name: &str, identifier: &str) -> Result<Option<Value>> {
+    let input = json!({ "TypeName": type_name, "Identifier": identifier });
+    let (service, action) = ("cloudcontrolapi", "CloudApiService.GetResource");
+    let not_read = |why: &str| Error::new("NotRead", format!("`{identifier}` of type {type_name}: {why}"));
+    match cdkd_http::json(client.config(), &client.region, service, action, &input).await {
+        Ok(found) => {
+            let text = found["ResourceDescription"]["Properties"].as_str().unwrap_or_default();
+            text.parse().map(Some).map_err(|_| not_read("the response has no properties"))
         }
-        Ok(models)
-    }
-
-    /// Returns `None` if Cloud Control cannot read resources of this type.
-    async fn read(&self, type_name: &str, identifier: &str) -> Result<Option<Value>> {
-        let read = self.cloud.get_resource().type_name(type_name).identifier(identifier).send().await;
-        match read {
-            Ok(answer) => {
-                let text = answer.resource_description.and_then(|it| it.properties).unwrap_or_default();
-                serde_json::from_str(&text).map(Some).map_err(|error| local(&error))
-            }
-            Err(error)
-                if error
-                    .as_service_error()
-                    .is_some_and(GetResourceError::is_unsupported_action_exception) =>
-            {
-                Ok(None)
-            }
-            Err(error) => {
-                Err(Error::new("NotRead", format!("`{identifier}` of type {type_name}: {error:?}")))
-            }
-        }
+        Err(failure) if failure.code == "UnsupportedActionException" => Ok(None),
+        Err(failure) => Err(not_read(&failure.message)),
     }
 }
 
@@ -143,7 +111,6 @@ pub fn differences(controlled: &Models, direct: &Models) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn only_what_was_asked_for_counts() {

@@ -1,4 +1,4 @@
-//! The command runs against the emulator as against a real account.
+//! `cdkdctl verify` runs against the emulator as against a real account.
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
@@ -13,27 +13,32 @@ fn verify(aws: &LocalAws, arguments: &[&str]) -> Output {
 }
 
 fn command(aws: &LocalAws, arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cdkd-verify"));
-    command.args(arguments).env("AWS_ENDPOINT_URL", aws.api().endpoint()).env("AWS_REGION", aws.region());
-    command.env("AWS_ACCESS_KEY_ID", ACCOUNT).env("AWS_SECRET_ACCESS_KEY", "test");
+    let mut command = aws.api().cdkdctl().unwrap();
+    command.arg("verify").args(arguments).env("CDKD_PACKAGE", aws.folder()).current_dir(aws.folder());
     command
 }
 
 #[test]
 fn the_sample_apps_live_and_leave_nothing() {
     let aws = LocalAws::start(&Options::default()).unwrap();
+    cdkd_build::samples::write(aws.folder()).unwrap();
     aws.api().create_bucket(&format!("cdk-hnb659fds-assets-{ACCOUNT}-{REGION}")).unwrap();
     let output = verify(
         &aws,
         &["--stack-prefix", "Try", "--yes", "--only", "webapp,stopped,compared,references,assets,literals"],
     );
-    let shown = String::from_utf8(output.stdout).unwrap();
-    assert!(output.status.success(), "{shown}\n{}", String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success(), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("resources: queues, topics"), "{output:?}");
+    let report = std::fs::read_to_string(aws.folder().join("cdkd-verify.md")).unwrap();
     for scenario in ["webapp", "stopped", "compared", "references", "assets"] {
-        let row = shown.lines().rfind(|line| line.starts_with(scenario)).unwrap();
-        assert_eq!(row.split_whitespace().count(), 5, "a duration for each step: {row}");
+        let row = report.lines().find(|line| line.contains(&format!("{scenario}: passed"))).unwrap();
+        assert_eq!(
+            row.matches(" s").count() - usize::from(scenario == "stopped"),
+            4,
+            "a duration for each step: {row}"
+        );
     }
-    assert!(shown.lines().any(|line| line.starts_with("literals") && line.ends_with("passed")), "{shown}");
+    assert!(report.contains("literals: passed") && !report.contains(ACCOUNT), "{report}");
     let recorded =
         |prefix: &str| aws.api().list_objects(aws.state_bucket(), &format!("cdkd/{prefix}")).unwrap();
     assert_eq!(recorded("Try"), [""; 0]);
@@ -46,6 +51,12 @@ fn the_sample_apps_live_and_leave_nothing() {
         assert!(began.elapsed() < Duration::from_mins(1), "no stack is deployed");
         sleep(Duration::from_millis(50));
     }
+    // A second command would destroy the stacks of the first.
+    let second = verify(&aws, &arguments);
+    assert!(
+        String::from_utf8_lossy(&second.stderr).contains("exist already: Stop-webapp-WebApp"),
+        "{second:?}"
+    );
     let sent = Command::new("kill").args(["-INT", &interrupted.id().to_string()]).status().unwrap();
     assert!(sent.success());
     let output = interrupted.wait_with_output().unwrap();

@@ -1,0 +1,181 @@
+//! `verify` takes sample apps through their life with the cdkd that is installed in an account, and shows how long it takes. Nothing of
+//! the apps is left afterwards, even if it is interrupted.
+//!
+//! The names of all stacks and exports begin with a prefix, so nothing meets what the account has.
+
+mod compare;
+mod literals;
+mod report;
+mod scenarios;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use cdkd_client::{Client, Error, Result};
+use cdkd_core::Code;
+use clap::Args;
+use signal_hook::consts::TERM_SIGNALS;
+
+use self::literals::Literals;
+use self::report::{Report, Row};
+use self::scenarios::{SCENARIOS, Scenario, ScenarioRun};
+use crate::Output;
+use crate::account::connect;
+use crate::find_package::Functions;
+use crate::settings::write;
+use crate::terminal::Terminal;
+
+#[derive(Args)]
+pub struct Verify {
+    /// What the names of all stacks begin with: letters, digits and hyphens, the first one a letter
+    #[arg(long, value_name = "PREFIX", value_parser = prefix, default_value = "CdkdVerify")]
+    stack_prefix: String,
+    /// Runs only these scenarios
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    only: Vec<String>,
+    /// The file for the report, which has no account ids
+    #[arg(long, value_name = "FILE", default_value = "cdkd-verify.md")]
+    report: PathBuf,
+    /// Skips the confirmation prompt
+    #[arg(long, short)]
+    yes: bool,
+}
+
+fn prefix(text: &str) -> std::result::Result<String, String> {
+    let ok = text.len() <= 40
+        && text.starts_with(|first: char| first.is_ascii_alphabetic())
+        && text.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '-');
+    if ok {
+        Ok(text.to_owned())
+    } else {
+        Err("use up to 40 letters, digits and hyphens, first a letter".into())
+    }
+}
+
+impl Verify {
+    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<ExitCode> {
+        let scenarios = self.scenarios(output)?;
+        let client = connect(output, terminal).await?;
+        // Nothing is announced that could not begin.
+        let Some(installation) = client.installation().await? else {
+            let message =
+                format!("cdkd is not installed in account {}, region {}", client.account, client.region);
+            return Err(
+                Error::of(Code::NotInstalled, message).hint("run `cdkdctl install`, or set `AWS_REGION`")
+            );
+        };
+        let samples = samples()?;
+        self.check_names(&client, &scenarios).await?;
+        terminal.announce_plan(&self.announcement(&client, &scenarios, &samples)?);
+        if !self.yes && !terminal.confirm("Go on?")? {
+            return Ok(ExitCode::FAILURE);
+        }
+        let mut report = Report::new(&client, &installation);
+        write(&self.report, &report.markdown())?;
+        let interrupted = &catch_signals();
+        let mut add = |row: Row| {
+            row.in_words().lines().for_each(|line| terminal.row(line));
+            report.rows.push(row);
+        };
+        for scenario in scenarios.into_iter().take_while(|_| !interrupted.load(Ordering::Relaxed)) {
+            let (client, samples, prefix) = (&client, &samples, &self.stack_prefix);
+            let mut run =
+                ScenarioRun { client, scenario, samples, prefix, interrupted, seconds: BTreeMap::new() };
+            // Whatever happens, nothing may be left.
+            let errors = [Box::pin(run.all()).await.err(), run.clean_up().await.err()];
+            add(Row::new(scenario.name, run.seconds, errors));
+        }
+        if self.is_wanted(literals::NAME) && !interrupted.load(Ordering::Relaxed) {
+            let mut run = Literals::new(&client, &self.stack_prefix);
+            add(Row::new(
+                literals::NAME,
+                BTreeMap::new(),
+                [run.play().await.err(), run.clean_up().await.err()],
+            ));
+        }
+        report.was_interrupted = interrupted.load(Ordering::Relaxed);
+        write(&self.report, &report.markdown())?;
+        terminal.print(&if output.json { report.json() } else { report.summary(&self.report) });
+        Ok(if report.has_passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    }
+
+    fn is_wanted(&self, name: &str) -> bool {
+        self.only.is_empty() || self.only.iter().any(|only| only == name)
+    }
+
+    fn scenarios(&self, output: &Output) -> Result<Vec<&'static Scenario>> {
+        if output.print {
+            return Err(Error::of(Code::InvalidInput, "`verify` has no equivalent commands to print"));
+        }
+        let names: Vec<_> = SCENARIOS.iter().map(|scenario| scenario.name).chain([literals::NAME]).collect();
+        if let Some(unknown) = self.only.iter().find(|name| !names.contains(&name.as_str())) {
+            let error = Error::of(Code::InvalidInput, format!("there is no scenario `{unknown}`"));
+            return Err(error.hint(format!("there are {}", names.join(", "))));
+        }
+        Ok(SCENARIOS.iter().filter(|scenario| self.is_wanted(scenario.name)).collect())
+    }
+
+    /// Refuses to begin if a stack exists that a scenario would change and destroy.
+    async fn check_names(&self, client: &Client, scenarios: &[&Scenario]) -> Result<()> {
+        let mut names: Vec<String> = scenarios.iter().flat_map(|it| it.stacks(&self.stack_prefix)).collect();
+        names.extend(literals::stacks(&self.stack_prefix));
+        let deployed = client.stacks().await?;
+        names.retain(|name| deployed.iter().any(|it| it.key.stack.as_str() == name));
+        if names.is_empty() {
+            return Ok(());
+        }
+        let names = names.join(" ");
+        Err(Error::of(Code::InvalidInput, format!("these stacks exist already: {names}"))
+            .hint(format!("choose another `--stack-prefix`, or run `cdkdctl destroy {names}`")))
+    }
+
+    /// Says what will be made and what it may cost.
+    fn announcement(&self, client: &Client, scenarios: &[&Scenario], samples: &Path) -> Result<String> {
+        let (account, region, prefix) = (&client.account, &client.region, &self.stack_prefix);
+        let mut apps = scenarios
+            .iter()
+            .map(|it| Ok((it.name, it.resources(samples)?, it.about)))
+            .collect::<Result<Vec<_>>>()?;
+        apps.extend(self.is_wanted(literals::NAME).then_some((literals::NAME, 2, literals::ABOUT)));
+        let lines: Vec<String> = apps
+            .iter()
+            .map(|(name, count, about)| format!("  {name:12} {count:3} resources: {about}"))
+            .collect();
+        Ok(format!(
+            "This deploys sample apps to account {account}, region {region}, and destroys them again:\n\n{}\n\nThe names of the stacks \
+             begin with `{prefix}`. The resources exist for some minutes each. They cost a few cents: most is free below some thousand \
+             calls, and the VPC endpoint of `shop` costs 0.02 USD per hour. Log groups that functions create stay, as they do with \
+             CloudFormation, and assets stay until `cdkdctl gc`.",
+            lines.join("\n")
+        ))
+    }
+}
+
+/// Returns the folder with the sample apps.
+fn samples() -> Result<PathBuf> {
+    let (Functions::Built(package) | Functions::InRepository { folder: package, .. }) = Functions::find();
+    let samples = package.join("samples");
+    if samples.is_dir() {
+        return Ok(samples);
+    }
+    Err(Error::of(Code::FileUnusable, format!("the package {} has no sample apps", package.display())).hint(
+        "the archive and the npm packages of a release have them; in a checkout, run `cargo xtask verify`",
+    ))
+}
+
+/// Returns a flag that says whether the command was asked to end.
+fn catch_signals() -> Arc<AtomicBool> {
+    let interrupted = Arc::new(AtomicBool::new(false));
+    #[cfg(unix)]
+    let signals = TERM_SIGNALS.iter().chain(&[signal_hook::consts::SIGHUP]);
+    #[cfg(not(unix))]
+    let signals = TERM_SIGNALS.iter();
+    for signal in signals {
+        // Without a handler, the signal ends the command, and the next one names the stacks that are left.
+        let _registered = signal_hook::flag::register(*signal, Arc::clone(&interrupted));
+    }
+    interrupted
+}
