@@ -202,9 +202,12 @@ impl Expansion {
     /// Returns [`Code::UnsupportedIntrinsic`] if a macro has changed a stand-in, and [`Code::InvalidTemplate`] if macros are left.
     pub fn finish(&self, processed: &str, (name, id): (&str, &str)) -> Result<Vec<u8>> {
         let place = TemplateLocation::stack(self.stack.as_str());
-        let mut template =
-            Value::Object(parse_document(processed.as_bytes()).map_err(|it| it.place(&place))?);
-        reveal_texts(&mut template);
+        let unusable = |error: Error| {
+            Error::new(error.code(), format!("the macros have returned no template: {}", error.message()))
+                .place(&place)
+        };
+        let mut template = Value::Object(parse_document(processed.as_bytes()).map_err(unusable)?);
+        reveal_texts(&mut template).map_err(|error| error.place(&place))?;
         self.stand_ins.with_stack(name, id).replace(&mut template).map_err(|error| error.place(&place))?;
         for (name, declared) in
             self.original.get("Parameters").and_then(Value::as_object).into_iter().flatten()

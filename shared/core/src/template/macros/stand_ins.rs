@@ -8,26 +8,43 @@ use serde_json::{Value, json};
 use crate::error::{Code, Error, Result};
 
 /// CloudFormation would look for what a dynamic reference names, which an earlier stack of the run may only create.
-const REFERENCE: (&str, &str) = ("{{resolve:", "{{cdkd-resolve:");
+const REFERENCE: (&str, &str) = ("{{resolve:", "{{cdkd-Resolve:");
 
 /// Hides dynamic references, and letters outside ASCII, which CloudFormation would return as question marks
 /// (<https://github.com/aws-cloudformation/cloudformation-coverage-roadmap/issues/814>).
 pub(super) fn hide_texts(value: &mut Value) {
     let hide = |letter: char| {
-        if letter.is_ascii() { letter.to_string() } else { format!("cdkdletter{:06x}", u32::from(letter)) }
+        if letter.is_ascii() { letter.to_string() } else { format!("cdkdLetter{:06x}", u32::from(letter)) }
     };
     edit_texts(value, &|text| text.replace(REFERENCE.0, REFERENCE.1).chars().map(hide).collect());
 }
 
-/// Undoes [`hide_texts`], also where a macro has changed the case of a text.
-pub(super) fn reveal_texts(value: &mut Value) {
-    static LETTER: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new("(?i)cdkdletter([0-9a-f]{6})").ok());
-    let Some(pattern) = &*LETTER else { return };
-    let letter = |found: &Captures<'_>| {
-        let letter = u32::from_str_radix(&found[1], 16).ok().and_then(char::from_u32);
-        letter.map_or_else(|| found[0].to_owned(), String::from)
+/// Undoes [`hide_texts`]. The stand-ins have letters of both cases, so they show whether a macro has changed the case of a text.
+///
+/// # Errors
+/// Returns `UnsupportedIntrinsic` if it has done so to a dynamic reference, whose value it cannot see.
+pub(super) fn reveal_texts(value: &mut Value) -> Result<()> {
+    static LETTER: LazyLock<Option<Regex>> =
+        LazyLock::new(|| Regex::new("(?i)cdkd(letter)([0-9a-f]{6})").ok());
+    let Some(pattern) = &*LETTER else { return Ok(()) };
+    let letter = |found: &Captures<'_>| match (
+        u32::from_str_radix(&found[2], 16).ok().and_then(char::from_u32),
+        &found[1],
+    ) {
+        (None, _) => found[0].to_owned(),
+        (Some(letter), "LETTER") => letter.to_uppercase().collect(),
+        (Some(letter), "letter") => letter.to_lowercase().collect(),
+        (Some(letter), _) => letter.into(),
     };
     edit_texts(value, &|text| pattern.replace_all(text, letter).replace(REFERENCE.1, REFERENCE.0));
+    if value.to_string().to_lowercase().contains(&REFERENCE.1.to_lowercase()) {
+        return Err(Error::new(
+            Code::UnsupportedIntrinsic,
+            "a macro has changed the text of a dynamic reference",
+        )
+        .hint("give the macro a value that the app knows"));
+    }
+    Ok(())
 }
 
 /// Changes all strings and keys.

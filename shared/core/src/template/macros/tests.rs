@@ -113,3 +113,20 @@ proptest! {
         prop_assert_eq!(finished(&expansion, &expansion.template).unwrap(), json!({ "Metadata": metadata }));
     }
 }
+
+#[test]
+fn a_macro_may_change_the_case_of_any_letter_but_not_of_a_dynamic_reference() {
+    let changed = |text: &str, change: fn(&str) -> String| {
+        let expansion =
+            expansion(&json!({ "Transform": "Own", "Description": text, "Resources": {} })).unwrap();
+        let description = change(expansion.template["Description"].as_str().unwrap());
+        finished(&expansion, &json!({ "Description": description, "Resources": {} }))
+            .map(|it| it["Description"].clone())
+    };
+    for change in [str::to_uppercase, str::to_lowercase, str::to_owned] {
+        assert_eq!(changed("Äußere Tür", change).unwrap(), change("Äußere Tür"));
+    }
+    for change in [str::to_uppercase, str::to_lowercase] {
+        assert_eq!(changed("{{resolve:ssm:/p}}", change).unwrap_err().code(), Code::UnsupportedIntrinsic);
+    }
+}
