@@ -70,7 +70,7 @@ fn masked(node: &Node) -> Value {
 ///
 /// `deployed` is the result of [`deployed`](fn@deployed), and `earlier` that of [`observed`].
 pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, found: &Value) -> Differences {
-    let facts = facts(&schema.type_name);
+    let (facts, deployed) = (facts(&schema.type_name), &substituted(deployed));
     let comparable = comparable(schema, deployed);
     let mut differences = Differences::default();
     let comparison = Comparison { schema, deployed, is_exact: false };
@@ -124,7 +124,8 @@ pub fn observed(schema: &TypeSchema, deployed: &Value, found: &Value) -> Value {
     let mut observed = found.clone();
     schema.strip_read_only(&mut observed);
     schema.strip_write_only(&mut observed);
-    let has_secret = |path: &[String]| is_secret(deployed, path);
+    let deployed = substituted(deployed);
+    let has_secret = |path: &[String]| is_secret(&deployed, path);
     shown(schema, &mut Vec::new(), &observed, &has_secret)
 }
 
@@ -142,6 +143,18 @@ fn comparable(schema: &TypeSchema, deployed: &Value) -> Value {
         path.remove(&mut comparable);
     }
     comparable
+}
+
+/// Puts the substitutions of a definition into its text, as AWS has it. A text that gets a secret is not compared.
+fn substituted(deployed: &Value) -> Value {
+    let mut properties = deployed.clone();
+    if let Some(Value::String(text)) = properties.get_mut("DefinitionString") {
+        for (name, value) in deployed["DefinitionSubstitutions"].as_object().into_iter().flatten() {
+            let (mark, value) = (format!("${{{name}}}"), scalar(value).unwrap_or_default());
+            *text = if value == MASK && text.contains(&mark) { value } else { text.replace(&mark, &value) };
+        }
+    }
+    properties
 }
 
 /// Whether the properties have a value at a path, in which `*` stands for the items of a list.
@@ -409,6 +422,11 @@ mod tests {
     fn what_aws_fills_in_or_returns_otherwise_is_no_change() {
         let policy = |principal: Value, action: Value| json!({"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Principal": principal, "Action": action, "Resource": "*"}]});
         for (type_name, deployed, found) in [
+            (
+                "AWS::StepFunctions::StateMachine",
+                json!({"DefinitionString": r#"{"Comment": "${A}", "TimeoutSeconds": ${B}}"#, "DefinitionSubstitutions": {"A": "a", "B": 5}}),
+                json!({"DefinitionString": r#"{"Comment": "a", "TimeoutSeconds": 5}"#}),
+            ),
             (
                 "AWS::SQS::Queue",
                 json!({"VisibilityTimeout": 30}),
