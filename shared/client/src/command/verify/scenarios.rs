@@ -132,7 +132,13 @@ impl ScenarioRun<'_> {
             self.client.stop(&execution).await?;
             self.client.follow(&execution).await?;
         }
-        self.timed("deploy", "deployed", &app).await?;
+        // A run may have done all of its work by the time that its stop arrives.
+        let expected = if self.scenario.course == Course::Stopped {
+            &["deployed", "unchanged"][..]
+        } else {
+            &["deployed"]
+        };
+        self.timed("deploy", expected, &app).await?;
         if self.scenario.course == Course::Compared {
             let different = compare::differences(&controlled, &self.models().await?);
             if !different.is_empty() {
@@ -140,9 +146,9 @@ impl ScenarioRun<'_> {
                 return Err(Error::new("Unexpected", message));
             }
         }
-        self.timed("unchanged", "unchanged", &app).await?;
+        self.timed("unchanged", &["unchanged"], &app).await?;
         let changed = self.upload(true).await?;
-        self.timed("change", "deployed", &changed).await
+        self.timed("change", &["deployed"], &changed).await
     }
 
     /// Returns the models of all resources as AWS has them.
@@ -192,14 +198,18 @@ impl ScenarioRun<'_> {
     }
 
     /// Carries out a deploy, and notes how long it took.
-    async fn timed(&mut self, step: &'static str, expected: &str, assembly: &str) -> Result<()> {
+    async fn timed(&mut self, step: &'static str, expected: &[&str], assembly: &str) -> Result<()> {
         let began = Instant::now();
         let answer = self.execute(Machine::Deploy, &self.input(assembly)).await?.output()?;
         self.seconds.insert(step, began.elapsed().as_secs_f32());
-        if answer["outcome"] == expected {
+        if expected.iter().any(|it| answer["outcome"] == *it) {
             return Ok(());
         }
-        let message = format!("the outcome of the step `{step}` is {}, not `{expected}`", answer["outcome"]);
+        let message = format!(
+            "the outcome of the step `{step}` is {}, not `{}`",
+            answer["outcome"],
+            expected.join("` or `")
+        );
         Err(Error::new("Unexpected", message))
     }
 
@@ -215,7 +225,8 @@ impl ScenarioRun<'_> {
             outcome = self.client.follow(&execution) => outcome,
             () = interrupted => {
                 self.client.stop(&execution).await?;
-                self.client.follow(&execution).await
+                self.client.follow(&execution).await?;
+                Err(Error::new("Interrupted", "the scenario was interrupted"))
             }
         }
     }
