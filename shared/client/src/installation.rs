@@ -9,6 +9,7 @@ use aws_sdk_cloudformation::types::{Capability, OnFailure, Parameter, Stack, Sta
 use aws_sdk_s3::primitives::ByteStream;
 use aws_sdk_s3::types::{BucketLocationConstraint, CreateBucketConfiguration, Delete, ObjectIdentifier};
 use cdkd_core::Code;
+use cdkd_core::assets::bucket_policy::with_tls_only;
 use cdkd_core::text::several;
 use cdkd_http::Failure;
 use serde_json::{Value, json};
@@ -274,6 +275,7 @@ impl Client {
         log: &dyn Fn(&str),
     ) -> Result<()> {
         self.create_bucket(bucket).await?;
+        self.require_tls(bucket).await?;
         let head = self.s3.head_object().bucket(bucket).key(format!("{prefix}{DESCRIPTION}"));
         if head.expected_bucket_owner(&self.account).send().await.is_ok() {
             return Ok(());
@@ -312,6 +314,23 @@ impl Client {
         let created =
             self.s3.create_bucket().bucket(bucket).set_create_bucket_configuration(place).send().await;
         created.map(drop).map_err(|error| Error::of_sdk(&error, &format!("create the bucket `{bucket}`")))
+    }
+
+    /// Lets a bucket refuse requests without TLS, whatever else its policy says.
+    async fn require_tls(&self, bucket: &str) -> Result<()> {
+        let doing = format!("set the policy of the bucket `{bucket}`");
+        let found = match self.s3.get_bucket_policy().bucket(bucket).send().await {
+            Err(error) if error.raw_response().is_some_and(|it| it.status().as_u16() == 404) => None,
+            found => found.map_err(|error| Error::of_sdk(&error, &doing))?.policy,
+        };
+        let found = found.and_then(|text| text.parse().ok()).unwrap_or_default();
+        let Some(policy) =
+            with_tls_only(&found, &format!("arn:{}:s3:::{bucket}", self.region.partition().name))
+        else {
+            return Ok(());
+        };
+        let written = self.s3.put_bucket_policy().bucket(bucket).policy(policy.to_string()).send().await;
+        written.map(drop).map_err(|error| Error::of_sdk(&error, &doing))
     }
 
     /// Returns the address of an object, as CloudFormation reads it.

@@ -16,6 +16,7 @@
 //!   template.
 
 pub mod archive;
+pub mod bucket_policy;
 pub mod collect;
 pub mod image_archive;
 pub mod image_build;

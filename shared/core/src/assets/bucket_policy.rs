@@ -1,0 +1,70 @@
+//! The statements that the policies of cdkd's buckets have.
+
+use serde_json::{Value, json};
+
+/// Returns a statement that denies everything on a bucket under a condition.
+fn denial(sid: &str, bucket_arn: &str, condition: &Value) -> Value {
+    json!({
+        "Sid": sid, "Effect": "Deny", "Principal": "*", "Action": "s3:*",
+        "Resource": [bucket_arn, format!("{bucket_arn}/*")], "Condition": condition,
+    })
+}
+
+/// Returns the statement that refuses requests without TLS.
+pub fn tls_only(bucket_arn: &str) -> Value {
+    denial("TlsOnly", bucket_arn, &json!({ "Bool": { "aws:SecureTransport": "false" } }))
+}
+
+/// Returns the statement that refuses all other accounts, whatever other policies allow.
+pub fn own_account_only(bucket_arn: &str, account: &str) -> Value {
+    denial(
+        "DenyExternalAccounts",
+        bucket_arn,
+        &json!({ "StringNotEquals": { "aws:PrincipalAccount": account } }),
+    )
+}
+
+pub fn policy(statements: &[Value]) -> Value {
+    json!({ "Version": "2012-10-17", "Statement": statements })
+}
+
+/// Returns the statements of a policy, which may have a single one without a list.
+pub fn statements(policy: &Value) -> Vec<Value> {
+    match &policy["Statement"] {
+        Value::Array(all) => all.clone(),
+        Value::Null => Vec::new(),
+        one => vec![one.clone()],
+    }
+}
+
+/// Returns a policy with all that `found` says, which also refuses requests without TLS. Returns `None` if it does so already.
+pub fn with_tls_only(found: &Value, bucket_arn: &str) -> Option<Value> {
+    let mut all = statements(found);
+    let is_tls = |it: &Value| {
+        it["Sid"] == "TlsOnly"
+            || it["Effect"] == "Deny" && !it["Condition"]["Bool"]["aws:SecureTransport"].is_null()
+    };
+    if all.iter().any(is_tls) {
+        return None;
+    }
+    all.push(tls_only(bucket_arn));
+    let mut extended = if found.is_object() { found.clone() } else { policy(&[]) };
+    extended["Statement"] = all.into();
+    Some(extended)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_policy_keeps_its_statements_and_gets_the_one_about_tls_once() {
+        let (arn, own) = ("arn:aws:s3:::b", json!({ "Effect": "Allow" }));
+        for found in [json!({ "Statement": own }), json!({ "Statement": [own] })] {
+            let extended = with_tls_only(&found, arn).unwrap();
+            assert_eq!(statements(&extended), [own.clone(), tls_only(arn)]);
+            assert_eq!(with_tls_only(&extended, arn), None);
+        }
+        assert_eq!(with_tls_only(&Value::Null, arn), Some(policy(&[tls_only(arn)])));
+    }
+}
