@@ -7,7 +7,9 @@ Metadata:
       - Label: {default: Code}
         Parameters: [ArtifactBucket, ArtifactPrefix, Architecture]
       - Label: {default: State}
-        Parameters: [StateBucket, StatePrefix]
+        Parameters: [StateBucket, StatePrefix, StateKey, KeptRevisions]
+      - Label: {default: Rules that no caller can skip}
+        Parameters: [SavedPlanStacks, NamedDataLossStacks, ReviewFunction, ReviewedStacks]
       - Label: {default: Permissions to create resources}
         Parameters: [ExecPolicies, ExecRoleName, PermissionsBoundary, StackRoles, ServiceCalls, Macros]
       - Label: {default: Guardrails of the account}
@@ -50,6 +52,37 @@ Parameters:
     Default: cdkd
     Description: Prefix of the keys of state records; stacks under different prefixes do not see each other
     AllowedPattern: "^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$"
+  StateKey:
+    Type: String
+    Default: ""
+    AllowedPattern: "^$|^arn:[^:]+:kms:[^:]+:[0-9]{12}:key/.+$"
+    Description: >-
+      ARN of the KMS key that encrypts new objects in the state bucket and the runs bucket; empty means the key of S3
+  KeptRevisions:
+    Type: Number
+    Default: 20
+    MinValue: 2
+    MaxValue: 100
+    Description: How many revisions each stack keeps with their assets, including the deployed one; a rollback needs them
+  SavedPlanStacks:
+    Type: CommaDelimitedList
+    Default: ""
+    Description: Names of the stacks that change only by a saved plan; * stands for any characters
+  NamedDataLossStacks:
+    Type: CommaDelimitedList
+    Default: ""
+    Description: >-
+      Names of the stacks in which a run deletes a resource with data only if its input names that resource; * stands for
+      any characters
+  ReviewFunction:
+    Type: String
+    Default: ""
+    AllowedPattern: "^$|^arn:[^:]+:lambda:[^:]+:[0-9]{12}:function:.+$"
+    Description: ARN of a Lambda function of yours that sees each plan and may refuse it; empty means none
+  ReviewedStacks:
+    Type: CommaDelimitedList
+    Default: "*"
+    Description: Names of the stacks whose plans ReviewFunction sees; * stands for any characters
   ExecPolicies:
     Type: CommaDelimitedList
     Default: ""
@@ -215,6 +248,8 @@ Conditions:
   DefaultReaderRoles: !Equals [!Join ["", !Ref ReaderRoles], ""]
   HasStackRoles: !Not [!Equals [!Join ["", !Ref StackRoles], ""]]
   HasMacros: !Not [!Equals [!Join ["", !Ref Macros], ""]]
+  HasStateKey: !Not [!Equals [!Ref StateKey, ""]]
+  HasReviewFunction: !Not [!Equals [!Ref ReviewFunction, ""]]
   TrustsAccounts: !Not [!Equals [!Join ["", !Ref TrustedAccounts], ""]]
   HasPermissionsBoundary: !Not [!Equals [!Ref PermissionsBoundary, ""]]
   HasScrubSchedule: !Not [!Equals [!Ref ScrubSchedule, "off"]]
@@ -283,9 +318,14 @@ Resources:
     Properties:
       BucketName: !Sub "cdkd-runs-${AWS::AccountId}-${AWS::Region}"
       BucketEncryption: !If
-        - WritesBucketDefaults
-        - ServerSideEncryptionConfiguration: [{ServerSideEncryptionByDefault: {SSEAlgorithm: AES256}}]
-        - !Ref AWS::NoValue
+        - HasStateKey
+        - ServerSideEncryptionConfiguration:
+            - ServerSideEncryptionByDefault: {SSEAlgorithm: "aws:kms", KMSMasterKeyID: !Ref StateKey}
+              BucketKeyEnabled: true
+        - !If
+          - WritesBucketDefaults
+          - ServerSideEncryptionConfiguration: [{ServerSideEncryptionByDefault: {SSEAlgorithm: AES256}}]
+          - !Ref AWS::NoValue
       PublicAccessBlockConfiguration: !If
         - WritesBucketDefaults
         - {BlockPublicAcls: true, BlockPublicPolicy: true, IgnorePublicAcls: true, RestrictPublicBuckets: true}
@@ -578,6 +618,7 @@ Resources:
           CDKD_STATE_BUCKET: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
           CDKD_STATE_PREFIX: !Ref StatePrefix
           CDKD_RUNS_BUCKET: !Ref RunsBucket
+          CDKD_STATE_KEY: !Ref StateKey
           CDKD_OTHER_BUCKETS: !Sub "${UploadsBucket},${ArtifactBucket}"
 
   # ---- read-assembly: reads the uploaded cloud assembly and writes the documents that the other steps of the run need.
@@ -713,6 +754,10 @@ Resources:
           CDKD_RUNS_BUCKET: !Ref RunsBucket
           CDKD_STACK_ROLES: !Join [",", !Ref StackRoles]
           CDKD_MACROS: !Join [",", !Ref Macros]
+          CDKD_SAVED_PLAN_STACKS: !Join [",", !Ref SavedPlanStacks]
+          CDKD_NAMED_DATA_LOSS_STACKS: !Join [",", !Ref NamedDataLossStacks]
+          CDKD_REVIEWED_STACKS: !Join [",", !Ref ReviewedStacks]
+          CDKD_REVIEW_FUNCTION: !Ref ReviewFunction
 
   # ---- rewrite-template: decides where assets go, and redirects the references to them in the templates of a run.
 
@@ -1150,6 +1195,15 @@ Resources:
                 Effect: Allow
                 Action: [s3:GetObject, s3:GetObjectVersion]
                 Resource: !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}/builds/*"
+              - !If
+                - HasStateKey
+                - Sid: StateKey
+                  Effect: Allow
+                  Action: kms:Decrypt
+                  Resource: !Ref StateKey
+                  Condition:
+                    StringLike: {kms:ViaService: "s3.*.amazonaws.com"}
+                - !Ref AWS::NoValue
               # Apps name the repositories of their base images. Those of other accounts also have to allow it.
               - Sid: BaseImages
                 Effect: Allow
@@ -1304,6 +1358,18 @@ Resources:
                 Effect: Allow
                 Action: states:SendTaskSuccess
                 Resource: "*"
+              # Composite alarms can be read only with a permission for all resources.
+              - Sid: Alarms
+                Effect: Allow
+                Action: [cloudwatch:DescribeAlarms, cloudwatch:DescribeAlarmHistory]
+                Resource: "*"
+              # Starts the rollback after an alarm, and the destroy of a stack that has expired.
+              - Sid: StartRuns
+                Effect: Allow
+                Action: states:StartExecution
+                Resource:
+                  - !Sub "arn:${AWS::Partition}:states:${AWS::Region}:${AWS::AccountId}:stateMachine:cdkd-deploy"
+                  - !Sub "arn:${AWS::Partition}:states:${AWS::Region}:${AWS::AccountId}:stateMachine:cdkd-destroy"
               # Apps name the topics that are told when a run has ended (`notificationArns`).
               - Sid: Topics
                 Effect: Allow
@@ -1371,6 +1437,7 @@ Resources:
           CDKD_STATE_PREFIX: !Ref StatePrefix
           CDKD_RUNS_BUCKET: !Ref RunsBucket
           CDKD_NOTICE_TOPIC: !Ref NoticeTopic
+          CDKD_KEPT_REVISIONS: !Ref KeptRevisions
 
   # ---- resolve: compares templates with state records and plans the changes.
 
@@ -1493,6 +1560,14 @@ Resources:
                 Effect: Allow
                 Action: iam:PassRole
                 Resource: !GetAtt ExecRole.Arn
+              - Sid: Alarms
+                Effect: Allow
+                Action: cloudwatch:DescribeAlarms
+                Resource: "*"
+              - !If
+                - HasReviewFunction
+                - {Sid: Review, Effect: Allow, Action: lambda:InvokeFunction, Resource: !Ref ReviewFunction}
+                - !Ref AWS::NoValue
 
   ResolveFunction:
     Type: AWS::Lambda::Function
@@ -1519,6 +1594,10 @@ Resources:
           CDKD_RUNS_BUCKET: !Ref RunsBucket
           CDKD_EXEC_ROLE: !GetAtt ExecRole.Arn
           CDKD_SERVICE_CALLS: !Ref ServiceCalls
+          CDKD_SAVED_PLAN_STACKS: !Join [",", !Ref SavedPlanStacks]
+          CDKD_NAMED_DATA_LOSS_STACKS: !Join [",", !Ref NamedDataLossStacks]
+          CDKD_REVIEWED_STACKS: !Join [",", !Ref ReviewedStacks]
+          CDKD_REVIEW_FUNCTION: !Ref ReviewFunction
 
   # ---- provision: creates, updates and deletes resources as planned, through Cloud Control.
 
@@ -2882,6 +2961,15 @@ Resources:
                 Effect: Allow
                 Action: s3:GetObject
                 Resource: !Sub "${RunsBucket.Arn}/runs/*"
+              - !If
+                - HasStateKey
+                - Sid: StateKey
+                  Effect: Allow
+                  Action: kms:Decrypt
+                  Resource: !Ref StateKey
+                  Condition:
+                    StringLike: {kms:ViaService: "s3.*.amazonaws.com"}
+                - !Ref AWS::NoValue
               - Sid: TellWhatIsMissing
                 Effect: Allow
                 Action: s3:ListBucket
@@ -2925,6 +3013,15 @@ Resources:
                 Effect: Allow
                 Action: s3:GetObject
                 Resource: !Sub "${RunsBucket.Arn}/runs/plan~*"
+              - !If
+                - HasStateKey
+                - Sid: StateKey
+                  Effect: Allow
+                  Action: kms:Decrypt
+                  Resource: !Ref StateKey
+                  Condition:
+                    StringLike: {kms:ViaService: "s3.*.amazonaws.com"}
+                - !Ref AWS::NoValue
 
 Outputs:
   DeployMachine:

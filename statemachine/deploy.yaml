@@ -11,7 +11,7 @@ steps:
   payload: {execution: $execution.Id, name: $execution.Name, input: $execution.Input}
   Assign: {run: $answer.run, stacks: $stacksOfLevels, phase: deploy, rows: [], error: null,
     publish: [], publishOnly: $answer.publishOnly, cloudFormationStacks: "[$answer.cloudFormationStacks]", published: 0, skipped: 0,
-    applied: [], held: [], cleanedUp: []}
+    applied: [], held: [], cleanedUp: [], watches: false, until: null}
   Output: {notices: $answer.notices, warnings: $answer.warnings, toolStacks: "[$answer.toolStacks]"}
 - Anything to deploy?: The assembly, or what the input selects of it, may be empty
   choose:
@@ -88,7 +88,8 @@ steps:
   choose: {$count($stacks) = 1 and $not($reviews): Deploy stacks}
 - Prepare: Also refuses a plan that is outdated, not approved or loses data, and finds moves and unchanged stacks
   like: Prepare
-  Assign: {stacks: $stacksAfterPreparing, rows: "[$answer.unchanged]", applied: $idsOfUnchanged, cleanedUp: $idsOfUnchanged}
+  Assign: {stacks: $stacksAfterPreparing, rows: "[$answer.unchanged]", applied: $idsOfUnchanged, cleanedUp: $idsOfUnchanged,
+    watches: $answer.watches = true}
   Output: {moves: $exists($answer.moves)}
 - What has it found?: Without moves, no record has changed so far
   choose: {$input.moves: Move resources, $count($rows) > 0: Release unchanged stacks, else: Deploy stacks}
@@ -172,9 +173,24 @@ steps:
 - Is any clean-up held?: What is held is cleaned up now, consumers first
   choose:
     $isLarge: {Assign: {phase: deploy}, Next: Next wave}
+    $count($held) > 0 and $mustWatch: Watch alarms
     $count($held) > 0: Clean up stacks
     $count($notStarted) > 0: Release
     else: Finish
+
+- Watch alarms: If one has gone off, starts the run that rolls this one back
+  call: save-state watch
+  payload: {run: $run, until: $until}
+  Assign: {until: $answer.until, error: $answer.error}
+  Output: {wait: $answer.wait}
+  on error: {Next: Is the monitoring time over?}
+- Is the monitoring time over?: Or has the run failed; then its deletes wait for the next one
+  choose: {$error = null and $input.wait > 0: Wait for alarms, $isLarge: Next wave, else: Clean up stacks}
+- Wait for alarms: No function runs meanwhile, and the stacks stay locked
+  Type: Wait
+  Seconds: $input.wait
+  Output: {}
+  Next: Watch alarms
 
 - Clean up stacks: Deletes wait for the next run if a stack that uses or needs this one is not through
   Items: $stacksToCleanUp
@@ -213,8 +229,13 @@ steps:
 - Were all started?: A stack without a row was not
   choose: {$count($notStarted) > 0: Release, else: Finish}
 
-- Next wave
-- Is there a wave?
+- Next wave:
+  like: Next wave
+  payload: {run: $run, phase: $phase, results: "[$input.results]", watch: $mustWatch, holdsBack: $holdsBack}
+  Output: {watch: $answer.watch = true}
+- Is there a wave?:
+  like: Is there a wave?
+  choose: {$input.watch: Watch alarms}
 - Wave:
   like: Wave
   steps:

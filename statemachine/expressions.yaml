@@ -75,6 +75,9 @@ turnToDeploy: "{'id': $mapped.id, 'ref': $mapped.ref, 'after': [$mapped.needs], 
 turnToDestroy: "{'id': $mapped.id, 'ref': $mapped.ref, 'after': $needing, 'followers': [$mapped.needs]}"
 # What a function needs to wake the followers of the stack.
 turn: "{'phase': $phase, 'followers': $item.followers}"
+# Whether the alarms have yet to be watched, and whether a run that watches them has failed, so that it may delete nothing.
+mustWatch: ($watches and $until = null and $error = null)
+holdsBack: ($watches and $error != null)
 # The stacks whose clean-up had to wait, each after those that use it.
 stacksToCleanUp: "[$sort($stacks[id in $held], function($one, $other) { $one.rank > $other.rank })]"
 # `cleaned` says whether nothing has ruled the clean-up out so far: every stack that needs this one is applied, and every stack
@@ -82,7 +85,8 @@ stacksToCleanUp: "[$sort($stacks[id in $held], function($one, $other) { $one.ran
 turnToCleanUp: |
   {'id': $mapped.id, 'ref': $mapped.ref, 'after': [$held[$ in $mapped.users]],
    'followers': [$stacks[id in $held and $mapped.id in users].id],
-   'cleaned': $count($needing[$not($ in $applied)]) = 0 and $count($mapped.users[$not($ in $cleanedUp or $ in $held)]) = 0}
+   'cleaned': $not($holdsBack) and $count($needing[$not($ in $applied)]) = 0
+     and $count($mapped.users[$not($ in $cleanedUp or $ in $held)]) = 0}
 
 # ---- Rows: how a stack ended, {stack, region, outcome, …}
 

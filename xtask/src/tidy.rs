@@ -127,7 +127,8 @@ fn every_failure_under_the_lock_is_aborted() {
             for (name, state) in fallible.filter(|(_, state)| !is_signal(state) && !is_in_wave(state)) {
                 let next = state["Catch"][0]["Next"].as_str().unwrap();
                 let aborts = if depth == 0 {
-                    without_lock.contains(&name.as_str()) || next == "Abort all"
+                    // After a failed look at the alarms, the stacks are committed without their deletes.
+                    without_lock.contains(&name.as_str()) || next == "Abort all" || name == "Watch alarms"
                 } else {
                     // An iteration handles the errors of its stack and never fails, so no other stack is interrupted.
                     let action = &scope[next]["Arguments"]["Payload"]["action"];

@@ -121,7 +121,7 @@ async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> 
         }
         let mode = if marker.is_some() { "stays on" } else { "is off" };
         response["message"] = json!(format!(
-            "Asset storage {mode} for {region}: only the state bucket was set up, because of `assets: false`."
+            "Asset storage {mode} for {region}: only the state bucket was asked for and set up."
         ));
         return Ok(response);
     }

@@ -61,7 +61,7 @@ pub(crate) async fn read_stacks(
                 if stack.exports.values().any(|output| kept_outputs.contains(output)) {
                     stack.template["Metadata"][proxy::REQUEST] = json!({ "exports": true });
                 }
-                adoption.warnings.extend(warnings(&key, &stack, &kept_outputs));
+                adoption.warnings.extend(proxy_warning(&key, &kept_outputs));
                 let last_update = stack.last_update;
                 adoption.stacks.insert(
                     key.clone(),
@@ -188,16 +188,12 @@ async fn outputs_to_keep(
     }
 }
 
-/// Says what becomes of the parts of a stack that cdkd does not take over.
-fn warnings(key: &RecordKey, stack: &StackDescription, kept_outputs: &[String]) -> Vec<String> {
-    let triggers = stack.rollback_triggers.iter().map(|alarm| {
-        format!("{key} loses its rollback trigger `{alarm}`: cdkd watches no alarms during a deploy")
-    });
-    let proxy = (!kept_outputs.is_empty()).then(|| {
+/// Says so if a part of a stack stays in CloudFormation.
+fn proxy_warning(key: &RecordKey, kept_outputs: &[String]) -> Option<String> {
+    (!kept_outputs.is_empty()).then(|| {
         format!(
             "CloudFormation keeps a proxy stack of {key}, because others use its outputs {}",
             kept_outputs.join(", ")
         )
-    });
-    triggers.chain(proxy).collect()
+    })
 }

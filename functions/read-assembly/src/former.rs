@@ -8,8 +8,10 @@ use cdkd_core::assembly::Selection;
 use cdkd_core::assembly::description::StackDescription;
 use cdkd_core::input::moves::MoveResources;
 use cdkd_core::name::RecordKey;
+use cdkd_core::run::documents::config::Tenure;
 use cdkd_core::run::planning::moves::former::{is_needed, partners};
 use cdkd_core::run::planning::moves::mapping::Mapping;
+use cdkd_core::run::planning::repeat::named_revision;
 use cdkd_core::state::Record;
 use serde_json::{Map, Value, json};
 
@@ -21,6 +23,41 @@ pub(crate) struct FormerStacks {
     pub keys: BTreeSet<RecordKey>,
     /// The values of their parameters, by the new stacks that get their resources.
     pub parameters: BTreeMap<RecordKey, Map<String, Value>>,
+    pub tenures: Tenures,
+}
+
+/// What the stacks of a run have as their tenure if they do not come from an uploaded app.
+pub(crate) type Tenures = BTreeMap<RecordKey, Tenure>;
+
+impl FormerStacks {
+    /// Adds stacks that are destroyed with all that they have, each after the stacks that are given with it.
+    pub fn prune(
+        &mut self,
+        invocation: &Invocation,
+        selection: &mut Selection,
+        stacks: Vec<(RecordKey, Record, BTreeSet<RecordKey>)>,
+    ) -> Result<()> {
+        let (mut added, mut order) = (Vec::new(), BTreeMap::new());
+        for (key, record, after) in stacks {
+            added.extend(as_selected(invocation, &key, emptied(&record))?);
+            self.tenures.insert(key.clone(), Tenure { is_pruned: true, ..expected(&record) });
+            self.keys.insert(key.clone());
+            order.insert(key, after);
+        }
+        if !added.is_empty() {
+            selection.add(added, &order)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the tenure of a stack that stays in its app, and that no other run may deploy before this one.
+pub(crate) fn expected(record: &Record) -> Tenure {
+    Tenure { expected_revision: Some(named_revision(Some(record))), ..unchanged(record) }
+}
+
+fn unchanged(record: &Record) -> Tenure {
+    Tenure { app: record.deploy().and_then(|deploy| deploy.app), ..Tenure::default() }
 }
 
 /// Adds these stacks with empty templates, and returns them. A mapping file names them, or a move is not finished. Each comes after
@@ -54,6 +91,7 @@ pub(crate) async fn add(
                 own.as_ref().is_some_and(|own| is_needed((&key.stack, &record), (it, own)))
             });
             if mapping.concerns(&key.stack, &record) || is_unfinished {
+                former.tenures.insert(key.clone(), unchanged(&record));
                 added.extend(as_selected(invocation, &key, emptied(&record))?);
                 selection.notices.push(format!(
                     "stack `{}` is included: the app no longer has it, and it is removed once its resources have moved",

@@ -16,9 +16,11 @@ use cdkd_core::name::{LogicalId, RecordKey, Region};
 use cdkd_core::plan::Recorded;
 use cdkd_core::revision::{Revision, is_lacking};
 use cdkd_core::run::Run;
+use cdkd_core::run::documents::config::Tenure;
 use cdkd_core::run::planning::followers::deleted_resource;
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};
+use serde_json::{Map, Value};
 
 use crate::write_assembly;
 
@@ -27,8 +29,12 @@ pub(crate) type Repeated = BTreeMap<RecordKey, Repeat>;
 
 /// What a run has to know of a revision besides the assembly that is made from it.
 pub(crate) struct Repeat {
-    pub digest: Digest,
+    /// The digest of the revision, unless a rollback deploys an earlier one.
+    pub digest: Option<Digest>,
     pub assets: AssetRedirections,
+    pub tenure: Tenure,
+    /// In a rollback, the values of the parameters.
+    pub parameters: Option<Map<String, Value>>,
 }
 
 /// A stack as it was deployed last.
@@ -112,7 +118,12 @@ pub(crate) async fn read_stack(
         Err(error) if is_lacking(&error) => read_revision(invocation, key).await?,
         read => read?,
     };
-    let repeat = Repeat { digest: revision.clone().encode().digest, assets: revision.assets.clone() };
+    let repeat = Repeat {
+        digest: Some(revision.clone().encode().digest),
+        assets: revision.assets.clone(),
+        tenure: Tenure { app: revision.app.clone(), ..Tenure::default() },
+        parameters: None,
+    };
     let (known, mut forgotten) = (&Recorded(&record), Vec::new());
     for (path, template) in &mut revision.templates {
         forgotten.extend(Forgotten { ids: forget, known, path }.remove_from(template)?);

@@ -14,13 +14,15 @@ use cdkd_core::run::steps::finish::{
     ExecutionOutput, Outcome, RunResult, StackResult, StackSummary, first_items,
 };
 use cdkd_core::run::steps::resolve::PlanDocument;
+use cdkd_core::run::steps::rules::Rules;
 use cdkd_core::run::{Document as _, Run, StackRef};
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};
 use serde_json::Value;
 
 use crate::plans::RunPlans;
-use crate::{each, moves, names, read};
+use crate::prepare::{changed, find_unchanged};
+use crate::{each, gate, moves, names, read};
 
 /// How many stacks a refusal names.
 const NAMED: usize = 20;
@@ -60,6 +62,12 @@ pub(crate) async fn deploy(
     }
     let mut warnings = review.refusals.iter().map(refusal_in_words).collect();
     refuse(outlook.refusals(), &mut warnings);
+    if review.triggers.is_some() || review.rules != Rules::default() {
+        let changed = changed(stacks, &Box::pin(find_unchanged(invocation, run, &outlook, stacks)).await);
+        let verdicts = gate::deploy(invocation, run, &config, &outlook, &changed).await?;
+        refuse(verdicts.refusals, &mut warnings);
+        findings.notices = verdicts.notices;
+    }
     // A client reports the first refusal, so its hint has to name the consumers of all stacks.
     if let (Err(all), Some(first)) = (scan::together(in_use), findings.refusals.first_mut())
         && first.code == all.code().name()
@@ -126,6 +134,9 @@ pub(crate) async fn destroy(
         shown["changes"] = true.into();
         findings.add(&plan, PlanDocument::new(&run.execution, plan.clone(), None), shown);
     }
+    let verdicts = Box::pin(gate::destroy(invocation, run, task, &config.stacks())).await?;
+    outlook.refusals.extend(verdicts.refusals.iter().map(Cause::from));
+    (findings.notices, findings.plan_id) = (verdicts.notices, verdicts.plan_id);
     findings.write(invocation, run, &config, Some(outlook)).await
 }
 
@@ -137,6 +148,7 @@ struct Findings {
     shown: Vec<Value>,
     /// The warnings about the run as a whole.
     warnings: Vec<String>,
+    notices: Vec<String>,
     refusals: Vec<Cause>,
     plan_id: Option<String>,
 }
@@ -160,7 +172,8 @@ impl Findings {
         config: &RunConfig,
         destroy: Option<DestroyOutlook>,
     ) -> Result<ExecutionOutput> {
-        let Self { summaries, plans, shown, warnings, refusals, plan_id } = self;
+        let Self { summaries, plans, shown, warnings, notices: verdicts, refusals, plan_id } = self;
+        let notices = [&config.notices[..], &verdicts].concat();
         let documents = invocation.runs.documents(run);
         let refused = destroy.as_ref().map(DestroyOutlook::warnings).unwrap_or_default();
         let mut warnings: Vec<String> =
@@ -172,7 +185,7 @@ impl Findings {
         let response = ExecutionOutput {
             outcome: Outcome::Planned,
             stacks: summaries.clone(),
-            notices: first_items(&config.notices),
+            notices: first_items(&notices),
             warnings: first_items(&warnings),
             result: run.document(RunResult::NAME),
             plan: Some(run.document(TEXT)),
@@ -181,9 +194,9 @@ impl Findings {
             destroy: destroy.as_ref().map(DestroyOutlook::abridged),
         };
         let text = if let Some(outlook) = &destroy {
-            show::text(&shown) + &outlook.text(&config.warnings)
+            show::text(&shown) + &outlook.text(&[&config.warnings[..], &verdicts].concat())
         } else {
-            let (notices, plan_id) = (&config.notices, response.plan_id.as_deref());
+            let (notices, plan_id) = (&notices, response.plan_id.as_deref());
             show::report(
                 &shown,
                 show::Remarks {
@@ -201,7 +214,7 @@ impl Findings {
             response: Some(response.clone()),
             outcome: Outcome::Planned,
             stacks: summaries.into_iter().map(|summary| StackResult::new(summary, None)).collect(),
-            notices: config.notices.clone(),
+            notices,
             warnings,
             timeline: None,
             shown: Some(shown),

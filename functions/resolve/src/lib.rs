@@ -14,6 +14,7 @@
 
 mod check;
 mod dry_run;
+mod gate;
 mod intent;
 mod moves;
 mod names;
@@ -33,9 +34,11 @@ use cdkd_core::references::export_state::ReleasedExports;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::documents::assets::UnpublishedAssets;
 use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::documents::history::Entry;
+use cdkd_core::run::planning::expiring;
 use cdkd_core::run::steps::finish::ExecutionOutput;
 use cdkd_core::run::steps::prepare::Prepared;
-use cdkd_core::run::steps::resolve::{PlanDocument, Resolved};
+use cdkd_core::run::steps::resolve::{Changes, PlanDocument, Resolved};
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
 use cdkd_core::state::Record;
 use cdkd_core::template::Lookups;
@@ -91,7 +94,8 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
             let config = invocation.runs.documents(&run).read::<RunConfig>().await?;
             // Nothing is locked yet, as in a dry run.
             let unlocked = Run { dry_run: true, ..run.clone() };
-            Box::pin(RunPlans::new(&invocation, &unlocked, &config, &stacks)).await?;
+            let plans = Box::pin(RunPlans::new(&invocation, &unlocked, &config, &stacks)).await?;
+            Error::all(gate::deploy(&invocation, &run, &config, &plans, &config.stacks()).await?.refusals)?;
             respond(&PrepareResponse::from(run))
         }
         Payload::Prepare { action: Action::Prepare, run, stacks }
@@ -159,6 +163,7 @@ async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<
         view.import(unplanned.key(), &unplanned.reads(), &PlannedStacks::default(), &released).await?;
     let mut planned = read::plan(invocation, &unplanned, &imported).await?;
     unplanned.check_repeat(&planned)?;
+    Error::all(expiring::refusals(&[&unplanned], &[]))?;
     if let Some(bound) = &of_stack.bound {
         bound.check(&planned.plan)?;
     }
@@ -189,7 +194,18 @@ async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<
         let at_risk = planned.plan.applies.iter().filter(|step| step.may_be_held());
         planned.plan.replaced.extend(at_risk.map(|step| step.id.clone()));
     }
-    write(invocation, run, &stack, planned.document(&run.execution)).await
+    // The entry has to be there before the first change, so that a rollback finds a run that was stopped.
+    let (entry, revisions) =
+        (Entry::of(&config, &unplanned, &planned.plan)?, invocation.state.revisions(unplanned.key()));
+    let noted = async {
+        let Some((key, entry)) = &entry else { return Ok(()) };
+        revisions.write_entry(key, entry).await
+    };
+    let (resolved, ()) =
+        futures::try_join!(write(invocation, run, &stack, planned.document(&run.execution)), noted)?;
+    // While alarms are watched, the stack stays locked and nothing is deleted.
+    let is_watched = prepared.watched_since.is_some() && resolved.outcome == Changes::Changes;
+    Ok(Resolved { held: resolved.held || is_watched, ..resolved })
 }
 
 /// Writes the plan, unless an earlier try of this step has done so. A later plan would start from what the

@@ -13,6 +13,7 @@ use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::references::scan::Consumer;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::saved_plan::{Basis, check_bases, digest_of_records};
+use cdkd_core::run::planning::expiring;
 use cdkd_core::run::planning::moves::Move;
 use cdkd_core::run::planning::unchanged::Certainty;
 use cdkd_core::run::queue::order::id;
@@ -154,7 +155,16 @@ impl<'a> RunPlans<'a> {
             .flat_map(|(_, plan, _)| self.moves.decided.iter().filter_map(|it| it.check(plan).err()));
         let doubtful = stacks.iter().flat_map(|(_, plan, _)| self.moves.unmade.check(plan));
         let losses = self.review.refused_losses(&stacks, &self.moves.offered);
-        moves.chain(doubtful).chain(self.moves.refusals.iter().cloned()).chain(losses).collect()
+        let expiring = expiring::refusals(
+            &self.stacks.iter().map(|(stack, _)| stack).collect::<Vec<_>>(),
+            &self.moves.decided,
+        );
+        moves
+            .chain(doubtful)
+            .chain(self.moves.refusals.iter().cloned())
+            .chain(expiring)
+            .chain(losses)
+            .collect()
     }
 
     /// Returns what is said with a stack about the entries of mapping files that the run does not make.

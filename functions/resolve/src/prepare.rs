@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cdkd_aws::Invocation;
 use cdkd_aws::store::protocol::drive;
 use cdkd_aws::store::stack::Session;
+use cdkd_aws::{Invocation, settings};
 use cdkd_core::input::options::Approval;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::changes_permissions;
@@ -24,7 +24,7 @@ use serde::Serialize;
 
 use crate::intent::{HandshakeEffects, Participant};
 use crate::plans::RunPlans;
-use crate::{each, moves, read};
+use crate::{each, gate, moves, read};
 
 /// What later steps have to know.
 #[derive(Serialize)]
@@ -40,11 +40,14 @@ pub(crate) struct PrepareResponse {
     /// For each stack that needs an unchanged one, the stacks that it has to wait for instead.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub needs: BTreeMap<String, BTreeSet<String>>,
+    /// Whether alarms have to be watched before anything is deleted.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub watches: bool,
 }
 
 impl From<Run> for PrepareResponse {
     fn from(run: Run) -> Self {
-        Self { run, moves: None, unchanged: Vec::new(), needs: BTreeMap::new() }
+        Self { run, moves: None, unchanged: Vec::new(), needs: BTreeMap::new(), watches: false }
     }
 }
 
@@ -58,6 +61,10 @@ pub(crate) async fn deploy(
     let outlook = Box::pin(RunPlans::new(invocation, run, &config, stacks)).await?;
     let unchanged = Box::pin(find_unchanged(invocation, run, &outlook, stacks)).await;
     let mut prepared = judge(&outlook, &config).await?;
+    let watched_since = config.deploy()?.review.triggers.as_ref().map(|_| settings::now());
+    Error::all(
+        gate::deploy(invocation, run, &config, &outlook, &changed(stacks, &unchanged)).await?.refusals,
+    )?;
     for (summary, _) in &unchanged.stacks {
         prepared.entry(id(&summary.key())).or_default().unchanged = true;
     }
@@ -69,6 +76,7 @@ pub(crate) async fn deploy(
     let known = outlook.view.keep_foreign_exports(run.clone()).await?;
     let prepared = Prepared {
         moves: outlook.moves.decided,
+        watched_since,
         locks: invocation.runs.documents(run).known_locks(),
         ..Prepared::new(&run.execution, &outlook.released, prepared)
     };
@@ -80,10 +88,16 @@ pub(crate) async fn deploy(
     run.documents.extend(listed.documents);
     Ok(PrepareResponse {
         run,
+        watches: watched_since.is_some(),
         moves: Some(prepared.moves.len()).filter(|count| *count > 0),
         needs: unchanged.bypass(&config.levels).into_iter().map(|(key, needs)| (id(&key), needs)).collect(),
         unchanged: unchanged.stacks.into_iter().map(|(summary, _)| summary).collect(),
     })
+}
+
+/// Returns the stacks that may change.
+pub(crate) fn changed(stacks: &[StackRef], unchanged: &UnchangedStacks) -> Vec<RecordKey> {
+    stacks.iter().map(StackRef::key).filter(|key| unchanged.of(key).is_none()).collect()
 }
 
 /// Refuses what other stacks or the review forbid. Returns what the steps of the stacks have to know, by their ids.
@@ -166,6 +180,7 @@ pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stacks: &[StackR
         }
         Error::all(errors)?;
     }
+    Error::all(Box::pin(gate::destroy(invocation, run, task, &keys)).await?.refusals)?;
 
     let results = Session::work_on_all(invocation, run, stacks, async |sessions| {
         let entered: Vec<_> = sessions.iter().zip(stacks).collect();

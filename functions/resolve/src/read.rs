@@ -9,7 +9,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::plan::live::owners::{leave_to_others, removes_accepted_items};
 use cdkd_core::references::imported::Imported;
 use cdkd_core::run::documents::config::RunConfig;
-use cdkd_core::run::planning::repeat::check_is_deployed;
+use cdkd_core::run::planning::repeat::{check_is_deployed, check_is_expected};
 use cdkd_core::run::steps::begin::Begun;
 use cdkd_core::run::steps::resolve::{DeployedTemplates, FoundRecords, Planned, UnplannedStack};
 use cdkd_core::run::{Run, StackRef};
@@ -46,8 +46,10 @@ pub(crate) async fn stack(
     let (source, found) = (revisions.source(stored.all()), with_changes(&key, &stored, changes));
     let revision = revisions.read_if_any(&source, fetched).await?;
     check_is_deployed(&key, &inputs.config, revision.as_ref())?;
+    check_is_expected(&key, &inputs.config, found.root.as_ref())?;
     let deployed =
         revision.map(|it| DeployedTemplates::new(&inputs, &it, source.is_stored())).unwrap_or_default();
+    let begun_at = begun.as_ref().map_or(0, |begun| begun.at);
     let stack_id = match (found.root.as_ref().and_then(Record::deploy), begun) {
         (Some(deploy), _) => deploy.stack_id,
         (None, Some(begun)) => begun.stack_id,
@@ -58,6 +60,7 @@ pub(crate) async fn stack(
     let bound =
         invocation.lookups.bind(inputs, found.root.as_ref().unwrap_or(&new), &stack_id, lookups).await?;
     let mut stack = UnplannedStack::new(bound, found, deployed, (account, &run.execution));
+    stack.begun_at = begun_at;
     stack.routing = invocation.settings.routing(&key, Some(config));
     stack.on_export_change = config.deploy()?.options.on_export_change;
     let of_run = config.deploy()?.stack(&key)?;

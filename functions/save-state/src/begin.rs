@@ -203,7 +203,8 @@ async fn begin_all(
     };
     // Each stack is loaded completely, even if another one fails. If one stopped half way, the next
     // invocation would have to wait for it.
-    let loads = each(&held, |(key, taken)| load(invocation, run, key, taken, ids.get(key))).await;
+    let at = settings::now();
+    let loads = each(&held, |(key, taken)| load(invocation, run, key, (taken, at), ids.get(key))).await;
     let (mut begun, mut alive, mut failed) = (Vec::new(), None, None);
     for load in loads {
         match load {
@@ -239,7 +240,7 @@ async fn load(
     invocation: &Invocation,
     run: &Run,
     key: &RecordKey,
-    taken: &Taken,
+    (taken, at): (&Taken, i64),
     id: Option<&String>,
 ) -> Result<LockedStack> {
     let new_id = match id {
@@ -250,7 +251,7 @@ async fn load(
         Session::take_over(invocation, run, (key, taken), &new_id, async |session, records| {
             let recover = !session.found.open.is_empty() || needs_recovery(&records.record);
             let begun =
-                Begun { recovers: recover, ..Begun::new(&run.execution, &records, &session.stack_id) };
+                Begun { recovers: recover, at, ..Begun::new(&run.execution, &records, &session.stack_id) };
             let revision = records.revision().filter(|_| run.operation == RunOperation::Deploy);
             let stack = StackRef { nonce: Some(session.nonce.clone()), revision, ..StackRef::from(key) };
             let stack = invocation.runs.documents(run).write_of(&stack, &begun).await?;
@@ -332,6 +333,8 @@ async fn lay_out(invocation: &Invocation, run: &Run, input: DestroyInput) -> Res
             retain: input.retain,
             retain_all: input.retain_all,
             hand_over: input.hand_over,
+            conditions: input.conditions,
+            claims: input.claims,
             refusals,
         }),
         levels: uses.levels().into_iter().map(level).collect(),
@@ -349,6 +352,7 @@ fn is_asked_for(earlier: &RunConfig, input: &DestroyInput) -> bool {
     };
     let stays = |task: &DestroyTask| {
         (&task.retain, task.retain_all, task.hand_over) == (&input.retain, input.retain_all, input.hand_over)
+            && task.conditions == input.conditions
     };
     earlier.stacks().iter().all(named) && earlier.destroy().is_ok_and(stays)
 }
@@ -627,6 +631,7 @@ mod tests {
                     retain_all: false,
                     hand_over: false,
                     refusals: Vec::new(),
+                    ..DestroyTask::default()
                 }),
                 levels: vec![stacks.iter().map(|key| StackOfLevel::new(key, [])).collect()],
                 notices: Vec::new(),

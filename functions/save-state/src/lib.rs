@@ -8,6 +8,7 @@
 //! | `wait` | lets a stack wait for those before it |
 //! | `signal` | tells the stacks that wait for one how it has ended |
 //! | `publish` | makes the outputs of a stack visible after its apply |
+//! | `watch` | looks at the alarms of a deploy, and starts a rollback if one has gone off |
 //! | `commit` | saves the record and the template of a stack, and unlocks it |
 //! | `abort` | records the actual state of one stack or of all, unlocks, and returns the error of the execution |
 //! | `release` | unlocks stacks that are unchanged or were not started |
@@ -23,6 +24,7 @@ mod abort;
 mod begin;
 mod commit;
 mod convert;
+mod expiry;
 mod finish;
 mod line;
 mod moves;
@@ -34,6 +36,7 @@ mod templates;
 mod tidy;
 mod turn;
 mod unlock;
+mod watch;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::edge::large_runs::{next_wave, with_roster};
@@ -56,6 +59,7 @@ enum Payload {
     Wait(turn::WaitPayload),
     Signal(turn::SignalPayload),
     Publish { run: Run, stack: StackRef },
+    Watch(watch::Payload),
     Commit(commit::Payload),
     Abort(abort::Payload),
     Release(abort::Release),
@@ -86,7 +90,7 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         // The state machines write the payloads of all other actions.
         Some(_) => Vec::new(),
     };
-    let hint = "`action` is one of begin, move, wave, wait, signal, publish, commit, abort, release, finish, convert, unlock, sweep, notify";
+    let hint = "`action` is one of begin, move, wave, wait, signal, publish, watch, commit, abort, release, finish, convert, unlock, sweep, notify";
     let payload: Payload = parse_payload(payload, "save-state").map_err(|error| error.hint(hint))?;
     let response = match payload {
         Payload::Begin(payload) => respond(&begin::begin(payload, &invocation).await?),
@@ -99,6 +103,7 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         Payload::Publish { run, stack } => {
             respond(&Box::pin(commit::publish(&invocation, &run, stack)).await?)
         }
+        Payload::Watch(payload) => respond(&Box::pin(watch::watch(payload, &invocation)).await?),
         Payload::Commit(payload) => respond(&Box::pin(commit::commit(payload, &invocation)).await?),
         Payload::Abort(payload) => respond(&abort::abort(payload, &invocation).await?),
         Payload::Release(payload) => {

@@ -18,7 +18,7 @@ use cdkd_core::revision::Revision;
 use cdkd_core::run::{Document as _, Run};
 use cdkd_core::scrub::clean::{CleanStack, SecretVersions};
 use cdkd_core::scrub::cleaner::Finding;
-use cdkd_core::scrub::inventory::{Kind, Owner, StoredObject, Unit};
+use cdkd_core::scrub::inventory::{Kind, Owner, StoredObject, Unit, earlier_releases};
 use cdkd_core::scrub::report::{Examined, Findings, Outcome};
 use cdkd_core::scrub::steps::{Batch, BatchResult, BeforeRemoval};
 use cdkd_core::scrub::template::{self, Wanted};
@@ -344,8 +344,10 @@ impl<'e> Examiner<'e> {
         keys.extend(self.invocation.state.records().nested(key).await?);
         for key in keys {
             let templates = store.list(&settings.state_bucket, &key.templates(&settings.prefix)).await?;
-            let places = templates.into_iter().map(|object| object.key).chain([key.state(&settings.prefix)]);
-            for place in places {
+            let earlier = earlier_releases(templates.iter().map(|it| (it.key.as_str(), it.modified)));
+            let places =
+                templates.into_iter().map(|object| object.key).filter(|place| !earlier.contains(place));
+            for place in places.chain([key.state(&settings.prefix)]) {
                 let Some(object) = store.get(&settings.state_bucket, &place).await? else { continue };
                 let Some(kind) = Kind::of(&place, &settings.prefix) else { continue };
                 let stored = StoredObject {
@@ -434,7 +436,14 @@ impl<'e> Examiner<'e> {
         }
         // Records in plain text are those of other tools. So the newest revision counts also if the record no longer names it.
         let revisions = current().filter(|(_, kind, _)| matches!(kind, Kind::Revision(_)));
-        let newest = revisions.max_by_key(|(object, ..)| object.modified);
+        let named = current().find_map(|(_, kind, body)| match kind {
+            Kind::Record(key) => {
+                Some(key.revision(prefix, &Record::parse(body, &key).ok()?.deploy()?.revision?))
+            }
+            _ => None,
+        });
+        let newest =
+            revisions.max_by_key(|(object, ..)| (Some(&object.key) == named.as_ref(), object.modified));
         let revision =
             newest.and_then(|(_, _, body)| format::read::<Revision>(body).ok()).unwrap_or_default();
         let mut records = BTreeMap::new();

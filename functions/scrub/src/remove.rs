@@ -9,7 +9,7 @@ use cdkd_core::digest::Digest;
 use cdkd_core::name::RecordKey;
 use cdkd_core::revision::EncodedRevision;
 use cdkd_core::run::Run;
-use cdkd_core::scrub::inventory::{Kind, Owner, StoredObject};
+use cdkd_core::scrub::inventory::{Kind, Owner, StoredObject, earlier_releases};
 use cdkd_core::scrub::report::Examined;
 use cdkd_core::scrub::revision;
 use cdkd_core::state::lock::Liveness;
@@ -112,7 +112,7 @@ async fn rewrite(
 }
 
 /// Puts a revision without secrets in the place of one with them, and deletes that one. Returns the version of the record that was
-/// replaced, if the record has named the revision.
+/// replaced, if the record has named the revision. One that only the history names is deleted without a successor.
 async fn replace_revision(
     invocation: &Invocation,
     key: &RecordKey,
@@ -127,14 +127,19 @@ async fn replace_revision(
         return Ok(None);
     };
     let new = EncodedRevision::from(cleaned);
-    revisions.write(&new).await?;
+    let (record, listed) = (store.get(bucket, &place).await?, revisions.list().await?);
+    let renamed =
+        record.as_ref().and_then(|it| revision::rename(&it.body, &Digest::of(&old.body), &new.digest));
+    let earlier =
+        earlier_releases(listed.iter().filter(|it| it.current).map(|it| (it.key.as_str(), it.modified)));
+    if renamed.is_some() || !earlier.contains(&object.key) {
+        revisions.write(&new).await?;
+    }
     let mut replaced = None;
-    if let Some(record) = store.get(bucket, &place).await?
-        && let Some(renamed) = revision::rename(&record.body, &Digest::of(&old.body), &new.digest)
-    {
+    if let Some((record, renamed)) = record.zip(renamed) {
         replaced = overwrite(invocation, (bucket, &place), record, renamed).await?;
     }
-    revisions.delete(revisions.list().await?.iter().filter(|listed| listed.key == object.key)).await?;
+    revisions.delete(listed.iter().filter(|listed| listed.key == object.key)).await?;
     Ok(replaced.map(|version| (place, version)))
 }
 

@@ -22,7 +22,8 @@ def install() -> None:
         response = create(request)
         alarms = [_p(request, name) for name in request if name.startswith(_TRIGGER) and name.endswith(".Arn")]
         if response[0] == 200 and alarms:
-            cloudformation._stacks[_p(request, "StackName")]["_alarms"] = alarms
+            minutes = _p(request, "RollbackConfiguration.MonitoringTimeInMinutes") or "0"
+            cloudformation._stacks[_p(request, "StackName")].update(_alarms=alarms, _monitoring=minutes)
         return response
 
     def describe_stacks(request: dict[str, Any]) -> Any:
@@ -31,7 +32,8 @@ def install() -> None:
             known = f"<StackId>{stack['StackId']}</StackId>"
             members = "".join(f"<member><Arn>{escape(alarm)}</Arn><Type>AWS::CloudWatch::Alarm</Type></member>"
                               for alarm in stack["_alarms"])
-            triggers = f"<RollbackConfiguration><RollbackTriggers>{members}</RollbackTriggers></RollbackConfiguration>"
+            triggers = (f"<RollbackConfiguration><RollbackTriggers>{members}</RollbackTriggers><MonitoringTimeInMinutes>"
+                        f"{stack['_monitoring']}</MonitoringTimeInMinutes></RollbackConfiguration>")
             body = body.replace(known.encode(), (known + triggers).encode())
         return status, headers, body
 

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use cdkd_core::name::{Account, RecordKey, Region};
 use cdkd_core::provider::Routing;
+use cdkd_core::revision::history::KEPT_REVISIONS;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::queue::roster::STACKS_PER_WAVE;
+use cdkd_core::run::steps::rules::Rules;
 use cdkd_core::{Code, Error, Result};
 
 pub use crate::system::{now, random};
@@ -42,6 +44,12 @@ pub struct Settings {
     pub notice_topic: Option<String>,
     /// A run with more stacks works on them in waves.
     pub stacks_per_wave: usize,
+    /// How many revisions a stack keeps. Only `save-state` gets it.
+    pub kept_revisions: usize,
+    /// Only `read-assembly` and `resolve` get the rules.
+    pub rules: Rules,
+    /// The ARN of the key with which the state bucket encrypts its objects. Only `bootstrap` gets it.
+    pub state_key: Option<String>,
 }
 
 /// Returns an environment variable if it is set and not empty.
@@ -78,6 +86,16 @@ impl Settings {
             own_asset_storage: list("CDKD_ASSET_STORAGE").unwrap_or_default(),
             notice_topic: variable("CDKD_NOTICE_TOPIC"),
             stacks_per_wave: STACKS_PER_WAVE,
+            kept_revisions: variable("CDKD_KEPT_REVISIONS")
+                .and_then(|it| it.parse().ok())
+                .unwrap_or(KEPT_REVISIONS),
+            rules: Rules {
+                saved_plans: list("CDKD_SAVED_PLAN_STACKS").unwrap_or_default(),
+                named_losses: list("CDKD_NAMED_DATA_LOSS_STACKS").unwrap_or_default(),
+                reviewed: list("CDKD_REVIEWED_STACKS").unwrap_or_default(),
+                function: variable("CDKD_REVIEW_FUNCTION"),
+            },
+            state_key: variable("CDKD_STATE_KEY"),
             account,
             region,
         })

@@ -18,6 +18,7 @@ mod connection;
 mod error;
 mod function_logs;
 mod functions;
+mod history;
 mod installation;
 mod mfa;
 mod package;
@@ -38,12 +39,13 @@ use cdkd_http::Failure;
 pub use error::{Error, Result};
 pub use function_logs::FunctionLogs;
 pub use functions::Consumer;
+pub use history::{Fate, HistoryItem};
 pub use installation::{ArtifactStorage, InstallOptions, Installation};
 pub use package::Package;
 pub use profile::{config, config_of_profile};
 pub use resources::DeployedResource;
 pub use runs::{Execution, Machine, Outcome};
-pub use stacks::{DeployedStack, StackState};
+pub use stacks::{DeployedStack, Endings, StackState};
 pub use upload::{Assembly, OnProgress};
 
 #[deprecated = "use `OnProgress`"]

@@ -16,7 +16,7 @@ use crate::Client;
 use crate::error::{Error, Result};
 
 /// How many records are read at a time.
-const READS: usize = 16;
+pub(crate) const READS: usize = 16;
 
 /// A deployed stack. A nested stack belongs to its parent, and is none of its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,11 +46,20 @@ impl StackState {
     }
 }
 
+/// The stacks that are about to go.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Endings {
+    /// Those whose destroy has begun to delete, and has not ended.
+    pub partly_destroyed: BTreeSet<RecordKey>,
+    /// When stacks expire, in seconds since 1970.
+    pub expiring: BTreeMap<RecordKey, i64>,
+}
+
 /// The place of the state records.
-struct StateStorage {
+pub(crate) struct StateStorage {
     s3: aws_sdk_s3::Client,
     bucket: String,
-    prefix: String,
+    pub prefix: String,
 }
 
 impl Client {
@@ -181,9 +190,23 @@ impl Client {
     /// # Errors
     /// Fails if the installation or the state bucket cannot be read.
     pub async fn partly_destroyed(&self) -> Result<BTreeSet<RecordKey>> {
-        let mut found = BTreeSet::new();
+        Ok(self.endings().await?.partly_destroyed)
+    }
+
+    /// Returns what the records say about the ends of their stacks.
+    ///
+    /// # Errors
+    /// Fails if the installation or the state bucket cannot be read.
+    pub async fn endings(&self) -> Result<Endings> {
+        let mut found = Endings::default();
         self.each_record(|_, key, body| {
-            found.extend(key.filter(|key| Record::parse(body, key).is_ok_and(|it| it.is_being_destroyed())));
+            let Some((record, key)) = key.and_then(|key| Some((Record::parse(body, &key).ok()?, key))) else {
+                return;
+            };
+            found
+                .expiring
+                .extend(record.deploy().and_then(|it| it.expires_at).map(|at| (key.clone(), at / 1000)));
+            found.partly_destroyed.extend(record.is_being_destroyed().then_some(key));
         })
         .await?;
         Ok(found)
@@ -208,7 +231,7 @@ impl Client {
     }
 
     /// Reads an object. S3 may not find a new one at first, although it lists it (rule L17).
-    async fn listed_object(&self, storage: &StateStorage, key: &str) -> Result<Option<Vec<u8>>> {
+    pub(crate) async fn listed_object(&self, storage: &StateStorage, key: &str) -> Result<Option<Vec<u8>>> {
         let read = || self.object_of(&storage.s3, &storage.bucket, key);
         match read().await? {
             None if self.times(storage, key).await?.contains_key(key) => read().await,
@@ -217,7 +240,7 @@ impl Client {
     }
 
     /// Lists objects, and returns when each was written, in seconds since 1970.
-    async fn times(&self, storage: &StateStorage, prefix: &str) -> Result<BTreeMap<String, i64>> {
+    pub(crate) async fn times(&self, storage: &StateStorage, prefix: &str) -> Result<BTreeMap<String, i64>> {
         let list = storage.s3.list_objects_v2().bucket(&storage.bucket).prefix(prefix);
         let mut pages = list.expected_bucket_owner(&self.account).into_paginator().send();
         let mut times = BTreeMap::new();
@@ -230,7 +253,7 @@ impl Client {
         Ok(times)
     }
 
-    async fn state_storage(&self) -> Result<StateStorage> {
+    pub(crate) async fn state_storage(&self) -> Result<StateStorage> {
         let installation = self.installation().await?.ok_or_else(|| self.not_installed())?;
         let text = |from: &BTreeMap<String, String>, name: &str| from.get(name).cloned().unwrap_or_default();
         let bucket = text(&installation.outputs, "StateBucket");

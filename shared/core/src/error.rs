@@ -155,6 +155,12 @@ codes! {
     ApprovalRequired: Refused,
     /// The deploy may delete a resource that holds data, and its input does not allow that.
     DataLossRefused: Input,
+    /// A rule of the installation forbids the run.
+    RefusedByRule: Refused,
+    /// An alarm that a deploy watches is in the state `ALARM`, or does not exist.
+    AlarmTriggered: Refused,
+    /// The history of a stack does not lead back to the release that a rollback asks for.
+    CannotRollBack: Refused,
     /// A resource cannot get another logical id or stack, or an earlier move has to be finished first.
     CannotMove: Refused,
     /// Secrets stand in plain text in what is stored, and the input of `cdkd-scrub` asked it to fail in this case.

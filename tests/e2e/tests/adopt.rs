@@ -90,7 +90,7 @@ fn a_stack_is_taken_over_as_it_is_and_the_next_deploy_changes_nothing() {
 }
 
 #[test]
-fn a_stack_policy_that_denies_anything_prevents_the_adoption_and_a_rollback_trigger_is_named() {
+fn a_stack_policy_that_denies_anything_prevents_the_adoption_and_a_rollback_trigger_is_kept() {
     let world = world();
     let (api, name) = (world.aws.api(), "AdoptGuarded");
     let alarm = "arn:aws:cloudwatch:us-east-1:123456789012:alarm:errors";
@@ -102,6 +102,7 @@ fn a_stack_policy_that_denies_anything_prevents_the_adoption_and_a_rollback_trig
         ("StackName", name),
         ("TemplateBody", &template),
         ("StackPolicyBody", &policy),
+        ("RollbackConfiguration.MonitoringTimeInMinutes", "7"),
         ("RollbackConfiguration.RollbackTriggers.member.1.Arn", alarm),
         ("RollbackConfiguration.RollbackTriggers.member.1.Type", "AWS::CloudWatch::Alarm"),
     ];
@@ -115,11 +116,12 @@ fn a_stack_policy_that_denies_anything_prevents_the_adoption_and_a_rollback_trig
     api.query(Query::CloudFormation, "SetStackPolicy", &[("StackName", name), ("StackPolicyBody", &lifted)])
         .unwrap();
     let run = adopt(&world, &[name]);
-    assert!(
-        run.word() == "deployed" && run.output()["warnings"].to_string().contains(alarm),
-        "{}",
-        run.outcome
+    assert_eq!(run.word(), "deployed");
+    assert_eq!(
+        world.record(name)["deploy"]["rollbackTriggers"],
+        json!({ "alarmArns": [alarm], "monitoringTimeMinutes": 7 })
     );
+    says(&world.try_deploy(cdkd_e2e::producer(name, &[])).refused("AlarmTriggered"), &[alarm]);
 }
 
 #[test]

@@ -31,11 +31,20 @@ fn overwrite(world: &World, stack: &str, change: impl FnOnce(&mut Value)) {
     put(world, &format!("cdkd/{stack}/us-east-1/state.json"), &record);
 }
 
-/// Returns the keys of all versions of the revisions and templates whose stacks begin with a name.
+/// Returns the keys of all versions of the revisions and templates whose stacks begin with a name, without the history
+/// and the revisions that only it names.
 fn stored(world: &World, stack: &str) -> Vec<String> {
     let versions =
         world.aws.api().list_versions(world.aws.state_bucket(), &format!("cdkd-templates/cdkd/{stack}"));
-    versions.unwrap().into_iter().filter(|version| !version.deleted).map(|version| version.key).collect()
+    let keys: Vec<String> = versions.unwrap().into_iter().filter(|it| !it.deleted).map(|it| it.key).collect();
+    let is_named = |key: &str, entry: &String| {
+        entry.split('~').nth(2).is_some_and(|before| key.ends_with(&format!("/{before}.json")))
+    };
+    let is_past = |key: &String| {
+        let current = || revision_key(world, key.split('/').nth(2).unwrap());
+        key.contains("/history/") || keys.iter().any(|entry| is_named(key, entry)) && *key != current()
+    };
+    keys.iter().filter(|key| !is_past(key)).cloned().collect()
 }
 
 fn revision_key(world: &World, stack: &str) -> String {
@@ -114,7 +123,10 @@ fn e50_a_deploy_that_is_stopped_after_it_has_published_is_the_one_that_follows()
     assert_eq!(world.held("Halted"), format!("second|arn:aws:sns:us-east-1:123456789012:told|{arn}"));
     assert!(lives(&world, "halted-new") && !lives(&world, "halted-old") && !lives(&world, "ahead-one"));
     assert_eq!(stored(&world, "Ahead"), [revision_key(&world, "Ahead")]);
-    assert_eq!(stored(&world, "Halted/us-east-1/revisions"), [revision_key(&world, "Halted")]);
+    assert_eq!(
+        stored(&world, "Halted").into_iter().filter(|key| key.contains("/revisions/")).collect::<Vec<_>>(),
+        [revision_key(&world, "Halted")]
+    );
 
     // A deploy writes a revision again that is lost.
     api.delete_object(world.aws.state_bucket(), &revision_key(&world, "Ahead")).unwrap();
@@ -139,8 +151,9 @@ fn stacks_of_an_earlier_release_follow_and_are_redeployed_and_released() {
     assert!(world.held("Elder~Child").ends_with("base-two") && !lives(&world, "base-one"));
     downgrade();
     redeploy(&world, "Elder").output();
-    let current =
+    let mut current =
         world.aws.api().list_objects(world.aws.state_bucket(), "cdkd-templates/cdkd/Elder").unwrap();
+    current.retain(|key| !key.contains("/history/"));
     assert_eq!(current, [revision], "the revision is the one of the app, and the kept templates are gone");
     downgrade();
     // The first try empties the record of `Base`, and cannot delete it.

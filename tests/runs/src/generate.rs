@@ -12,7 +12,9 @@ use crate::app::{
     is_nested,
 };
 use crate::aws::faults::{Fault, Mishap, Target};
-use crate::history::{Action, Deploy, Destroy, History, Overlap, Redeploy, Release, Step, ToolRecord};
+use crate::history::{
+    Action, Deploy, Destroy, History, Overlap, Redeploy, Release, Rollback, Rule, Step, ToolRecord,
+};
 
 /// What histories have besides plain deploys and destroys. Each has only some of these, so that those meet often.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -45,6 +47,11 @@ pub enum Feature {
     Overlap,
     /// Stacks that an earlier release has deployed.
     Upgrade,
+    /// Rollbacks, also after an alarm.
+    Rollback,
+    /// Stacks that are pruned or expire.
+    Leaving,
+    Rules,
 }
 
 struct Generator {
@@ -64,6 +71,12 @@ pub fn history(seed: u64, without: &[Feature]) -> History {
     let mut generator =
         Generator { random, features, apps: Apps::default(), edits: Vec::new(), marks: 0, exports: 0 };
     let mut steps = generator.beginning();
+    for step in &mut steps {
+        if let Action::Deploy(deploy) = &mut step.action {
+            (deploy.is_named, deploy.expires) =
+                (generator.has(Feature::Leaving, 95), generator.has(Feature::Leaving, 60));
+        }
+    }
     for _ in 0..generator.random.u8(4..10) {
         steps.extend(generator.steps());
     }
@@ -413,6 +426,10 @@ impl Generator {
             notifies: self.chance(4),
             adopts_resources: self.has(Feature::Names, 60),
             is_planned: self.has(Feature::Plans, 60),
+            is_named: self.has(Feature::Leaving, 95),
+            prunes: self.has(Feature::Leaving, 50),
+            expires: self.has(Feature::Leaving, 30),
+            alarm: self.has(Feature::Rollback, 15).then(|| self.chance(70)),
         }
     }
 
@@ -423,6 +440,11 @@ impl Generator {
             retain_all: self.has(Feature::Retain, 10),
             waits: self.has(Feature::Overlap, 50),
             one_at_a_time: self.chance(10),
+            is_planned: self.has(Feature::Rules, 60),
+            allow_data_loss: self
+                .resource(stack)
+                .map(|(slot, _)| slot)
+                .filter(|_| self.has(Feature::Guards, 10)),
         }
     }
 
@@ -505,10 +527,32 @@ impl Generator {
             47..51 if self.has(Feature::Proxy, 100) => {
                 vec![Action::ImportInCloudFormation(self.random.usize(..4))]
             }
+            51..64 | 79..86 if self.has(Feature::Rollback, 100) => {
+                let before = self.chance(50).then(|| self.random.usize(..3));
+                let stacks = if self.chance(20) { self.some_stacks(stack) } else { Vec::new() };
+                let rollback = Rollback { app: app_of(stack), before, stacks, options: self.options() };
+                vec![Action::Deploy(self.deploy(stack)), Action::Rollback(rollback)]
+            }
+            64..69 if self.has(Feature::Leaving, 100) => vec![Action::Expire],
+            69..74 if self.has(Feature::Rules, 100) => {
+                let rule = self
+                    .pick([Rule::SavedPlan, Rule::SavedPlan, Rule::NamedDataLoss, Rule::Review])
+                    .unwrap_or(Rule::Review);
+                let then = self.chance(50).then(|| Action::Destroy(self.destroy(stack)));
+                [Action::SetRule(rule, stack)].into_iter().chain(then).collect()
+            }
+            74..79 if self.has(Feature::Leaving, 100) => {
+                let resources = self.now().stacks.remove(&stack).unwrap_or_default().resources;
+                self.edits.extend(resources.into_keys().map(|slot| Edit::Remove(stack, slot)));
+                vec![Action::Deploy(self.deploy(stack))]
+            }
             _ => vec![Action::Deploy(self.deploy(stack))],
         };
         let step = |action| {
-            let overlaps = matches!(action, Action::Deploy(_) | Action::Destroy(_) | Action::Redeploy(_));
+            let overlaps = matches!(
+                action,
+                Action::Deploy(_) | Action::Destroy(_) | Action::Redeploy(_) | Action::Rollback(_)
+            );
             let step = Step { faults: self.faults(), ..self.step(action) };
             Step { beside: (overlaps && self.has(Feature::Overlap, 25)).then(|| self.overlap()), ..step }
         };

@@ -68,6 +68,11 @@ pub enum Action {
     /// Deploys the plan that was saved last.
     DeployPlan,
     Redeploy(Redeploy),
+    Rollback(Rollback),
+    /// Two hours pass, and the schedule sweeps twice.
+    Expire,
+    /// The installation gets one rule for a stack, in the place of any other.
+    SetRule(Rule, StackName),
     Destroy(Destroy),
     /// Takes stacks over from CloudFormation or from the cdkd command line tool.
     Adopt(Vec<StackName>),
@@ -86,6 +91,29 @@ pub enum Action {
     EarlierRelease,
     /// A stack of CloudFormation imports this many of its exports from now on, in the order of their names.
     ImportInCloudFormation(usize),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Rule {
+    SavedPlan,
+    NamedDataLoss,
+    /// The review function refuses every plan.
+    Review,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct Rollback {
+    #[serde(skip_serializing_if = "is_default")]
+    pub app: usize,
+    /// With a number, the run is named: the last deploy of the app, or the one so many before it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub before: Option<usize>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub stacks: Vec<StackName>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub options: Options,
 }
 
 /// How the cdkd command line tool writes a record.
@@ -130,6 +158,17 @@ pub struct Deploy {
     /// Whether a dry run comes first, with which the deploy is compared.
     #[serde(skip_serializing_if = "is_default")]
     pub is_planned: bool,
+    /// Whether the app has a name, and whether the stacks that it no longer has are pruned.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_named: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub prunes: bool,
+    /// Whether new stacks expire after an hour.
+    #[serde(skip_serializing_if = "is_default")]
+    pub expires: bool,
+    /// Whether an alarm goes off, if the deploy watches one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub alarm: Option<bool>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -145,6 +184,7 @@ pub struct Redeploy {
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "each one is shrunk by itself")]
 pub struct Destroy {
     pub stacks: Vec<StackName>,
     /// The resource of the first stack to retain.
@@ -156,6 +196,12 @@ pub struct Destroy {
     pub waits: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub one_at_a_time: bool,
+    /// Whether a dry run comes first, whose id the destroy names if there is one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_planned: bool,
+    /// The resource of the first stack whose data may go.
+    #[serde(skip_serializing_if = "is_default")]
+    pub allow_data_loss: Option<Slot>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

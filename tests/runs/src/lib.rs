@@ -9,6 +9,7 @@ mod history;
 mod others;
 mod play;
 mod release;
+mod rollback;
 mod run;
 mod runtime;
 mod shrink;

@@ -1,5 +1,7 @@
 //! Plays a history: turns each action into the input of a run, runs it, and has it checked.
 
+mod releases;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -9,10 +11,11 @@ use serde_json::{Value, json};
 use crate::app::{Apps, Edit, Kind, STACKS, Setting, Slot, Source, Stack, StackName, app_of, is_nested};
 use crate::aws::cloud::queue_url;
 use crate::aws::faults::{Fault, Faults};
-use crate::aws::{ACCOUNT, Account, REGION, UPLOADS_BUCKET};
+use crate::aws::{ACCOUNT, ALARM, Account, REGION, UPLOADS_BUCKET};
 use crate::check::{Checker, Invariant, Reason, Violation};
 use crate::history::{Action, Deploy, Destroy, History, Redeploy, Step};
 use crate::others::{self, Addition};
+use crate::rollback::Past;
 use crate::run::{Command, Intent, Run};
 use crate::synthesis::{self, TAG, WORD};
 use crate::{Coverage, release, runtime};
@@ -27,6 +30,11 @@ struct Player<'a> {
     uploads: u32,
     /// The deploy of the plan that was saved last.
     saved: Option<Intent>,
+    past: Past,
+    /// Whether a stack may have a revision that differs from every version of its app, so that nobody can say what a rollback restores.
+    has_odd_revisions: bool,
+    /// The stacks that a deploy with an expiry may have created.
+    may_expire: BTreeSet<StackName>,
 }
 
 /// Plays the steps, and with `finishes` also looks for a dead end after them.
@@ -39,6 +47,9 @@ pub async fn play(account: &Account, history: &History, finishes: bool) -> Resul
         coverage,
         uploads: 0,
         saved: None,
+        past: Past::default(),
+        has_odd_revisions: false,
+        may_expire: BTreeSet::new(),
     };
     for (number, step) in history.steps.iter().enumerate() {
         account.tell(|| format!("---- step {number}"));
@@ -76,6 +87,7 @@ impl Player<'_> {
             beside = self.prepare(&overlap.action).await?.map(|intent| (overlap.after, intent));
         }
         let (run, _) = self.run(intent.clone(), beside, &step.faults).await?;
+        Box::pin(self.run_started()).await?;
         match step.action {
             Action::Plan(_) => self.save(&run),
             // The documentation says to start an interrupted adoption again.
@@ -87,6 +99,10 @@ impl Player<'_> {
                     runtime::sleep(DAY).await;
                     self.run(intent.clone(), None, &[]).await?;
                 }
+            }
+            Action::Expire => {
+                self.run(intent, None, &[]).await?;
+                Box::pin(self.run_started()).await?;
             }
             _ => {}
         }
@@ -101,6 +117,14 @@ impl Player<'_> {
         faults: &[Fault],
     ) -> Result<(Run, Option<Reason>), Violation> {
         self.account.faults.replace(Faults::new(faults));
+        let (mut intent, mut beside) = (intent, beside);
+        // The stacks keep their triggers, so a run beside this one may see the alarm too.
+        intent.has_alarm = !self.has_odd_revisions
+            && (intent.has_alarm || beside.as_ref().is_some_and(|(_, it)| it.has_alarm));
+        if let Some((_, other)) = &mut beside {
+            other.has_alarm = intent.has_alarm;
+        }
+        self.account.has_alarm.set(intent.has_alarm);
         let second = async {
             let (after, intent) = beside?;
             runtime::sleep(Duration::from_millis(after)).await;
@@ -136,11 +160,16 @@ impl Player<'_> {
                 .failure
                 .as_ref()
                 .map_or(if run.is_stopped { "stopped" } else { "succeeded" }, |it| &it.code);
-            *self.coverage.ends.entry(format!("{command:?} {end}")).or_default() += 1;
+            let command =
+                if run.intent.is_rollback() { "Rollback".to_owned() } else { format!("{command:?}") };
+            *self.coverage.ends.entry(format!("{command} {end}")).or_default() += 1;
             let names = |object: &Value| {
                 object.as_object().into_iter().flat_map(|it| it.keys().cloned()).collect::<Vec<_>>()
             };
-            let options = names(&input["options"]).into_iter().map(|name| format!("options.{name}"));
+            let inner = |field: &'static str| {
+                names(&input[field]).into_iter().map(move |name| format!("{field}.{name}"))
+            };
+            let options = inner("options").chain(inner("rollbackTriggers"));
             self.coverage
                 .fields
                 .extend(names(input).into_iter().chain(options).map(|path| format!("{machine} {path}")));
@@ -150,6 +179,7 @@ impl Player<'_> {
         {
             saved.is_outdated = Some(true);
         }
+        self.note_past(runs)?;
         let reason = self.checker.check(self.account, runs)?;
         runtime::sleep(Duration::from_secs(fastrand::u64(1..20))).await;
         Ok(reason)
@@ -178,7 +208,16 @@ impl Player<'_> {
             }
             Action::DeployPlan => self.saved.clone(),
             Action::Redeploy(redeploy) => self.redeploy(redeploy),
-            Action::Destroy(destroy) => self.destroy(destroy),
+            Action::Rollback(rollback) => self.rollback(rollback),
+            Action::Expire => {
+                runtime::sleep(Duration::from_hours(2)).await;
+                of(Command::Upkeep, "save-state", json!({ "action": "sweep" }))
+            }
+            Action::SetRule(rule, stack) => {
+                self.set_rule(Some((*rule, *stack)));
+                None
+            }
+            Action::Destroy(destroy) => Box::pin(self.planned_destroy(destroy)).await?,
             Action::Adopt(stacks) => {
                 let stacks = self.those(stacks, |it| it.is_in_cloudformation || it.is_of_newer_tool);
                 named(
@@ -191,7 +230,10 @@ impl Player<'_> {
                 )
             }
             Action::Release(wanted) => {
-                let stacks = self.those(&wanted.stacks, |it| it.has_record && !it.is_in_cloudformation);
+                // `cdkdctl` asks for the rules before CloudFormation imports anything, which this release does not.
+                let is_free = self.checker.rule.is_none();
+                let stacks =
+                    self.those(&wanted.stacks, |it| is_free && it.has_record && !it.is_in_cloudformation);
                 if let Some(intent) = named(of(Command::Release, "destroy", Value::Null), stacks) {
                     self.account.faults.take();
                     self.check(&[release::release(intent, wanted.alone).await]).await?;
@@ -364,6 +406,9 @@ impl Player<'_> {
             "stackTags": deploy.tag.map(|tag| json!({ TAG: format!("t{tag}") })),
             "notificationArns": deploy.notifies.then(|| [format!("arn:aws:sns:{REGION}:{ACCOUNT}:deploys")]),
             "recreate": recreate.as_ref().map(|it| [&it.0]), "allowDataLoss": may_lose.as_ref().map(|it| [&it.0]),
+            "appName": (deploy.is_named || deploy.prunes).then(|| format!("app-{}", deploy.app)), "prune": deploy.prunes,
+            "expireIn": deploy.expires.then_some("1h"), "startedBy": format!("team-{}", deploy.app),
+            "rollbackTriggers": deploy.alarm.map(|_| json!({ "alarmArns": [ALARM], "monitoringTimeMinutes": 1 })),
             "moveResources": moves.then(|| tidied(json!({ "auto": deploy.moves_equal, "resources": mapping }))),
         });
         Some(Intent {
@@ -377,9 +422,13 @@ impl Player<'_> {
             unfinished: absent
                 .iter()
                 .copied()
-                .filter(|it| stacks.iter().any(|own| view.are_partners(*it, *own)))
+                .filter(|it| {
+                    stacks.iter().any(|own| view.are_partners(*it, *own))
+                        || deploy.prunes && view.stack(*it).has_record
+                })
                 .collect(),
             absent,
+            has_alarm: deploy.alarm == Some(true),
             ..Intent { stacks, versions, former, parameter, moves, adopted, ..Intent::default() }
         })
     }
@@ -473,8 +522,12 @@ impl Player<'_> {
             self.resource(stacks.first(), destroy.retain).filter(|_| stacks.len() == 1 && !retain_all);
         let (retain, mut kept): (Vec<_>, BTreeSet<_>) = retain.into_iter().unzip();
         kept.extend(stacks.iter().filter(|_| retain_all).flat_map(|stack| self.checker.owned_by(*stack)));
+        let (allowed, may_lose) = self
+            .resource(stacks.first(), destroy.allow_data_loss)
+            .map(|(path, id)| (stacks.first().map(|it| [format!("{it}.{path}")]), id))
+            .unzip();
         let input = json!({
-            "stacks": stacks, "retain": retain, "retainAll": retain_all,
+            "allowDataLoss": allowed, "stacks": stacks, "retain": retain, "retainAll": retain_all,
             "lockWaitSeconds": destroy.waits.then_some(600), "stackConcurrency": destroy.one_at_a_time.then_some(1),
         });
         stacks.first()?;
@@ -484,6 +537,7 @@ impl Player<'_> {
             input: tidied(input),
             stacks,
             kept,
+            may_lose,
             ..Intent::default()
         })
     }
@@ -491,6 +545,7 @@ impl Player<'_> {
     /// Shows that the history has led to no dead end.
     async fn finish(&mut self) -> Result<(), Violation> {
         self.account.cloud.borrow_mut().allows_all = true;
+        self.set_rule(None);
         let of_tool = self.those(&STACKS, |it| it.is_of_newer_tool).into_iter().collect();
         self.step(&Step { action: Action::Adopt(of_tool), ..Step::default() }).await?;
         let mut are_deployed = true;

@@ -63,9 +63,19 @@ pub struct Intent {
     pub plans: Option<Value>,
     /// Whether it names a saved plan, and then whether anything has happened since that was saved.
     pub is_outdated: Option<bool>,
+    /// The name of the execution, if cdkd has started it.
+    pub name: Option<String>,
+    /// Whether an alarm goes off while it runs.
+    pub has_alarm: bool,
+    /// In a rollback, the value of the parameter of each stack.
+    pub restored: BTreeMap<StackName, String>,
 }
 
 impl Intent {
+    pub fn is_rollback(&self) -> bool {
+        self.input.get("rollbackTo").is_some()
+    }
+
     pub fn follows(&self) -> bool {
         self.options.on_export_change == OnExportChange::Follow
     }
@@ -118,8 +128,12 @@ impl Run {
 
     /// Runs an execution, and what EventBridge starts when it has not succeeded.
     pub async fn execute(intent: Intent) -> Self {
-        let (execution, end) = step_functions::execute(intent.machine, &intent.input).await;
+        let (execution, end) =
+            step_functions::execute(intent.machine, intent.name.clone(), &intent.input).await;
         let mut run = Self { intent, execution, ..Self::default() };
+        if run.intent.is_rollback() {
+            crate::rollback::complete(&mut run);
+        }
         let rows = match end {
             End::Succeeded(output) => {
                 run.output = output;
@@ -162,7 +176,7 @@ impl Run {
         Self { result, ..run }
     }
 
-    fn name(&self) -> &str {
+    pub fn name(&self) -> &str {
         self.execution.rsplit(':').next().unwrap_or_default()
     }
 }

@@ -28,7 +28,10 @@ const HARMLESS: [(&str, &[&str]); 4] = [
         "it makes a run change nothing",
         &["deploy options.dryRun", "destroy dryRun", "scrub dryRun", "collect-garbage dryRun"],
     ),
-    ("it only decides how a run is reported", &["deploy options.fail", "drift fail", "scrub fail"]),
+    (
+        "it only decides how a run is reported",
+        &["deploy options.fail", "drift fail", "scrub fail", "deploy commit"],
+    ),
     (
         "it only makes a plan assume less, or a collection delete less",
         &["deploy pendingOutputs", "collect-garbage keep"],
@@ -52,9 +55,12 @@ fn e48_e50_e51_all_invariants_hold_whatever_options_meet() {
     let missed: Vec<_> =
         fields.filter(|field| !coverage.fields.contains(field) && !is_harmless(field)).collect();
     assert_eq!(missed, [""; 0], "these options are neither an action of a history nor listed as harmless");
-    let commands = ["Deploy", "Redeploy", "Destroy", "Adopt", "Release", "Scrub", "Plan", "Upkeep"];
+    let commands =
+        ["Deploy", "Redeploy", "Rollback", "Destroy", "Adopt", "Release", "Scrub", "Plan", "Upkeep"];
     let others = [
         "Deploy stopped",
+        "Deploy AlarmTriggered",
+        "Deploy RefusedByRule",
         "Deploy ProvisioningFailed",
         "Deploy StackHasActiveImportsError",
         "Destroy StackHasActiveImportsError",

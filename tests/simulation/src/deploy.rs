@@ -282,6 +282,7 @@ impl World {
             follows: false,
             is_former: false,
             stage: String::new(),
+            tenure: cdkd_core::run::documents::config::Tenure::default(),
             do_not_refactor: Vec::new(),
             existing: IndexMap::new(),
         };

@@ -129,6 +129,9 @@ pub fn measure() -> Result<Vec<Row>, String> {
         rows.push(Row::new(kind.title, seconds, "s").below(bound));
         rows.push(Row::new("  the work of AWS", work, "s"));
         rows.push(guessed(&durations, |durations| kind.seconds_of_aws(durations)));
+        if kind.id == CODE.id {
+            rows.push(going_back(&aws, &folder)?);
+        }
         if kind.can_be_hotswapped {
             let hotswap = timed("Cdk", &cdk)?;
             rows.push(
@@ -137,6 +140,19 @@ pub fn measure() -> Result<Vec<Row>, String> {
         }
     }
     Ok(rows)
+}
+
+/// Undoes a change of code and makes it again, in turns.
+fn going_back(aws: &LocalAws, folder: &Path) -> Result<Row, String> {
+    let (stack, last) =
+        (format!("Cdkd-{}", CODE.id), folder.join(format!("Cdkd-{}-{}", CODE.id, DEPLOYS - 1)));
+    let (mut back, mut forth) = (Vec::new(), Vec::new());
+    for _ in 0..RUNS {
+        back.push(time(aws.api().cdkdctl()?.args(["rollback", &stack, "--yes", "--quiet"]))?.seconds);
+        forth.push(deploy_seconds(aws, &last)?);
+    }
+    Ok(Row::new("  going back, compared with making the change again", median(back) / median(forth), "times")
+        .below(1.0))
 }
 
 fn synthesize(folder: &Path) -> Result<(), String> {

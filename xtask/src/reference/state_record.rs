@@ -17,10 +17,11 @@ fn find<'t>(pattern: &str, text: &'t str) -> Option<Captures<'t>> {
     Regex::new(pattern).unwrap().captures(text)
 }
 
-/// Returns the items of the module `state`, which blank lines divide.
+/// Returns the items of the module `state` and of what it takes from `input`, which blank lines divide.
 fn items() -> Vec<String> {
     let files = std::fs::read_dir(root().join("shared/core/src/state")).unwrap();
     let paths = files.map(|file| file.unwrap().path()).filter(|path| path.is_file());
+    let paths = paths.chain([root().join("shared/core/src/input/triggers.rs")]);
     let source: String = paths.map(|path| std::fs::read_to_string(path).unwrap() + "\n").collect();
     source.split("\n\n").map(str::to_owned).collect()
 }
@@ -41,7 +42,7 @@ fn json_type(rust: &str, items: &[String], sections: &mut Vec<String>) -> String
         "Object" | "Map" => "object".to_owned(),
         "Value" => "JSON".to_owned(),
         "bool" => "boolean".to_owned(),
-        "u64" | "i64" => "number".to_owned(),
+        "u32" | "u64" | "i64" => "number".to_owned(),
         "String" | "Digest" | "RoleArn" | "StackName" => "string".to_owned(),
         _ if declaration(items, &format!("enum {name} ")).is_some() => "string".to_owned(),
         _ => {

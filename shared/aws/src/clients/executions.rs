@@ -1,4 +1,4 @@
-//! Asks Step Functions whether an execution is still running, and lets one of its tasks go on.
+//! Asks Step Functions whether an execution is still running, starts one, and lets one of its tasks go on.
 
 use aws_config::SdkConfig;
 use cdkd_core::Result;
@@ -37,6 +37,20 @@ impl Executions {
     /// Fails as [`Self::liveness`].
     pub async fn ended(&self, arn: &str) -> Result<Option<EndedExecution>> {
         Ok(self.describe(arn).await?.filter(|execution| is_end(&execution.status)))
+    }
+
+    /// Starts the execution that will have this ARN. It does no harm if that has been started before.
+    pub async fn start(&self, region: &Region, arn: &str, input: &Value) -> Result<()> {
+        let (machine, name) = arn.rsplit_once(':').unwrap_or_default();
+        let machine = machine.replace(":execution:", ":stateMachine:");
+        let request = json!({ "stateMachineArn": machine, "name": name, "input": input.to_string() });
+        let config = clients::retrying(&self.config, region);
+        match cdkd_http::json(&config, region, "states", "AWSStepFunctions.StartExecution", &request).await {
+            Err(failure) if failure.code != "ExecutionAlreadyExists" => {
+                Err(failure.into_error(&format!("start `{arn}`")))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Ends a task that waits for its token with this output. It does no harm if the task has ended already.

@@ -1,10 +1,12 @@
 //! Configurations for the clients of services that only few functions call. Each client is created where it
 //! is used, so that no function waits for one that it does not need.
 
+pub mod alarms;
 pub(crate) mod ec2;
 pub mod executions;
 pub mod failure;
 pub mod quotas;
+pub mod reviewer;
 pub(crate) mod route53;
 pub(crate) mod secrets_manager;
 pub(crate) mod ssm;

@@ -50,14 +50,29 @@ struct WavePayload {
     phase: Pass,
     /// How the stacks of the last wave have ended.
     results: Vec<StackEnd>,
+    /// Whether alarms have to be watched before the first clean-up.
+    #[serde(default)]
+    watch: bool,
+    /// Whether all deletes wait for the next run.
+    #[serde(default, rename = "holdsBack")]
+    holds_back: bool,
 }
 
-/// Returns `{run, phase, items}` with the stacks of the next wave.
+/// Returns `{run, phase, items}` with the stacks of the next wave, or with `watch` if the alarms come first.
 pub async fn next_wave(payload: Value, invocation: &Invocation) -> Result<Value> {
-    let WavePayload { run, phase, results } = parse_payload(payload, "save-state")?;
+    let WavePayload { run, phase, results, watch, holds_back } = parse_payload(payload, "save-state")?;
     let mut roster: Roster = invocation.runs.documents(&run).read_by_digest().await?;
     roster.note(results)?;
-    let (phase, items) = roster.next_wave(phase, invocation.settings.stacks_per_wave);
+    let before = watch.then(|| roster.clone());
+    let (phase, mut items) = roster.next_wave(phase, invocation.settings.stacks_per_wave);
+    if let Some(before) = before.filter(|_| phase == Pass::CleanUp && !items.is_empty()) {
+        return Ok(
+            json!({ "run": write(invocation, run, &before).await?, "phase": Pass::Deploy, "items": [], "watch": true }),
+        );
+    }
+    for item in &mut items {
+        item.cleaned &= !holds_back;
+    }
     Ok(json!({ "run": write(invocation, run, &roster).await?, "phase": phase, "items": items }))
 }
 

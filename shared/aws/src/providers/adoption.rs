@@ -23,6 +23,7 @@ use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use cdkd_core::assembly::description::StackDescription;
 use cdkd_core::assembly::stack_policy;
+use cdkd_core::input::triggers::RollbackTriggers;
 use cdkd_core::json::to_utf8;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region};
@@ -533,6 +534,12 @@ pub enum StackProgress {
     Imported(String),
 }
 
+fn triggers_of(configuration: &RollbackConfiguration) -> Option<RollbackTriggers> {
+    let alarm_arns = configuration.rollback_triggers().iter().filter_map(|it| it.arn.clone()).collect();
+    let minutes = configuration.monitoring_time_in_minutes().unwrap_or_default();
+    RollbackTriggers { alarm_arns, monitoring_time_minutes: minutes.unsigned_abs() }.if_any()
+}
+
 /// Reads the template and the resources of a stack, and its nested stacks.
 fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDescription>> {
     Box::pin(async move {
@@ -541,8 +548,7 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
         let template = template(&client, &stack_id).await?;
         let listed = resources(&client, &stack_id).await?;
         check_policy(&client, &stack, is_retained(&template)).await?;
-        let triggers = stack.rollback_configuration().map(RollbackConfiguration::rollback_triggers);
-        let rollback_triggers = triggers.into_iter().flatten().filter_map(|it| it.arn.clone()).collect();
+        let rollback_triggers = stack.rollback_configuration().and_then(triggers_of);
         let nested = nested(&listed).map(|(logical_id, nested)| {
             let client = client.clone();
             async move {

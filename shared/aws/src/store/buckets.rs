@@ -1,4 +1,4 @@
-//! Buckets that cdkd creates. They are encrypted, private and closed to other accounts. The state bucket also
+//! Buckets that cdkd creates. They are encrypted, private, and closed to other accounts and to requests without TLS. The state bucket also
 //! has versioning and sends its events to EventBridge. Asset buckets have neither.
 //!
 //! `docs/decisions/assets-have-their-own-storage.md` says why assets are not in the state bucket.
@@ -15,6 +15,7 @@ use aws_sdk_s3::types::{
     ServerSideEncryptionConfiguration, ServerSideEncryptionRule, Tag, Tagging, VersioningConfiguration,
 };
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
+use cdkd_core::assets::bucket_policy::{own_account_only, policy, statements, tls_only, with_tls_only};
 use cdkd_core::assets::marker::MADE_BY;
 use cdkd_core::name::Region;
 use cdkd_core::{Code, Error, Result};
@@ -45,6 +46,8 @@ pub struct Bucket<'a> {
     account: &'a str,
     region: Region,
     purpose: Purpose,
+    /// The ARN of the key with which it encrypts new objects, if that is not the key of S3.
+    key: Option<&'a str>,
 }
 
 /// What [`Bucket::ensure`] did.
@@ -56,12 +59,12 @@ pub struct Ensured {
 }
 
 /// A setting that a bucket may lack.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum Setting {
     Access,
     Versioning,
     Encryption,
-    Policy,
+    Policy(Value),
 }
 
 impl<'a> Bucket<'a> {
@@ -75,6 +78,7 @@ impl<'a> Bucket<'a> {
             account: settings.account.as_str(),
             region: settings.region.clone(),
             purpose: Purpose::State,
+            key: settings.state_key.as_deref(),
         })
     }
 
@@ -86,6 +90,7 @@ impl<'a> Bucket<'a> {
             account,
             region: region.clone(),
             purpose: Purpose::Assets,
+            key: None,
         }
     }
 
@@ -163,7 +168,7 @@ impl<'a> Bucket<'a> {
                 Setting::Access => self.block_access().await?,
                 Setting::Versioning => self.version().await?,
                 Setting::Encryption => self.encrypt().await?,
-                Setting::Policy => self.refuse_others().await?,
+                Setting::Policy(policy) => self.set_policy(policy).await?,
             }
         }
         if self.purpose == Purpose::State {
@@ -190,7 +195,10 @@ impl<'a> Bucket<'a> {
 
     fn all(&self) -> Vec<Setting> {
         let versioning = (self.purpose == Purpose::State).then_some(Setting::Versioning);
-        [Setting::Access, Setting::Encryption, Setting::Policy].into_iter().chain(versioning).collect()
+        [Setting::Access, Setting::Encryption, Setting::Policy(self.policy())]
+            .into_iter()
+            .chain(versioning)
+            .collect()
     }
 
     async fn missing(&self) -> Result<Vec<Setting>> {
@@ -199,9 +207,13 @@ impl<'a> Bucket<'a> {
         missing.retain(|setting| match setting {
             Setting::Access => found.access.is_none(),
             Setting::Versioning => found.versioning.is_none(),
-            Setting::Encryption => found.algorithm.is_none(),
-            Setting::Policy => found.policy.is_none(),
+            Setting::Encryption => {
+                found.algorithm.is_none() || self.key.is_some() && self.key != found.key.as_deref()
+            }
+            Setting::Policy(_) => found.policy.is_none(),
         });
+        missing
+            .extend(found.policy.and_then(|policy| with_tls_only(&policy, &self.arn())).map(Setting::Policy));
         Ok(missing)
     }
 
@@ -223,9 +235,9 @@ impl<'a> Bucket<'a> {
         self.check(request.versioning_configuration(enabled).send().await, "enable versioning for").map(drop)
     }
 
-    async fn refuse_others(&self) -> Result<()> {
+    async fn set_policy(&self, policy: &Value) -> Result<()> {
         let request = self.s3.put_bucket_policy().bucket(self.name).expected_bucket_owner(self.account);
-        let response = request.policy(self.policy().to_string()).send().await;
+        let response = request.policy(policy.to_string()).send().await;
         self.check(response, "refuse other accounts the use of").map(drop)
     }
 
@@ -322,7 +334,8 @@ impl<'a> Bucket<'a> {
         let refused =
             |error| Error::new(Code::InternalError, format!("an encryption rule S3 does not take: {error}"));
         let default = ServerSideEncryptionByDefault::builder()
-            .sse_algorithm(ServerSideEncryption::Aes256)
+            .sse_algorithm(self.key.map_or(ServerSideEncryption::Aes256, |_| ServerSideEncryption::AwsKms))
+            .set_kms_master_key_id(self.key.map(str::to_owned))
             .build()
             .map_err(refused)?;
         let rule = ServerSideEncryptionRule::builder()
@@ -336,20 +349,12 @@ impl<'a> Bucket<'a> {
         self.check(response, "encrypt").map(drop)
     }
 
-    /// Returns a bucket policy that refuses all other accounts, whatever other policies allow.
+    fn arn(&self) -> String {
+        format!("arn:{}:s3:::{}", self.region.partition().name, self.name)
+    }
+
     fn policy(&self) -> Value {
-        let arn = format!("arn:{}:s3:::{}", self.region.partition().name, self.name);
-        json!({
-            "Version": "2012-10-17",
-            "Statement": [{
-                "Sid": "DenyExternalAccounts",
-                "Effect": "Deny",
-                "Principal": "*",
-                "Action": "s3:*",
-                "Resource": [arn, format!("{arn}/*")],
-                "Condition": { "StringNotEquals": { "aws:PrincipalAccount": self.account } },
-            }],
-        })
+        policy(&[own_account_only(&self.arn(), self.account), tls_only(&self.arn())])
     }
 
     /// Switches EventBridge on and leaves other notifications as they are.
@@ -389,6 +394,7 @@ impl<'a> Bucket<'a> {
             encryption.and_then(|it| it.server_side_encryption_configuration?.rules.into_iter().next());
         found.bucket_key = rule.as_ref().and_then(|rule| rule.bucket_key_enabled).unwrap_or(false);
         let default = rule.and_then(|rule| rule.apply_server_side_encryption_by_default);
+        found.key = default.as_ref().and_then(|default| default.kms_master_key_id.clone());
         found.algorithm = default.map(|default| default.sse_algorithm.as_str().to_owned());
 
         let request = self.s3.get_public_access_block().bucket(self.name).expected_bucket_owner(self.account);
@@ -424,7 +430,7 @@ impl<'a> Bucket<'a> {
             "encryption": found.algorithm,
             "bucketKey": found.bucket_key,
             "publicAccessBlocked": found.access.unwrap_or(false),
-            "deniesOtherAccounts": found.policy.is_some_and(|policy| policy == self.policy()),
+            "deniesOtherAccounts": found.policy.is_some_and(|policy| statements(&policy).contains(&own_account_only(&self.arn(), self.account))),
             "eventBridge": events.event_bridge_configuration.is_some(),
         })))
     }
@@ -482,6 +488,7 @@ impl<'a> Bucket<'a> {
 struct Settings {
     versioning: Option<String>,
     algorithm: Option<String>,
+    key: Option<String>,
     bucket_key: bool,
     /// Whether all public access is blocked.
     access: Option<bool>,

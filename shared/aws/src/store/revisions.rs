@@ -1,15 +1,17 @@
-//! Reads, writes and deletes the [revisions](cdkd_core::revision) of a stack in the state bucket.
+//! Reads, writes and deletes the [revisions](cdkd_core::revision) of a stack and its history in the state bucket.
 
 use std::collections::BTreeMap;
 
-use cdkd_core::Result;
 use cdkd_core::digest::Digest;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::RecordKey;
+use cdkd_core::revision::history::{self, EntryKey, Histories, History};
 use cdkd_core::revision::{self, EncodedRevision, Revision, RevisionSource};
+use cdkd_core::run::documents::history::Entry;
 use cdkd_core::scrub::inventory::{Kind, StoredObject};
 use cdkd_core::state::Record;
 use cdkd_core::state::stack_records::StackRecords;
+use cdkd_core::{Code, Error, Result, format};
 
 use crate::store::state::StateBucket;
 use crate::store::{Condition, Store};
@@ -22,15 +24,25 @@ pub struct Revisions<'a> {
     bucket: &'a str,
     prefix: &'a str,
     key: &'a RecordKey,
+    /// How many revisions the stack keeps.
+    kept: usize,
 }
 
 /// The objects that have been read, by their keys.
 pub type Fetched = BTreeMap<String, Vec<u8>>;
 
 impl StateBucket {
+    /// Returns the histories of all stacks.
+    pub async fn histories(&self) -> Result<Histories> {
+        let prefix = &self.settings.prefix;
+        let listed =
+            self.aws.store.list(&self.settings.state_bucket, &format!("cdkd-templates/{prefix}/")).await?;
+        Ok(history::of_listing(listed.iter().map(|it| it.key.as_str()), prefix))
+    }
+
     pub fn revisions<'a>(&'a self, key: &'a RecordKey) -> Revisions<'a> {
         let (bucket, prefix) = (&self.settings.state_bucket, &self.settings.prefix);
-        Revisions { store: &self.aws.store, bucket, prefix, key }
+        Revisions { store: &self.aws.store, bucket, prefix, key, kept: self.settings.kept_revisions }
     }
 }
 
@@ -74,7 +86,7 @@ impl<'a> Revisions<'a> {
     async fn fetch(self, places: impl IntoIterator<Item = String>) -> Result<Fetched> {
         let reads = places.into_iter().map(|place| async move {
             let object = self.store.get(self.bucket, &place).await?;
-            Ok::<_, cdkd_core::Error>(object.map(|object| (place, object.body)))
+            Ok::<_, Error>(object.map(|object| (place, object.body)))
         });
         Ok(try_concurrently(UNLIMITED, reads).await?.into_iter().flatten().collect())
     }
@@ -110,10 +122,63 @@ impl<'a> Revisions<'a> {
         Ok(found)
     }
 
-    /// Returns those of the listed versions that the stored records do not need.
-    pub fn obsolete(self, mut listed: Vec<StoredObject>, records: &StackRecords) -> Vec<StoredObject> {
-        listed.retain(|object| !object.current || revision::is_obsolete(records, self.prefix, &object.key));
-        listed
+    /// Returns those of the listed versions that neither the stored records nor the history need. If entries of the history are
+    /// among them, it notes that first.
+    pub async fn obsolete(
+        self,
+        mut listed: Vec<StoredObject>,
+        records: &StackRecords,
+    ) -> Result<Vec<StoredObject>> {
+        let current = listed.iter().filter(|it| it.current).map(|it| it.key.as_str());
+        let history = history::of_listing(current, self.prefix).remove(self.key).unwrap_or_default();
+        let (dropped, kept) = match records.revision() {
+            Some(digest) => history.divide(&digest, self.kept),
+            None => (&[][..], &history.entries[..]),
+        };
+        if !dropped.is_empty() && !history.is_trimmed {
+            let marker = history::trimmed_marker(self.key, self.prefix);
+            self.store.put(self.bucket, &marker, b"{}".to_vec(), Condition::Always).await?;
+        }
+        let dropped: Vec<String> = dropped.iter().map(|entry| entry.place(self.key, self.prefix)).collect();
+        let is_needed = |place: &String| match history::owner(place, self.prefix) {
+            Some(_) => !dropped.contains(place),
+            None => kept.iter().any(|entry| *place == self.key.revision(self.prefix, &entry.before)),
+        };
+        listed.retain(|it| {
+            !it.current || !is_needed(&it.key) && revision::is_obsolete(records, self.prefix, &it.key)
+        });
+        Ok(listed)
+    }
+
+    /// Reads a revision that the history names. Returns `None` if it is no longer kept.
+    pub async fn read_earlier(self, digest: &Digest) -> Result<Option<Revision>> {
+        let place = self.key.revision(self.prefix, digest);
+        let found = self.store.get(self.bucket, &place).await?.filter(|it| Digest::of(&it.body) == *digest);
+        let read = found.map(|it| format::read(&it.body)).transpose();
+        read.map_err(|why| why.into_error(&format!("`{place}`"), "go back to another release"))
+    }
+
+    pub async fn history(self) -> Result<History> {
+        let listed = self.store.list(self.bucket, &history::folder(self.key, self.prefix)).await?;
+        Ok(history::of_listing(listed.iter().map(|it| it.key.as_str()), self.prefix)
+            .remove(self.key)
+            .unwrap_or_default())
+    }
+
+    pub async fn write_entry(self, key: &EntryKey, entry: &Entry) -> Result<()> {
+        let place = key.place(self.key, self.prefix);
+        self.store.put(self.bucket, &place, format::write(entry), Condition::Always).await.map(drop)
+    }
+
+    /// Reads an entry that a listing has shown.
+    pub async fn read_entry(self, key: &EntryKey) -> Result<Entry> {
+        let place = key.place(self.key, self.prefix);
+        let Some(object) = self.store.get(self.bucket, &place).await? else {
+            let message = format!("another run has changed the history of {}", self.key);
+            return Err(Error::new(Code::PlanOutdated, message).hint("start the run again"));
+        };
+        format::read(&object.body)
+            .map_err(|why| why.into_error(&format!("`{place}`"), "go back to a later release"))
     }
 
     /// Deletes versions by their ids. So a request that arrives late cannot delete what a later run has written.

@@ -73,6 +73,7 @@ pub async fn plan_and_run(
         print::start(output, terminal, client, Machine::Deploy, &input(is_dry_run));
         return Ok(());
     }
+    let mut plan_id = None;
     if is_dry_run || !is_agreed {
         let execution = client.start(Machine::Deploy, &input(true)).await?;
         let planned = follow(client, &execution, terminal).await?.succeeded()?;
@@ -80,11 +81,17 @@ pub async fn plan_and_run(
         if let Some(refusal) = planned.refusals().into_iter().next().filter(|_| is_dry_run) {
             return Err(refusal.into());
         }
+        // Such a plan is saved only if the installation has a rule that asks for one.
+        plan_id = planned.plan_id().map(str::to_owned);
     }
     if is_dry_run || (!is_agreed && !terminal.confirm(question)?) {
         return Ok(());
     }
-    let execution = client.start(Machine::Deploy, &input(false)).await?;
+    let mut input = input(false);
+    if let Some(id) = plan_id {
+        input = json!({ "planId": id, "startedBy": input["startedBy"] });
+    }
+    let execution = client.start(Machine::Deploy, &input).await?;
     let ended = follow(client, &execution, terminal).await?.succeeded()?;
     terminal.print(&show::result(&ended, output.json, terminal));
     Ok(())

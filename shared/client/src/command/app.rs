@@ -85,6 +85,25 @@ impl App {
         Ok(Self { assembly, source: None, settings, stacks, options })
     }
 
+    /// Returns the name of the app in its `cdk.json`. An assembly has none unless it is in the folder of its app.
+    pub fn name(&self) -> Result<Option<String>> {
+        let absolute = |path: &Path| std::fs::canonicalize(path).unwrap_or_default();
+        let is_own = self.source.is_some() && self.options.app.is_none()
+            || absolute(&self.assembly).parent() == Some(&absolute(&self.settings.folder))
+                && self.source.is_none();
+        if is_own { self.settings.app_name() } else { Ok(None) }
+    }
+
+    /// Returns the commit that is checked out where the app is, if Git tracks its `cdk.json`.
+    pub fn commit(&self) -> Option<String> {
+        let git = |arguments: &[&str]| {
+            let folder = Path::new(".").join(&self.settings.folder);
+            let done = std::process::Command::new("git").args(arguments).current_dir(folder).output().ok()?;
+            done.status.success().then(|| String::from_utf8_lossy(&done.stdout).trim().to_owned())
+        };
+        git(&["rev-parse", "HEAD", &format!("HEAD:./{CDK_JSON}")])?.lines().next().map(str::to_owned)
+    }
+
     fn of_source(source: PathBuf, stacks: Vec<String>, options: AppOptions) -> Result<Self> {
         let settings = Settings::of(&source)?;
         // The tool synthesizes nothing if the setting names an assembly.

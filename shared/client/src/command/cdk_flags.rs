@@ -31,7 +31,7 @@ const OF_SOME_COMMANDS: &[(&str, &str, Use)] = &[
 const WITH_VALUE: &str = "--progress --asset-build-concurrency --change-set-name --toolkit-stack-name --context-lines \
     --hotswap-ecs-minimum-healthy-percent --hotswap-ecs-maximum-healthy-percent --hotswap-ecs-stabilization-timeout-seconds \
     --telemetry-file --build --unstable --concurrency --region --plugin -p --proxy --ca-bundle-path -r --method -m \
-    --rollback-trigger-alarm-arns --monitoring-time-minutes --build-exclude -E --template";
+    --build-exclude -E --template --orphan";
 
 const NO_CHANGE_SETS: &str =
     "there are no change sets: `cdkdctl plan` prints an id, and `cdkdctl deploy --plan ID` executes it";
@@ -82,12 +82,7 @@ const REFUSED: &[(&str, &str, &str, &str)] = &[
         "hotswap",
         "deploy without it: cdkd has one way to deploy, which keeps its state accurate",
     ),
-    (
-        "--rollback-trigger-alarm-arns --monitoring-time-minutes",
-        "",
-        "",
-        "cdkd watches no alarms: check them after the deploy, and deploy the earlier app if one is in ALARM state",
-    ),
+    ("--orphan", "", "", "`cdkdctl release STACK --resource PATH` stops managing a resource"),
     (
         "--build-exclude -E",
         "",
@@ -111,10 +106,6 @@ const COMMANDS: &[(&str, &str)] = &[
         "`cdkdctl deploy --moves auto` keeps resources that get another name or stack, and `--moves FILE` takes a mapping file",
     ),
     ("orphan", "`cdkdctl release STACK --resource PATH` stops managing a resource, and leaves it in AWS"),
-    (
-        "rollback",
-        "a failed deploy is rolled back by itself; after `--no-rollback` or a stop, deploy the earlier app",
-    ),
     (
         "context",
         "run `cdk context`: it only changes `cdk.context.json`, which `cdkdctl` uses when it runs the app",

@@ -11,6 +11,7 @@ use cdkd_core::run::reports::result::{AssetCounts, ResultView};
 use clap::Args;
 
 use crate::approve::{Approver, LEVELS, deploy, level};
+use crate::follow::follow;
 use crate::plan::Plan;
 use crate::request::{PlanArguments, Request, StackSelection};
 use crate::settings::{Settings, variable, write};
@@ -122,7 +123,7 @@ impl Deploy {
         if let Some(error) = ended.error {
             // What became of each stack stands before the reason, which is the last thing that people see.
             terminal.note(show::summary(&ended.view, terminal).trim_end());
-            return Err(error);
+            return Err(Box::pin(after_rollback(&request.client, error, terminal)).await);
         }
         terminal.print(&show::result(&ended, output.json, terminal));
         written.map(|()| Some((request.client, ended.view)))
@@ -147,8 +148,25 @@ impl Deploy {
         options.stack_concurrency = self.stack_concurrency;
         options.lock_timeout =
             LockTimeout { lock_wait_seconds: self.wait_in_line.unwrap_or(0), supersede: self.supersede };
-        Ok(Approver { approval: self.require_approval.or(of_environment).or(approval), is_agreed: self.yes })
+        // As for a destroy, only the command line can say that nobody has to agree to the end of a stack.
+        let of_prune = self.planning.prune.then_some(Approval::Destructive);
+        let of_settings =
+            of_environment.or(approval).filter(|it| of_prune.is_none() || *it == Approval::AnyChange);
+        Ok(Approver { approval: self.require_approval.or(of_settings).or(of_prune), is_agreed: self.yes })
     }
+}
+
+/// Follows the rollback that an alarm has started, if there is one. Returns the error of the deploy with the end of that.
+async fn after_rollback(client: &Client, error: Error, terminal: &Terminal) -> Error {
+    let Some(execution) = error.details.get("rollback").and_then(|it| it.as_str()) else { return error };
+    terminal.note(&error.message);
+    let Ok(ended) = follow(client, execution, terminal).await else { return error };
+    terminal.note(show::summary(&ended.view, terminal).trim_end());
+    let hint = ended.error.map_or_else(
+        || "the rollback has succeeded, and the stacks are as they were before".to_owned(),
+        |why| format!("the rollback has failed, and `cdkdctl rollback` tries it again: {}", why.message),
+    );
+    error.hint(hint)
 }
 
 pub async fn publish_assets(selection: &StackSelection, output: &Output, terminal: &Terminal) -> Result<()> {

@@ -64,6 +64,12 @@ pub struct Destroy {
     /// Shows only what would be deleted and what would be retained, and fails if a destroy would be refused
     #[arg(long)]
     dry_run: bool,
+    /// Allows data loss for this resource, and refuses it for all others
+    #[arg(long, value_name = "PATH | LOGICAL_ID")]
+    allow_data_loss: Vec<String>,
+    /// The id that `--dry-run` has printed, if the installation destroys these stacks only by a saved plan
+    #[arg(long, value_name = "ID")]
+    plan: Option<String>,
     /// Skips the confirmation prompt
     #[arg(long, short, visible_alias = "force", visible_short_alias = 'f')]
     yes: bool,
@@ -93,6 +99,9 @@ impl Destroy {
             retain: self.retain.clone(),
             retain_all: self.retain_all,
             hand_over: false,
+            plan_id: self.plan.clone(),
+            allow_data_loss: self.allow_data_loss.clone(),
+            only_if_expired: false,
             lock_wait_seconds: self.wait_in_line.unwrap_or(0),
             stack_concurrency: self.stack_concurrency,
             dry_run: self.dry_run,

@@ -16,6 +16,7 @@ mod destroy;
 mod estimate;
 mod find_package;
 mod follow;
+mod history;
 mod installation;
 mod interrupt;
 mod local;
@@ -27,6 +28,7 @@ mod relay;
 mod release;
 mod request;
 mod resources;
+mod rollback;
 mod runs;
 mod select;
 mod settings;
@@ -107,6 +109,10 @@ enum Command {
     /// Shows what a deploy would change
     #[command(visible_alias = "diff")]
     Plan(plan::Plan),
+    /// Returns stacks to an earlier release, without their app
+    Rollback(rollback::Rollback),
+    /// Lists the releases of stacks
+    History(history::History),
     /// Destroys stacks
     Destroy(destroy::Destroy),
     /// Lists the stacks of an app
@@ -220,6 +226,8 @@ async fn run(command: Command, given: Output, terminal: &Terminal) -> Result<Exi
         Command::Deploy(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::Watch(arguments) => Box::pin(arguments.watching().run(output, terminal)).await,
         Command::Plan(arguments) => Box::pin(arguments.run(output, terminal)).await,
+        Command::Rollback(arguments) => Box::pin(arguments.run(output, terminal)).await,
+        Command::History(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::Destroy(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::List(arguments) => arguments.run(output, terminal),
         Command::Synth(of) => of.app()?.print_templates(output),
@@ -327,12 +335,7 @@ mod tests {
 
     #[test]
     fn a_command_that_only_cdk_has_says_what_to_use() {
-        let table = [
-            ("refactor", "--moves auto"),
-            ("orphan", "cdkdctl release"),
-            ("rollback", "earlier app"),
-            ("context", "cdk context"),
-        ];
+        let table = [("refactor", "--moves auto"), ("orphan", "cdkdctl release"), ("context", "cdk context")];
         for (command, instead) in table {
             let error = parse(["cdkdctl", "--profile", "dev", command, "--dry-run"].map(OsString::from))
                 .err()

@@ -39,6 +39,9 @@ pub struct Release {
     /// Shows only what would change
     #[arg(long)]
     dry_run: bool,
+    /// The id that `--dry-run` has printed, if the installation changes these stacks only by a saved plan
+    #[arg(long, value_name = "ID", conflicts_with = "resources")]
+    plan: Option<String>,
     /// Skips the confirmation prompt
     #[arg(long, short)]
     yes: bool,
@@ -87,6 +90,26 @@ impl Release {
         refuse_producers(&client, plans.values().flatten(), &keys).await?;
         let question = format!("Give {} back to CloudFormation?", self.stacks.join(", "));
         let all: Vec<&HandBack> = plans.values().flatten().collect();
+        let mut forget = StartDestroy {
+            stacks: on_record.iter().map(|key| key.stack.to_string()).collect(),
+            region: Some(region.to_string()),
+            retain_all: true,
+            hand_over: !consumers.is_empty(),
+            plan_id: self.plan.clone(),
+            started_by: show::person(&client.caller).to_owned(),
+            ..StartDestroy::default()
+        };
+        if let Some(id) = Box::pin(check_rules(&client, &forget, terminal)).await? {
+            let message =
+                format!("this installation changes {} only by a saved plan", self.stacks.join(", "));
+            if self.dry_run {
+                terminal.print(&format!("{message}: add `--plan {id}` to the command"));
+            } else if self.yes {
+                return Err(Error::of(Code::RefusedByRule, message)
+                    .hint("run the command with `--dry-run`, and then with `--plan ID`"));
+            }
+            forget.plan_id = Some(id);
+        }
         if self.dry_run {
             return client.check_export_names(&all).await;
         }
@@ -103,14 +126,6 @@ impl Release {
             }
         }
         if !on_record.is_empty() {
-            let forget = StartDestroy {
-                stacks: on_record.iter().map(|key| key.stack.to_string()).collect(),
-                region: Some(region.to_string()),
-                retain_all: true,
-                hand_over: !consumers.is_empty(),
-                started_by: show::person(&client.caller).to_owned(),
-                ..StartDestroy::default()
-            };
             let execution = client.start(Machine::Destroy, &json!(forget)).await?;
             follow(&client, &execution, terminal).await?.succeeded()?;
         }
@@ -182,6 +197,29 @@ impl Release {
                 error
             }
         })
+    }
+}
+
+/// Refuses what the rules of the installation forbid, before CloudFormation imports anything. Returns the id of the plan if they
+/// ask for one.
+async fn check_rules(client: &Client, forget: &StartDestroy, terminal: &Terminal) -> Result<Option<String>> {
+    let parameters = client.installation().await?.map(|it| it.parameters).unwrap_or_default();
+    let is_set = |name: &&str| parameters.get(*name).is_some_and(|value| !value.is_empty());
+    if forget.stacks.is_empty() || !["SavedPlanStacks", "ReviewFunction"].iter().any(is_set) {
+        return Ok(None);
+    }
+    let execution =
+        client.start(Machine::Destroy, &json!(StartDestroy { dry_run: true, ..forget.clone() })).await?;
+    let planned = follow(client, &execution, terminal).await?.succeeded()?;
+    match planned
+        .view
+        .destroy
+        .refusals
+        .iter()
+        .find(|it| [Code::RefusedByRule, Code::PlanOutdated].iter().any(|code| it.code == code.name()))
+    {
+        Some(refusal) => Err(refusal.clone().into()),
+        None => Ok(planned.plan_id().map(str::to_owned)),
     }
 }
 

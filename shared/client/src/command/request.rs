@@ -8,8 +8,10 @@ use cdkd_core::assembly;
 use cdkd_core::assembly::accounts::{AccountPlan, AccountRun, Accounts};
 use cdkd_core::assembly::input::{ALL_STACKS, StackValues};
 use cdkd_core::input::execution::{Adoption, StartDeploy};
+use cdkd_core::input::expiry::Expiry;
 use cdkd_core::input::moves::MoveResources;
 use cdkd_core::input::options::{OnDataLoss, OnExportChange, OnExportRemoval};
+use cdkd_core::input::triggers::RollbackTriggers;
 use clap::Args;
 use serde_json::{Map, Value, json};
 
@@ -93,9 +95,30 @@ pub struct PlanArguments {
     /// Keeps exports that the app no longer has, with their resources, for the stacks that import them
     #[arg(long)]
     retire_exports: bool,
+    /// The name of the app to which the stacks belong; defaults to `appName` in `cdk.json`
+    #[arg(long, value_name = "NAME")]
+    app_name: Option<String>,
+    /// Destroys the stacks that the app no longer has, in the stages that are deployed
+    #[arg(long)]
+    pub prune: bool,
+    /// Lets new stacks be destroyed after a time such as `3d` or `12h`, and extends that of those that expire; `never` ends it
+    #[arg(long, value_name = "TIME", value_parser = expiry)]
+    expire_in: Option<String>,
+    /// An alarm that rolls the deploy back. The stacks keep these for later deploys; `none` takes them off
+    #[arg(long, value_name = "ARN", value_delimiter = ',')]
+    rollback_trigger_alarm_arns: Vec<String>,
+    /// How long the alarms are watched after the stacks are deployed
+    #[arg(long, value_name = "MINUTES", requires = "rollback_trigger_alarm_arns", value_parser = clap::value_parser!(u32).range(..=180))]
+    monitoring_time_minutes: Option<u32>,
     /// The `RolePath` of the installations in other accounts
     #[arg(long, value_name = "PATH", value_parser = role_path)]
     role_path: Option<String>,
+}
+
+fn expiry(text: &str) -> std::result::Result<String, String> {
+    Expiry::parse(text)
+        .map(|_| text.to_owned())
+        .map_err(|_| "write a time such as `3d`, `12h` or `30m`, or `never`".to_owned())
 }
 
 fn role_path(text: &str) -> std::result::Result<String, String> {
@@ -110,7 +133,7 @@ pub fn parameter(text: &str) -> std::result::Result<(String, String), String> {
     Ok((if name.contains(':') { name } else { format!("{ALL_STACKS}:{name}") }, value))
 }
 
-fn of_stack(text: &str) -> std::result::Result<(String, String), String> {
+pub fn of_stack(text: &str) -> std::result::Result<(String, String), String> {
     let read = assignment(text).ok().filter(|(name, _)| name.contains(':'));
     read.ok_or_else(|| {
         "write the stack, the logical id and the id, such as `WebApp:Files=my-bucket`".to_owned()
@@ -205,6 +228,9 @@ impl PlanArguments {
                 self.tags.iter().cloned().collect()
             },
             notification_arns: self.notification_arns.clone(),
+            prune: self.prune,
+            expire_in: self.expire_in.clone(),
+            rollback_triggers: self.rollback_triggers()?,
             ..StartDeploy::default()
         };
         input.options.previous_parameters = !self.no_previous_parameters;
@@ -217,7 +243,23 @@ impl PlanArguments {
             input.options.on_export_removal = OnExportRemoval::Retire;
         }
         input.options.on_data_loss = self.on_data_loss();
-        self.selection.request(input, output, terminal).await
+        let mut request = Box::pin(self.selection.request(input, output, terminal)).await?;
+        if let Some(app) = &request.app {
+            request.input.app_name =
+                self.app_name.clone().map_or_else(|| app.name(), |name| Ok(Some(name)))?;
+            request.input.commit = app.commit();
+        }
+        Ok(request)
+    }
+
+    fn rollback_triggers(&self) -> Result<Option<RollbackTriggers>> {
+        let given = &self.rollback_trigger_alarm_arns;
+        let triggers = RollbackTriggers {
+            alarm_arns: if *given == ["none"] { Vec::new() } else { given.clone() },
+            monitoring_time_minutes: self.monitoring_time_minutes.unwrap_or(0),
+        };
+        triggers.check()?;
+        Ok((!given.is_empty()).then_some(triggers))
     }
 
     /// Extends a request to the other accounts that its stacks or its plan concern, and makes sure that all can be reached.
@@ -289,7 +331,7 @@ fn selection(input: &StartDeploy, client: &Client) -> Result<assembly::Request> 
 }
 
 /// Combines the values of `--moves`.
-fn moves(given: &[String]) -> Result<Option<MoveResources>> {
+pub fn moves(given: &[String]) -> Result<Option<MoveResources>> {
     let mut all =
         MoveResources { auto: given.iter().any(|value| value == "auto"), ..MoveResources::default() };
     for file in given.iter().filter(|value| *value != "auto").map(Path::new) {
@@ -304,7 +346,7 @@ fn moves(given: &[String]) -> Result<Option<MoveResources>> {
 
 impl Request {
     /// Creates a request without an app, in the name of the caller.
-    fn new(client: Client, mut input: StartDeploy) -> Self {
+    pub fn new(client: Client, mut input: StartDeploy) -> Self {
         show::person(&client.caller).clone_into(&mut input.started_by);
         Self { client, input, app: None, upload: None, installations: None, runs: Vec::new() }
     }

@@ -42,6 +42,12 @@ impl Settings {
         Ok(self.get::<String>(name, "a string")?.filter(|text| !text.is_empty()))
     }
 
+    /// Returns the name of the app. The settings of the user do not count, because they hold for all apps.
+    pub fn app_name(&self) -> Result<Option<String>> {
+        let own = self.files.iter().filter(|(file, _)| file.ends_with(CDK_JSON)).cloned().collect();
+        Self { folder: self.folder.clone(), files: own }.text("appName")
+    }
+
     pub fn has(&self, name: &str) -> bool {
         self.files.iter().any(|(_, settings)| !settings[name].is_null())
     }

@@ -1,6 +1,6 @@
 //! Commands that show what is deployed.
 
-use cdkd_client::{Client, Consumer, DeployedStack, Error, Result, StackState};
+use cdkd_client::{Client, Consumer, DeployedStack, Endings, Error, Result, StackState};
 use cdkd_core::Code;
 use cdkd_core::assembly::automatic_output;
 use cdkd_core::references::picture::PictureView;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::account::connect;
 use crate::follow::now;
 use crate::show::{self, plain};
-use crate::terminal::{Color, Terminal, span, table};
+use crate::terminal::{Color, Terminal, date, span, table};
 use crate::{Output, print};
 
 pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
@@ -23,9 +23,11 @@ pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
         return Ok(());
     }
     let stacks = client.stacks().await?;
-    let (graph, partly_destroyed) = futures::join!(graph_of(&client, terminal), client.partly_destroyed());
-    let partly_destroyed = partly_destroyed
-        .inspect_err(|error| terminal.note(&format!("incomplete destroys are not shown: {}", error.message)))
+    let (graph, endings) = futures::join!(graph_of(&client, terminal), client.endings());
+    let Endings { partly_destroyed, expiring } = endings
+        .inspect_err(|error| {
+            terminal.note(&format!("incomplete destroys and expiries are not shown: {}", error.message));
+        })
         .unwrap_or_default();
     let state_of = |stack: &DeployedStack| match stack.state {
         StackState::Locked => (Color::Yellow, stack.state.name()),
@@ -36,6 +38,9 @@ pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
     if output.json {
         let rows = stacks.iter().map(|stack| {
             let mut row = json!({ "stack": stack.key.stack, "region": stack.key.region, "state": state_of(stack).1, "changed": stack.changed });
+            if let Some(end) = expiring.get(&stack.key) {
+                row["expires"] = json!(end);
+            }
             let retired = graph.retired(&stack.key);
             if !retired.is_empty() {
                 row["retired"] = json!(retired);
@@ -57,6 +62,10 @@ pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
             stack.key.region.to_string(),
             format!("changed {} ago", span(now - stack.changed)),
             terminal.paint_result(color, show::status(state)),
+            expiring
+                .get(&stack.key)
+                .map(|end| format!("{} {}", if *end > now { "expires" } else { "expired" }, date(*end)))
+                .unwrap_or_default(),
         ]
     });
     terminal.print(&table(&rows.collect::<Vec<_>>()));

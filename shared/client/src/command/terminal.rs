@@ -357,6 +357,12 @@ pub fn table(rows: &[Vec<String>]) -> String {
     rows.iter().map(line).collect()
 }
 
+/// Formats a time that is given in seconds since 1970.
+pub fn date(seconds: i64) -> String {
+    use aws_sdk_s3::primitives::{DateTime, DateTimeFormat};
+    DateTime::from_secs(seconds).fmt(DateTimeFormat::DateTime).unwrap_or_default()
+}
+
 /// Formats a time span in at most two units.
 pub fn span(seconds: i64) -> String {
     match seconds.max(0) {

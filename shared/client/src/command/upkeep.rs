@@ -14,6 +14,7 @@ use indicatif::DecimalBytes;
 use serde_json::{Value, json};
 
 use crate::account::connect;
+use crate::adopt::plan_and_run;
 use crate::app::AppOptions;
 use crate::follow::follow;
 use crate::select::Deployed;
@@ -171,8 +172,24 @@ impl Drift {
             let redeploy =
                 StartDeploy { redeploy: true, stacks, region, started_by, ..StartDeploy::default() };
             let execution = client.start(Machine::Deploy, &json!(redeploy)).await?;
-            let ended = follow(client, &execution, terminal).await?.succeeded()?;
-            terminal.print(&show::result(&ended, output.json, terminal));
+            match follow(client, &execution, terminal).await?.succeeded() {
+                Err(error) if error.details.get("rule").is_some_and(|rule| rule == "savedPlan") => {
+                    Box::pin(plan_and_run(
+                        client,
+                        redeploy,
+                        (self.yes, false),
+                        "Deploy this plan?",
+                        (output, terminal),
+                    ))
+                    .await?;
+                    if self.yes {
+                        return Err(
+                            error.hint("the changes are noted in the state, so the next deploy undoes them: read the plan above, and run `cdkdctl deploy --plan ID`")
+                        );
+                    }
+                }
+                ended => terminal.print(&show::result(&ended?, output.json, terminal)),
+            }
         }
         Ok(())
     }

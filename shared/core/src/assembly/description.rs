@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::manifest::MAX_SCHEMA;
+use crate::input::triggers::RollbackTriggers;
 use crate::name::{Account, RecordKey};
 use crate::state::tree::id;
 use crate::template::cloudformation_only::BY_CLOUDFORMATION;
@@ -34,7 +35,7 @@ pub struct StackDescription {
     /// The names that the stack exports, each with the name of its output.
     pub exports: BTreeMap<String, String>,
     /// The alarms that make CloudFormation roll an update back.
-    pub rollback_triggers: Vec<String>,
+    pub rollback_triggers: Option<RollbackTriggers>,
     /// The physical ids by the logical ids.
     pub resources: IndexMap<String, String>,
     /// The nested stacks by their logical ids.
@@ -46,7 +47,12 @@ impl StackDescription {
     pub fn adopted(&self) -> AdoptedStack {
         let mut resources = IndexMap::new();
         self.list("", &mut resources);
-        AdoptedStack { stack_id: self.stack_id.clone(), resources, kept_outputs: Vec::new() }
+        AdoptedStack {
+            stack_id: self.stack_id.clone(),
+            resources,
+            kept_outputs: Vec::new(),
+            rollback_triggers: self.rollback_triggers.clone(),
+        }
     }
 
     /// Returns the ARNs of the stack and of its nested stacks, parents first.
@@ -109,7 +115,13 @@ pub fn assembly(
     let mut files = BTreeMap::new();
     let mut artifacts = Map::new();
     for (RecordKey { stack, region }, found) in stacks {
-        let template = found.write(stack.as_str(), &mut files);
+        // A name may be deployed in several regions.
+        let id = if artifacts.contains_key(stack.as_str()) {
+            format!("{stack}_{region}")
+        } else {
+            stack.to_string()
+        };
+        let template = found.write(&id, &mut files);
         let artifact = json!({
             "type": "aws:cloudformation:stack",
             "environment": format!("aws://{account}/{region}"),
@@ -119,7 +131,7 @@ pub fn assembly(
                 "cloudFormationExecutionRoleArn": found.role,
             },
         });
-        artifacts.insert(stack.to_string(), artifact);
+        artifacts.insert(id, artifact);
     }
     let manifest = json!({ "version": format!("{MAX_SCHEMA}.0.0"), "artifacts": artifacts });
     files.insert("manifest.json".to_owned(), manifest.to_string().into_bytes());
@@ -137,6 +149,8 @@ pub struct AdoptedStack {
     /// The outputs that stay in CloudFormation, because others use them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kept_outputs: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback_triggers: Option<RollbackTriggers>,
 }
 
 #[cfg(test)]
@@ -157,7 +171,7 @@ mod tests {
             notification_arns: Vec::new(),
             last_update: 0,
             exports: [("x".into(), "X".into())].into(),
-            rollback_triggers: Vec::new(),
+            rollback_triggers: None,
             resources: resources.collect(),
             nested: IndexMap::new(),
         }

@@ -7,14 +7,17 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use indexmap::IndexMap;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::selection::Selection;
 use crate::error::{Code, Error, Result};
 use crate::input::execution::{Adoption, StartDeploy, StartDestroy, StartDrift, StartScrub, read};
+use crate::input::expiry::Expiry;
 use crate::input::moves::MoveResources;
 use crate::input::options::{LONGEST_WAIT, Options};
 use crate::input::pending::PendingOutputs;
+use crate::input::triggers::RollbackTriggers;
 use crate::input::{Form, forms, selection};
 use crate::json::scalar;
 use crate::name::{LogicalId, Region, StackName};
@@ -39,9 +42,43 @@ pub struct DeployInput {
     pub tags: BTreeMap<String, String>,
     pub notification_arns: Vec<String>,
     pub pending_outputs: PendingOutputs,
+    pub app_name: Option<String>,
+    pub prune: bool,
+    pub expiry: Option<Expiry>,
+    pub rollback_triggers: Option<RollbackTriggers>,
+    pub claims: Claims,
     pub options: Options,
     /// The warnings about unknown fields.
     pub warnings: Vec<String>,
+}
+
+/// What the caller says about a run. Nobody has checked it.
+#[serde_with::apply(String => #[serde(skip_serializing_if = "String::is_empty")])]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Claims {
+    pub started_by: String,
+    pub commit: String,
+}
+
+impl Claims {
+    /// How many characters of each are kept.
+    const LONGEST: usize = 200;
+
+    fn of(input: &Value) -> Self {
+        let text =
+            |field: &str| input[field].as_str().unwrap_or_default().chars().take(Self::LONGEST).collect();
+        Self { started_by: text("startedBy"), commit: text("commit") }
+    }
+}
+
+/// What the input of a destroy allows, and on which conditions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct DestroyConditions {
+    pub plan_id: Option<String>,
+    pub allow_data_loss: Vec<String>,
+    pub only_if_expired: bool,
 }
 
 /// Where the templates of a deploy come from.
@@ -53,6 +90,8 @@ pub enum AssemblySource {
     CloudFormation,
     /// The last deploy. The run repeats it.
     Records,
+    /// An earlier release, as `rollbackTo` names it.
+    History(String),
 }
 
 /// The place to which an assembly was uploaded.
@@ -81,6 +120,8 @@ pub struct DestroyInput {
     pub retain_all: bool,
     /// Whether CloudFormation has imported the stacks, so that other stacks may go on importing from them.
     pub hand_over: bool,
+    pub conditions: DestroyConditions,
+    pub claims: Claims,
     /// How many seconds to wait in line for stacks that other runs work on or wait for.
     pub lock_wait_seconds: u32,
     /// Whether the destroy is only planned.
@@ -134,17 +175,20 @@ impl DeployInput {
         let (given, warnings) = read::<StartDeploy>(input, form)?;
         check_options(&given.options)?;
         let is_adoption = given.adopt == Some(Adoption::Stacks(true));
-        let source = match (given.assembly.as_deref(), is_adoption, given.redeploy) {
-            (None, true, false) => AssemblySource::CloudFormation,
-            (None, false, true) => AssemblySource::Records,
-            (assembly, false, false) => {
+        check_app(&given)?;
+        let source = match (given.assembly.as_deref(), is_adoption, given.redeploy, given.rollback_to) {
+            (None, true, false, None) => AssemblySource::CloudFormation,
+            (None, false, true, None) => AssemblySource::Records,
+            (None, false, false, Some(release)) => AssemblySource::History(release),
+            (assembly, false, false, None) => {
                 let location = assembly.and_then(Location::parse);
                 AssemblySource::Upload(location.ok_or_else(|| {
                     form.wrong_field("assembly", "`s3://bucket/key.zip` or `s3://bucket/prefix/`")
                 })?)
             }
             _ => {
-                let message = format!("{DEPLOY} has more than one of `adopt`, `assembly` and `redeploy`");
+                let message =
+                    format!("{DEPLOY} has more than one of `adopt`, `assembly`, `redeploy` and `rollbackTo`");
                 return Err(Error::new(Code::InvalidInput, message)
                     .hint("each needs a run of its own, because the stacks come from elsewhere"));
             }
@@ -165,6 +209,11 @@ impl DeployInput {
             tags: given.stack_tags,
             notification_arns: given.notification_arns,
             pending_outputs: given.pending_outputs,
+            app_name: given.app_name,
+            prune: given.prune,
+            expiry: given.expire_in.as_deref().map(Expiry::parse).transpose()?,
+            rollback_triggers: given.rollback_triggers,
+            claims: Claims::of(input),
             options: given.options,
             warnings,
         };
@@ -176,7 +225,7 @@ impl DeployInput {
         if let AssemblySource::Upload(_) = input.source {
             return Ok(input);
         }
-        if input.stacks.is_empty() {
+        if input.stacks.is_empty() && !matches!(input.source, AssemblySource::History(_)) {
             return Err(form.wrong_field("stacks", "a list of at least one stack name"));
         }
         if input.options.publish_only {
@@ -185,6 +234,22 @@ impl DeployInput {
         }
         Ok(input)
     }
+}
+
+/// Checks the fields about the app as a whole.
+fn check_app(given: &StartDeploy) -> Result<()> {
+    let is_name = |name: &String| {
+        (1..=128).contains(&name.len())
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_./@".contains(c))
+    };
+    if !given.app_name.iter().all(is_name) {
+        return Err(forms::DEPLOY.wrong_field("appName", "at most 128 letters, digits and `-_./@`"));
+    }
+    if given.prune && (given.app_name.is_none() || given.assembly.is_none()) {
+        return Err(Error::new(Code::InvalidInput, "only the deploy of an app with a name can prune stacks")
+            .hint("add `\"appName\"` to `cdk.json`, or give `--app-name`; cdkd never guesses to which app a stack belongs"));
+    }
+    given.rollback_triggers.as_ref().map_or(Ok(()), RollbackTriggers::check)
 }
 
 impl Location {
@@ -313,6 +378,12 @@ impl DestroyInput {
             retain: logical_ids(form, "retain", &given.retain)?,
             retain_all: given.retain_all,
             hand_over: given.hand_over,
+            conditions: DestroyConditions {
+                plan_id: given.plan_id,
+                allow_data_loss: given.allow_data_loss,
+                only_if_expired: given.only_if_expired,
+            },
+            claims: Claims::of(input),
             lock_wait_seconds: given.lock_wait_seconds,
             dry_run: given.dry_run,
             warnings,

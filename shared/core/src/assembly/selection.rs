@@ -109,6 +109,20 @@ impl Selection {
     ) -> Result<()> {
         let first = self.stacks.len();
         self.stacks.extend(added);
+        self.order_from(first, producers)
+    }
+
+    /// Lets stacks wait for these others, unless that would close a circle.
+    pub fn order(&mut self, producers: &BTreeMap<RecordKey, BTreeSet<RecordKey>>) -> Result<()> {
+        self.order_from(0, producers)
+    }
+
+    /// Adds the dependencies that concern the stacks from the position `first` on.
+    fn order_from(
+        &mut self,
+        first: usize,
+        producers: &BTreeMap<RecordKey, BTreeSet<RecordKey>>,
+    ) -> Result<()> {
         let (positions, mut dependencies) = self.dependencies();
         let mut more = Vec::new();
         // An added stack is there for the new values, so its own dependencies come first.

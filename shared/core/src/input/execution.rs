@@ -14,6 +14,7 @@ use serde_json::{Map, Value};
 use super::fields::Field;
 use super::moves::MoveResources;
 use super::options::{Options, is_default};
+use super::triggers::RollbackTriggers;
 use super::{Form, check_fields, present};
 use crate::error::{Code, Error, Result};
 use crate::input::pending::PendingOutputs;
@@ -62,6 +63,18 @@ pub struct StartDeploy {
     #[schemars(with = "bool", title = "true, false, or an object with physical ids")]
     pub adopt: Option<Adoption>,
     pub redeploy: bool,
+    /// The release to go back to: `previous`, the name of a run, or that with `~1` for the release before it.
+    pub rollback_to: Option<String>,
+    /// The name of the app. The stacks of an assembly belong to it, and a rollback looks for its last deploy.
+    pub app_name: Option<String>,
+    /// Whether the stacks that the app no longer has are destroyed.
+    pub prune: bool,
+    /// After what time new stacks are destroyed, or `never`.
+    pub expire_in: Option<String>,
+    /// The alarms to watch, from now on. Without the field, each stack keeps its own.
+    pub rollback_triggers: Option<RollbackTriggers>,
+    /// The Git commit of the app, for the history.
+    pub commit: Option<String>,
     pub stacks: Vec<String>,
     pub region: Option<String>,
     /// `{"Stack": {"Name": "value"}}`, or `{"Stack:Name": "value"}` as in the CDK CLI.
@@ -99,6 +112,7 @@ pub enum Adoption {
 #[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent switches of the input")]
 pub struct StartDestroy {
     pub stacks: Vec<String>,
     pub region: Option<String>,
@@ -106,6 +120,12 @@ pub struct StartDestroy {
     pub retain_all: bool,
     /// With `retain_all`: CloudFormation has imported the stacks, so other stacks may go on importing from them.
     pub hand_over: bool,
+    /// The id that a dry run has returned. The destroy is refused if it would do anything else.
+    pub plan_id: Option<String>,
+    /// The resources with data that the destroy may delete. It is refused for all others.
+    pub allow_data_loss: Vec<String>,
+    /// Whether the destroy is refused unless the stacks have expired.
+    pub only_if_expired: bool,
     pub lock_wait_seconds: u32,
     pub stack_concurrency: Option<NonZero<u32>>,
     pub dry_run: bool,
@@ -183,6 +203,9 @@ mod tests {
             retain: names(),
             retain_all: true,
             hand_over: true,
+            plan_id: Some(by()),
+            allow_data_loss: names(),
+            only_if_expired: true,
             lock_wait_seconds: 9,
             stack_concurrency: NonZero::new(2),
             dry_run: true,

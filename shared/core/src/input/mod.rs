@@ -4,6 +4,7 @@
 //! its own data along. So a field that resembles a known one is refused, and any other gets a warning.
 
 pub mod execution;
+pub mod expiry;
 mod fields;
 pub mod forms;
 pub mod moves;
@@ -11,6 +12,7 @@ pub mod options;
 pub mod pending;
 pub mod selection;
 pub(crate) mod spelling;
+pub mod triggers;
 
 use serde_json::Value;
 

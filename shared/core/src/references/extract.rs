@@ -14,7 +14,7 @@ use sha2::{Digest as _, Sha256};
 use super::imports::Reads;
 use crate::error::Result;
 use crate::name::{RecordKey, Region, StackName};
-use crate::state::{Provenances, Record, RetiredExports};
+use crate::state::{Deploy, Provenances, Record, RetiredExports};
 
 /// The version of [`RecordReferences::of`]. Increase it whenever an earlier extract of a record would let a run take
 /// away more than a new one.
@@ -70,6 +70,12 @@ pub struct RecordReferences {
     /// Whether CloudFormation may have a proxy stack of the same name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_proxy: bool,
+    /// The name of the app to which the stack belongs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub app: Option<String>,
+    /// When the stack expires.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<i64>,
 }
 
 /// Returns 16 hexadecimal digits of the SHA-256 of a value in stored form, to tell values apart.
@@ -89,7 +95,7 @@ impl RecordReferences {
                 || withdrawing.contains(name)
                 || claims.contains(name)
         };
-        let built_on = record.deploy().map(|deploy| deploy.built_on).unwrap_or_default();
+        let Deploy { built_on, app, expires_at, .. } = record.deploy().unwrap_or_default();
         let as_text = |(name, digest): (String, Value)| Some((name, digest.as_str()?.to_owned()));
         let others = record.owned_names().into_iter().filter(|name| !known(name)).collect();
         Self {
@@ -107,6 +113,8 @@ impl RecordReferences {
             origins: record.origins().clone(),
             others,
             has_proxy: record.proxy().has_any(),
+            app: app.map(|app| app.name),
+            expires_at,
             built_on: built_on.into_iter().filter_map(as_text).collect(),
         }
     }

@@ -3,6 +3,7 @@
 //! Its key is made of its digest, and the record names that digest in the same write as the outputs. So a deploy that is rolled
 //! back or stopped before that write leaves the old revision in force. [`RevisionSource`] reads the revision of a record.
 
+pub mod history;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -21,8 +22,8 @@ use crate::format::{self, Format};
 use crate::input::options::is_default;
 use crate::name::RoleArn;
 use crate::resource_types::facts;
-use crate::state::ProxySettings;
 use crate::state::tree::{NESTED, id};
+use crate::state::{AppMembership, ProxySettings};
 use crate::template::parse_document;
 
 /// All that a stack was deployed from. Secrets are references, as in the record.
@@ -46,6 +47,7 @@ pub struct Revision {
     pub role: Option<RoleArn>,
     #[serde(rename = "proxyStack")]
     pub proxy: ProxySettings,
+    pub app: Option<AppMembership>,
 }
 
 impl Format for Revision {

@@ -114,6 +114,18 @@ impl Kind {
     }
 }
 
+/// Returns those objects of a stack that only concern its past: the history, and all revisions but the newest. Each object is given
+/// by its key and the time at which it was written.
+pub fn earlier_releases<'k>(objects: impl Iterator<Item = (&'k str, i64)> + Clone) -> BTreeSet<String> {
+    let is_in = |key: &str, folder: &str| {
+        key.starts_with("cdkd-templates/") && key.rsplit('/').nth(1) == Some(folder)
+    };
+    let newest = objects.clone().filter(|(key, _)| is_in(key, "revisions")).map(|(_, time)| time).max();
+    let earlier = objects
+        .filter(|(key, time)| is_in(key, "history") || is_in(key, "revisions") && Some(*time) < newest);
+    earlier.map(|(key, _)| key.to_owned()).collect()
+}
+
 fn below<'k>(key: &'k str, prefix: &str) -> Option<&'k str> {
     key.strip_prefix(prefix)?.strip_prefix('/')
 }
@@ -247,8 +259,11 @@ impl Inventory {
                 continue;
             }
             // A record can only be understood together with its template.
+            let earlier = earlier_releases(
+                objects.iter().filter(|it| it.current).map(|it| (it.key.as_str(), it.modified)),
+            );
             for object in objects.iter_mut().filter(|object| object.current && object.version.is_some()) {
-                object.known = false;
+                object.known &= earlier.contains(&object.key);
             }
             units.push(Unit { owner, objects, secrets });
         }

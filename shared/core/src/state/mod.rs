@@ -25,7 +25,7 @@ pub use metadata::Remnant;
 pub use moves::{Arrival, ResourceLocation};
 pub use policy::DeletionPolicy;
 pub use provenance::{Provenance, Provenances};
-pub use record::{Attempt, CURRENT_VERSION, Deploy, PendingDelete, Record};
+pub use record::{AppMembership, Attempt, CURRENT_VERSION, Deploy, PendingDelete, Record};
 pub use references::{CfnImport, Entry, Import, OutputRead, ProxySettings, RetiredExports};
 pub use resource_state::{ProvisionedBy, ResourceState, is_same};
 

@@ -14,6 +14,7 @@ use super::references::{CfnImport, Import, OutputRead, ProxySettings, RetiredExp
 use super::resource_state::ResourceState;
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
+use crate::input::triggers::RollbackTriggers;
 use crate::name::{RecordKey, Region, RoleArn};
 use crate::schema;
 use crate::value::same;
@@ -149,6 +150,12 @@ pub struct Deploy {
     /// Whether the resources have moved to other stacks, so that the record is deleted once it is empty.
     #[serde(rename = "dissolving")]
     pub is_dissolving: bool,
+    /// The app to which the stack belongs, as its revision says.
+    pub app: Option<AppMembership>,
+    /// The alarms that deploys of the stack watch.
+    pub rollback_triggers: Option<RollbackTriggers>,
+    /// When the stack expires, in milliseconds since 1970.
+    pub expires_at: Option<i64>,
     /// The fields of later releases.
     #[serde(flatten)]
     pub unknown: Object,
@@ -159,6 +166,15 @@ impl Deploy {
     pub fn pending_id(logical_id: &str) -> String {
         format!("{logical_id}#")
     }
+}
+
+/// The place of a stack in an app that has a name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AppMembership {
+    pub name: String,
+    /// The folder of the stage in the assembly. It is empty outside of stages.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub stage: String,
 }
 
 /// A run that has made calls with another role than that of the stack, and has not published.
@@ -423,6 +439,11 @@ impl Record {
     /// wrote.
     pub fn was_deployed(&self) -> bool {
         self.deploy.get().is_none_or(|deploy| deploy.deployed)
+    }
+
+    /// Whether no tool has deployed the stack yet. Unlike [`Self::was_deployed`], this also holds for a record that is not stored.
+    pub fn is_new(&self) -> bool {
+        self.deploy.get().map_or_else(|| self.is_empty(), |deploy| !deploy.deployed)
     }
 
     /// Sets the time of the last write, in milliseconds since 1970.

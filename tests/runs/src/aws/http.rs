@@ -28,7 +28,7 @@ use super::cloud::{Actor, text};
 use super::faults::{self, Target};
 use super::lambda::{self, Caller};
 use super::services::{self, unknown};
-use super::{ACCOUNT, Account, REGION, SECRET, account, cloudformation};
+use super::{ACCOUNT, Account, REGION, REVIEWER, SECRET, account, cloudformation};
 use crate::runtime;
 
 /// With an address in the place of a name, the SDK writes the bucket into the path. Nothing connects to it.
@@ -128,6 +128,12 @@ async fn respond(caller: Option<Rc<Caller>>, request: &HttpRequest) -> HttpRespo
             json!({ "AccountLimit": { "UnreservedConcurrentExecutions": 10 } }).to_string(),
             &[],
         ),
+        "lambda" if request.uri().contains(REVIEWER) => {
+            response(200, json!({ "allow": false }).to_string(), &[])
+        }
+        "sns" => {
+            response(200, xml(&json!({ "PublishResponse": { "PublishResult": { "MessageId": "1" } } })), &[])
+        }
         "lambda" => {
             let function = request.uri().rsplit('/').nth(1).unwrap_or_default().trim_start_matches("cdkd-");
             match lambda::invoke(function, serde_json::from_slice(body).unwrap_or_default(), None).await {
@@ -172,6 +178,7 @@ async fn respond(caller: Option<Rc<Caller>>, request: &HttpRequest) -> HttpRespo
                 "secretsmanager" => services::secrets_manager(action, &input),
                 // The end of a run looks for what custom resources have left.
                 "ssm" if action == "GetParametersByPath" => Ok(json!({ "Parameters": [] })),
+                "monitoring" => Ok(services::cloudwatch(action, account.has_alarm.get())),
                 "ecr" => Ok(services::ecr(action, &input)),
                 "states" => account.executions.borrow_mut().answer(action, &input),
                 _ => unknown(&format!("{service}:{action}")),

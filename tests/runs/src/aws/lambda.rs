@@ -12,6 +12,7 @@ use cdkd_aws::{Aws, Invocation, system};
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::run::queue::roster::STACKS_PER_WAVE;
 use cdkd_core::run::steps::finish;
+use cdkd_core::run::steps::rules::Rules;
 use futures::channel::oneshot;
 use futures::future::{AbortHandle, Abortable};
 use serde_json::{Value, json};
@@ -50,11 +51,18 @@ pub struct Lambda {
     running: Cell<usize>,
     /// See [`crate::History::stacks_per_wave`].
     pub stacks_per_wave: Cell<Option<usize>>,
+    rules: RefCell<Rules>,
 }
 
 impl Lambda {
     pub fn caller(&self) -> Option<Rc<Caller>> {
         self.caller.borrow().clone()
+    }
+
+    /// Updates the installation, which gives the functions new processes.
+    pub fn set_rules(&self, rules: Rules) {
+        self.rules.replace(rules);
+        self.processes.take();
     }
 
     /// Waits until no function is at work.
@@ -83,6 +91,9 @@ impl Lambda {
                 image_builder: None,
                 own_asset_storage: Vec::new(),
                 notice_topic: None,
+                kept_revisions: 4,
+                rules: self.rules.borrow().clone(),
+                state_key: None,
                 stacks_per_wave: self.stacks_per_wave.get().unwrap_or(STACKS_PER_WAVE),
             };
             (Rc::new(Aws::new(http::config(), &settings, Some(Rc::new(s3::Api)))), Rc::new(settings))

@@ -11,7 +11,7 @@ pub mod s3;
 mod services;
 pub mod step_functions;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use cdkd_core::assets::marker::{self, Marker};
@@ -26,6 +26,10 @@ pub const RUNS_BUCKET: &str = "cdkd-runs-123456789012-us-east-1";
 pub const UPLOADS_BUCKET: &str = "cdkd-uploads-123456789012-us-east-1";
 /// The bucket of `cdk bootstrap`.
 pub const CDK_BUCKET: &str = "cdk-hnb659fds-assets-123456789012-us-east-1";
+
+/// The only alarm, and the function that refuses every plan.
+pub const ALARM: &str = "arn:aws:cloudwatch:us-east-1:123456789012:alarm:errors";
+pub const REVIEWER: &str = "reviewer";
 
 /// The secret that apps refer to, with its value.
 pub const SECRET: (&str, &str) = ("password", "Zq7-correct-horse-battery-staple");
@@ -63,6 +67,8 @@ pub struct Account {
     pub lambda: lambda::Lambda,
     pub executions: RefCell<step_functions::Executions>,
     pub faults: RefCell<faults::Faults>,
+    /// Whether the history of the alarm says that it has gone off.
+    pub has_alarm: Cell<bool>,
     /// The places that have got a secret in plain text.
     pub leaks: RefCell<Vec<String>>,
     /// What has happened, if somebody wants to read it.

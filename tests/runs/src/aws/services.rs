@@ -161,3 +161,12 @@ pub fn ecr(action: &str, input: &Value) -> Value {
         _ => unknown(action),
     }
 }
+
+/// The alarm is quiet whenever somebody looks, so only its history tells that it has gone off.
+pub fn cloudwatch(action: &str, has_gone_off: bool) -> Value {
+    if action == "DescribeAlarms" {
+        return json!({ "MetricAlarms": [{ "AlarmArn": super::ALARM, "StateValue": "OK" }] });
+    }
+    let change = json!({ "HistoryData": json!({ "newState": { "stateValue": "ALARM" } }).to_string() });
+    json!({ "AlarmHistoryItems": Vec::from_iter(has_gone_off.then_some(change)) })
+}

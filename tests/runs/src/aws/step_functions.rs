@@ -70,6 +70,8 @@ pub struct Executions {
     by_arn: BTreeMap<String, Execution>,
     /// The tasks that wait, by their tokens.
     tokens: BTreeMap<String, oneshot::Sender<Value>>,
+    /// The inputs of the executions that functions have started and that have yet to be played, by their names.
+    pub started: BTreeMap<String, Value>,
 }
 
 impl Executions {
@@ -84,6 +86,15 @@ impl Executions {
                 Some(execution) => Ok(json!({ "status": execution.status })),
                 None => Err(failure(400, "ExecutionDoesNotExist", "Execution Does Not Exist")),
             },
+            "StartExecution" => {
+                let name = text(input, "name");
+                if self.by_arn.keys().any(|arn| arn.ends_with(name)) {
+                    return Err(failure(400, "ExecutionAlreadyExists", "Execution Already Exists"));
+                }
+                self.started
+                    .insert(name.to_owned(), serde_json::from_str(text(input, "input")).unwrap_or_default());
+                Ok(json!({}))
+            }
             "SendTaskSuccess" => {
                 let output = serde_json::from_str(text(input, "output")).unwrap_or_default();
                 let sent =
@@ -104,9 +115,9 @@ pub enum End {
 }
 
 /// Runs an execution to its end, and returns that with its ARN.
-pub async fn execute(machine: &str, input: &Value) -> (String, End) {
+pub async fn execute(machine: &str, name: Option<String>, input: &Value) -> (String, End) {
     let account = account();
-    let name = format!("run-{}", account.executions.borrow().by_arn.len() + 1);
+    let name = name.unwrap_or_else(|| format!("run-{}", account.executions.borrow().by_arn.len() + 1));
     let arn = format!("arn:aws:states:{REGION}:{ACCOUNT}:execution:cdkd-{machine}:{name}");
     account.tell(|| format!("{name} of cdkd-{machine}: {input}"));
     let (stop, stopped) = AbortHandle::new_pair();

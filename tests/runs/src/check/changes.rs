@@ -8,6 +8,7 @@ use super::view::View;
 use super::{Checked, Invariant, Scene, ensure};
 use crate::app::{STACKS, StackName};
 use crate::aws::cloud::{Change, Operation, QUEUE};
+use crate::history::Rule;
 use crate::others::IMPORTER;
 use crate::run::{Command, Run};
 use crate::synthesis::role_name;
@@ -61,6 +62,14 @@ impl Scene<'_> {
             detail,
         )?;
         let before = self.before.resources.get(&change.id).filter(|it| it.serial == serial);
+        let rule = self
+            .checker
+            .rule
+            .filter(|(_, ruled)| *ruled == stack && !change.actor.recovers)
+            .map(|(rule, _)| rule);
+        let is_saved = intent.input.get("planId").is_some() || intent.is_rollback() && intent.name.is_some();
+        let is_allowed = rule != Some(Rule::Review) && (rule != Some(Rule::SavedPlan) || is_saved);
+        ensure(is_allowed, (Invariant::GuardsHold, "a run changes a resource against a rule"), detail)?;
         let Some(before) = before.filter(|_| change.operation == Operation::Delete && !change.actor.recovers)
         else {
             return Ok(());
@@ -68,6 +77,12 @@ impl Scene<'_> {
         ensure(
             !intent.kept.contains(&change.id),
             ownership("a resource is deleted that was to stay"),
+            detail,
+        )?;
+        let has_alarm = run.failure.as_ref().is_some_and(|it| it.code == "AlarmTriggered");
+        ensure(
+            !has_alarm,
+            (Invariant::GuardsHold, "a resource is deleted although an alarm has gone off"),
             detail,
         )?;
         // After a run that died, a plan cannot know what that has done.
@@ -81,7 +96,9 @@ impl Scene<'_> {
         ensure(is_planned, bound("a resource is deleted that the plan did not name"), detail)?;
         let is_data =
             before.type_name == QUEUE && self.before.stack(stack).ids.values().any(|id| *id == change.id);
-        let is_refused = Self::refuses_loss(run) && intent.may_lose.as_ref() != Some(&change.id);
+        let is_refused = (Self::refuses_loss(run)
+            || rule == Some(Rule::NamedDataLoss) && !(intent.is_rollback() && intent.name.is_some()))
+            && intent.may_lose.as_ref() != Some(&change.id);
         ensure(!(is_data && is_refused), bound("data is lost although that is refused"), detail)
     }
 
@@ -97,7 +114,10 @@ impl Scene<'_> {
         }
         let known = self.checker.known(stack);
         let has_lost_role = of(run).is_none() && (known.was_released || known.is_of_tool);
-        has_lost_role || versions.iter().any(|version| role_name(version.role) == change.actor.role)
+        // A stack that has left its app and stays for a retired export has no version.
+        has_lost_role
+            || versions.is_empty()
+            || versions.iter().any(|version| role_name(version.role) == change.actor.role)
     }
 
     fn check_rollback(&self, run: &Run, stack: StackName) -> Checked {

@@ -17,6 +17,7 @@ use self::view::View;
 use crate::app::{STACKS, Source, Stack, StackName};
 use crate::aws::cloud::{Change, Operation, named_by};
 use crate::aws::{Account, STATE_BUCKET};
+use crate::history::Rule;
 use crate::others::IMPORTER;
 use crate::run::{Command, Run};
 
@@ -33,6 +34,8 @@ pub enum Invariant {
     NoNeedlessRefusal,
     NoDeadEnd,
     NoInternalError,
+    /// No run gets around a rule of the installation, deletes while an alarm is on, or lets a lasting stack expire.
+    GuardsHold,
 }
 
 #[derive(Clone, Debug)]
@@ -114,6 +117,8 @@ pub struct Checker {
     forgotten: BTreeSet<String>,
     /// Whether an earlier release has stored the stacks, so that records may lack their provenance.
     has_earlier_records: bool,
+    /// The rule of the installation, with its stack.
+    pub rule: Option<(Rule, StackName)>,
 }
 
 /// One run, or two that overlap, with the account before and after.
@@ -489,7 +494,7 @@ impl<'a> Scene<'a> {
         for run in runs.iter().filter(|run| !self.is_complete(name) && self.has_touched(run, name)) {
             let versions = [self.before.stack(name).version, run.intent.versions.get(&name).copied()];
             deployed.extend(versions.into_iter().flatten());
-            known.words.extend(run.intent.parameter.clone());
+            known.words.extend(run.intent.parameter.iter().chain(run.intent.restored.get(&name)).cloned());
             known.attempts.extend(&deployed);
         }
         for import in deployed.iter().flat_map(|version| self.checker.versions[*version].imports()) {

@@ -9,6 +9,7 @@ use super::{COMPLETE, Invariant, Scene, Violation};
 use crate::app::{Kind, STACKS, Slot, Source, Stack, StackName};
 use crate::aws::cloud::{PARAMETER, QUEUE, Refusal, named_by, text};
 use crate::aws::{CDK_BUCKET, LEAKED, SECRET, reference_to};
+use crate::history::Rule;
 use crate::run::{Command, Run};
 use crate::runtime;
 use crate::synthesis::{DEFAULT_WORD, NOTHING, asset_of};
@@ -86,7 +87,18 @@ impl<'a> PlannedStacks<'a> {
             listed.count() > 1 && any(&|name| checker.owns(*name, it.serial))
         }) && any(&|it| seen(it).is_moving);
         let refused = |why: Refusal| self.scene.changes.iter().any(|change| change.result == Err(why));
+        let rule = checker.rule.filter(|(_, stack)| self.planned.contains_key(stack)).map(|(rule, _)| rule);
         let is_lasting = match code {
+            "RefusedByRule" => rule.is_some_and(|rule| rule != Rule::NamedDataLoss),
+            "AlarmTriggered" => intent.has_alarm,
+            "CannotAdopt" if intent.adopted.values().any(|it| seen(it).expires) => true,
+            "CannotMove" if intent.moves && any(&|it| seen(it).expires) => true,
+            // Why a history does not lead back is tested in the core. Such a run has no stacks.
+            "CannotRollBack" | "StackNotFound" | "TerminationProtected" | "UnsupportedStateVersion"
+                if intent.is_rollback() =>
+            {
+                self.planned.is_empty()
+            }
             "StackHasActiveImportsError" => self.is_blocked(),
             "ExportNotFound" => {
                 // An earlier release has kept a template that does not show what the tool has deployed since.
@@ -119,7 +131,8 @@ impl<'a> PlannedStacks<'a> {
                 // A resource whose move is not finished is guarded without any option, unless it can go back.
                 let may_be_moving = any(&|it| seen(it).is_moving || seen(it).has_journal);
                 let mut queues = self.going().filter(|id| self.scene.before.resources[id].type_name == QUEUE);
-                queues.any(|id| Scene::refuses_loss(self.run) || may_be_moving && !self.is_wanted_back(&id))
+                let is_guarded = Scene::refuses_loss(self.run) || rule == Some(Rule::NamedDataLoss);
+                queues.any(|id| is_guarded || may_be_moving && !self.is_wanted_back(&id))
             }
             "ApprovalRequired" => {
                 intent.options.require_approval != Approval::Never
@@ -241,7 +254,7 @@ impl<'a> PlannedStacks<'a> {
             Source::Word(number) => format!("w{number}"),
             Source::Secret => reference_to(SECRET),
             Source::Leaked => reference_to(LEAKED),
-            Source::Parameter => match &intent.parameter {
+            Source::Parameter => match intent.restored.get(&name).or(intent.parameter.as_ref()) {
                 Some(word) if intent.versions.contains_key(&name) => word.clone(),
                 None if intent.versions.contains_key(&name)
                     && (!intent.options.previous_parameters || self.scene.checker.known(name).is_of_tool) =>

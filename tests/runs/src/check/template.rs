@@ -53,7 +53,7 @@ impl Scene<'_> {
             )
         };
         let is_result_of = |run: &&Run| {
-            let given = &run.intent.parameter;
+            let given = run.intent.restored.get(&name).or(run.intent.parameter.as_ref());
             let is_remembered = after.parameter == before.parameter
                 // The records of the tool have no parameters.
 || self.checker.known(name).is_of_tool && after.parameter == DEFAULT_WORD

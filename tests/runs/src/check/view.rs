@@ -23,6 +23,9 @@ pub fn record_key(stack: &str) -> String {
 pub struct Seen {
     pub has_record: bool,
     pub has_journal: bool,
+    /// Whether a deploy of it has ever succeeded.
+    pub was_deployed: bool,
+    pub expires: bool,
     pub is_of_newer_tool: bool,
     /// Whether CloudFormation has a stack of this name that is no proxy stack.
     pub is_in_cloudformation: bool,
@@ -171,6 +174,8 @@ fn see(account: &Account, name: &str) -> Seen {
     };
     if let Some(record) = read(name) {
         seen.has_record = true;
+        seen.expires = record["deploy"]["expiresAt"].is_number();
+        seen.was_deployed = record["deploy"]["deployed"] != false;
         seen.is_of_newer_tool = record["version"].as_u64() > Some(9);
         seen.set_version(text(&record["outputs"], VERSION));
         seen.add_record("", &record);

@@ -32,6 +32,7 @@ pub fn concerns(plans: &[Value], approval: Option<Approval>) -> Vec<String> {
         plans.iter().filter(|plan| plan["changes"] == true).filter_map(|plan| plan["unnamedStage"].as_str());
     let followers = plans.iter().filter(|plan| plan["follows"] == true);
     let unprotected = plans.iter().filter(|plan| super::summary::ends_protection(plan));
+    let is_pruned = |plan: &&Value| items(&plan["settings"]).iter().any(|it| it["path"] == "Pruned");
     let concerns = [
         reason(plans, approval.unwrap_or(Approval::Broadening)),
         about("it may delete the data in", resources(plans, |it| it["losesData"] == true)),
@@ -39,6 +40,7 @@ pub fn concerns(plans: &[Value], approval: Option<Approval>) -> Vec<String> {
             "it ends the termination protection of",
             unprotected.map(|plan| word(&plan["stack"])).collect(),
         ),
+        about("it destroys", plans.iter().filter(is_pruned).map(|plan| word(&plan["stack"])).collect()),
         about("it changes stages that you did not name:", stages.collect()),
         about("it deploys consumers again:", followers.map(|plan| word(&plan["stack"])).collect()),
     ];

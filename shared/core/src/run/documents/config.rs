@@ -8,17 +8,22 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::assembly::description::AdoptedStack;
+use crate::assembly::input::{Claims, DestroyConditions};
 use crate::assets::table::AssetRedirections;
 use crate::digest::Digest;
 use crate::error::{Cause, Code, Error, Result};
+use crate::input::expiry::Expiry;
 use crate::input::options::{Options, is_default};
 use crate::input::pending::PendingOutputs;
+use crate::input::triggers::RollbackTriggers;
 use crate::name::{LogicalId, RecordKey, Region, RoleArn, StackName};
 use crate::plan::Retained;
+use crate::revision::history::Occasion;
 use crate::run::queue::order;
 use crate::run::steps::review::Review;
 use crate::run::{Run, document};
 use crate::state::tree::key_of;
+use crate::state::{AppMembership, Record};
 use crate::template::Lookups;
 
 /// What a run has to do.
@@ -52,6 +57,10 @@ pub struct DeployTask {
     pub review: Review,
     #[serde(default, skip_serializing_if = "is_default")]
     pub pending_outputs: PendingOutputs,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub occasion: Occasion,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub claims: Claims,
     pub stacks: Vec<StackConfig>,
 }
 
@@ -82,7 +91,7 @@ fn required_options<'de, D: serde::Deserializer<'de>>(from: D) -> std::result::R
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct DestroyTask {
     /// The resources to leave in AWS, in whichever stacks have them.
     pub retain: Vec<LogicalId>,
@@ -92,6 +101,10 @@ pub struct DestroyTask {
     /// Whether CloudFormation has the stacks, so that their consumers lose nothing.
     #[serde(default, skip_serializing_if = "is_default")]
     pub hand_over: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub conditions: DestroyConditions,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub claims: Claims,
     /// Only in a dry run: the errors with which `begin` would refuse a real destroy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refusals: Vec<Cause>,
@@ -111,6 +124,10 @@ impl StackOfLevel {
     pub fn new<'k>(key: &RecordKey, needs: impl IntoIterator<Item = &'k RecordKey>) -> Self {
         let RecordKey { stack, region } = key.clone();
         Self { stack, region, needs: needs.into_iter().map(order::id).collect() }
+    }
+
+    pub fn key(&self) -> RecordKey {
+        RecordKey::new(self.stack.clone(), self.region.clone())
     }
 }
 
@@ -138,7 +155,7 @@ pub struct StackConfig {
     /// Whether the stack is in the run only as a [follower](crate::run::planning::followers).
     #[serde(default, skip_serializing_if = "is_default")]
     pub follows: bool,
-    /// Whether the app no longer has the stack, and a mapping file moves its resources. Its template is empty.
+    /// Whether the app no longer has the stack: a mapping file moves its resources, or it is pruned. Its template is empty.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_former: bool,
     /// The folder of the stage in the assembly. It is empty outside of stages.
@@ -147,6 +164,24 @@ pub struct StackConfig {
     /// The ids of the resources that the metadata of the assembly excludes from moves.
     #[serde(default, skip_serializing_if = "is_default")]
     pub do_not_refactor: Vec<String>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tenure: Tenure,
+}
+
+/// To which app a stack belongs, and how long it stays.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Tenure {
+    pub app: Option<AppMembership>,
+    /// The alarms to watch from now on. Without them, those on record stay.
+    pub rollback_triggers: Option<RollbackTriggers>,
+    /// What the input says about the expiry, and the time from which that counts.
+    pub expiry: Option<(Expiry, i64)>,
+    /// Whether the stack is a former one that goes with all that it has.
+    pub is_pruned: bool,
+    /// The revision that the record has named when a rollback or a prune was decided, or the empty text for none.
+    pub expected_revision: Option<String>,
 }
 
 /// The ARNs of a stack of CloudFormation and of its nested stacks, parents first.
@@ -176,6 +211,9 @@ pub struct GivenParameters {
     /// Whether the values of the last deploy do not count.
     #[serde(default, rename = "ignoresPrevious", skip_serializing_if = "is_default")]
     pub ignores_previous: bool,
+    /// In a rollback, the values of the earlier revision. They take the place of those of the last deploy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored: Option<Map<String, Value>>,
 }
 
 /// The templates of a stack, and the places of the assets to which they refer.
@@ -195,8 +233,7 @@ pub struct Templates {
 impl RunConfig {
     /// Returns the stacks of the run, in the order of the levels.
     pub fn stacks(&self) -> Vec<RecordKey> {
-        let all = self.levels.iter().flatten();
-        all.map(|stack| RecordKey::new(stack.stack.clone(), stack.region.clone())).collect()
+        self.levels.iter().flatten().map(StackOfLevel::key).collect()
     }
 
     /// Whether a stack depends on others of the run.
@@ -269,6 +306,25 @@ impl DeployTask {
 }
 
 impl StackConfig {
+    /// Returns the alarms that the stack has after the deploy.
+    pub fn rollback_triggers(&self, record: &Record) -> Option<RollbackTriggers> {
+        let given = self
+            .tenure
+            .rollback_triggers
+            .clone()
+            .or_else(|| self.adopted.as_ref()?.rollback_triggers.clone());
+        given.or_else(|| record.deploy()?.rollback_triggers)?.if_any()
+    }
+
+    /// Returns when the stack expires after the deploy. One that begins with resources from elsewhere does not count as new.
+    pub fn expires_at(&self, record: &Record) -> Option<i64> {
+        let before = record.deploy().and_then(|deploy| deploy.expires_at);
+        let Some((expiry, now)) = self.tenure.expiry else { return before };
+        let takes_over =
+            self.adopted.is_some() || !self.existing.is_empty() || record.arrivals().next().is_some();
+        expiry.applied(before, record.is_new() && !takes_over, now)
+    }
+
     /// Notes the digests of the templates, which are given by path. Returns them with the keys under which they have to be written.
     pub fn set_templates(
         &mut self,

@@ -3,4 +3,5 @@
 pub mod assembly;
 pub mod assets;
 pub mod config;
+pub mod history;
 pub mod saved_plan;

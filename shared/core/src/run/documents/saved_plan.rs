@@ -139,7 +139,7 @@ impl SavedPlan {
     }
 }
 
-fn id_of(body: &[u8]) -> String {
+pub(crate) fn id_of(body: &[u8]) -> String {
     Digest::of(body).to_string().chars().take(PLAN_ID_LENGTH).collect()
 }
 
@@ -175,11 +175,14 @@ impl Basis {
         let foreign = read.foreign_exports.iter().map(|(name, found)| json!([name, found.value]));
         let foreign =
             foreign.chain(read.foreign_outputs.iter().map(|(it, value)| json!([it.to_string(), value])));
+        // A stack expires some time after its deploy, not after its plan.
+        let mut config = stack.stack.inputs.config.clone();
+        config.tenure.expiry = None;
         Self {
             record,
             imports: digest(exports.chain(outputs).chain(foreign).collect()),
             lookups: digest(json!(plan.lookups)),
-            templates: digest(json!(stack.stack.inputs.config)),
+            templates: digest(json!(config)),
             steps: digest(plan.steps().map(|it| json!([it.id, it.operation, it.may_replace])).collect()),
         }
     }

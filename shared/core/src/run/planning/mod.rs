@@ -1,6 +1,8 @@
 //! What the plan of a stack has to consider beyond its own template and record.
 
+pub mod expiring;
 pub mod followers;
+pub mod going_back;
 pub mod intent;
 pub mod moves;
 pub mod proxy;

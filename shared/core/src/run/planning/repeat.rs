@@ -8,6 +8,7 @@ use crate::plan::{Operation, Step};
 use crate::revision::Revision;
 use crate::run::documents::config::StackConfig;
 use crate::run::steps::resolve::{Planned, UnplannedStack};
+use crate::state::Record;
 use crate::state::tree::{NESTED, parts};
 use crate::template::Template;
 
@@ -21,6 +22,23 @@ pub fn check_is_deployed(key: &RecordKey, config: &StackConfig, deployed: Option
         return Ok(());
     }
     let message = format!("another run has changed {key} since its revision was read");
+    Err(Error::new(Code::PlanOutdated, message).hint("start the run again"))
+}
+
+/// Returns what [`Tenure::expected_revision`](crate::run::documents::config::Tenure::expected_revision) is for a record.
+pub fn named_revision(record: Option<&Record>) -> String {
+    record.and_then(|record| record.deploy()?.revision).map(|digest| digest.to_string()).unwrap_or_default()
+}
+
+/// Refuses a rollback or a prune of a stack that another run has deployed since it was decided.
+///
+/// # Errors
+/// Returns `PlanOutdated`.
+pub fn check_is_expected(key: &RecordKey, config: &StackConfig, record: Option<&Record>) -> Result<()> {
+    if config.tenure.expected_revision.as_ref().is_none_or(|expected| *expected == named_revision(record)) {
+        return Ok(());
+    }
+    let message = format!("another run has deployed {key} since this one has read its record");
     Err(Error::new(Code::PlanOutdated, message).hint("start the run again"))
 }
 

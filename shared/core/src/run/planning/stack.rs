@@ -68,7 +68,9 @@ impl StackInputs {
             values.iter().map(|(name, value)| (name.clone(), Value::String(value.clone()))).collect()
         };
         let mut previous = Map::new();
-        if !self.config.parameters.ignores_previous {
+        if let Some(restored) = &self.config.parameters.restored {
+            previous.clone_from(restored);
+        } else if !self.config.parameters.ignores_previous {
             previous.extend(self.config.parameters.inherited.clone());
             previous.extend(record.deploy().unwrap_or_default().parameters);
         }
@@ -161,6 +163,7 @@ impl BoundStack {
             notification_arns: config.notification_arns.clone(),
             role: config.role.clone(),
             proxy,
+            app: config.tenure.app.clone(),
         })
     }
 }

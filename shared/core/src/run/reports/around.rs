@@ -10,8 +10,8 @@ use crate::plan::{self, Plan, PlannedResources, show};
 use crate::references::exports::Why;
 use crate::run::steps::resolve::{Planned, UnplannedStack};
 use crate::schema;
-use crate::state::Record;
 use crate::state::tree::{id, key_of};
+use crate::state::{AppMembership, Record};
 use crate::template::{Doubt, ValueSources};
 
 impl UnplannedStack {
@@ -102,6 +102,22 @@ impl UnplannedStack {
                 json!({ "exports": proxy.exports, "imports": proxy.imports, "outputs": proxy.outputs });
             if let Some(role) = role {
                 settings["Role"] = json!(role);
+            }
+        }
+        let app = |app: &Option<AppMembership>| app.as_ref().map(|app| app.name.clone());
+        let expires_at = config.expires_at(&self.record);
+        // A plan has no times, so that equal plans have equal documents.
+        let later = if old.expires_at.is_some() && expires_at != old.expires_at { "later" } else { "yes" };
+        for (name, old, new) in [
+            ("App", json!(app(&old.app)), json!(app(&config.tenure.app))),
+            ("RollbackTriggers", json!(old.rollback_triggers), json!(config.rollback_triggers(&self.record))),
+            ("Expires", json!(old.expires_at.map(|_| "yes")), json!(expires_at.map(|_| later))),
+            ("Pruned", Value::Null, json!(config.tenure.is_pruned.then_some(true))),
+        ] {
+            for (settings, value) in [(&mut before, old), (&mut after, new)] {
+                if !value.is_null() {
+                    settings[name] = value;
+                }
             }
         }
         differences(&before, &after)

@@ -6,6 +6,7 @@
 use serde_json::{Value, json};
 
 use crate::error::{Cause, Code};
+use crate::name::RecordKey;
 use crate::run::{Run, RunOperation};
 
 /// The most characters that a title may have, and the most that a description should have to be shown whole.
@@ -46,6 +47,22 @@ pub struct Notice {
 }
 
 impl Notice {
+    /// Warns that a stack will be destroyed. `date` is when it expires.
+    pub fn of_expiry(key: &RecordKey, date: &str) -> Self {
+        let title = cut(&format!("{} expires at {date}", key.stack), TITLE);
+        let facts = format!(
+            "{key} expires at {date}. It is destroyed then, unless it has termination protection or other stacks import from it."
+        );
+        let step = "To keep it, deploy it with `--expire-in` and a longer time, or with `--expire-in never`.";
+        let chat = json!({
+            "version": "1.0",
+            "source": "custom",
+            "content": { "textType": "client-markdown", "title": title, "description": facts, "nextSteps": [step] },
+            "metadata": { "summary": title, "eventType": "cdkd-expiring", "additionalContext": { "stack": key.stack, "region": key.region, "expiresAt": date } },
+        });
+        Self { title, text: format!("{facts}\n{step}"), chat }
+    }
+
     /// Describes how a run has ended. Returns `None` for a run that could change nothing: a dry run, or a search for
     /// secrets or changes, which has alarms of its own.
     pub fn of(run: &Run, ended: &EndedExecution) -> Option<Self> {
@@ -70,6 +87,8 @@ impl Notice {
             (RunOperation::Destroy, false) => "Destroyed",
             (RunOperation::Destroy, true) => "Could not destroy",
             (_, false) if output["outcome"] == "unchanged" => "Nothing to change in",
+            (_, false) if input["rollbackTo"].is_string() => "Rolled back",
+            (_, true) if input["rollbackTo"].is_string() => "Could not roll back",
             (_, false) => "Deployed",
             (_, true) => "Could not deploy",
         };

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
+use crate::input::options::is_default;
 use crate::plan::Plan;
 use crate::references::imports::Reads;
 use crate::run::document;
@@ -37,6 +38,9 @@ pub struct Begun {
     /// The ids of the resources with the policy `Retain`. Any other that a rollback finds with this policy is new.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub retained: BTreeSet<String>,
+    /// When the run had locked all of its stacks, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub at: i64,
 }
 
 document!(Begun, "begun.json", execution);
@@ -51,6 +55,7 @@ impl Begun {
             version: records.stored("").map(Record::version),
             withdrawing: records.own().map(|(path, record)| (path.to_owned(), withdrawing(record))).collect(),
             recovers: false,
+            at: 0,
             retained: retained(&records.record),
             revision: records.revision(),
             reads: records

@@ -11,3 +11,5 @@ pub mod publish;
 pub mod resolve;
 pub mod review;
 pub mod rewrite;
+pub mod rules;
+pub mod watch;

@@ -29,6 +29,9 @@ pub struct Prepared {
     /// In a large run: the `ETag`s of locks that belong to executions. The scans of its stacks need not read them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub locks: Vec<String>,
+    /// If the run watches alarms: when none of them was in the state `ALARM`.
+    #[serde(default, rename = "watchedSince", skip_serializing_if = "Option::is_none")]
+    pub watched_since: Option<i64>,
 }
 
 document!(Prepared, "prepared.json", execution);
@@ -79,6 +82,7 @@ impl Prepared {
             stacks,
             moves: Vec::new(),
             locks: Vec::new(),
+            watched_since: None,
         }
     }
 

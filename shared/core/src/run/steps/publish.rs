@@ -94,6 +94,7 @@ impl Evaluation {
         let mut stacks = BTreeMap::new();
         for (path, stack) in tree.stacks() {
             let root = path.is_empty();
+            let config = root.then_some(&bound.inputs.config);
             let deploy = Deploy {
                 stack_id: if root { stack_id_of(record, stack_id) } else { stack.pseudo.stack_id.clone() },
                 parameters: tree.parameters(path, known)?.stored(),
@@ -101,6 +102,9 @@ impl Evaluation {
                 termination_protection: root && bound.inputs.config.termination_protection,
                 role: if root { bound.inputs.config.role.clone() } else { None },
                 is_dissolving: root && bound.inputs.config.is_former,
+                app: config.and_then(|config| config.tenure.app.clone()),
+                rollback_triggers: config.and_then(|config| config.rollback_triggers(record)),
+                expires_at: config.and_then(|config| config.expires_at(record)),
                 ..Deploy::default()
             };
             let reads = tree.reads(path, ValueSources::nothing())?;

@@ -209,6 +209,8 @@ pub struct DeployedTemplates {
     pub notification_arns: Option<Vec<String>>,
     /// The paths of the templates that are the same in this run. There are none unless the revision is stored.
     pub same: Vec<String>,
+    /// Whether the revision is a document of its own, which a rollback could deploy again.
+    pub is_stored: bool,
 }
 
 impl DeployedTemplates {
@@ -224,7 +226,7 @@ impl DeployedTemplates {
         };
         let templates = revision.templates.iter().filter_map(parse).collect();
         let notification_arns = is_stored.then(|| revision.notification_arns.clone());
-        Self { templates, proxy: Some(revision.proxy), notification_arns, same }
+        Self { templates, proxy: Some(revision.proxy), notification_arns, same, is_stored }
     }
 }
 
@@ -252,6 +254,8 @@ pub struct UnplannedStack {
     pub recreate: Vec<String>,
     /// The exports to retire, or to keep retired, each with the stacks that import it.
     pub retire: BTreeMap<String, Vec<String>>,
+    /// When the run has locked its stacks, in milliseconds since 1970.
+    pub begun_at: i64,
 }
 
 impl UnplannedStack {
@@ -283,6 +287,7 @@ impl UnplannedStack {
             existing: IndexMap::new(),
             recreate: Vec::new(),
             retire: BTreeMap::new(),
+            begun_at: 0,
         }
     }
 

@@ -7,11 +7,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::resolve::UnplannedStack;
+use super::rules::Rules;
 use crate::assembly::input::DeployInput;
 use crate::digest::Digest;
 use crate::error::{Cause, Code, Error, Result, TemplateLocation, nearest};
 use crate::input::moves::MoveResources;
+use crate::input::options::is_default;
 use crate::input::options::{Approval, OnDataLoss, OnExportRemoval};
+use crate::input::triggers::RollbackTriggers;
 use crate::name::RecordKey;
 use crate::plan::companions::works_on;
 use crate::plan::losses::{loses_data, undoes_move};
@@ -28,6 +31,7 @@ use crate::template::LookupResults;
 /// What has to be decided about all stacks together, before the first one changes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub struct Review {
     pub require_approval: Approval,
     pub refuses_data_loss: bool,
@@ -47,6 +51,20 @@ pub struct Review {
     pub refusals: Vec<Cause>,
     /// Only in a dry run: the stages that the input does not name, by the ids of their stacks.
     pub unnamed_stages: BTreeMap<String, String>,
+    /// The rules of the installation, if any of them concerns a stack of the run.
+    #[serde(skip_serializing_if = "is_default")]
+    pub rules: Rules,
+    /// The alarms that the run watches.
+    #[serde(skip_serializing_if = "is_default")]
+    pub triggers: Option<RollbackTriggers>,
+    /// Whether the run undoes a deploy because of one of its alarms. The plan of that deploy has named them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_after_alarm: bool,
+    /// Whether the run prunes stacks or rolls them back. That all are as they were found is checked before the first one changes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub expects_revisions: bool,
+    #[serde(skip)]
+    pub is_destroy: bool,
 }
 
 /// The names by which an input may call the resources of a stack.
@@ -151,14 +169,20 @@ impl Review {
         *self != Self::default()
     }
 
+    fn guards_data(&self, key: &RecordKey) -> bool {
+        // Such a rollback deletes only what its deploy has created, or was allowed to delete.
+        self.refuses_data_loss || self.rules.guards_data(key) && !self.is_after_alarm
+    }
+
     /// Returns the bound that follows from a plan which has passed the review.
     pub fn bound(&self, plan: &Plan) -> Option<Bound> {
         let is_approved = self.approved.is_some()
+            || self.rules.reviewer(std::slice::from_ref(&plan.key)).is_some()
             || matches!(self.require_approval, Approval::AnyChange | Approval::Destructive);
         let ids = |counts: fn(&Step) -> bool| {
             plan.steps().filter(|step| counts(step)).map(|step| step.id.clone()).collect()
         };
-        (is_approved || self.refuses_data_loss).then(|| Bound {
+        (is_approved || self.guards_data(&plan.key)).then(|| Bound {
             only_data: !is_approved,
             steps: ids(Step::removes),
             losses: ids(loses_data),
@@ -167,7 +191,9 @@ impl Review {
 
     /// Returns the permissions of a plan which has passed the review, if wider ones need an approval.
     pub fn permissions(&self, plan: &Plan, record: &Record) -> Option<ReviewedPermissions> {
-        let is_guarded = self.approved.is_some() || self.require_approval == Approval::Broadening;
+        let is_guarded = self.approved.is_some()
+            || self.require_approval == Approval::Broadening
+            || self.rules.reviewer(std::slice::from_ref(&plan.key)).is_some();
         (is_guarded && plan.lookups != LookupResults::default()).then(|| ReviewedPermissions {
             lookups: plan.lookups.clone(),
             widened: widened(plan, record).map(|(_, digest)| digest).collect(),
@@ -190,7 +216,7 @@ impl Review {
         let mut losses = Vec::new();
         for (names, plan, record) in stacks {
             let is_guarded =
-                |step: &&Step| self.refuses_data_loss && loses_data(step) || undoes_move(step, record);
+                |step: &&Step| self.guards_data(names.key) && loses_data(step) || undoes_move(step, record);
             let guarded: Vec<&Step> = plan.steps().filter(is_guarded).collect();
             // What is decided about a resource also holds for the companion that empties it.
             let is_covered = |step: &Step| {
@@ -215,7 +241,7 @@ impl Review {
             .map(|(names, step)| format!("--allow-data-loss {}", names.qualified(&step.logical_id)))
             .collect();
         let flags = Vec::from_iter(flags).join(" ");
-        refused.map(|(names, step)| data_loss(names, step, offered, &flags)).collect()
+        refused.map(|(names, step)| data_loss((names, step), self.is_destroy, offered, &flags)).collect()
     }
 
     /// Refuses to remove anything in a run that is only to forget resources. Its template is that of the last successful deploy.
@@ -270,7 +296,15 @@ impl Review {
                 }
             };
             let type_name = state.resource_type();
-            provider::schema_of(type_name)?;
+            let schema = provider::schema_of(type_name)?;
+            if schema.required.iter().any(|it| it == "Name")
+                && schema.create_only.iter().any(|it| it.to_string() == "Name")
+            {
+                return refused(
+                    "a new one would need the name that it has",
+                    "give it another `Name` in the app".to_owned(),
+                );
+            }
             // The old one would be deleted last, and take along what the new one stands for.
             if facts(type_name).is_attachment || !provider::choose(Subject::Type(type_name)).has_schema() {
                 let why = format!("a new {type_name} may be the same physical resource as the old one");
@@ -284,16 +318,17 @@ impl Review {
     }
 }
 
-fn data_loss(names: &Names<'_>, step: &Step, offered: &[Move], flags: &str) -> Error {
+fn data_loss((names, step): (&Names<'_>, &Step), is_destroy: bool, offered: &[Move], flags: &str) -> Error {
     let (id, name) = (&step.logical_id, names.qualified(&step.logical_id));
+    let run = if is_destroy { "destroy" } else { "deploy" };
     let message = match (loses_data(step), companion(&step.type_name)) {
-        (true, None) => format!("the deploy may delete `{name}` ({}) with its data", step.type_name),
+        (true, None) => format!("the {run} may delete `{name}` ({}) with its data", step.type_name),
         (true, Some(it)) => format!("the handler of `{name}` may delete data of its {}", it.target_type),
         (false, _) => format!("the handler of `{name}` may empty a resource that has moved"),
     };
     let keep = if offered.iter().any(|it| it.leaves(names.key) && it.from.logical_id == *id) {
         "keep the resource with `--moves auto`, or "
-    } else if step.operation == Operation::Delete {
+    } else if step.operation == Operation::Delete && !is_destroy {
         "if it has a new logical id, list that in a mapping file (`--moves FILE`); otherwise "
     } else {
         ""

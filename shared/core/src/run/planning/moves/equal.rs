@@ -213,7 +213,7 @@ impl Mover {
         // A setting of a resource goes where that has gone, if it cannot exist twice or cannot stay.
         let is_bound = likeness == Likeness::SameName
             || companion(state.resource_type()).is_some()
-            || source.membership == Membership::Former;
+            || source.membership.has_left();
         let has_moved = |need: &str| {
             let mut moves = self.moves.iter().filter(|it| it.leaves(&source.key) && it.enters(&target.key));
             // A rename within a stack has changed the dependencies on record too.

@@ -107,6 +107,14 @@ enum Membership {
     Repeated,
     /// The app [no longer has it](former).
     Former,
+    /// It is destroyed with all that does not move.
+    Pruned,
+}
+
+impl Membership {
+    const fn has_left(&self) -> bool {
+        matches!(self, Self::Former | Self::Pruned)
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -175,6 +183,7 @@ impl Mover {
                 templates.chain(stack.deployed.templates.iter().map(|(path, it)| (path.as_str(), it)));
             let config = &stack.stack.inputs.config;
             let membership = match (config.is_former, config.repeated_revision.is_none()) {
+                (true, _) if config.tenure.is_pruned => Membership::Pruned,
                 (true, _) => Membership::Former,
                 (false, true) => Membership::App(config.stage.clone()),
                 (false, false) => Membership::Repeated,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::mapping::{Entry, Mapping, malformed};
 use super::requested::not_in_run;
-use super::{Membership, Mover, MovingStack, refused};
+use super::{Mover, MovingStack, refused};
 use crate::error::{Error, Result, nearest};
 use crate::name::{Account, RecordKey, Region};
 use crate::plan::{Operation, Plan};
@@ -144,7 +144,7 @@ impl Mover {
     fn is_wanted(&self, region: &Region, place: &ResourceLocation) -> Option<bool> {
         let stack = self.stack(region, place)?;
         Some(match place.logical_id.as_str() {
-            "" => stack.membership != Membership::Former,
+            "" => !stack.membership.has_left(),
             id => stack.wanted.contains_key(id),
         })
     }

@@ -1,0 +1,162 @@
+//! Finds everything that can be known to be wrong with the selected stacks without their records.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cdkd_aws::Invocation;
+use cdkd_aws::tasks::concurrently;
+use cdkd_core::assembly::input::{AssemblySource, DeployInput};
+use cdkd_core::assembly::{SelectedStack, Selection};
+use cdkd_core::assets::collect::collect;
+use cdkd_core::assets::images::collect_images;
+use cdkd_core::assets::table::{AssetRedirections, DeployTarget, Keys};
+use cdkd_core::name::Region;
+use cdkd_core::run::documents::assets::Assets;
+use cdkd_core::template::{self, Lookups, ParameterSources, RootStack, StackTree, Template, ValueSources};
+use cdkd_core::{Code, Error, Result, TemplateLocation, plan, provider};
+use serde_json::{Map, Value};
+
+use crate::IN_FLIGHT;
+
+/// Leaves out stacks without resources (rule T16). If one is on record, the run is refused with a hint how to
+/// destroy it.
+async fn skip_empty(invocation: &Invocation, selection: &mut Selection) -> Result<()> {
+    for stack in &selection.stacks {
+        let Some(notice) = stack.skipped() else { continue };
+        if invocation.state.records().read(&stack.key()).await?.is_some() {
+            return Err(Error::new(
+                Code::InvalidTemplate,
+                format!("the template of stack `{}` has no resources, but the stack is deployed", stack.name),
+            )
+            .hint(format!("to remove it, run `cdkdctl destroy {}`", stack.name)));
+        }
+        selection.notices.push(notice);
+    }
+    selection.leave_out(|stack| stack.skipped().is_some())
+}
+
+/// Checks all stacks before anything is written. Returns the paths of the assets that they publish.
+pub(crate) async fn check(
+    invocation: &Invocation,
+    selection: &mut Selection,
+    input: &DeployInput,
+) -> Result<BTreeSet<String>> {
+    input.parameters.check(selection, (Code::UnknownParameter, "parameters"))?;
+    input.existing.check(selection, (Code::InvalidInput, "existing resources"))?;
+    if !input.options.publish_only {
+        skip_empty(invocation, selection).await?;
+    }
+    for stack in &mut selection.stacks {
+        stack.take_settings(input);
+        // An adoption or a repeated deploy must not change the roles.
+        if matches!(input.source, AssemblySource::Upload(_)) {
+            stack.admit_readers();
+        }
+    }
+    let changes_registry = selection.stacks.iter().any(SelectedStack::changes_registry);
+    let checks = selection.stacks.iter().map(|stack| check_stack(invocation, stack, input, changes_registry));
+    let assets = Error::collect(concurrently(1, checks).await)?;
+    Ok(assets.iter().flat_map(Assets::paths).map(str::to_owned).collect())
+}
+
+/// `changes_registry` says whether a stack of the run does so.
+async fn check_stack(
+    invocation: &Invocation,
+    stack: &SelectedStack,
+    input: &DeployInput,
+    changes_registry: bool,
+) -> Result<Assets> {
+    stack.check_synthesizer()?;
+    let target = DeployTarget { account: &stack.account, region: &stack.region };
+    let declared = AssetRedirections::new(&stack.asset_manifests, &Keys::default(), target, None);
+    let address = |bucket: &str, key: &str, region: Option<&str>| declared.address(bucket, key, region);
+    let files = collect(stack.name.as_str(), &stack.asset_manifests, &stack.template_paths(), address)?;
+    let images = collect_images(&stack.key(), &stack.asset_manifests, &declared)?;
+    let sources = stack.sources(&input.parameters);
+    let template = Template::parse(&stack.template, stack.name.as_str());
+    if input.options.publish_only {
+        // Publishing needs no parameters, but a secret in plain text was given away all the same (rule S21). Assets can
+        // also be published for a template that cdkd cannot deploy.
+        if let Ok(template) = template {
+            template::bind(&template, &sources).map(drop).or_else(ignore_missing)?;
+        }
+    } else {
+        let template = template?;
+        let lookups =
+            if stack.dependencies.is_empty() { Lookups::default() } else { Lookups::before_others() };
+        let check = || check_template(stack, &template, &sources, &lookups);
+        let mut unlisted = invocation.lookups.evaluate(&stack.region, &lookups, check).await?;
+        if changes_registry {
+            // The run may add all but those of AWS.
+            unlisted.retain(|type_name, _| type_name.starts_with("AWS::"));
+        }
+        check_registry(invocation, &stack.region, unlisted).await?;
+    }
+    Ok(Assets { files, images })
+}
+
+/// Refuses types that the registry of the account does not have either.
+async fn check_registry(invocation: &Invocation, region: &Region, types: UnlistedTypes) -> Result<()> {
+    let ask = |(type_name, place): (String, TemplateLocation)| async move {
+        let registered = invocation.cloudformation.registered_type(region, &type_name).await;
+        match registered.map_err(|refused| refused.error)? {
+            Some(_) => Ok(()),
+            None => Err(provider::unknown_type(&type_name).place(&place)),
+        }
+    };
+    Error::collect(concurrently(IN_FLIGHT, types.into_iter().map(ask)).await).map(drop)
+}
+
+/// Types that only the registry of the account may know, each with the place of a resource.
+type UnlistedTypes = BTreeMap<String, TemplateLocation>;
+
+/// Checks what can be checked without the record. A secret in plain text is refused before it is written anywhere (rule
+/// S17).
+fn check_template(
+    stack: &SelectedStack,
+    template: &Template,
+    sources: &ParameterSources,
+    lookups: &Lookups,
+) -> Result<UnlistedTypes> {
+    let nested = stack.nested_templates()?;
+    let mut parameters = match template::bind(template, sources) {
+        Ok(parameters) => parameters,
+        // The record may have the missing value.
+        Err(error) => {
+            ignore_missing(error)?;
+            // Without all parameters, no condition can be evaluated. So only resources without a condition are checked.
+            let conditions = std::iter::empty().collect();
+            return plan::check_types(&stack.key(), template, &conditions);
+        }
+    };
+    parameters.fill(template, lookups)?;
+    let pseudo = stack.pseudo();
+    let template = &*template.expand(&parameters, &pseudo)?;
+    let conditions = template::conditions(template, &parameters, &pseudo)?;
+    let root = RootStack {
+        key: &stack.key(),
+        template,
+        nested: &nested,
+        pseudo: &pseudo,
+        parameters: &parameters,
+        conditions: &conditions,
+        tags: &Map::new(),
+        assets: &AssetRedirections::default(),
+        lookups,
+    };
+    let tree = StackTree::unread(root, |path| {
+        let nested = format!("/{}-{}/", stack.name, path.replace('~', "-"));
+        pseudo.stack_id.replace(&format!("/{}/", stack.name), &nested)
+    })?;
+    tree.check(ValueSources::nothing())?;
+    let types = tree.stacks().map(|(_, it)| plan::check_types(&it.key, &it.template, &it.conditions));
+    Ok(Error::collect(types)?.into_iter().flatten().collect())
+}
+
+/// Returns the error unless it only says that parameters have no value.
+fn ignore_missing(error: Error) -> Result<()> {
+    let missing = Code::MissingParameter.name();
+    let all = error.details().get("errors").and_then(Value::as_array);
+    let only_missing = error.code() == Code::MissingParameter
+        && all.is_none_or(|all| all.iter().all(|one| one["code"] == missing));
+    if only_missing { Ok(()) } else { Err(error) }
+}

@@ -1,0 +1,306 @@
+//! Reads what the stacks of a rollback [go back to](cdkd_core::run::planning::going_back), and writes it as a cloud assembly.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cdkd_aws::Invocation;
+use cdkd_aws::store::revisions::Fetched;
+use cdkd_aws::tasks::try_concurrently;
+use cdkd_core::assembly::description::assembly;
+use cdkd_core::assembly::glob::glob_matches;
+use cdkd_core::assembly::input::{DeployInput, Location};
+use cdkd_core::assembly::{SelectedStack, Selection};
+use cdkd_core::name::RecordKey;
+use cdkd_core::revision::history::{Before, EntryKey, Histories, History, Occasion};
+use cdkd_core::run::Run;
+use cdkd_core::run::documents::history::Entry;
+use cdkd_core::run::planning::going_back::{
+    Moment, PREVIOUS, Returning, deploys, moves_back, order_of, refusal,
+};
+use cdkd_core::run::planning::moves::former::partners;
+use cdkd_core::run::steps::prepare::protection;
+use cdkd_core::run::steps::watch::AlarmRollback;
+use cdkd_core::state::Record;
+use cdkd_core::{Code, Error, Result};
+use serde_json::Value;
+
+use crate::former::{FormerStacks, expected};
+use crate::redeploy::{Repeat, Repeated};
+use crate::{IN_FLIGHT, write_assembly};
+
+/// How many deploys are looked at to find the last one of an app or a person.
+const SEARCHED: usize = 500;
+
+/// What a rollback needs besides its assembly.
+pub(crate) struct Rollback {
+    pub moment: Moment,
+    pub is_after_alarm: bool,
+    /// The names of the stacks that runs have changed since.
+    pub names: Vec<String>,
+    /// The stacks that did not exist at that moment.
+    newer: Vec<(RecordKey, Record)>,
+    order: BTreeMap<RecordKey, BTreeSet<RecordKey>>,
+    warnings: Vec<String>,
+}
+
+impl Rollback {
+    /// Gives the stacks the order that they had, and adds those to destroy. Returns the reasons for which they must not be.
+    pub fn complete(
+        self,
+        invocation: &Invocation,
+        selection: &mut Selection,
+        former: &mut FormerStacks,
+    ) -> Result<Vec<Error>> {
+        let when = if self.moment.is_before { "before" } else { "after" };
+        selection
+            .notices
+            .push(format!("the stacks go back to how they were {when} the run `{}`", self.moment.run));
+        selection.notices.push(
+            "resources that have been deleted since are created anew: deleted data does not return"
+                .to_owned(),
+        );
+        selection
+            .notices
+            .extend(self.newer.iter().map(|(key, _)| format!("{key} did not exist then, and is destroyed")));
+        selection.warnings.extend(self.warnings);
+        selection.order(&self.order)?;
+        let others: BTreeSet<RecordKey> = selection.stacks.iter().map(SelectedStack::key).collect();
+        // Termination protection does not keep a stack whose creation is rolled back, as in CloudFormation.
+        let established = self.newer.iter().filter(|(_, record)| !self.is_after_alarm && !record.is_new());
+        let refusals = established.filter_map(|(key, record)| protection(key, record));
+        let refusals = refusals
+            .map(|error| error.hint("name only the other stacks, or deploy it without the protection first"))
+            .collect();
+        former.prune(
+            invocation,
+            selection,
+            self.newer.into_iter().map(|(key, record)| (key, record, others.clone())).collect(),
+        )?;
+        Ok(refusals)
+    }
+}
+
+/// Writes the earlier revisions of the stacks, and returns the place of the assembly. The input gets the moves that lead back.
+/// `given` is that input as the execution has it.
+pub(crate) async fn read_stacks(
+    invocation: &Invocation,
+    run: &Run,
+    (given, input): (&Value, &mut DeployInput),
+    release: &str,
+) -> Result<(Location, Repeated, Rollback)> {
+    let is_after_alarm = run.name.starts_with(AlarmRollback::PREFIX)
+        && invocation.runs.documents(run).own::<AlarmRollback>().await?.is_some_and(|it| it.input == *given);
+    let all = invocation.state.histories().await?;
+    let wanted = wanted(&all, input)?;
+    let moment = if release == PREVIOUS {
+        last_deploy(invocation, &wanted, input).await?
+    } else {
+        Moment::find(release, &all)?
+    };
+    let of_run =
+        all.iter().filter_map(|(key, it)| Some((key, it.entries.iter().find(|it| moment.is_of(it))?)));
+    let of_run: Vec<_> = of_run.filter(|(_, it)| it.occasion != Occasion::Follow).collect();
+    let entries = try_concurrently(
+        IN_FLIGHT,
+        of_run.iter().map(|(key, it)| invocation.state.revisions(key).read_entry(it)),
+    )
+    .await?;
+    let anchor = entries.first().cloned().unwrap_or_default();
+    let mut members: BTreeSet<RecordKey> = of_run.iter().map(|(key, _)| (*key).clone()).collect();
+    // Undoing the last deploy concerns only what that has changed.
+    let is_last = release == PREVIOUS || is_after_alarm;
+    if !is_last {
+        members.extend(anchor.keys());
+        members.extend(Box::pin(joined_since(invocation, &wanted, &moment, (&members, &entries))).await?);
+    }
+    let mut warnings = Vec::new();
+    if anchor.stacks.is_empty() && input.stacks.is_empty() && !is_last {
+        warnings.push(format!("the history has only the stacks that the large run `{}` has changed: name others to include them", moment.run));
+    }
+    for key in &members | &anchor.keys().collect() {
+        let why = match all.get(&key) {
+            None if !invocation.state.records().knows(&key).await? => "it has been destroyed",
+            Some(history)
+                if !wanted.contains_key(&key) && !moment.undone(&key, history).is_ok_and(<[_]>::is_empty) =>
+            {
+                "it is not selected"
+            }
+            _ => continue,
+        };
+        warnings.push(format!("{key} was part of the run `{}`, and does not go back: {why}", moment.run));
+    }
+    let chosen = wanted.iter().filter(|(key, _)| !input.stacks.is_empty() || members.contains(*key));
+    let reads =
+        chosen.map(|(key, history)| returning(invocation, (key, history), (&moment, is_last), &anchor));
+    let mut stacks: BTreeMap<RecordKey, Returning> =
+        try_concurrently(IN_FLIGHT, reads).await?.into_iter().flatten().collect();
+    let names = stacks.keys().map(|key| key.stack.to_string()).collect();
+    Box::pin(add_partners(invocation, &mut stacks, (&moment, &all))).await?;
+    let is_gone = |key: RecordKey| stacks.get(&key).is_some_and(|it| it.revision.is_none());
+    let is_first = stacks.values().all(|it| it.revision.is_none()) && anchor.keys().all(is_gone);
+    if is_first && !is_after_alarm && stacks.values().any(|it| !it.record.is_new()) {
+        return Err(refusal(format!(
+            "the run `{}` has created all of its stacks, so there is no earlier release",
+            moment.run
+        ))
+        .hint("`cdkdctl destroy` removes them"));
+    }
+    input.moves.environments.extend(moves_back(&stacks)?);
+    input.stacks.clear();
+    for (key, stack) in &stacks {
+        let (name, adopted) = (key.stack.as_str(), input.existing.of([key.stack.as_str(); 3]));
+        warnings.extend(stack.retained().into_iter().filter(|(id, _)| !adopted.contains_key(*id)).map(|(id, physical)| {
+            format!("`{name}.{id}` is created anew, although the earlier one was left in AWS: `--adopt {name}:{id}={physical}` takes that back")
+        }));
+    }
+
+    let (mut descriptions, mut repeated, mut newer) = (BTreeMap::new(), Repeated::new(), Vec::new());
+    for (key, Returning { record, revision, .. }) in stacks {
+        let Some(revision) = revision else {
+            newer.push((key, record));
+            continue;
+        };
+        descriptions.insert(key.clone(), revision.description());
+        let repeat = Repeat {
+            digest: None,
+            assets: revision.assets,
+            tenure: expected(&record),
+            parameters: Some(revision.parameters),
+        };
+        repeated.insert(key, repeat);
+    }
+    let location =
+        write_assembly(invocation, run, "deployed/", assembly(&invocation.settings.account, &descriptions))
+            .await?;
+    Ok((
+        location,
+        repeated,
+        Rollback { moment, is_after_alarm, names, newer, order: order_of(&anchor), warnings },
+    ))
+}
+
+/// Adds the other stacks of moves that are not finished, as they are. A run makes its moves before any stack has an entry.
+async fn add_partners(
+    invocation: &Invocation,
+    stacks: &mut BTreeMap<RecordKey, Returning>,
+    (moment, all): (&Moment, &Histories),
+) -> Result<()> {
+    let of = |(key, stack): (&RecordKey, &Returning)| {
+        partners(&stack.record)
+            .into_iter()
+            .map(|name| RecordKey::new(name, key.region.clone()))
+            .collect::<Vec<_>>()
+    };
+    let has_no_entry =
+        |key: &RecordKey| all.get(key).is_none_or(|it| moment.undone(key, it).is_ok_and(<[_]>::is_empty));
+    let missing: BTreeSet<RecordKey> =
+        stacks.iter().flat_map(of).filter(|key| !stacks.contains_key(key) && has_no_entry(key)).collect();
+    for key in missing {
+        let (tree, revisions) =
+            (invocation.state.records().tree(&key, &[]).await?, invocation.state.revisions(&key));
+        let Some(record) = tree.merged() else { continue };
+        let revision = revisions.read_if_any(&revisions.source(tree.all()), Fetched::new()).await?;
+        if revision.is_some() || record.is_new() && !all.contains_key(&key) {
+            stacks.insert(key.clone(), Returning { record, revision, undone: Vec::new() });
+        }
+    }
+    Ok(())
+}
+
+/// Returns the histories of the stacks that the input selects.
+fn wanted(all: &Histories, input: &DeployInput) -> Result<Histories> {
+    let mut wanted = all.clone();
+    wanted.retain(|key, _| input.region.as_ref().is_none_or(|region| *region == key.region));
+    let matches = |pattern: &String, key: &RecordKey| glob_matches(pattern, key.stack.as_str());
+    if let Some(unknown) = input.stacks.iter().find(|pattern| !wanted.keys().any(|key| matches(pattern, key)))
+    {
+        let error = Error::new(Code::StackNotFound, format!("no stack `{unknown}` has a history"));
+        return Err(error
+            .hint("`cdkdctl history` lists them by their names in AWS")
+            .suggest(unknown, wanted.keys().map(|key| key.stack.as_str())));
+    }
+    wanted
+        .retain(|key, _| input.stacks.is_empty() || input.stacks.iter().any(|pattern| matches(pattern, key)));
+    Ok(wanted)
+}
+
+/// Finds the last deploy of the named stacks, or else of the app, or else of the caller. It is never just anybody's.
+async fn last_deploy(invocation: &Invocation, histories: &Histories, input: &DeployInput) -> Result<Moment> {
+    let caller = &input.claims.started_by;
+    for (key, found) in deploys(histories).into_iter().take(SEARCHED) {
+        let entry = invocation.state.revisions(key).read_entry(found).await?;
+        let is_meant = match &input.app_name {
+            _ if !input.stacks.is_empty() => true,
+            Some(_) => entry.app == input.app_name,
+            None => !caller.is_empty() && entry.claims.started_by == *caller,
+        };
+        if is_meant {
+            return Ok(Moment::before(found));
+        }
+    }
+    let whose =
+        input.app_name.as_ref().map_or_else(|| "yours".to_owned(), |name| format!("the app `{name}`"));
+    Err(refusal(format!("the history has no deploy of {whose}"))
+        .hint("name the stacks, or a run with `--to`; `cdkdctl history` lists them"))
+}
+
+/// Returns the stacks that were created after a moment, in a run with one of these `members` and in one of their stages.
+async fn joined_since(
+    invocation: &Invocation,
+    histories: &Histories,
+    moment: &Moment,
+    (members, entries): (&BTreeSet<RecordKey>, &[Entry]),
+) -> Result<Vec<RecordKey>> {
+    let first = |(key, history)| Some((key, moment.undone(key, history).ok()?.first()?));
+    let new = histories
+        .iter()
+        .filter_map(first)
+        .filter(|(key, it)| it.before == Before::New && !members.contains(*key));
+    let reads = new.map(|(key, found)| async move {
+        let entry = invocation.state.revisions(key).read_entry(found).await?;
+        let has_joined =
+            entry.keys().any(|it| members.contains(&it)) && entries.iter().any(|it| it.stage == entry.stage);
+        Ok::<_, Error>(has_joined.then(|| key.clone()))
+    });
+    Ok(try_concurrently(IN_FLIGHT, reads).await?.into_iter().flatten().collect())
+}
+
+/// Reads what a stack goes back to, unless no run has changed it since. `anchor` is an entry of the run of the moment.
+async fn returning(
+    invocation: &Invocation,
+    (key, history): (&RecordKey, &History),
+    (moment, is_last): (&Moment, bool),
+    anchor: &Entry,
+) -> Result<Option<(RecordKey, Returning)>> {
+    let (revisions, undone) = (invocation.state.revisions(key), moment.undone(key, history)?);
+    let Some(first) = undone.first() else { return Ok(None) };
+    if is_last {
+        moment.check_is_last(key, undone)?;
+    }
+    let lacks = |why: &str| {
+        refusal(format!("{key} cannot go back to before the run `{}`: {why}", first.run))
+            .hint("go back to a later run, name only the other stacks, or deploy the earlier app")
+    };
+    let revision = match &first.before {
+        Before::Revision(digest) => Some(
+            revisions.read_earlier(digest).await?.ok_or_else(|| lacks("that revision is no longer kept"))?,
+        ),
+        Before::New if !moment.is_of(first) && anchor.keys().any(|it| it == *key) => {
+            return Err(lacks("that run has created it anew"));
+        }
+        Before::New => None,
+        Before::Other => return Err(lacks("it had no revision of cdkd then")),
+    };
+    let read = |it: &EntryKey| {
+        let it = it.clone();
+        async move { Ok::<_, Error>((it.at, revisions.read_entry(&it).await?)) }
+    };
+    let entries = try_concurrently(IN_FLIGHT, undone.iter().map(read)).await?;
+    let record =
+        invocation.state.records().tree(key, &[]).await?.merged().unwrap_or_else(|| Record::new(key));
+    // The record is what the run relies on. A deploy between the listing and that read has left an entry.
+    if revisions.history().await?.entries.last() != history.entries.last() {
+        return Err(Error::new(Code::PlanOutdated, format!("another run has begun to deploy {key}"))
+            .hint("start the run again"));
+    }
+    Ok(Some((key.clone(), Returning { record, revision, undone: entries })))
+}

@@ -1,0 +1,35 @@
+//! Invokes the function with which an administrator reviews plans.
+//!
+//! Source: AWS Lambda API Reference, `Invoke`.
+
+use std::time::Duration;
+
+use cdkd_http::{self as http, Request};
+use serde_json::Value;
+
+use crate::clients::executions::region_of;
+use crate::{Invocation, clients, system};
+
+/// How long the function may take.
+const TIME_LIMIT: Duration = Duration::from_secs(15);
+
+/// Returns the response of the function, or why there is none. Its own errors are not quoted, because they may say anything.
+pub async fn ask(invocation: &Invocation, function: &str, event: &Value) -> Result<Value, String> {
+    let region = region_of(function)
+        .and_then(|it| it.parse().ok())
+        .unwrap_or_else(|| invocation.settings.region.clone());
+    let config = clients::retrying(&invocation.aws.config, &region);
+    let name: String = form_urlencoded::byte_serialize(function.as_bytes()).collect();
+    let url =
+        format!("{}/2015-03-31/functions/{name}/invocations", http::endpoint(&config, "lambda", &region));
+    let request = Request { body: event.to_string(), ..Request::new("POST", &url) };
+    let sent =
+        system::timeout(TIME_LIMIT, http::send(&config, Some("lambda"), request, http::json_error)).await;
+    let response =
+        sent.map_err(|_| format!("it has not answered within {} seconds", TIME_LIMIT.as_secs()))?;
+    let response = response.map_err(|failure| failure.into_error("invoke it").message().to_owned())?;
+    if response.headers.contains_key("x-amz-function-error") {
+        return Err("it has failed, and its logs say why".to_owned());
+    }
+    Ok(response.json().unwrap_or_default())
+}

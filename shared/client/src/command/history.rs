@@ -1,0 +1,103 @@
+//! `history`.
+
+use cdkd_client::{Error, Fate, HistoryItem, Result};
+use cdkd_core::Code;
+use cdkd_core::assembly::glob::glob_matches;
+use cdkd_core::name::RecordKey;
+use cdkd_core::run::documents::history::Entry;
+use cdkd_core::text::one_line;
+use clap::Args;
+use serde_json::{Value, json};
+
+use crate::account::connect;
+use crate::terminal::{Terminal, date, table};
+use crate::{Output, print, show};
+
+/// How many changes of an entry are named, and how many characters of a commit are shown.
+const NAMED: usize = 3;
+const COMMIT: usize = 8;
+
+#[derive(Args)]
+pub struct History {
+    /// The names of stacks in AWS, or patterns; defaults to all
+    stacks: Vec<String>,
+    /// Shows only the stacks of this region
+    #[arg(long)]
+    region: Option<String>,
+    /// How many entries to list
+    #[arg(long, short = 'n', default_value_t = 20)]
+    number: usize,
+}
+
+impl History {
+    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
+        let client = connect(output, terminal).await?;
+        if output.print {
+            print::command(
+                output,
+                terminal,
+                "aws s3 ls s3://STATE-BUCKET/cdkd-templates/STATE-PREFIX/STACK/REGION/history/",
+            );
+            return Ok(());
+        }
+        let is_wanted = |key: &RecordKey| {
+            self.region.as_ref().is_none_or(|region| region == key.region.as_str())
+                && (self.stacks.is_empty()
+                    || self.stacks.iter().any(|it| glob_matches(it, key.stack.as_str())))
+        };
+        let items = client.history(is_wanted, self.number).await?;
+        if items.is_empty() && !self.stacks.is_empty() && self.number > 0 {
+            let message = format!("no stack `{}` has a history", self.stacks.join("` or `"));
+            return Err(Error::of(Code::StackNotFound, message).hint("`cdkdctl status` lists all stacks"));
+        }
+        if output.json {
+            terminal.print(&format!("{:#}", items.iter().map(as_json).collect::<Value>()));
+        } else if items.is_empty() {
+            terminal.note("no stack has a history yet");
+        } else {
+            let head =
+                ["time", "run", "stack", "region", "by (claimed)", "commit (claimed)", "", "planned changes"];
+            let rows = items.iter().map(|item| row(item, output.verbose));
+            terminal.print(&table(
+                &[head.map(str::to_owned).to_vec()].into_iter().chain(rows).collect::<Vec<_>>(),
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn as_json(HistoryItem { stack, key, entry, fate }: &HistoryItem) -> Value {
+    json!({
+        "stack": stack.stack, "region": stack.region, "time": key.at / 1000, "run": key.run, "execution": entry.execution,
+        "action": key.occasion, "revision": entry.revision, "state": fate, "app": entry.app, "claims": entry.claims,
+        "changes": entry.changes, "moves": entry.moves,
+    })
+}
+
+fn row(HistoryItem { stack, key, entry, fate }: &HistoryItem, is_verbose: bool) -> Vec<String> {
+    let fate = match fate {
+        Fate::Current => ", current",
+        Fate::Earlier => "",
+        Fate::Unpublished => ", not finished",
+    };
+    vec![
+        date(key.at / 1000),
+        show::short(&key.run).to_owned(),
+        stack.stack.to_string(),
+        stack.region.to_string(),
+        one_line(&entry.claims.started_by).into(),
+        one_line(&entry.claims.commit).chars().take(COMMIT).collect(),
+        format!("{}{fate}", key.occasion),
+        changes(entry, if is_verbose { usize::MAX } else { NAMED }),
+    ]
+}
+
+fn changes(entry: &Entry, most: usize) -> String {
+    let moves = entry.moves.iter().map(|it| format!("move {} to {}", it.from, it.to));
+    let steps =
+        entry.changes.iter().map(|it| format!("{} {}", show::plain(&json!(it.operation)), it.logical_id));
+    let mut all: Vec<String> = moves.chain(steps).collect();
+    let more = all.split_off(most.min(all.len())).len();
+    all.extend((more > 0).then(|| format!("and {more} more")));
+    if all.is_empty() { "no resource".to_owned() } else { all.join(", ") }
+}

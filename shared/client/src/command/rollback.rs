@@ -1,0 +1,127 @@
+//! `rollback`.
+
+use std::path::Path;
+
+use cdkd_client::Result;
+use cdkd_core::input::execution::{Adoption, StartDeploy};
+use cdkd_core::input::options::{Approval, OnDataLoss, OnExportChange, OnExportRemoval};
+use cdkd_core::run::planning::going_back::PREVIOUS;
+use clap::Args;
+
+use crate::account::connect;
+use crate::approve::{Approver, deploy, level};
+use crate::request::{Request, by_name, moves, of_stack, parameter};
+use crate::settings::Settings;
+use crate::terminal::Terminal;
+use crate::{Output, show};
+
+#[derive(Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
+pub struct Rollback {
+    /// The names of stacks in AWS, or patterns; defaults to all stacks of the release
+    stacks: Vec<String>,
+    /// The run whose release comes back, or `RUN~1` for the release before it; by default the last deploy is undone
+    #[arg(long, value_name = "RUN")]
+    to: Option<String>,
+    /// The app whose last deploy is undone; defaults to `appName` in `cdk.json`, and without one your own last deploy is meant
+    #[arg(long, value_name = "NAME")]
+    app_name: Option<String>,
+    /// Selects only stacks of this region
+    #[arg(long)]
+    region: Option<String>,
+    /// A value for a parameter, instead of the one that the release had
+    #[arg(long = "parameter", visible_alias = "parameters", short, value_name = "[STACK:]NAME=VALUE", value_parser = parameter)]
+    parameters: Vec<(String, String)>,
+    /// Takes back a resource that has left its stack and stayed in AWS. The id is what `Ref` returns
+    #[arg(long = "adopt", value_name = "STACK:LOGICAL_ID=ID", value_parser = of_stack)]
+    existing: Vec<(String, String)>,
+    /// Keeps more resources than those that move back: all identical ones, or those in a mapping file
+    #[arg(long, value_name = "auto | FILE")]
+    moves: Vec<String>,
+    /// Shows only what would change
+    #[arg(long)]
+    dry_run: bool,
+    /// The changes that need an approval: never, any-change, broadening or destructive; defaults to any-change at a terminal, and
+    /// to destructive without one
+    #[arg(long, value_name = "LEVEL", value_parser = level)]
+    require_approval: Option<Approval>,
+    /// Approves all changes
+    #[arg(long, short)]
+    yes: bool,
+    /// Refuses to delete or replace resources that hold data
+    #[arg(long)]
+    refuse_data_loss: bool,
+    /// Allows data loss for this resource, and refuses it for all others
+    #[arg(long, value_name = "PATH | LOGICAL_ID")]
+    allow_data_loss: Vec<String>,
+    /// Also deploys the stacks that import a value which changes, even those of other apps
+    #[arg(long)]
+    update_consumers: bool,
+    /// Keeps exports that the release did not have, with their resources, for the stacks that import them
+    #[arg(long)]
+    retire_exports: bool,
+    /// Waits up to this many seconds for other runs on the same stacks to finish
+    #[arg(long, value_name = "SECONDS", value_parser = crate::seconds_to_wait)]
+    wait_in_line: Option<u32>,
+    /// The CDK command line tool takes this for all stacks of the app, which is the default here.
+    #[arg(long, hide = true)]
+    all: bool,
+}
+
+impl Rollback {
+    fn input(&self) -> Result<StartDeploy> {
+        let of_settings = || Settings::of(Path::new("."))?.app_name();
+        let mut input = StartDeploy {
+            rollback_to: Some(self.to.clone().unwrap_or_else(|| PREVIOUS.to_owned())),
+            app_name: self.app_name.clone().map_or_else(of_settings, |name| Ok(Some(name)))?,
+            stacks: self.stacks.clone(),
+            region: self.region.clone(),
+            parameters: by_name(&self.parameters),
+            adopt: (!self.existing.is_empty()).then(|| Adoption::Resources(by_name(&self.existing))),
+            move_resources: moves(&self.moves)?,
+            allow_data_loss: self.allow_data_loss.clone(),
+            ..StartDeploy::default()
+        };
+        let options = &mut input.options;
+        options.dry_run = self.dry_run;
+        options.lock_timeout.lock_wait_seconds = self.wait_in_line.unwrap_or(0);
+        if self.refuse_data_loss {
+            options.on_data_loss = OnDataLoss::Refuse;
+        }
+        if self.update_consumers {
+            options.on_export_change = OnExportChange::Follow;
+        }
+        if self.retire_exports {
+            options.on_export_removal = OnExportRemoval::Retire;
+        }
+        Ok(input)
+    }
+
+    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
+        let mut request = Request::new(connect(output, terminal).await?, self.input()?);
+        let default = if terminal.can_ask() { Approval::AnyChange } else { Approval::Destructive };
+        let approver = Approver { approval: self.require_approval.or(Some(default)), is_agreed: self.yes };
+        if output.print {
+            request.input.options.require_approval = approver.demanded();
+            request.print(output, terminal);
+            return Ok(());
+        }
+        if self.dry_run {
+            let planned = Box::pin(request.plan(terminal)).await?.succeeded()?;
+            let text = if output.json {
+                format!("{:#}", planned.result)
+            } else {
+                show::colored_plan(&planned.plan_text(terminal), terminal)
+            };
+            terminal.print(&text);
+            return planned.refusals().into_iter().next().map_or(Ok(()), |refusal| Err(refusal.into()));
+        }
+        let ended = Box::pin(deploy(&mut request, approver, terminal)).await?;
+        if let Some(error) = ended.error {
+            terminal.note(show::summary(&ended.view, terminal).trim_end());
+            return Err(error);
+        }
+        terminal.print(&show::result(&ended, output.json, terminal));
+        Ok(())
+    }
+}

@@ -1,0 +1,56 @@
+//! When a stack expires, as a deploy asks for it.
+
+use serde::{Deserialize, Serialize};
+
+use super::forms;
+use crate::error::Result;
+
+/// What a deploy says about the end of its stacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Expiry {
+    Never,
+    /// After this many milliseconds.
+    After(i64),
+}
+
+impl Expiry {
+    /// Reads the field `expireIn`.
+    pub fn parse(text: &str) -> Result<Self> {
+        let units = [('d', 86_400_000), ('h', 3_600_000), ('m', 60_000), ('s', 1000)];
+        let span = units.into_iter().find_map(|(unit, length)| {
+            let number: u16 = text.strip_suffix(unit)?.parse().ok()?;
+            (number > 0).then(|| Self::After(i64::from(number) * length))
+        });
+        span.or((text == "never").then_some(Self::Never)).ok_or_else(|| {
+            forms::DEPLOY.wrong_field("expireIn", "a time such as `3d`, `12h` or `30m`, or `never`")
+        })
+    }
+
+    /// Returns when a stack expires after a deploy at the time `now`. `before` is when it would have done so otherwise.
+    /// A stack that is not new cannot begin to expire, and its time is never shortened.
+    pub fn applied(self, before: Option<i64>, is_new: bool, now: i64) -> Option<i64> {
+        match self {
+            Self::After(span) if is_new || before.is_some() => before.max(Some(now + span)),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_new_stack_begins_to_expire_and_later_deploys_extend_or_end_that() {
+        let hour = Expiry::parse("1h").unwrap();
+        assert_eq!(hour.applied(None, true, 5), Some(3_600_005));
+        assert_eq!(hour.applied(None, false, 5), None);
+        assert_eq!(hour.applied(Some(9), false, 5), Some(3_600_005));
+        assert_eq!(hour.applied(Some(9_000_000), false, 5), Some(9_000_000));
+        assert_eq!(Expiry::parse("never").unwrap().applied(Some(9), false, 5), None);
+        for wrong in ["", "3", "0d", "-1d", "1w", "1.5h", "99999999d"] {
+            assert!(Expiry::parse(wrong).is_err(), "{wrong}");
+        }
+    }
+}

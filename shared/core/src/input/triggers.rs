@@ -1,0 +1,92 @@
+//! The alarms that make a deploy roll back.
+//!
+//! Source of the limits: AWS CloudFormation API Reference, `RollbackConfiguration`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::forms;
+use crate::error::Result;
+use crate::name::Region;
+
+const MOST_ALARMS: usize = 5;
+const MOST_MINUTES: u32 = 180;
+
+/// The alarms that a deploy watches, and how long it goes on doing so after its stacks are deployed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "camelCase")]
+pub struct RollbackTriggers {
+    /// The ARNs of metric alarms or composite alarms.
+    pub alarm_arns: Vec<String>,
+    pub monitoring_time_minutes: u32,
+}
+
+impl RollbackTriggers {
+    /// Refuses what CloudFormation does not take.
+    pub fn check(&self) -> Result<()> {
+        let wrong = |field: &str, form: &str| {
+            Err(forms::DEPLOY.wrong_field(&format!("rollbackTriggers.{field}"), form))
+        };
+        if self.alarm_arns.len() > MOST_ALARMS || self.alarm_arns.iter().any(|arn| alarm_of(arn).is_none()) {
+            return wrong("alarmArns", &format!("a list of at most {MOST_ALARMS} ARNs of CloudWatch alarms"));
+        }
+        if self.monitoring_time_minutes > MOST_MINUTES {
+            return wrong("monitoringTimeMinutes", &format!("at most {MOST_MINUTES}"));
+        }
+        Ok(())
+    }
+
+    /// Returns `None` if there is no alarm to watch.
+    pub fn if_any(self) -> Option<Self> {
+        (!self.alarm_arns.is_empty()).then_some(self)
+    }
+
+    /// Returns what a run watches whose stacks have these triggers: all alarms, for the longest time.
+    pub fn together(all: impl IntoIterator<Item = Self>) -> Option<Self> {
+        let mut together = Self::default();
+        for triggers in all {
+            together.alarm_arns.extend(triggers.alarm_arns);
+            together.monitoring_time_minutes =
+                together.monitoring_time_minutes.max(triggers.monitoring_time_minutes);
+        }
+        together.alarm_arns.sort();
+        together.alarm_arns.dedup();
+        together.if_any()
+    }
+}
+
+/// Returns the region and the name of an alarm.
+pub fn alarm_of(arn: &str) -> Option<(Region, &str)> {
+    match arn.splitn(7, ':').collect::<Vec<_>>()[..] {
+        ["arn", _, "cloudwatch", region, _, "alarm", name] if !name.is_empty() => {
+            Some((region.parse().ok()?, name))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn triggers(names: &[&str], monitoring_time_minutes: u32) -> RollbackTriggers {
+        let arn = |name| format!("arn:aws:cloudwatch:eu-west-1:111122223333:alarm:{name}");
+        RollbackTriggers { alarm_arns: names.iter().map(arn).collect(), monitoring_time_minutes }
+    }
+
+    #[test]
+    fn the_limits_are_those_of_cloudformation() {
+        assert!(triggers(&["a", "b:c", "d", "e", "f"], 180).check().is_ok());
+        let wrong = RollbackTriggers { alarm_arns: vec!["errors".into()], ..RollbackTriggers::default() };
+        for refused in [triggers(&["a"; 6], 0), triggers(&["a"], 181), triggers(&[""], 0), wrong] {
+            assert!(refused.check().is_err(), "{refused:?}");
+        }
+    }
+
+    #[test]
+    fn a_run_watches_the_alarms_of_all_stacks_for_the_longest_time() {
+        let all = [triggers(&["b"], 5), triggers(&["a", "b"], 2)];
+        assert_eq!(RollbackTriggers::together(all), Some(triggers(&["a", "b"], 5)));
+        assert_eq!(RollbackTriggers::together([triggers(&[], 5)]), None);
+    }
+}

@@ -1,0 +1,185 @@
+//! The history of a stack has an entry for each run that has begun to change it. `docs/history.md` describes it.
+//!
+//! A run writes its entry before its first change, and never again. The key names the revision that the run has found. So a listing
+//! tells which revision a stack had at any time, whether the runs have succeeded, failed or died.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::digest::Digest;
+use crate::name::RecordKey;
+
+/// How many revisions a stack keeps unless the installation says otherwise.
+pub const KEPT_REVISIONS: usize = 20;
+/// How many entries a stack keeps for each revision that it keeps. Failed runs leave entries too.
+const ENTRIES_PER_REVISION: usize = 5;
+/// The object that says that the oldest entries are deleted.
+const TRIMMED: &str = "trimmed.json";
+
+/// Why a run has changed a stack.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, strum::Display, strum::EnumString,
+)]
+#[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
+pub enum Occasion {
+    #[default]
+    Deploy,
+    Adopt,
+    Redeploy,
+    /// The stack imports from another one of the run.
+    Follow,
+    Rollback,
+}
+
+/// What a stack was before a run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Before {
+    Revision(Digest),
+    /// It was not deployed.
+    New,
+    /// It had no revision, for example because another tool had deployed it.
+    Other,
+}
+
+impl fmt::Display for Before {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Revision(digest) => digest.fmt(f),
+            Self::New => f.write_str("new"),
+            Self::Other => f.write_str("other"),
+        }
+    }
+}
+
+/// What the key of an entry says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EntryKey {
+    /// When the run has locked its stacks, in milliseconds since 1970.
+    pub at: i64,
+    pub occasion: Occasion,
+    pub before: Before,
+    pub run: String,
+}
+
+impl EntryKey {
+    /// Returns the key in the state bucket.
+    pub fn place(&self, stack: &RecordKey, prefix: &str) -> String {
+        let Self { at, occasion, before, run } = self;
+        format!("{}{at:013}~{occasion}~{before}~{run}.json", folder(stack, prefix))
+    }
+
+    fn parse(name: &str) -> Option<Self> {
+        let [at, occasion, before, run] = name.strip_suffix(".json")?.splitn(4, '~').collect::<Vec<_>>()[..]
+        else {
+            return None;
+        };
+        let before = match before {
+            "new" => Before::New,
+            "other" => Before::Other,
+            digest => Before::Revision(serde_json::from_value(digest.into()).ok()?),
+        };
+        Some(Self { at: at.parse().ok()?, occasion: occasion.parse().ok()?, before, run: run.to_owned() })
+    }
+}
+
+/// Returns the folder of the entries of a stack.
+pub fn folder(stack: &RecordKey, prefix: &str) -> String {
+    format!("{}history/", stack.templates(prefix))
+}
+
+/// Returns the key of the object that has to exist before an entry is deleted.
+pub fn trimmed_marker(stack: &RecordKey, prefix: &str) -> String {
+    format!("{}{TRIMMED}", folder(stack, prefix))
+}
+
+/// Returns the stack to whose history an object belongs, and the name of the object.
+pub fn owner<'p>(place: &'p str, prefix: &str) -> Option<(RecordKey, &'p str)> {
+    let rest = place.strip_prefix("cdkd-templates/")?.strip_prefix(prefix)?.strip_prefix('/')?;
+    let [stack, region, "history", name] = rest.split('/').collect::<Vec<_>>()[..] else { return None };
+    Some((RecordKey::parse(stack, region).ok()?, name))
+}
+
+/// The entries of one stack, the oldest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct History {
+    pub entries: Vec<EntryKey>,
+    /// Whether older entries may have been deleted.
+    pub is_trimmed: bool,
+}
+
+/// The histories of stacks.
+pub type Histories = std::collections::BTreeMap<RecordKey, History>;
+
+/// Reads the histories from the keys of objects. Other objects are passed over.
+pub fn of_listing<'p>(places: impl IntoIterator<Item = &'p str>, prefix: &str) -> Histories {
+    let mut all = Histories::new();
+    for place in places.into_iter().collect::<BTreeSet<_>>() {
+        let Some((stack, name)) = owner(place, prefix) else { continue };
+        let history = all.entry(stack).or_default();
+        history.is_trimmed |= name == TRIMMED;
+        history.entries.extend(EntryKey::parse(name));
+    }
+    all
+}
+
+impl History {
+    /// Divides the entries into those to delete and those to keep, for a stack that has the revision `current` and keeps so many.
+    pub fn divide(&self, current: &Digest, revisions: usize) -> (&[EntryKey], &[EntryKey]) {
+        let (mut later, mut count) = (&Before::Revision(current.clone()), 1);
+        let newest = self.entries.iter().rev().take(revisions * ENTRIES_PER_REVISION);
+        let kept = newest.take_while(|entry| {
+            count += usize::from(matches!(entry.before, Before::Revision(_)) && entry.before != *later);
+            later = &entry.before;
+            count <= revisions
+        });
+        let kept = kept.count();
+        self.entries.split_at(self.entries.len() - kept)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn digest(number: usize) -> Digest {
+        Digest::of(&number.to_be_bytes())
+    }
+
+    /// Returns a history whose runs have found these revisions. 0 stands for a new stack.
+    fn history(found: &[usize]) -> History {
+        let entry = |(at, number): (i64, &usize)| EntryKey {
+            at,
+            occasion: Occasion::Deploy,
+            before: if *number == 0 { Before::New } else { Before::Revision(digest(*number)) },
+            run: format!("run-{at}"),
+        };
+        History { entries: (0..).zip(found).map(entry).collect(), is_trimmed: false }
+    }
+
+    #[test]
+    fn a_listing_in_any_order_gives_the_entries_in_theirs() {
+        let (stack, written) =
+            (RecordKey::parse("Web", "eu-west-1").unwrap(), history(&[0, 1, 1, 2, 3, 4, 5, 6, 7, 8, 9]));
+        let mut places: Vec<_> = written.entries.iter().rev().map(|it| it.place(&stack, "a/b")).collect();
+        places.extend([
+            stack.revision("a/b", &digest(1)),
+            trimmed_marker(&stack, "a/b"),
+            trimmed_marker(&stack, "a"),
+        ]);
+        let read = of_listing(places.iter().map(String::as_str), "a/b");
+        assert_eq!(read, [(stack, History { is_trimmed: true, ..written })].into());
+    }
+
+    #[test]
+    fn failed_runs_do_not_push_revisions_out_and_do_not_pile_up() {
+        let deleted = |found: &[usize], current| history(found).divide(&digest(current), 3).0.len();
+        assert_eq!(deleted(&[0, 1, 2], 3), 0);
+        assert_eq!(deleted(&[0, 1, 2, 3], 4), 2);
+        assert_eq!(deleted(&[0, 1, 2, 2, 2, 3, 3], 3), 0);
+        assert_eq!(deleted(&[1, 2, 1, 2, 1], 2), 3);
+        assert_eq!(deleted(&[1; 17], 1), 2);
+    }
+}

@@ -1,0 +1,152 @@
+//! The rules that an administrator has set for the installation. `docs/installation-rules.md` describes them.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::assembly::glob::glob_matches;
+use crate::assembly::input::Claims;
+use crate::error::{Code, Error, Result};
+use crate::name::RecordKey;
+use crate::plan::Plan;
+use crate::references::abridged;
+use crate::run::Run;
+use crate::run::documents::saved_plan::id_of;
+use crate::text::one_line;
+
+/// The version of the document that the review function gets.
+const FORMAT_VERSION: u64 = 1;
+/// How many stacks or reasons a refusal names, and how many characters a reason may have.
+const NAMED: usize = 10;
+const LONGEST_REASON: usize = 500;
+
+/// Each list has patterns of stack names.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Rules {
+    /// The stacks that change only by a saved plan.
+    pub saved_plans: Vec<String>,
+    /// The stacks that lose data only if the input names the resource.
+    pub named_losses: Vec<String>,
+    /// The stacks whose plans the review function has to allow.
+    pub reviewed: Vec<String>,
+    /// The ARN of that function.
+    pub function: Option<String>,
+}
+
+fn covers(patterns: &[String], key: &RecordKey) -> bool {
+    patterns.iter().any(|pattern| glob_matches(pattern.trim(), key.stack.as_str()))
+}
+
+impl Rules {
+    pub fn needs_saved_plan(&self, key: &RecordKey) -> bool {
+        covers(&self.saved_plans, key)
+    }
+
+    pub fn guards_data(&self, key: &RecordKey) -> bool {
+        covers(&self.named_losses, key)
+    }
+
+    /// Returns the review function if it has to see the plans of a run that changes these stacks.
+    pub fn reviewer(&self, changed: &[RecordKey]) -> Option<&str> {
+        self.function.as_deref().filter(|_| changed.iter().any(|key| covers(&self.reviewed, key)))
+    }
+
+    /// Whether any rule concerns one of these stacks.
+    pub fn concern(&self, keys: &[RecordKey]) -> bool {
+        self.reviewer(keys).is_some()
+            || keys.iter().any(|key| self.needs_saved_plan(key) || self.guards_data(key))
+    }
+
+    /// Returns the refusal of a run that changes these stacks without a saved plan. `hint` says how to get one.
+    pub fn refuse_unsaved(&self, changed: &[RecordKey], hint: &str) -> Option<Error> {
+        let names: Vec<_> =
+            changed.iter().filter(|key| self.needs_saved_plan(key)).map(ToString::to_string).collect();
+        let message =
+            format!("this installation changes {} only by a saved plan", abridged(&names, NAMED, ", "));
+        (!names.is_empty())
+            .then(|| Error::new(Code::RefusedByRule, message).hint(hint).detail("rule", "savedPlan"))
+    }
+}
+
+/// Returns the id of the plan of a destroy. Nothing is stored for it, because it follows from the plans of the stacks.
+pub fn id_of_destroy<'p>(plans: impl IntoIterator<Item = &'p Plan>) -> String {
+    let steps = |plan: &Plan| {
+        let mut steps: Vec<_> =
+            plan.steps().map(|it| json!([it.logical_id, it.operation, it.identifier]).to_string()).collect();
+        steps.sort();
+        (plan.key.to_string(), steps)
+    };
+    id_of(
+        json!(plans.into_iter().map(steps).collect::<std::collections::BTreeMap<_, _>>())
+            .to_string()
+            .as_bytes(),
+    )
+}
+
+/// Returns the event of the review function. `shown` are the documents of the plans.
+pub fn review_request(run: &Run, action: &str, claims: &Claims, shown: &[Value]) -> Value {
+    json!({
+        "formatVersion": FORMAT_VERSION, "action": action, "dryRun": run.dry_run, "execution": run.execution,
+        "claims": claims, "stacks": shown,
+    })
+}
+
+/// Reads the response of the review function, or why there is none. Only a clear yes lets the run go on.
+pub fn verdict(response: std::result::Result<Value, String>) -> Result<()> {
+    let refuse = |message: String, hint: &str| {
+        Err(Error::new(Code::RefusedByRule, message).hint(hint).detail("rule", "review"))
+    };
+    let broken = "an administrator has to mend the function that the parameter `ReviewFunction` of the installation names";
+    match response {
+        Ok(response) if response["allow"] == true => Ok(()),
+        Ok(response) if response["allow"] == false => {
+            let given = response["reasons"].as_array().into_iter().flatten().filter_map(Value::as_str);
+            let reasons: Vec<String> =
+                given.map(|it| one_line(it).chars().take(LONGEST_REASON).collect()).collect();
+            let why = if reasons.is_empty() {
+                "it gives no reason".to_owned()
+            } else {
+                abridged(&reasons, NAMED, "; ")
+            };
+            refuse(
+                format!("the review function refuses the plan: {why}"),
+                "change the app, or ask the administrators of the installation",
+            )
+        }
+        Ok(_) => refuse(
+            "the response of the review function has no `allow` that is true or false".to_owned(),
+            broken,
+        ),
+        Err(why) => refuse(format!("the review function has given no verdict: {why}"), broken),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_clear_yes_allows_a_plan() {
+        assert!(verdict(Ok(json!({ "allow": true }))).is_ok());
+        for response in
+            [json!(true), json!(null), json!({}), json!({ "allow": "true" }), json!({ "allow": false })]
+        {
+            assert_eq!(verdict(Ok(response)).unwrap_err().code(), Code::RefusedByRule);
+        }
+        let refused = verdict(Ok(json!({ "allow": false, "reasons": ["one", "two\u{1b}[2J"] }))).unwrap_err();
+        assert!(refused.message().contains("one; two") && !refused.message().contains('\u{1b}'), "{refused}");
+        assert!(verdict(Err("it has timed out".into())).is_err());
+    }
+
+    #[test]
+    fn rules_hold_for_the_stacks_that_their_patterns_match() {
+        let keys = ["Dev-Api", "Prod-Api"].map(|name| RecordKey::parse(name, "eu-west-1").unwrap());
+        let patterns = vec!["Other".to_owned(), " Prod-*".to_owned()];
+        let rules = Rules { saved_plans: patterns.clone(), reviewed: patterns, ..Rules::default() };
+        assert!(!rules.concern(&keys[..1]) && rules.concern(&keys) && rules.reviewer(&keys).is_none());
+        assert!(rules.refuse_unsaved(&keys[..1], "").is_none());
+        assert!(
+            rules.refuse_unsaved(&keys, "").unwrap().message().contains("changes Prod-Api (eu-west-1) only")
+        );
+    }
+}

@@ -1,0 +1,219 @@
+//! Stacks go back to earlier releases: on request, and when an alarm goes off.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use std::time::{Duration, Instant};
+
+use cdkd_e2e::{App, PATIENCE, QUEUE, Stack, World, consumer, producer, setting, world};
+use cdkd_test_support::{Json, Options, Query};
+use serde_json::{Value, json};
+
+use crate::command::{folder, run, text};
+use crate::lifecycle::resources::table;
+
+fn with_value(name: &str, value: &str, more: &Value) -> Stack {
+    let mut resources = more.clone();
+    resources["P"] = setting(&json!(value));
+    Stack::with(name, &resources)
+}
+
+fn history(world: &World, stack: &str) -> Vec<Value> {
+    serde_json::from_str(&run(world.aws.api(), &["history", stack, "--json"]).shows("[")).unwrap()
+}
+
+#[test]
+fn a_release_comes_back_without_its_app_and_a_renamed_resource_moves_back() {
+    let world = world();
+    let api = world.aws.api();
+    let queue = json!({ "Type": QUEUE });
+    let first = App::from(with_value("BackA", "one", &json!({ "Old": queue }))).stack(with_value(
+        "BackB",
+        "one",
+        &json!({}),
+    ));
+    let first =
+        world.deploy_with(first, json!({ "appName": "back", "startedBy": "job-1", "commit": "c0ffee" }));
+    first.output();
+    let url = world.physical_id("BackA", "Old");
+    let second = |b: &str| {
+        App::from(with_value("BackA", "two", &json!({ "New": queue })))
+            .stack(with_value("BackB", b, &json!({})))
+            .stack(producer("BackC", &["back-x"]))
+    };
+    world.deploy_with(second("one"), json!({ "appName": "back", "moveResources": "auto" })).output();
+    world.deploy_with(second("three"), json!({ "appName": "back" })).output();
+    let listed = history(&world, "BackA");
+    assert_eq!(
+        (&listed[0]["state"], &listed[0]["moves"][0]["to"]["logicalId"]),
+        (&json!("current"), &json!("New"))
+    );
+    assert_eq!(
+        (&listed[1]["run"], &listed[1]["claims"]),
+        (&json!(first.name()), &json!({ "startedBy": "job-1", "commit": "c0ffee" }))
+    );
+
+    // A rollback that is repeated changes nothing more.
+    for _ in 0..2 {
+        run(api, &["rollback", "--app-name", "back"]).shows("BackB");
+        assert_eq!([world.held("BackA"), world.held("BackB")], ["two", "one"]);
+    }
+    let back = ["rollback", "--to", first.name()];
+    run(api, &[&back[..], &["--dry-run"]].concat()).shows("deleted data does");
+    run(api, &back).refuses("ApprovalRequired");
+    world.deploy(consumer("BackOther", &["back-x"]));
+    run(api, &[&back[..], &["--yes"]].concat()).refuses("StackHasActiveImportsError");
+    assert_eq!(world.held("BackA"), "two");
+    world.destroy("BackOther");
+    run(api, &[&back[..], &["--yes"]].concat()).shows("BackC us-east-1: destroyed");
+    assert_eq!((world.held("BackA"), world.physical_id("BackA", "Old")), ("one".into(), url.clone()));
+    assert!(world.queue_lives(&url) && world.queues("BackC") == 0);
+    world
+        .run("cdkd-deploy", &json!({ "rollbackTo": format!("{}~1", first.name()) }))
+        .refused("CannotRollBack");
+
+    world.destroy_all(&["BackA", "BackB"]);
+    assert_eq!(api.list_versions(world.aws.state_bucket(), "cdkd-templates/cdkd/Back").unwrap().len(), 0);
+}
+
+#[test]
+fn a_deploy_that_has_failed_without_a_rollback_is_undone() {
+    let world = world();
+    world.deploy(with_value("Undone", "one", &json!({})));
+    let broken = json!({ "Type": QUEUE, "DependsOn": "P", "Properties": { "QueueName": "undone-taken" } });
+    world.aws.api().json(Json::Sqs, "CreateQueue", &json!({ "QueueName": "undone-taken" })).unwrap();
+    world
+        .deploy_with(
+            with_value("Undone", "two", &json!({ "Q": broken })),
+            json!({ "options": { "rollback": false } }),
+        )
+        .refused("ProvisioningFailed");
+    assert_eq!(
+        (world.held("Undone"), &history(&world, "Undone")[0]["state"]),
+        ("two".into(), &json!("unpublished"))
+    );
+    world.run("cdkd-deploy", &json!({ "rollbackTo": "previous" })).refused("CannotRollBack");
+    world.run("cdkd-deploy", &json!({ "rollbackTo": "previous", "stacks": ["Undone"] })).output();
+    assert_eq!(world.held("Undone"), "one");
+}
+
+#[test]
+fn a_move_is_undone_whose_new_stack_was_never_started() {
+    let world = world();
+    let queue = json!({ "Q": { "Type": QUEUE } });
+    world.deploy(with_value("UnmovedA", "one", &queue));
+    let url = world.physical_id("UnmovedA", "Q");
+    let broken = json!({ "Broken": { "Type": QUEUE, "Properties": { "QueueName": "unmoved-taken" } } });
+    world.aws.api().json(Json::Sqs, "CreateQueue", &json!({ "QueueName": "unmoved-taken" })).unwrap();
+    let app = App::from(with_value("UnmovedA", "two", &broken))
+        .stack(Stack::with("UnmovedB", &queue).after(&["UnmovedA"]));
+    world
+        .deploy_with(app, json!({ "moveResources": "auto", "startedBy": "unmoved" }))
+        .refused("ProvisioningFailed");
+    run(world.aws.api(), &["rollback", "UnmovedA", "--require-approval", "any-change", "--dry-run"])
+        .shows("UnmovedB.Q");
+    let plan = world.run("cdkd-plan", &json!({ "rollbackTo": "previous", "startedBy": "unmoved" })).output();
+    world.run("cdkd-deploy", &json!({ "planId": plan["planId"] })).output();
+    assert!(world.physical_id("UnmovedA", "Q") == url && world.queue_lives(&url));
+    world.check_not_on_record("UnmovedB");
+}
+
+#[test]
+fn a_stack_keeps_as_many_revisions_as_the_installation_says() {
+    let world = World::start(Options::default().parameter("KeptRevisions", "2"));
+    let runs = ["1", "2", "3", "4"].map(|value| world.deploy(with_value("Kept", value, &json!({}))));
+    let revisions = world
+        .aws
+        .api()
+        .list_versions(world.aws.state_bucket(), "cdkd-templates/cdkd/Kept/us-east-1/revisions/");
+    assert_eq!(revisions.unwrap().len(), 2);
+    world.run("cdkd-deploy", &json!({ "rollbackTo": runs[1].name() })).refused("CannotRollBack");
+    world.run("cdkd-deploy", &json!({ "rollbackTo": format!("{}~1", runs[3].name()) })).output();
+    assert_eq!(world.held("Kept"), "3");
+}
+
+#[test]
+fn an_alarm_brings_back_the_release_before_with_its_data() {
+    let world = world();
+    let (api, name) = (world.aws.api(), "Alarmed");
+    let arn = format!("arn:aws:cloudwatch:us-east-1:{}:alarm:alarmed", world.aws.account());
+    let set = |state| {
+        api.query(
+            Query::CloudWatch,
+            "SetAlarmState",
+            &[("AlarmName", "alarmed"), ("StateValue", state), ("StateReason", "test")],
+        )
+        .unwrap()
+    };
+    world.deploy(with_value(name, "one", &json!({ "Table": table("id"), "Gone": { "Type": QUEUE } })));
+    let before = ["Table", "Gone"].map(|id| world.physical_id(name, id));
+    let next = || with_value(name, "two", &json!({ "Table": table("other") }));
+    let watching = |minutes: u32| json!({ "rollbackTriggers": { "alarmArns": [arn], "monitoringTimeMinutes": minutes } });
+    assert!(
+        world
+            .deploy_with(next(), watching(0))
+            .refused("AlarmTriggered")
+            .to_string()
+            .contains("does not exist")
+    );
+    let alarm = [
+        ("AlarmName", "alarmed"),
+        ("Namespace", "app"),
+        ("MetricName", "errors"),
+        ("Statistic", "Sum"),
+        ("Period", "60"),
+        ("EvaluationPeriods", "1"),
+        ("Threshold", "0"),
+        ("ComparisonOperator", "GreaterThanThreshold"),
+    ];
+    api.query(Query::CloudWatch, "PutMetricAlarm", &alarm).unwrap();
+    set("ALARM");
+    world.deploy_with(next(), watching(0)).refused("AlarmTriggered");
+    assert_eq!(world.held(name), "one");
+    set("OK");
+    // The history of an alarm is read from a whole second on.
+    std::thread::sleep(Duration::from_secs(1));
+
+    let app = folder(
+        &world,
+        "alarmed",
+        &App::from(next()).stack(producer("AlarmedNew", &[]).property("terminationProtection", json!(true))),
+    );
+    std::thread::scope(|scope| {
+        let deploy = scope.spawn(|| {
+            run(
+                api,
+                &[
+                    "deploy",
+                    text(&app),
+                    "--rollback-trigger-alarm-arns",
+                    &arn,
+                    "--monitoring-time-minutes",
+                    "1",
+                ],
+            )
+        });
+        let began = Instant::now();
+        while world.held(name) != "two" && began.elapsed() < PATIENCE && !deploy.is_finished() {
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        // The alarm is quiet again when cdkd looks.
+        set("ALARM");
+        set("OK");
+        deploy.join().unwrap().refuses("the rollback has succeeded");
+    });
+    assert_eq!(
+        (world.held(name), ["Table", "Gone"].map(|id| world.physical_id(name, id))),
+        ("one".into(), before.clone())
+    );
+    assert!(api.table(&before[0]).unwrap().is_some() && world.queue_lives(&before[1]));
+
+    assert_eq!(world.queues("AlarmedNew"), 0);
+
+    // The stack has kept its triggers.
+    set("ALARM");
+    world.try_deploy(next()).refused("AlarmTriggered");
+    set("OK");
+    std::thread::sleep(Duration::from_secs(1));
+    let watched = world.deploy_with(next(), watching(0));
+    assert!(watched.word() == "deployed" && watched.says("Watch alarms") && !world.queue_lives(&before[1]));
+}

@@ -1,0 +1,103 @@
+//! Plays rollbacks, the runs that cdkd starts by itself, and the rules of the installation.
+
+use cdkd_core::run::steps::rules::Rules;
+use serde_json::json;
+
+use super::{Player, tidied};
+use crate::app::StackName;
+use crate::aws::REVIEWER;
+use crate::check::{Invariant, Violation};
+use crate::history::{Destroy, Rollback, Rule};
+use crate::run::{Command, Intent, Run};
+
+impl Player<'_> {
+    pub(super) fn rollback(&self, rollback: &Rollback) -> Option<Intent> {
+        let release = match rollback.before {
+            Some(before) => format!("{}~1", self.past.run(rollback.app, before)?),
+            None => "previous".to_owned(),
+        };
+        let stacks = self.those(&rollback.stacks, |it| it.has_record);
+        let options = rollback.options.clone();
+        let input = json!({ "rollbackTo": release, "stacks": stacks, "options": options, "startedBy": format!("team-{}", rollback.app) });
+        let intent = Intent {
+            command: Command::Deploy,
+            machine: "deploy",
+            input: tidied(input),
+            options,
+            ..Intent::default()
+        };
+        (!self.has_odd_revisions).then_some(intent)
+    }
+
+    /// Plays the rollbacks after alarms, and the destroys of stacks that have expired.
+    pub(super) async fn run_started(&mut self) -> Result<(), Violation> {
+        let started = std::mem::take(&mut self.account.executions.borrow_mut().started);
+        for (name, input) in started {
+            let mut intent = Intent { name: Some(name), input, ..Intent::default() };
+            if intent.is_rollback() {
+                (intent.command, intent.machine) = (Command::Deploy, "deploy");
+                intent.options = serde_json::from_value(intent.input["options"].clone()).unwrap_or_default();
+            } else {
+                (intent.command, intent.machine) = (Command::Destroy, "destroy");
+                intent.stacks = serde_json::from_value(intent.input["stacks"].clone()).unwrap_or_default();
+                if !intent.stacks.is_subset(&self.may_expire) {
+                    return Err(Violation::new(
+                        Invariant::GuardsHold,
+                        "a lasting stack expires",
+                        &intent.input.to_string(),
+                    ));
+                }
+            }
+            self.run(intent, None, &[]).await?;
+        }
+        Ok(())
+    }
+
+    /// Checks rollbacks against the past, and adds the runs to it. The checker has not seen them yet.
+    pub(super) fn note_past(&mut self, runs: &[Run]) -> Result<(), Violation> {
+        for run in runs {
+            let intent = &run.intent;
+            self.has_odd_revisions |=
+                intent.input.get("forget").is_some() || intent.command == Command::Adopt;
+            // A saved plan keeps its expiry.
+            if intent.input.get("expireIn").is_some() {
+                let is_new = |it: &&StackName| {
+                    runs.len() > 1
+                        || !self.checker.view.stack(**it).was_deployed
+                        || intent.command == Command::Plan
+                };
+                self.may_expire.extend(intent.stacks.iter().filter(is_new));
+            }
+            if intent.is_rollback() && runs.len() == 1 {
+                self.past.check(run)?;
+            }
+        }
+        self.past.note(runs, &self.checker.view);
+        Ok(())
+    }
+
+    pub(super) fn set_rule(&mut self, rule: Option<(Rule, StackName)>) {
+        let of = |wanted| {
+            rule.iter().filter(|(rule, _)| *rule == wanted).map(|(_, stack)| stack.to_string()).collect()
+        };
+        self.account.lambda.set_rules(Rules {
+            saved_plans: of(Rule::SavedPlan),
+            named_losses: of(Rule::NamedDataLoss),
+            reviewed: of(Rule::Review),
+            function: Some(REVIEWER.to_owned()),
+        });
+        self.checker.rule = rule;
+    }
+
+    pub(super) async fn planned_destroy(&mut self, destroy: &Destroy) -> Result<Option<Intent>, Violation> {
+        let Some(mut intent) = self.destroy(destroy) else { return Ok(None) };
+        if destroy.is_planned {
+            let mut dry_run = Intent { command: Command::Plan, ..intent.clone() };
+            dry_run.input["dryRun"] = json!(true);
+            if let Some(id) = self.run(dry_run, None, &[]).await?.0.output.get("planId") {
+                (intent.input["planId"], intent.is_outdated) = (id.clone(), Some(false));
+            }
+        }
+        Ok(Some(intent))
+    }
+}
